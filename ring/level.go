@@ -9,10 +9,20 @@ package ring
 //	1  coordinators keep the level, and refuse commands and fields that they do not know
 //	2  nodes store transactions
 //	3  coordinators keep tokens
-const NewestLevel = 3
+//	4  nodes serve watches and backups, and change the TTL of a key
+const NewestLevel = 4
 
 // TransactionLevel is the cluster level from which nodes store transactions.
 const TransactionLevel = 2
 
 // TokenLevel is the cluster level from which coordinators keep tokens.
 const TokenLevel = 3
+
+// WatchLevel is the cluster level from which nodes serve watches.
+const WatchLevel = 4
+
+// BackupLevel is the cluster level from which nodes take part in backups and restores.
+const BackupLevel = 4
+
+// TouchLevel is the cluster level from which nodes change the TTL of a key, and give new counters a TTL.
+const TouchLevel = 4
