@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -179,11 +180,14 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 		if err == nil && op.kind == client.OpCheck {
 			err = kverr.New(kverr.BadRequest, "check is for ?atomic=true only")
 		}
+		if err == nil && op.kind == client.OpDeletePrefix && b.idempotency != "" {
+			err = errPrefixOptions
+		}
 		task := inorder.Task[batchAnswer]{Bytes: int64(len(text))}
 		if err != nil {
 			task.Run = func(context.Context) batchAnswer { return failedLine(number, kverr.As(err), false) }
 		} else {
-			task.Key = string(op.key)
+			task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
 			task.Run = func(ctx context.Context) batchAnswer { return b.run(ctx, number, op) }
 		}
 		if !yield(task) {
@@ -194,9 +198,9 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 
 // run runs the operation of one line.
 func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer {
-	timeout := b.timeout
-	if timeout == 0 {
-		timeout = b.gateway.config.DefaultTimeout
+	timeout := cmp.Or(b.timeout, b.gateway.config.DefaultTimeout)
+	if op.kind == client.OpDeletePrefix {
+		timeout = cmp.Or(b.timeout, b.gateway.config.MaxTimeout)
 	}
 	if timeout > 0 {
 		var cancel context.CancelFunc
@@ -233,6 +237,12 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 		var sum int64
 		sum, result, err = kv.Incr(ctx, op.key, op.delta, op.options...)
 		answer.Number = &sum
+	case client.OpTouch:
+		result, err = touch(ctx, kv, op.key, op.ttl, op.options)
+	case client.OpDeletePrefix:
+		var deleted uint64
+		deleted, err = b.gateway.deleteFor(ctx, b.exchange.request, op.key, nil)
+		answer.Deleted = &deleted
 	default:
 		result, err = kv.Put(ctx, op.key, op.value, op.options...)
 	}

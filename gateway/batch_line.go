@@ -69,15 +69,16 @@ func (l *lineReader) read() (line []byte, size int, err error) {
 // lineOp is the operation of one line.
 type lineOp struct {
 	kind    client.OpKind
-	key     []byte
+	key     []byte // or the prefix
 	value   []byte
 	delta   int64
+	ttl     time.Duration // of a touch
 	options []client.Option
 }
 
 var opKinds = map[string]client.OpKind{
 	"": client.OpPut, "put": client.OpPut, "get": client.OpGet, "delete": client.OpDelete, "incr": client.OpIncr,
-	"check": client.OpCheck,
+	"check": client.OpCheck, "touch": client.OpTouch, "delete_prefix": client.OpDeletePrefix,
 }
 
 // lineTerms turns an explanation of a body into one of a line.
@@ -109,14 +110,17 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	}
 	kind, known := opKinds[line.Op]
 	if !known {
-		return nil, kverr.Newf(kverr.BadRequest, "op is %q: use put, get, delete, incr or check", line.Op)
+		return nil, kverr.Newf(kverr.BadRequest, "op is %q: use put, get, delete, incr, touch, delete_prefix or check", line.Op)
 	}
 	op := &lineOp{kind: kind, delta: 1}
 	var err error
-	if op.key, err = lineKey(&line); err != nil {
+	if op.key, err = lineTarget(kind, &line); err != nil {
 		return nil, err
 	}
 	if err := op.setValue(&line); err != nil {
+		return nil, err
+	}
+	if err := op.setTTL(&line); err != nil {
 		return nil, err
 	}
 	if int64(len(op.value)) > maxValue {
@@ -134,26 +138,42 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 // given reports whether a field is there. null stands for a field that is not, as many libraries write it.
 func given(field json.RawMessage) bool { return len(field) > 0 && string(field) != "null" }
 
-func lineKey(line *api.BatchLine) ([]byte, error) {
-	if line.KeyBase64 == "" {
-		return checkKey([]byte(line.Key))
+// lineTarget returns the key of a line, or its prefix.
+func lineTarget(kind client.OpKind, line *api.BatchLine) ([]byte, error) {
+	hasPrefix := line.Prefix != "" || line.PrefixBase64 != ""
+	switch {
+	case kind != client.OpDeletePrefix && hasPrefix:
+		return nil, kverr.New(kverr.BadRequest, "prefix is for delete_prefix only")
+	case kind != client.OpDeletePrefix:
+		return lineKey("key", line.Key, line.KeyBase64)
+	case line.Key != "" || line.KeyBase64 != "":
+		return nil, kverr.New(kverr.BadRequest, "delete_prefix takes prefix in place of key")
+	case !hasPrefix:
+		return nil, errEmptyPrefix
 	}
-	if line.Key != "" {
-		return nil, kverr.New(kverr.BadRequest, "give key or key_base64, not both")
+	return lineKey("prefix", line.Prefix, line.PrefixBase64)
+}
+
+func lineKey(field, plain, encoded string) ([]byte, error) {
+	if encoded == "" {
+		return checkKey([]byte(plain))
 	}
-	key, err := decodeBase64(line.KeyBase64)
+	if plain != "" {
+		return nil, kverr.Newf(kverr.BadRequest, "give %s or %[1]s_base64, not both", field)
+	}
+	key, err := decodeBase64(encoded)
 	if err != nil {
 		return nil, err
 	}
 	return checkKey(key)
 }
 
-// setValue sets the value, the attributes and the TTL of a put.
+// setValue sets the value and the attributes of a put.
 func (op *lineOp) setValue(line *api.BatchLine) error {
 	some := given(line.Value) || line.ValueBase64 != nil
 	if op.kind != client.OpPut {
-		if some || given(line.TTL) {
-			return kverr.Newf(kverr.BadRequest, "value and ttl are for put only, and op is %s", line.Op)
+		if some {
+			return kverr.Newf(kverr.BadRequest, "value is for put only, and op is %s", line.Op)
 		}
 		return nil
 	}
@@ -208,11 +228,22 @@ func (op *lineOp) setAttributes(line *api.BatchLine) error {
 	if size > 0 || line.Expires != nil {
 		op.options = append(op.options, client.WithAttributes(a))
 	}
-	if !given(line.TTL) {
+	return nil
+}
+
+func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
+	text := strings.Trim(string(line.TTL), `"`)
+	switch {
+	case op.kind == client.OpTouch:
+		op.ttl, err = parseNewTTL(text)
+		return err
+	case !given(line.TTL):
 		return nil
+	case op.kind != client.OpPut && op.kind != client.OpIncr:
+		return kverr.Newf(kverr.BadRequest, "ttl is for put, incr and touch, and op is %s", line.Op)
 	}
-	ttl, err := parse.Duration(strings.Trim(string(line.TTL), `"`))
-	if err != nil || ttl < time.Millisecond || ttl > maxTTL {
+	ttl, ok := parseTTL(text)
+	if !ok {
 		return kverr.New(kverr.BadRequest, `ttl must be a duration such as "30s", or seconds such as 30, from 1ms to 100 years`)
 	}
 	op.options = append(op.options, client.TTL(ttl))
@@ -224,8 +255,8 @@ func (op *lineOp) setCondition(line *api.BatchLine) error {
 	switch {
 	case line.IfVersion == nil && !line.IfExists && !line.IfAbsent:
 		return nil
-	case op.kind == client.OpGet:
-		return kverr.New(kverr.BadRequest, "conditions are for put, delete, incr and check")
+	case op.kind == client.OpGet || op.kind == client.OpDeletePrefix:
+		return kverr.New(kverr.BadRequest, "conditions are for put, delete, incr, touch and check")
 	case line.IfVersion != nil && *line.IfVersion == 0:
 		c.IfAbsent = true
 	case line.IfVersion != nil:

@@ -101,7 +101,7 @@ func TestBadLinesFailAlone(t *testing.T) {
 		`{"key":"a","value":"1","by":2}`:                            "by is for incr",
 		`{"op":"get","key":"a","value":"1"}`:                        "for put only",
 		`{"op":"get","key":"a","if_exists":true}`:                   "conditions are for",
-		`{"op":"move","key":"a"}`:                                   "use put, get, delete, incr or check",
+		`{"op":"move","key":"a"}`:                                   "use put, get, delete, incr, touch",
 		`{"key":"` + strings.Repeat("k", 5000) + `","value":"1"}`:   "longer than 4096",
 		`{"key":"a","value":"` + strings.Repeat("v", 80_000) + `"}`: "a value has at most 1000 bytes here",
 	} {

@@ -77,9 +77,9 @@ func (g *Gateway) getIndex(x *exchange, r *http.Request) error {
 	return x.sendJSON(indexView{
 		Name: "kring", Version: g.config.Version, Gateway: g.config.ID,
 		Calls: []string{
-			"GET, HEAD, PUT, POST, DELETE /v1/kv/{key}",
-			"GET, HEAD, PUT, POST, DELETE /v1/kv-base64/{base64url of the key}",
-			"GET, HEAD /v1/kv?prefix={first part of the keys}",
+			"GET, HEAD, PUT, POST, PATCH, DELETE /v1/kv/{key}",
+			"GET, HEAD, PUT, POST, PATCH, DELETE /v1/kv-base64/{base64url of the key}",
+			"GET, HEAD, DELETE /v1/kv?prefix={first part of the keys}",
 			"POST /v1/batch",
 			"GET, HEAD /v1/cluster",
 			"GET, HEAD /v1/cluster/members",

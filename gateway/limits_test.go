@@ -229,9 +229,9 @@ func TestNotYet(t *testing.T) {
 		require.Equal(t, 400, a.StatusCode, "%+v", c)
 		require.Equal(t, "bad_request", a.problem(t).Code)
 	}
-	a := h.do(http.MethodPatch, keyPrefix+"k", nil)
+	a := h.do(http.MethodTrace, keyPrefix+"k", nil)
 	require.Equal(t, 405, a.StatusCode)
-	require.Equal(t, "GET, HEAD, PUT, POST, DELETE, OPTIONS", a.Header.Get("Allow"))
+	require.Equal(t, "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS", a.Header.Get("Allow"))
 	require.Equal(t, "method_not_allowed", a.problem(t).Code)
 	for _, target := range []string{"/v1/transactions", "/v1/watch"} {
 		require.Equal(t, 404, h.do(http.MethodGet, target, nil).StatusCode, target)

@@ -12,7 +12,7 @@ import (
 
 // countedMethods are the methods by which requests are counted. All other methods count as "other", so that clients
 // cannot create new labels.
-var countedMethods = [...]string{"GET", "HEAD", "PUT", "POST", "DELETE", "other"}
+var countedMethods = [...]string{"GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "other"}
 
 const statuses = 512 // HTTP statuses 100 to 511; 0 is an answer that was cut off
 
@@ -88,6 +88,8 @@ func methodIndex(method string) int {
 		return 3
 	case http.MethodDelete:
 		return 4
+	case http.MethodPatch:
+		return 5
 	}
 	return len(countedMethods) - 1
 }

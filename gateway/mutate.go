@@ -98,7 +98,7 @@ func (g *Gateway) postKey(x *exchange, r *http.Request) error {
 	if !r.URL.Query().Has("incr") && x.hasBody(r) {
 		return g.putKey(x, r)
 	}
-	m, err := g.parseMutation(r, "incr")
+	m, err := g.parseMutation(r, "incr", "ttl")
 	if err == nil {
 		err = x.noBody(r)
 	}
@@ -109,7 +109,19 @@ func (g *Gateway) postKey(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	m.identify(r, func(h *fingerprint) { h.number(delta) })
+	ttl, err := m.ttl()
+	if err != nil {
+		return err
+	}
+	if ttl > 0 {
+		m.options = append(m.options, client.TTL(ttl))
+	}
+	m.identify(r, func(h *fingerprint) {
+		h.number(delta)
+		if ttl > 0 { // without a TTL, the hash must equal that of older gateways
+			h.number(int64(ttl))
+		}
+	})
 	ctx, cancel := g.limit(r, m.timeout)
 	defer cancel()
 	number, result, err := g.config.Client.Incr(ctx, m.key, delta, m.options...)
@@ -163,7 +175,7 @@ func (x *exchange) noBody(r *http.Request) error {
 	}
 }
 
-// mutation is the common part of PUT, POST and DELETE.
+// mutation is the common part of PUT, POST, PATCH and DELETE.
 type mutation struct {
 	key        []byte
 	query      query
@@ -203,6 +215,11 @@ func (g *Gateway) parseMutation(r *http.Request, parameters ...string) (m mutati
 // maxTTL bounds a TTL. A longer one can only be a mistake.
 const maxTTL = 100 * 365 * 24 * time.Hour
 
+func parseTTL(s string) (time.Duration, bool) {
+	d, err := parse.Duration(s)
+	return d, err == nil && d >= time.Millisecond && d <= maxTTL
+}
+
 // ttl returns the duration in ttl=, or 0 if there is none. Unlike a timeout, a TTL that is too long is refused. If it
 // were reduced, the value would expire too soon.
 func (m *mutation) ttl() (time.Duration, error) {
@@ -210,8 +227,8 @@ func (m *mutation) ttl() (time.Duration, error) {
 	if !ok {
 		return 0, nil
 	}
-	d, err := parse.Duration(s)
-	if err != nil || d < time.Millisecond || d > maxTTL {
+	d, ok := parseTTL(s)
+	if !ok {
 		return 0, kverr.Newf(kverr.BadRequest,
 			`ttl= must be a duration such as "30s", "1h30m", "7d", or seconds such as "30", from 1ms to 100 years (36500d)`)
 	}

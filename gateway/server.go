@@ -23,6 +23,7 @@ func (g *Gateway) routes() *chi.Mux {
 		mux.Head(path, g.handle(g.headKey))
 		mux.Put(path, g.handle(g.putKey))
 		mux.Post(path, g.handle(g.postKey))
+		mux.Patch(path, g.handle(g.touchKey))
 		mux.Delete(path, g.handle(g.deleteKey))
 	}
 	get := func(path string, h http.HandlerFunc) {
@@ -30,6 +31,7 @@ func (g *Gateway) routes() *chi.Mux {
 		mux.Head(path, h)
 	}
 	get(api.KeysPath, g.handle(g.listKeys))
+	mux.Delete(api.KeysPath, g.handle(g.deleteKeys))
 	mux.Post(api.BatchPath, g.handle(g.postBatch))
 	get(tokensPath, g.handle(g.listTokens))
 	mux.Put(tokensPath+"/{name}", g.handle(g.putToken))
@@ -79,8 +81,8 @@ func (g *Gateway) wrongMethod(x *exchange, r *http.Request) error {
 	if path == "" {
 		path = r.URL.Path
 	}
-	allowed := make([]string, 0, 6)
-	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodDelete} {
+	allowed := make([]string, 0, 7)
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodPatch, http.MethodDelete} {
 		if g.mux.Match(chi.NewRouteContext(), method, path) {
 			allowed = append(allowed, method)
 		}

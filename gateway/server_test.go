@@ -34,9 +34,9 @@ var _ Heartbeat = (*client.Coordinators)(nil).Heartbeat
 func TestWrongMethods(t *testing.T) {
 	h := start(t)
 	for _, c := range []struct{ method, target, allow string }{
-		{"PATCH", keyPrefix + "a//b/..", "GET, HEAD, PUT, POST, DELETE, OPTIONS"},
-		{"BREW", keyPrefix + "k%2f", "GET, HEAD, PUT, POST, DELETE, OPTIONS"},
-		{"TRACE", keyBase64Prefix + "YQ", "GET, HEAD, PUT, POST, DELETE, OPTIONS"},
+		{"TRACE", keyPrefix + "a//b/..", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
+		{"BREW", keyPrefix + "k%2f", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
+		{"TRACE", keyBase64Prefix + "YQ", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"},
 		{"PUT", "/v1/cluster", "GET, HEAD, OPTIONS"},
 		{"DELETE", "/livez", "GET, HEAD, OPTIONS"},
 		{"POST", "/", "GET, HEAD, OPTIONS"},
@@ -49,7 +49,7 @@ func TestWrongMethods(t *testing.T) {
 	}
 	a := h.do(http.MethodOptions, keyPrefix+"k", nil)
 	require.Equal(t, 204, a.StatusCode)
-	require.Equal(t, "GET, HEAD, PUT, POST, DELETE, OPTIONS", a.Header.Get("Allow"))
+	require.Equal(t, "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS", a.Header.Get("Allow"))
 	require.Equal(t, 404, h.do("BREW", "/x", nil).StatusCode)
 	require.Equal(t, 404, h.do(http.MethodOptions, "*", nil).StatusCode)
 }
@@ -254,6 +254,7 @@ func TestHeartbeats(t *testing.T) {
 	require.Equal(t, "k-test", r.GetClusterId())
 	require.Equal(t, uint64(42), r.GetTableVersion())
 	require.NotZero(t, r.GetUnixNanos())
+	<-got // the first heartbeat has succeeded, so the gateway knows the tokens
 	fail.Store(true)
 	for range 3 {
 		<-got

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -198,13 +199,16 @@ func (t *twin) Delete(ctx context.Context, key []byte, options ...client.Option)
 }
 
 func (t *twin) Incr(ctx context.Context, key []byte, delta int64, options ...client.Option) (int64, client.Result, error) {
-	return t.mutate(ctx, "incr", key, options, func(_ *client.Asked, old client.Value, r *client.Result) (int64, error) {
+	return t.mutate(ctx, "incr", key, options, func(asked *client.Asked, old client.Value, r *client.Result) (int64, error) {
 		number := int64(0)
 		if old.Version != 0 {
 			var err error
 			if number, err = strconv.ParseInt(string(old.Value), 10, 64); err != nil {
 				return 0, kverr.New(kverr.NotANumber, "the value is not a decimal number of 64 bits, or would not be one after the increment")
 			}
+		}
+		if old.Version == 0 {
+			old.TTL = asked.TTL
 		}
 		number += delta
 		r.Version = t.next()
@@ -213,6 +217,33 @@ func (t *twin) Incr(ctx context.Context, key []byte, delta int64, options ...cli
 		t.values[string(key)] = old
 		return number, nil
 	})
+}
+
+func (t *twin) Touch(ctx context.Context, key []byte, ttl time.Duration, options ...client.Option) (client.Result, error) {
+	_, r, err := t.mutate(ctx, "touch", key, options, func(_ *client.Asked, old client.Value, r *client.Result) (int64, error) {
+		if old.Version == 0 {
+			return 0, client.ErrNotFound
+		}
+		r.Version = t.next()
+		old.Result, old.TTL = *r, ttl
+		t.values[string(key)] = old
+		return 0, nil
+	})
+	return r, err
+}
+
+// DeletePrefix reports progress after each key.
+func (t *twin) DeletePrefix(ctx context.Context, prefix []byte, progress func(uint64) error) (deleted uint64, err error) {
+	for _, key := range t.keys(&client.Range{Prefix: prefix}) {
+		if _, err := t.Delete(ctx, []byte(key)); err != nil {
+			return deleted, err
+		}
+		deleted++
+		if err := progress(deleted); err != nil {
+			return deleted, err
+		}
+	}
+	return deleted, nil
 }
 
 func (t *twin) Table() *ring.Table {

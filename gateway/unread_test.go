@@ -73,7 +73,7 @@ func TestStalledBodiesAreCut(t *testing.T) {
 		{"POST /v1/kv/k?incr=1", "", 400},
 		{"PUT /v1/kv/k", "Sec-Fetch-Site: cross-site\r\n", 403},
 		{"PUT http://other.example/v1/kv/k", "", 421},
-		{"PATCH /v1/kv/k", "", 405},
+		{"TRACE /v1/kv/k", "", 405},
 		{"OPTIONS /v1/kv/k", "", 204},
 		{"GET /v1/cluster", "", 200},
 		{"GET /livez", "", 200},

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/kringdb/kring/node/replica"
@@ -35,6 +36,9 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 	}
 	if req.Op == kringv1.Op_OP_TRANSACT && n.level() < ring.TransactionLevel {
 		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and transactions need %d", n.cfg.ID, n.level(), ring.TransactionLevel)
+	}
+	if req.Op == kringv1.Op_OP_TOUCH && n.level() < ring.TouchLevel {
+		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and a touch needs %d", n.cfg.ID, n.level(), ring.TouchLevel)
 	}
 	if stores(req) && n.cfg.Store.Full() {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works",
@@ -109,7 +113,7 @@ func (n *Node) ask(b *frameWork) {
 	}
 	n.reads.Add(uint64(len(b.reads)))
 	n.writes.Add(uint64(len(b.proposals)))
-	n.lookAhead(b.proposals)
+	b.proposals = n.lookAhead(b.proposals)
 	n.engine.do(func(t replica.Time, core *replica.Core) {
 		for i := range b.reads {
 			core.Step(t, &b.reads[i])
@@ -136,13 +140,16 @@ func (n *Node) ask(b *frameWork) {
 
 // lookAhead reads the state that the protocol needs to judge proposals, so that the protocol does not read the disk
 // under its lock. The protocol uses this state only if nothing was applied to the partition in between.
-func (n *Node) lookAhead(proposals []*replica.Propose) {
+//
+// A small request can make the node read a large value. So these values count as bytes in flight. lookAhead refuses
+// proposals above the limit, and returns the others.
+func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 	wanted := false
 	for _, p := range proposals {
 		wanted = wanted || looksAhead(p)
 	}
 	if !wanted {
-		return
+		return proposals
 	}
 	n.engine.mu.Lock()
 	for _, p := range proposals {
@@ -154,29 +161,45 @@ func (n *Node) lookAhead(proposals []*replica.Propose) {
 		}
 	}
 	n.engine.mu.Unlock()
-	disk := diskReader{n.cfg.Store}
-	for _, p := range proposals {
+	return slices.DeleteFunc(proposals, func(p *replica.Propose) bool {
 		if p.Ahead == nil {
-			continue
+			return false
 		}
-		var err error
-		switch {
-		case len(p.Checks) > 0:
-			p.Ahead.States, err = disk.states(p.Partition, p.Checks)
-		case p.Judged():
-			p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.Increment)
-		}
-		if i := p.Entry.Idempotency; i != nil && err == nil {
-			var kept replica.Kept
-			var ok bool
-			if kept, ok, err = disk.Kept(p.Partition, i.Key); ok {
-				p.Ahead.Kept = &kept
-			}
-		}
-		if err != nil {
+		if err := n.readAhead(p); err != nil {
 			p.Ahead = nil // the protocol reads again and returns the error
+			return false
 		}
+		if !p.NeedsValue() {
+			return false
+		}
+		r := p.Token.(*request)
+		refusal := n.charge(r, len(p.Ahead.State.Value))
+		if refusal != nil {
+			p.Ahead = nil
+			fillRefusal(&r.response, refusal)
+			r.sink.respond(r)
+		}
+		return refusal != nil
+	})
+}
+
+// readAhead fills p.Ahead from the store.
+func (n *Node) readAhead(p *replica.Propose) (err error) {
+	disk := diskReader{n.cfg.Store}
+	switch {
+	case len(p.Checks) > 0:
+		p.Ahead.States, err = disk.states(p.Partition, p.Checks)
+	case p.Judged():
+		p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.NeedsValue())
 	}
+	if err != nil || p.Entry.Idempotency == nil {
+		return err
+	}
+	kept, ok, err := disk.Kept(p.Partition, p.Entry.Idempotency.Key)
+	if ok {
+		p.Ahead.Kept = &kept
+	}
+	return err
 }
 
 func looksAhead(p *replica.Propose) bool { return p.Judged() || p.Entry.Idempotency != nil }

@@ -88,6 +88,10 @@ func fill(resp *kringv1.Response, a *replica.Answer) {
 		resp.Code, resp.Message = kverr.IdempotencyMismatch, "the idempotency key was used for another request"
 	case replica.NotANumber:
 		resp.Code, resp.Message = kverr.NotANumber, "the value is not a decimal number of 64 bits, or would not be one after the increment"
+	case replica.NotFound:
+		resp.Code = kverr.NotFound
+	case replica.Invalid:
+		resp.Code = kverr.BadRequest
 	case replica.TooLate:
 		resp.Code = kverr.Deadline
 	case replica.Failed:
@@ -124,7 +128,8 @@ func fillError(resp *kringv1.Response, err error) {
 }
 
 func isMutation(op kringv1.Op) bool {
-	return op == kringv1.Op_OP_PUT || op == kringv1.Op_OP_DELETE || op == kringv1.Op_OP_INCREMENT || op == kringv1.Op_OP_TRANSACT
+	return op == kringv1.Op_OP_PUT || op == kringv1.Op_OP_DELETE || op == kringv1.Op_OP_INCREMENT || op == kringv1.Op_OP_TOUCH ||
+		op == kringv1.Op_OP_TRANSACT
 }
 
 // check returns an error for a request that no node would serve.
@@ -142,7 +147,7 @@ func (r *request) check(req *kringv1.Request, partitions uint32) *kverr.Error {
 	switch req.Op {
 	case kringv1.Op_OP_GET, kringv1.Op_OP_HEAD:
 		return nil
-	case kringv1.Op_OP_PUT, kringv1.Op_OP_DELETE, kringv1.Op_OP_INCREMENT:
+	case kringv1.Op_OP_PUT, kringv1.Op_OP_DELETE, kringv1.Op_OP_INCREMENT, kringv1.Op_OP_TOUCH:
 		return r.checkMutation(req)
 	case kringv1.Op_OP_TRANSACT:
 		return r.checkTransaction(req, partitions)
@@ -157,6 +162,8 @@ func (r *request) checkMutation(req *kringv1.Request) *kverr.Error {
 		return kverr.New(kverr.BadRequest, "a mutation carries a request id of 16 bytes")
 	case req.Op == kringv1.Op_OP_INCREMENT && (len(req.Value) != 0 || req.Attributes != nil):
 		return kverr.New(kverr.BadRequest, "an increment carries no value or attributes")
+	case req.Op == kringv1.Op_OP_TOUCH && (len(req.Value) != 0 || req.Attributes != nil):
+		return kverr.New(kverr.BadRequest, "a touch carries no value or attributes")
 	case req.Op == kringv1.Op_OP_DELETE && req.TtlMillis != 0:
 		return kverr.New(kverr.BadRequest, "a delete carries no time to live")
 	case len(req.IdempotencyKey) == 0 && len(req.IdempotencyHash) != 0:
@@ -214,6 +221,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		KnownCommitted: req.KnownCommitted,
 		Increment:      req.Op == kringv1.Op_OP_INCREMENT,
 		Delta:          req.Increment,
+		Touch:          req.Op == kringv1.Op_OP_TOUCH,
 		TTLMillis:      req.TtlMillis,
 
 		Checks: checks,

@@ -62,14 +62,18 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		fillError(resp, failure)
 		return nil, kverr.ToGRPC(kverr.New(resp.Code, resp.Message))
 	}
-	refused, failure := n.mayAnswer(ctx, req, at)
+	refused, committed, failure := n.mayAnswer(ctx, req, at)
 	if failure != nil {
 		return nil, kverr.ToGRPC(failure)
 	}
 	if len(refused) > 0 {
 		return &kringv1.ScanResponse{Refused: refused}, nil
 	}
-	return scanResponse(&found, req.GetValues()), nil
+	resp := scanResponse(&found, req.GetValues())
+	if req.GetWantCommitted() {
+		resp.Committed = committed
+	}
+	return resp, nil
 }
 
 func rangeOf(req *kringv1.ScanRequest) store.ScanRange {
@@ -126,10 +130,11 @@ func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
 }
 
 // mayAnswer asks the protocol whether this node may answer for each partition from data that was read at a time or
-// later. If a lease has expired, the answer waits until the other replicas have confirmed the epoch.
+// later. If a lease has expired, the answer waits until the other replicas have confirmed the epoch. If no
+// partition is refused, committed has the commit point of each.
 func (n *Node) mayAnswer(
 	ctx context.Context, req *kringv1.ScanRequest, at replica.Time,
-) ([]*kringv1.ScanResponse_Refusal, error) {
+) (refused []*kringv1.ScanResponse_Refusal, committed []uint64, err error) {
 	patience := scanPatience
 	if millis := req.GetTimeoutMillis(); millis > 0 {
 		patience = min(patience, time.Duration(millis)*time.Millisecond)
@@ -153,6 +158,7 @@ func (n *Node) mayAnswer(
 	for i := range reads {
 		switch reads[i].Result {
 		case replica.ReadAllowed:
+			requests[i].response.Committed = reads[i].Committed
 			wait.respond(nil)
 		case replica.ReadRefused:
 			requests[i].finish(&reads[i].Answer)
@@ -162,17 +168,18 @@ func (n *Node) mayAnswer(
 	select {
 	case <-wait.done:
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, nil, ctx.Err()
 	}
-	var refused []*kringv1.ScanResponse_Refusal
+	committed = make([]uint64, len(requests))
 	for i := range requests {
+		committed[i] = requests[i].response.Committed
 		if requests[i].response.Code != 0 {
 			refused = append(refused, &kringv1.ScanResponse_Refusal{
 				Partition: req.GetPartitions()[i].GetId(), Answer: &requests[i].response,
 			})
 		}
 	}
-	return refused, nil
+	return refused, committed, nil
 }
 
 // scanWait is the sink of a scan's requests. done is closed when all are answered.

@@ -91,7 +91,7 @@ func (r *request) addPart(part *kringv1.Request_Part) *kverr.Error {
 // stores reports whether a request may take more space on the disk.
 func stores(req *kringv1.Request) bool {
 	switch req.Op {
-	case kringv1.Op_OP_PUT, kringv1.Op_OP_INCREMENT:
+	case kringv1.Op_OP_PUT, kringv1.Op_OP_INCREMENT, kringv1.Op_OP_TOUCH:
 		return true
 	case kringv1.Op_OP_TRANSACT:
 		for _, part := range req.Parts {

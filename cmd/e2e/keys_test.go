@@ -226,7 +226,7 @@ func testWrongMethods(t *testing.T, f *fixture) {
 		"/v1/kv-base64/eA": {http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodPost},
 		"/v1/cluster":      {http.MethodGet},
 	} {
-		for _, method := range []string{http.MethodPatch, http.MethodPost} {
+		for _, method := range []string{http.MethodTrace, http.MethodPost} {
 			if slices.Contains(allowed, method) {
 				continue
 			}

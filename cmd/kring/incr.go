@@ -2,18 +2,20 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/internal/parse"
 )
 
-const incrHelp = `Add DELTA to the number under KEY, and print the result. DELTA defaults to 1. An absent KEY counts as 0. The expiry of
-KEY does not change. The command fails if the value is not an integer of 64 bits, or if the result would not fit.
+const incrHelp = `Add DELTA to the number under KEY, and print the result. DELTA defaults to 1. An absent KEY counts as 0. The command
+fails if the value is not an integer of 64 bits, or if the result would not fit. With --ttl, a new KEY expires after
+that time. An existing KEY keeps its expiry.
 
 Concurrent increments are all counted. With --if-version, the command changes KEY only if it has that version
 (otherwise the exit code is 4); 0 means that KEY must not exist. With --idempotency-key, repeats of the same command
@@ -21,14 +23,13 @@ within 10 minutes are applied exactly once: after exit code 5, run it again with
 
 const incrExamples = `  kring incr visits
   kring incr stock/apples -3
+  kring incr calls/ann --ttl 60s       starts again at 1 after a minute
   kring incr balance/ann 250 --idempotency-key "$(uuidgen)"`
 
 func newIncr() *cobra.Command {
 	var (
-		flags    clientFlags
-		keys     keyFlags
-		mutation mutationFlags
-		format   string
+		flags mutationFlags
+		ttl   time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:     "incr KEY [DELTA]",
@@ -37,40 +38,26 @@ func newIncr() *cobra.Command {
 		Example: incrExamples,
 		Args:    arguments(1, 2, "KEY and DELTA"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
-			key, err := keys.key(args[0])
-			if err != nil {
-				return err
-			}
-			delta, err := deltaOf(args[1:])
-			if err != nil {
-				return err
-			}
-			m, err := mutation.mutation(cmd)
-			if err != nil {
-				return err
-			}
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
-				number, answer, err := c.Incr(ctx, key, delta, m)
-				if err != nil {
-					return err
+			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
+				if err := checkTTL(cmd, ttl); err != nil {
+					return nil, err
 				}
-				if format == output.JSON {
+				delta, err := deltaOf(args[1:])
+				if err != nil {
+					return nil, err
+				}
+				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
+					number, answer, err := c.Incr(ctx, key, delta, ttl, m)
 					object := mutationObject(key, &answer)
 					object["number"] = number
-					return output.Write(cmd.OutOrStdout(), object)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), number)
-				return err
+					return strconv.FormatInt(number, 10), object, err
+				}, nil
 			})
 		},
 	}
-	flags.register(cmd)
-	keys.register(cmd)
-	outputFlag(cmd, &format)
-	mutation.register(cmd, "add only if KEY is at this version; 0: only if absent")
+	flags.register(cmd, "add only if KEY is at this version; 0: only if absent")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "a new KEY expires after this time, such as 60s")
+	config.CommandLineOnly(cmd.Flags().Lookup("ttl"))
 	return cmd
 }
 

@@ -104,7 +104,7 @@ func newRoot() *cobra.Command {
 		}
 	}
 	add(groupRun, newDev(), newCoordinator(), newNode(), newGateway())
-	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTxn(), newLs(), newExport(), newImport(), newBenchCommand())
+	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newExport(), newImport(), newBenchCommand())
 	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
 		newProbe())
 	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),

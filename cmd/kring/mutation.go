@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,11 +16,55 @@ import (
 
 // mutationFlags are the flags of every command that changes a key.
 type mutationFlags struct {
+	client         clientFlags
+	keys           keyFlags
+	format         string
 	ifVersion      uint64
 	idempotencyKey string
 }
 
+// keyChange sends one change. It returns the result in both formats: as a line of text, and as a JSON object.
+type keyChange func(ctx context.Context, c *rest.Client) (text string, object map[string]any, err error)
+
+// run is the frame of a command that changes a key. prepare checks the command's own arguments. It runs before --timeout
+// begins, because it may wait for standard input.
+func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(key []byte, m rest.Mutation) (keyChange, error)) error {
+	if err := output.Check(f.format, output.Table, output.JSON); err != nil {
+		return exit.With(exit.Usage, err)
+	}
+	key, err := f.keys.key(argument)
+	if err != nil {
+		return err
+	}
+	m, err := f.mutation(cmd)
+	if err != nil {
+		return err
+	}
+	change, err := prepare(key, m)
+	if err != nil {
+		return err
+	}
+	return f.client.call(cmd, func(ctx context.Context, c *rest.Client) error {
+		text, object, err := change(ctx, c)
+		if err != nil {
+			return err
+		}
+		return f.print(cmd, text, object)
+	})
+}
+
+func (f *mutationFlags) print(cmd *cobra.Command, text string, object map[string]any) error {
+	if f.format == output.JSON {
+		return output.Write(cmd.OutOrStdout(), object)
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), output.Escape(text))
+	return err
+}
+
 func (f *mutationFlags) register(cmd *cobra.Command, ifVersion string) {
+	f.client.register(cmd)
+	f.keys.register(cmd)
+	outputFlag(cmd, &f.format)
 	cmd.Flags().Uint64Var(&f.ifVersion, "if-version", 0, ifVersion)
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")
 }
@@ -63,4 +110,20 @@ func before(a *rest.Answer) string {
 		return " (by an earlier run with this idempotency key)"
 	}
 	return ""
+}
+
+// withVersion adds the version of an answer to the text of a result.
+func withVersion(text string, a *rest.Answer) string {
+	if a.Version != "" {
+		text += ", version " + a.Version
+	}
+	return text + before(a)
+}
+
+// checkTTL checks the value of --ttl.
+func checkTTL(cmd *cobra.Command, ttl time.Duration) error {
+	if cmd.Flags().Changed("ttl") && ttl < time.Millisecond {
+		return exit.Usagef("--ttl %s: give 1ms or more; without --ttl the value stays", ttl)
+	}
+	return nil
 }

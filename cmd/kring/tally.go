@@ -9,11 +9,12 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-// tally shows on standard error how far an export or import has come: as one line that changes on a terminal, otherwise
+// tally shows on standard error how far work on many keys has come: as one line that changes on a terminal, otherwise
 // as lines from time to time.
 type tally struct {
 	w        io.Writer
 	terminal bool
+	keysOnly bool  // the bytes are not known
 	total    int64 // bytes; 0: not known
 	skipped  int64 // of total, by an earlier run
 	began    time.Time
@@ -49,6 +50,9 @@ func (t *tally) add(keys uint64, bytes int64) {
 
 func (t *tally) text(now time.Time) string {
 	seconds := max(now.Sub(t.began).Seconds(), 0.001)
+	if t.keysOnly {
+		return fmt.Sprintf("%d keys, %.0f keys/s", t.keys, float64(t.keys)/seconds)
+	}
 	text := fmt.Sprintf("%d keys, %s, %.0f keys/s", t.keys, output.Size(uint64(t.bytes)), float64(t.keys)/seconds)
 	if t.total > 0 && t.bytes > t.skipped {
 		share := float64(t.bytes) / float64(t.total)
@@ -58,11 +62,16 @@ func (t *tally) text(now time.Time) string {
 	return text
 }
 
-// end shows the result, unless the work has failed.
-func (t *tally) end(err error) {
+// erase removes the line from a terminal.
+func (t *tally) erase() {
 	if t.terminal {
 		fmt.Fprint(t.w, "\r\x1b[K")
 	}
+}
+
+// end shows the result, unless the work has failed.
+func (t *tally) end(err error) {
+	t.erase()
 	if err == nil {
 		t.total = 0
 		fmt.Fprintln(t.w, t.text(time.Now()))

@@ -52,6 +52,7 @@ func isCompletion(cmd *cobra.Command) bool { return strings.HasPrefix(cmd.Name()
 // otherNames maps the names of commands in other stores to those of kring.
 var otherNames = map[string]string{
 	"set": "put", "store": "put", "write": "put", "rm": "del", "unset": "del", "erase": "del", "read": "get", "cat": "get", "fetch": "get",
+	"expire": "touch", "persist": "touch",
 	"inc": "incr", "scan": "ls", "dir": "ls", "find": "ls", "increment": "incr", "nodes": "members", "health": "status", "info": "status", "up": "dev", "server": "dev",
 }
 

@@ -10,12 +10,19 @@ import (
 // BatchPath takes many operations in one request.
 const BatchPath = "/v1/batch"
 
+// NoTTL is the TTL with which a touch makes a key permanent.
+const NoTTL = "none"
+
 // BatchLine is one line of a request to BatchPath. The lines of a listing with values are valid, too: each stores its
 // key again.
 type BatchLine struct {
-	Op        string `json:"op,omitempty"` // put (the default), get, delete, incr, or in a transaction check
+	Op        string `json:"op,omitempty"` // put (the default), get, delete, incr, touch, delete_prefix, or in a transaction check
 	Key       string `json:"key,omitempty"`
 	KeyBase64 string `json:"key_base64,omitempty"`
+
+	// Of delete_prefix, in place of the key.
+	Prefix       string `json:"prefix,omitempty"`
+	PrefixBase64 string `json:"prefix_base64,omitempty"`
 
 	// Of put. A value that is not a JSON string is stored as its JSON text.
 	Value           json.RawMessage   `json:"value,omitempty"`
@@ -24,12 +31,12 @@ type BatchLine struct {
 	ContentEncoding string            `json:"content_encoding,omitempty"`
 	Meta            map[string]string `json:"meta,omitempty"`
 	MetaBase64      map[string]string `json:"meta_base64,omitempty"` // values that are not UTF-8
-	TTL             json.RawMessage   `json:"ttl,omitempty"`         // "30s", or seconds
+	TTL             json.RawMessage   `json:"ttl,omitempty"`         // "30s", or seconds; also of incr and touch
 	Expires         *time.Time        `json:"expires,omitempty"`
 
 	By *int64 `json:"by,omitempty"` // of incr; 1 unless given
 
-	// Conditions of all but get.
+	// Conditions of all but get and delete_prefix.
 	IfVersion *uint64 `json:"if_version,omitempty"` // 0: the key must not exist
 	IfExists  bool    `json:"if_exists,omitempty"`
 	IfAbsent  bool    `json:"if_absent,omitempty"`
@@ -47,9 +54,10 @@ type BatchLine struct {
 type BatchAnswer struct {
 	Line uint64 `json:"line"`
 	*Key
-	Version  uint64 `json:"version,omitempty"` // also of a key that did not meet a condition
-	Number   *int64 `json:"number,omitempty"`  // of incr
-	Replayed bool   `json:"replayed,omitempty"`
+	Version  uint64  `json:"version,omitempty"` // also of a key that did not meet a condition
+	Number   *int64  `json:"number,omitempty"`  // of incr
+	Deleted  *uint64 `json:"deleted,omitempty"` // of delete_prefix
+	Replayed bool    `json:"replayed,omitempty"`
 
 	Error     string        `json:"error,omitempty"`
 	Code      string        `json:"code,omitempty"`

@@ -14,6 +14,7 @@ import (
 type Task[R any] struct {
 	Key   string // tasks with the same key run one after another
 	Bytes int64  // what the task keeps in memory until its result is delivered
+	Alone bool   // the task runs after all earlier tasks, and before all later ones
 	Run   func(ctx context.Context) R
 }
 
@@ -52,6 +53,9 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 		newest := map[string]chan struct{}{} // by key: closed when the newest task is done
 		for task := range tasks {
 			s := &started[R]{done: make(chan struct{}), weight: min(max(task.Bytes, least), least*int64(limit.Tasks))}
+			if task.Alone {
+				s.weight = least * int64(limit.Tasks)
+			}
 			if room.Acquire(ctx, s.weight) != nil {
 				return
 			}

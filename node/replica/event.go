@@ -42,6 +42,9 @@ type Propose struct {
 	// OpPut without a value. An existing key keeps its attributes.
 	Increment bool
 	Delta     int64
+	// Touch logs the key's current value and attributes again, with the expiry of TTLMillis or without any. Entry must be
+	// an OpPut without a value.
+	Touch bool
 	// TTLMillis is the time until the key expires. If it is 0, Entry.Attributes has the expiry. With Increment, it
 	// applies only to a new key.
 	TTLMillis uint64
@@ -60,11 +63,14 @@ type Check struct {
 
 // Judged reports whether the outcome of the proposal depends on the key's state.
 func (ev *Propose) Judged() bool {
-	return ev.Condition != nil || ev.Increment || ev.Entry.WantExisted || ev.Entry.Op == entry.OpDelete || len(ev.Checks) > 0
+	return ev.Condition != nil || ev.NeedsValue() || ev.Entry.WantExisted || ev.Entry.Op == entry.OpDelete || len(ev.Checks) > 0
 }
 
+// NeedsValue reports whether the proposal's entry is made from the key's current value.
+func (ev *Propose) NeedsValue() bool { return ev.Increment || ev.Touch }
+
 // Ahead is what the caller has read for a proposal, so that Step need not read the disk. The caller first gets the mark
-// from AppliedMark. If the proposal is Judged, it then reads the key, with the value for an increment. It also reads
+// from AppliedMark. If the proposal is Judged, it then reads the key, with the value if NeedsValue. It also reads
 // the idempotency key, if there is one. The core uses Ahead only if nothing was applied to the partition since the
 // mark.
 type Ahead struct {
@@ -262,6 +268,8 @@ const (
 	Conflict                    // a request with the same idempotency key is in progress; nothing was logged
 	IdempotencyMismatch         // the idempotency key was used for another request; nothing was logged
 	NotANumber                  // increment of a value that is no number, or beyond an int64; nothing was logged
+	NotFound                    // touch of a key that does not exist; nothing was logged
+	Invalid                     // touch of a key whose attributes have no room for an expiry; nothing was logged
 )
 
 // Answer ends a request.

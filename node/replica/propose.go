@@ -115,19 +115,23 @@ func (c *Core) judge(p *partition, ev *Propose) (done bool, err error) {
 	if ev.Ahead.usable(p) {
 		read = &ev.Ahead.State
 	}
-	s, pending, err := c.current(p, ev.Entry.Key, read, ev.Increment)
+	s, pending, err := c.current(p, ev.Entry.Key, read, ev.NeedsValue())
 	if err != nil {
 		return false, err
 	}
 	ev.Entry.Existed = s.Exists
 	refused := Answer{Token: ev.Token, Version: s.Version, Existed: s.Exists}
 	switch {
+	case ev.Touch && !s.Exists:
+		refused.Verdict = NotFound
 	case !ev.Condition.Holds(s.Version, s.Exists):
 		refused.Verdict = PreconditionFailed
 	case ev.Entry.Op == entry.OpDelete && !s.Exists && ev.Entry.Idempotency == nil:
 		refused.Verdict = OK
 	case ev.Increment && !ev.increment(&s):
 		refused.Verdict = NotANumber
+	case ev.Touch && !ev.touch(&s):
+		refused.Verdict, refused.Reason = Invalid, "the key's attributes leave no room for an expiry: store it again with fewer"
 	default:
 		return false, nil
 	}
@@ -184,6 +188,15 @@ func (ev *Propose) increment(s *State) bool {
 	}
 	ev.Entry.Value, ev.Entry.IsNumber = strconv.AppendInt(nil, sum, 10), true
 	return true
+}
+
+// touch turns ev into an ordinary put of s's value, so that readers of the log need no earlier state. It returns false if
+// the attributes would become too large.
+func (ev *Propose) touch(s *State) bool {
+	e := ev.Entry
+	e.Value, e.Attributes = s.Value, s.Attributes
+	e.Attributes.ExpiresMillis = ev.TTLMillis // propose replaces the duration with a time
+	return e.Attributes.EncodedBytes() <= entry.MaxAttributeBytes
 }
 
 func parseNumber(b []byte) (int64, error) {

@@ -125,7 +125,8 @@ func IfVersion(v uint64) Option {
 func WithAttributes(a Attributes) Option { return func(o *options) { o.attributes = a } }
 
 // TTL makes a value that Put writes expire after d, by the primary's clock. After that, the key is absent. d is rounded
-// up to a millisecond and must not be negative; 0 sets no TTL. TTL overrides Attributes.Expires.
+// up to a millisecond and must not be negative; 0 sets no TTL. TTL overrides Attributes.Expires. With Incr, it applies
+// only if the key is new.
 func TTL(d time.Duration) Option { return func(o *options) { o.ttl = d } }
 
 // IdempotencyKey is Once with a hash from the caller. It is for callers that know better than the client which calls
@@ -149,7 +150,7 @@ type Location = ring.Location
 
 // Stats holds counters since Open, and current values, for metrics.
 type Stats struct {
-	Requests       uint64 // finished calls of Get, Head, Put, Delete, Incr
+	Requests       uint64 // finished calls of Get, Head, Put, Delete, Incr, Touch
 	Attempts       uint64 // sent to nodes
 	Withdrawn      uint64 // of Attempts: withdrawn because the partition map named another primary
 	MasterRequests uint64 // requests for which the client asked the coordinators for the primary

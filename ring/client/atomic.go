@@ -31,9 +31,8 @@ func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResu
 	if err := q.addParts(ops); err != nil {
 		return nil, err
 	}
-	if level := c.watcher.Table().Settings.Level; level < ring.TransactionLevel {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "transactions need cluster level %d, and this cluster has level %d: once all members "+
-			"run this release, run 'kring level raise'", ring.TransactionLevel, level)
+	if err := c.requireLevel(ring.TransactionLevel, "transactions"); err != nil {
+		return nil, err
 	}
 	q.apply(opts)
 	if q.condition != nil || q.wantExisted {
@@ -125,6 +124,10 @@ func partOf(op *Op) (*kringv1.Request_Part, error) {
 		if part.GetCondition() == nil {
 			return nil, kverr.New(kverr.BadRequest, "a check needs a condition, such as the version that the key must have")
 		}
+	case OpTouch:
+		return nil, kverr.New(kverr.BadRequest, "a transaction does not touch: put the value with its new TTL")
+	case OpDeletePrefix:
+		return nil, kverr.New(kverr.BadRequest, "a transaction does not delete a prefix: name each key")
 	default:
 		return nil, kverr.New(kverr.BadRequest, "a transaction does not increment: read the number, then put the sum on the condition that the version is the same")
 	}

@@ -16,7 +16,9 @@ const (
 	OpGet
 	OpDelete
 	OpIncr
-	OpCheck // of Atomic only: changes nothing, but its condition must hold
+	OpCheck        // of Atomic only: changes nothing, but its condition must hold
+	OpTouch        // of Batch only: the option TTL has the new TTL; without it, the key never expires
+	OpDeletePrefix // of Batch only: Key is the prefix; it runs after all earlier operations, and before all later ones
 )
 
 // Op is one operation of Batch or Atomic.
@@ -31,7 +33,7 @@ type Op struct {
 // OpResult is the result of one Op.
 type OpResult struct {
 	Value        // of OpGet; the others set only Value.Result
-	Number int64 // of OpIncr
+	Number int64 // of OpIncr: the sum; of OpDeletePrefix: the deleted keys
 	Err    error
 }
 
@@ -46,7 +48,7 @@ func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 		for i := range ops {
 			op := &ops[i]
 			if !yield(inorder.Task[OpResult]{
-				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)),
+				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)), Alone: op.Kind == OpDeletePrefix,
 				Run: func(ctx context.Context) OpResult { return c.run(ctx, op) },
 			}) {
 				return
@@ -71,6 +73,14 @@ func (c *Client) run(ctx context.Context, op *Op) (r OpResult) {
 		r.Result, r.Err = c.Delete(ctx, op.Key, op.Options...)
 	case OpIncr:
 		r.Number, r.Result, r.Err = c.Incr(ctx, op.Key, op.Delta, op.Options...)
+	case OpTouch:
+		r.Result, r.Err = c.Touch(ctx, op.Key, AskedBy(op.Options...).TTL, op.Options...)
+	case OpDeletePrefix:
+		if len(op.Options) > 0 {
+			return OpResult{Err: kverr.New(kverr.BadRequest, "the deletion of a prefix takes no options")}
+		}
+		deleted, err := c.DeletePrefix(ctx, op.Key, nil)
+		r.Number, r.Err = int64(deleted), err
 	case OpCheck:
 		r.Err = kverr.New(kverr.BadRequest, "a batch has no checks: use Atomic")
 	default:

@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// call is one Get, Head, Put, Delete or Incr with all its attempts.
+// call is one Get, Head, Put, Delete, Incr, Touch or Atomic with all its attempts.
 type call struct {
 	op              kringv1.Op
 	key, value      []byte

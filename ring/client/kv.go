@@ -7,6 +7,8 @@ import (
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 )
 
 // Get returns key's value, or kverr.NotFound if there is none. The caller owns the returned memory.
@@ -33,14 +35,41 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...Option) (Result
 	return c.mutate(ctx, kringv1.Op_OP_DELETE, key, nil, opts)
 }
 
-// Incr adds delta to the decimal number that key's value holds, and returns the sum. An absent key counts as 0. The key
-// keeps its TTL. Incr fails with kverr.NotANumber if the value or the sum is not a 64-bit number. Its other errors are
-// those of Put.
+// Incr adds delta to the decimal number that key's value holds, and returns the sum. An absent key counts as 0. An
+// existing key keeps its expiry. The option TTL applies only to a new key, and needs cluster level 4. Incr fails with
+// kverr.NotANumber if the value or the sum is not a 64-bit number. Its other errors are those of Put.
 func (c *Client) Incr(ctx context.Context, key []byte, delta int64, opts ...Option) (int64, Result, error) {
 	q := call{op: kringv1.Op_OP_INCREMENT, key: key, increment: delta, mutation: true}
 	q.apply(opts)
+	if q.ttl > 0 {
+		if err := c.requireLevel(ring.TouchLevel, "counters with a TTL"); err != nil {
+			return 0, Result{}, err
+		}
+	}
 	resp, err := c.do(ctx, &q)
 	return resp.GetNumber(), q.result(resp), err
+}
+
+// Touch makes key expire after ttl, counted from now. With a ttl of 0, the key never expires. The value and the other
+// attributes stay. The key gets a new version, as after a Put. If key is absent, Touch fails with kverr.NotFound, whatever
+// the condition is. Its other errors are those of Put. Touch needs cluster level 4.
+func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...Option) (Result, error) {
+	if err := c.requireLevel(ring.TouchLevel, "changes of a TTL"); err != nil {
+		return Result{}, err
+	}
+	q := call{op: kringv1.Op_OP_TOUCH, key: key, ttl: ttl, mutation: true}
+	q.apply(opts)
+	resp, err := c.do(ctx, &q)
+	return q.result(resp), err
+}
+
+// requireLevel returns an error if the cluster level is too low for some calls. calls names them, in the plural.
+func (c *Client) requireLevel(needed uint32, calls string) error {
+	if level := c.watcher.Table().Settings.Level; level < needed {
+		return kverr.Newf(kverr.UpgradeFirst, "%s need cluster level %d, and this cluster has level %d: once all members "+
+			"run this release, run 'kring level raise'", calls, needed, level)
+	}
+	return nil
 }
 
 func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Option) (Value, error) {
@@ -84,6 +113,9 @@ func (q *call) apply(opts []Option) {
 	q.unary, q.wantExisted = o.unary, o.wantExisted && q.mutation
 	if q.op == kringv1.Op_OP_PUT {
 		q.attributes, q.ttl = fromAttributes(&o.attributes), o.ttl
+	}
+	if q.op == kringv1.Op_OP_INCREMENT {
+		q.ttl = o.ttl
 	}
 	if q.mutation {
 		q.condition = fromCondition(&o.condition)

@@ -398,7 +398,7 @@ func TestIncrTTLAndIdempotencyKey(t *testing.T) {
 	})
 	c, _, _ := cluster(t, Config{}, h)
 	hash := make([]byte, 32)
-	number, res, err := c.Incr(t.Context(), []byte("k"), -5, IfVersion(3), IdempotencyKey("job-1", hash), TTL(time.Second))
+	number, res, err := c.Incr(t.Context(), []byte("k"), -5, IfVersion(3), IdempotencyKey("job-1", hash))
 	require.NoError(t, err)
 	require.EqualValues(t, -4, number)
 	require.True(t, res.Replayed)

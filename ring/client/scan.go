@@ -94,6 +94,9 @@ type scan struct {
 	count    atomic.Uint64 // of the partitions that have answered
 	sources  []*scanSource
 	loose    []ring.PartitionID // without a source
+	// began has, by partition, the commit point in the first answer for it; nil: not needed. It has no lock, so such
+	// a scan must not read ahead.
+	began []uint64
 
 	ahead context.Context // of reads of keys that are not needed yet; nil: there are none
 	reads sync.WaitGroup  // these reads
@@ -358,7 +361,7 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 	defer cancel()
 	req := &kringv1.ScanRequest{
 		Partitions: src.partitions, From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: s.limit, Count: s.counts,
-		TimeoutMillis: uint32(patience.Milliseconds()),
+		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil,
 	}
 	resp, err := src.node.client.Scan(ctx, req)
 	if err != nil {
@@ -375,6 +378,14 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 		return scanPart{err: &kverr.Error{
 			Code: a.GetCode(), Message: a.GetMessage(), RetryAfter: time.Duration(a.GetRetryAfterMillis()) * time.Millisecond,
 		}}
+	}
+	if s.began != nil {
+		if len(resp.GetCommitted()) != len(src.partitions) {
+			return scanPart{err: kverr.Newf(kverr.BadRequest, "node %s runs an older build, which cannot delete a prefix: upgrade it", src.node.id)}
+		}
+		for i, p := range src.partitions {
+			s.began[p.GetId()] = min(s.began[p.GetId()], resp.GetCommitted()[i])
+		}
 	}
 	s.count.Add(resp.GetCount())
 	return scanPart{items: resp.GetItems(), more: resp.GetMore()}

@@ -119,7 +119,12 @@ func (q *call) unknownError(last *kverr.Error) *kverr.Error {
 		e = kverr.Newf(kverr.OutcomeUnknown, "the request was sent %d times and its outcome is not known; the last time, to node %s: %s",
 			q.attempt, q.node, last.Error())
 	}
-	// Only the end of the context is wrapped: an error that says "nothing was written" would contradict this one.
+	return withContextEnd(e, last)
+}
+
+// withContextEnd makes e wrap the end of a context, if that caused last. It does not wrap last itself: an error that says
+// "nothing was written" would contradict an unknown outcome.
+func withContextEnd(e *kverr.Error, last error) *kverr.Error {
 	for _, ended := range []error{context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(last, ended) {
 			return e.Because(ended)

@@ -35,13 +35,19 @@ func Environment(flag string) string {
 	return EnvironmentPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
+const commandLineOnly = "kring-command-line-only"
+
+// CommandLineOnly makes Apply skip a flag. It is for flags that remove data, if another command has a flag of the same
+// name.
+func CommandLineOnly(f *pflag.Flag) { f.Annotations = map[string][]string{commandLineOnly: {"true"}} }
+
 // Apply sets the flags of cmd that the command line does not set, from the environment and the file. lookup reads the
 // environment, as os.LookupEnv does.
 func Apply(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	given := make(map[string]bool)
 	cmd.Flags().Visit(func(f *pflag.Flag) { given[f.Name] = true })
 	set := func(f *pflag.Flag, value, source string) error {
-		if given[f.Name] {
+		if given[f.Name] || f.Annotations[commandLineOnly] != nil {
 			return nil
 		}
 		given[f.Name] = true

@@ -2,6 +2,8 @@ package rest
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -9,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kringdb/kring/gateway/api"
 )
 
 // Answer is the result of a call for one key.
@@ -23,7 +27,7 @@ type Answer struct {
 	Body        io.ReadCloser
 }
 
-// Mutation holds the options that Put, Delete and Incr share. The zero value sets none.
+// Mutation holds the options that Put, Delete, Incr and Touch share. The zero value sets none.
 type Mutation struct {
 	IfVersion *uint64 // apply the mutation only at this version; 0: only if the key is absent
 	// IdempotencyKey identifies the mutation. Gateways apply it exactly once, even if it is sent repeatedly. Empty: no
@@ -80,11 +84,13 @@ func (c *Client) Delete(ctx context.Context, key []byte, m *Mutation) (Answer, e
 	return answer, err
 }
 
-// Incr adds delta to the number that key holds, and returns the sum.
-func (c *Client) Incr(ctx context.Context, key []byte, delta int64, m Mutation) (int64, Answer, error) {
-	answer, body, err := c.finish(ctx, Request{
-		Method: http.MethodPost, Path: KeyPath(key), Query: url.Values{"incr": {strconv.FormatInt(delta, 10)}}, Header: m.header(),
-	})
+// Incr adds delta to the number that key holds, and returns the sum. A new key expires after ttl, unless that is 0.
+func (c *Client) Incr(ctx context.Context, key []byte, delta int64, ttl time.Duration, m Mutation) (int64, Answer, error) {
+	query := url.Values{"incr": {strconv.FormatInt(delta, 10)}}
+	if ttl != 0 {
+		query.Set("ttl", ttl.String())
+	}
+	answer, body, err := c.finish(ctx, Request{Method: http.MethodPost, Path: KeyPath(key), Query: query, Header: m.header()})
 	if err != nil {
 		return 0, Answer{}, err
 	}
@@ -93,6 +99,54 @@ func (c *Client) Incr(ctx context.Context, key []byte, delta int64, m Mutation) 
 		return 0, answer, fmt.Errorf("the gateway answered %q and not a number: is it a Kring gateway?", body)
 	}
 	return number, answer, nil
+}
+
+// Touch makes key expire after ttl; 0: never.
+func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, m Mutation) (Answer, error) {
+	query := url.Values{"ttl": {api.NoTTL}}
+	if ttl != 0 {
+		query.Set("ttl", ttl.String())
+	}
+	answer, _, err := c.finish(ctx, Request{Method: http.MethodPatch, Path: KeyPath(key), Query: query, Header: m.header()})
+	return answer, explainMethod(err)
+}
+
+// DeletePrefix deletes the keys that begin with prefix, and returns their number. It calls progress with each number that
+// the gateway reports before the end.
+func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64)) (uint64, error) {
+	response, err := c.Do(ctx, Request{
+		Method: http.MethodDelete, Path: api.KeysPath, Query: url.Values{"prefix_base64": {Base64(prefix)}},
+		Header: http.Header{"Accept": {"application/x-ndjson"}},
+	})
+	if err != nil {
+		return 0, explainMethod(err)
+	}
+	defer response.Body.Close()
+	var line api.Deleted
+	for lines := json.NewDecoder(response.Body); ; progress(line.Deleted) {
+		switch err := lines.Decode(&line); {
+		case err != nil:
+			return line.Deleted, incomplete(fmt.Sprintf("the answer ended after %d keys, and a repeat deletes the rest: %v", line.Deleted, err))
+		case line.Error != "":
+			return line.Deleted, incomplete(line.Error)
+		case line.Complete:
+			return line.Deleted, nil
+		}
+	}
+}
+
+// incomplete is the error of a change that has happened in part.
+type incomplete string
+
+func (e incomplete) Error() string { return string(e) }
+func (e incomplete) Unwrap() error { return ErrOutcomeUnknown }
+
+// explainMethod explains the refusal of a gateway whose release lacks a method.
+func explainMethod(err error) error {
+	if p, ok := errors.AsType[*Problem](err); ok && p.Code == "method_not_allowed" {
+		p.Detail = "the gateway runs an older release without this call: upgrade it"
+	}
+	return err
 }
 
 // Get returns the value of key as Answer.Body, which the caller must close.

@@ -205,15 +205,15 @@ func TestAnIdempotentMutationIsTriedAtTheNextGateway(t *testing.T) {
 		require.NoError(t, err)
 	}))
 	defer two.Close()
-	number, answer, err := clientOf(t, one.URL, two.URL).Incr(t.Context(), []byte("k"), -3, Mutation{IdempotencyKey: "k1"})
+	number, answer, err := clientOf(t, one.URL, two.URL).Incr(t.Context(), []byte("k"), -3, 0, Mutation{IdempotencyKey: "k1"})
 	require.NoError(t, err)
 	require.EqualValues(t, 39, number)
 	require.True(t, answer.Replayed)
 	require.EqualValues(t, 1, first.Load())
 
-	_, _, err = clientOf(t, one.URL).Incr(t.Context(), []byte("k"), -3, Mutation{IdempotencyKey: "k1"})
+	_, _, err = clientOf(t, one.URL).Incr(t.Context(), []byte("k"), -3, 0, Mutation{IdempotencyKey: "k1"})
 	require.ErrorIs(t, err, ErrOutcomeUnknown, "nobody was left to say")
-	_, _, err = clientOf(t, closedAddress(t)).Incr(t.Context(), []byte("k"), -3, Mutation{IdempotencyKey: "k1"})
+	_, _, err = clientOf(t, closedAddress(t)).Incr(t.Context(), []byte("k"), -3, 0, Mutation{IdempotencyKey: "k1"})
 	require.ErrorIs(t, err, ErrUnreachable, "nothing was sent")
 }
 

@@ -31,6 +31,7 @@ const (
 	Op_OP_DELETE      Op = 4
 	Op_OP_INCREMENT   Op = 5 // add Request.increment to the number that the value holds in decimal; an absent key counts as 0
 	Op_OP_TRANSACT    Op = 6 // all of Request.parts, or none; only from cluster level 2 on
+	Op_OP_TOUCH       Op = 7 // store the present value again, with Request.ttl_millis; only from cluster level 4 on
 )
 
 // Enum value maps for Op.
@@ -43,6 +44,7 @@ var (
 		4: "OP_DELETE",
 		5: "OP_INCREMENT",
 		6: "OP_TRANSACT",
+		7: "OP_TOUCH",
 	}
 	Op_value = map[string]int32{
 		"OP_UNSPECIFIED": 0,
@@ -52,6 +54,7 @@ var (
 		"OP_DELETE":      4,
 		"OP_INCREMENT":   5,
 		"OP_TRANSACT":    6,
+		"OP_TOUCH":       7,
 	}
 )
 
@@ -186,9 +189,11 @@ type Request struct {
 	TimeoutMillis uint32                 `protobuf:"varint,12,opt,name=timeout_millis,json=timeoutMillis,proto3" json:"timeout_millis,omitempty"` // how long the sender will wait, from arrival
 	// Mutations: the partition's commit point that the sender knew before the first attempt; 0: unknown. If a node does
 	// not remember the request ID, this shows whether it can have forgotten the request.
-	KnownCommitted  uint64 `protobuf:"varint,13,opt,name=known_committed,json=knownCommitted,proto3" json:"known_committed,omitempty"`
-	Increment       int64  `protobuf:"varint,14,opt,name=increment,proto3" json:"increment,omitempty"`                                   // increment
-	TtlMillis       uint64 `protobuf:"varint,15,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`                  // put: expires so long after the primary's hybrid time; 0: see attributes. increment: keeps the key's
+	KnownCommitted uint64 `protobuf:"varint,13,opt,name=known_committed,json=knownCommitted,proto3" json:"known_committed,omitempty"`
+	Increment      int64  `protobuf:"varint,14,opt,name=increment,proto3" json:"increment,omitempty"` // increment
+	// The key expires after this time, by the primary's clock. put: with 0, see attributes. increment: applies only to a
+	// new key. touch: with 0, the key never expires.
+	TtlMillis       uint64 `protobuf:"varint,15,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`
 	IdempotencyKey  []byte `protobuf:"bytes,16,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`    // mutations: at most 255 bytes; the first answer is kept for 10 minutes. Absent: none
 	IdempotencyHash []byte `protobuf:"bytes,17,opt,name=idempotency_hash,json=idempotencyHash,proto3" json:"idempotency_hash,omitempty"` // of all that the caller asked for; 8 to 32 bytes with idempotency_key
 	// transact: 1 to 128 parts with different keys of one partition. Either all are gets, or none is. Request.key is the
@@ -508,7 +513,7 @@ type Response struct {
 	Committed        uint64                 `protobuf:"varint,11,opt,name=committed,proto3" json:"committed,omitempty"`                     // the partition's commit point, with every answer of its primary
 	Number           int64                  `protobuf:"varint,12,opt,name=number,proto3" json:"number,omitempty"`                           // increment: the new one
 	Replayed         bool                   `protobuf:"varint,13,opt,name=replayed,proto3" json:"replayed,omitempty"`                       // the answer is an earlier one, to the same idempotency key
-	TtlMillis        uint64                 `protobuf:"varint,14,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`    // get, head: what is left by the primary's hybrid time; 0: never expires
+	TtlMillis        uint64                 `protobuf:"varint,14,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`    // get, head: what is left by the primary's clock; 0: never expires
 	// OUTCOME_UNKNOWN to a repeat: the log no longer reaches back to the first attempt, so no primary can know whether
 	// that was applied. Another repeat is pointless.
 	Forgotten bool `protobuf:"varint,15,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
@@ -770,6 +775,7 @@ type ScanRequest struct {
 	// Only keys whose hash (xxhash64 of the whole key) lies between these two, both included. A last of 0 means no bound.
 	FirstHash     uint64 `protobuf:"varint,9,opt,name=first_hash,json=firstHash,proto3" json:"first_hash,omitempty"`
 	LastHash      uint64 `protobuf:"varint,10,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
+	WantCommitted bool   `protobuf:"varint,11,opt,name=want_committed,json=wantCommitted,proto3" json:"want_committed,omitempty"` // return ScanResponse.committed; only from cluster level 4 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -874,12 +880,20 @@ func (x *ScanRequest) GetLastHash() uint64 {
 	return 0
 }
 
+func (x *ScanRequest) GetWantCommitted() bool {
+	if x != nil {
+		return x.WantCommitted
+	}
+	return false
+}
+
 type ScanResponse struct {
 	state         protoimpl.MessageState  `protogen:"open.v1"`
 	Items         []*ScanResponse_Item    `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
-	More          bool                    `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`      // there are keys after the last item
-	Count         uint64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`    // with ScanRequest.count
-	Refused       []*ScanResponse_Refusal `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"` // if not empty, nothing else is set
+	More          bool                    `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`                  // there are keys after the last item
+	Count         uint64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`                // with ScanRequest.count
+	Refused       []*ScanResponse_Refusal `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`             // if not empty, nothing else is set
+	Committed     []uint64                `protobuf:"varint,5,rep,packed,name=committed,proto3" json:"committed,omitempty"` // the commit point of each of ScanRequest.partitions, in their order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -938,6 +952,13 @@ func (x *ScanResponse) GetCount() uint64 {
 func (x *ScanResponse) GetRefused() []*ScanResponse_Refusal {
 	if x != nil {
 		return x.Refused
+	}
+	return nil
+}
+
+func (x *ScanResponse) GetCommitted() []uint64 {
+	if x != nil {
+		return x.Committed
 	}
 	return nil
 }
@@ -1662,7 +1683,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xe6\x02\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\x8d\x03\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -1677,15 +1698,17 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"first_hash\x18\t \x01(\x04R\tfirstHash\x12\x1b\n" +
 	"\tlast_hash\x18\n" +
-	" \x01(\x04R\blastHash\x1a1\n" +
+	" \x01(\x04R\blastHash\x12%\n" +
+	"\x0ewant_committed\x18\v \x01(\bR\rwantCommitted\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\x9c\x03\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xba\x03\n" +
 	"\fScanResponse\x121\n" +
 	"\x05items\x18\x01 \x03(\v2\x1b.kring.v1.ScanResponse.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x128\n" +
-	"\arefused\x18\x04 \x03(\v2\x1e.kring.v1.ScanResponse.RefusalR\arefused\x1a\x9f\x01\n" +
+	"\arefused\x18\x04 \x03(\v2\x1e.kring.v1.ScanResponse.RefusalR\arefused\x12\x1c\n" +
+	"\tcommitted\x18\x05 \x03(\x04R\tcommitted\x1a\x9f\x01\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1f\n" +
@@ -1709,7 +1732,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12(\n" +
 	"\x10reads_per_second\x18\x03 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
-	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond*o\n" +
+	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond*}\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -1719,7 +1742,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x06OP_PUT\x10\x03\x12\r\n" +
 	"\tOP_DELETE\x10\x04\x12\x10\n" +
 	"\fOP_INCREMENT\x10\x05\x12\x0f\n" +
-	"\vOP_TRANSACT\x10\x062\xbf\x02\n" +
+	"\vOP_TRANSACT\x10\x06\x12\f\n" +
+	"\bOP_TOUCH\x10\a2\xbf\x02\n" +
 	"\vDataService\x12<\n" +
 	"\x05Batch\x12\x16.kring.v1.BatchRequest\x1a\x17.kring.v1.BatchResponse(\x010\x01\x12/\n" +
 	"\x06Single\x12\x11.kring.v1.Request\x1a\x12.kring.v1.Response\x12J\n" +

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+)
+
+const delHelp = `Delete KEY. It is no error if KEY does not exist. With --if-version, the command deletes KEY only if it has that
+version (otherwise the exit code is 4).
+
+With --prefix in place of KEY, the command deletes all keys that begin with the prefix, and prints their number.
+'kring ls PREFIX' shows them. Values that are written meanwhile survive. --timeout is then the longest time without
+progress. After exit code 5, run the command again to delete the rest.`
+
+func newDel() *cobra.Command {
+	var flags mutationFlags
+	var prefix string
+	cmd := &cobra.Command{
+		Use:     "del KEY",
+		Aliases: []string{"delete"},
+		Short:   "Delete a key, or all keys with a prefix",
+		Long:    delHelp,
+		Example: "  kring del greeting\n  kring del greeting --if-version 7\n  kring del --prefix cache/",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("prefix") {
+				return arguments(1, 1, "KEY")(cmd, args)
+			}
+			if len(args) > 0 {
+				return exit.Usagef("KEY and --prefix: give one of them")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return delPrefix(cmd, &flags, prefix)
+			}
+			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
+				if m.IfVersion != nil && *m.IfVersion == 0 {
+					return nil, exit.Usagef("--if-version 0 means absent: there would be nothing to remove")
+				}
+				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
+					answer, err := c.Delete(ctx, key, &m)
+					return "the key no longer exists" + before(&answer), mutationObject(key, &answer), err
+				}, nil
+			})
+		},
+	}
+	flags.register(cmd, "remove only at this version")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that begin with this")
+	config.CommandLineOnly(cmd.Flags().Lookup("prefix"))
+	return cmd
+}
+
+func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
+	switch err := output.Check(f.format, output.Table, output.JSON); {
+	case err != nil:
+		return exit.With(exit.Usage, err)
+	case argument == "":
+		return exit.Usagef("--prefix is empty and would select every key: give one, such as cache/")
+	case cmd.Flags().Changed("if-version") || cmd.Flags().Changed("idempotency-key"):
+		return exit.Usagef("--if-version and --idempotency-key are for a single KEY, not for --prefix")
+	}
+	prefix, err := f.keys.key(argument)
+	if err != nil {
+		return err
+	}
+	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		stalled := time.AfterFunc(f.client.timeout, func() { cancel(context.DeadlineExceeded) })
+		defer stalled.Stop()
+		shown := newTally(cmd.ErrOrStderr(), 0)
+		shown.keysOnly = true
+		deleted, err := c.DeletePrefix(ctx, prefix, func(deleted uint64) {
+			stalled.Reset(f.client.timeout)
+			shown.add(deleted-shown.keys, 0)
+		})
+		shown.erase()
+		if err != nil {
+			return err
+		}
+		text := fmt.Sprintf("deleted %d keys", deleted)
+		switch deleted {
+		case 0:
+			hintPattern(cmd.ErrOrStderr(), "--prefix", string(prefix))
+		case 1:
+			text = "deleted 1 key"
+		}
+		return f.print(cmd, text, map[string]any{"deleted": deleted})
+	})
+}

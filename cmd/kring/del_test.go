@@ -1,0 +1,52 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/await"
+)
+
+func TestTouchAndDelPrefix(t *testing.T) {
+	address := startCluster(t, 3, 4)
+	run := func(want int, line string) string {
+		t.Helper()
+		code, out, errs := kring(append(strings.Fields(line), "--addr="+address)...)
+		require.Equal(t, want, code, "%s: %s", line, errs)
+		return out + errs
+	}
+	await.Until(t, "the gateway knows the newest level", func() bool {
+		kring("level", "raise", "--addr", address)
+		code, _, _ := kring("touch", "a/1", "1h", "--addr", address)
+		return code == exit.NotFound
+	})
+	run(exit.OK, "incr a/1 --ttl 1h")
+	require.Contains(t, run(exit.OK, "ls -o json"), "expires")
+	require.Contains(t, run(exit.OK, "touch a/1 --ttl 2h"), "expires in 2h0m0s, version ")
+	run(exit.PreconditionFailed, "touch a/1 1h --if-version 999")
+	run(exit.OK, "touch a/1 none")
+
+	// These variables are meant for put and import.
+	t.Setenv("KRING_TTL", "1h")
+	t.Setenv("KRING_PREFIX", "a/")
+	run(exit.OK, "incr a/2")
+	run(exit.OK, "del other")
+	require.NotContains(t, run(exit.OK, "ls -o json"), "expires")
+	for _, line := range []string{"del", "del --prefix=", "del a/1 --prefix a/", "del --prefix a/ --if-version 1", "touch a/1 0"} {
+		run(exit.Usage, line)
+	}
+	require.Contains(t, run(exit.OK, "del --prefix a/*"), "leave out the *")
+	require.Equal(t, "deleted 2 keys\n", run(exit.OK, "del --prefix a/"))
+}
+
+func TestDelPrefixWithoutLastLine(t *testing.T) {
+	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, `{"deleted":256}`) })
+	code, _, errs := kring("del", "--prefix", "a/", "--addr", address)
+	require.Equal(t, exit.OutcomeUnknown, code)
+	require.Contains(t, errs, "after 256 keys")
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/parse"
+)
+
+const touchHelp = `Make KEY expire after TTL, counted from now, without sending its value. TTL is a duration such as 30s, 5m or 1d. With
+none, KEY never expires. KEY gets a new version, which the command prints. If KEY does not exist, the exit code is 3.
+
+With --if-version, the command changes KEY only if it has that version (otherwise the exit code is 4).`
+
+const touchExamples = `  kring touch session/9 30m
+  kring touch session/9 none               keep it permanently
+  kring touch lock 10s --if-version 7      only if the lock is still yours`
+
+func newTouch() *cobra.Command {
+	var flags mutationFlags
+	var ttlText string
+	cmd := &cobra.Command{
+		Use:     "touch KEY TTL",
+		Short:   "Change when a key expires",
+		Long:    touchHelp,
+		Example: touchExamples,
+		Args:    arguments(1, 2, "KEY and TTL"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 2 {
+				ttlText = args[1]
+			}
+			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
+				ttl, text, err := newTTLOf(ttlText)
+				if err != nil {
+					return nil, err
+				}
+				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
+					answer, err := c.Touch(ctx, key, ttl, m)
+					return withVersion(text, &answer), mutationObject(key, &answer), err
+				}, nil
+			})
+		},
+	}
+	flags.register(cmd, "change only at this version")
+	cmd.Flags().StringVar(&ttlText, "ttl", "", "the TTL, if no argument gives it")
+	return cmd
+}
+
+// newTTLOf returns the TTL of a touch, and its effect in words.
+func newTTLOf(argument string) (ttl time.Duration, effect string, err error) {
+	if strings.EqualFold(argument, api.NoTTL) {
+		return 0, "never expires", nil
+	}
+	if ttl, err = parse.Duration(argument); err != nil || ttl < time.Millisecond {
+		return 0, "", exit.Usagef("TTL %q: give 1ms or more, such as 30m, or none to keep the key permanently", argument)
+	}
+	return ttl, "expires in " + ttl.String(), nil
+}

@@ -1,0 +1,120 @@
+package node
+
+import (
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/node/entry"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+var touchable = ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2, Level: ring.TouchLevel}
+
+func TestTouch(t *testing.T) {
+	c := newCluster(t, 3, touchable)
+	cl, ctx, key := c.client(), t.Context(), []byte("session")
+	_, err := cl.Touch(ctx, key, time.Hour, client.IfVersion(7))
+	require.ErrorIs(t, err, client.ErrNotFound)
+
+	attributes := client.Attributes{ContentType: "text/plain", Metadata: map[string]string{"a": "b"}}
+	put, err := cl.Put(ctx, key, []byte("value"), client.TTL(time.Hour), client.WithAttributes(attributes))
+	require.NoError(t, err)
+	touched, err := cl.Touch(ctx, key, 9*time.Hour, client.IfVersion(put.Version), client.Once("u"))
+	require.NoError(t, err)
+	again, err := cl.Touch(ctx, key, 9*time.Hour, client.IfVersion(put.Version), client.Once("u"))
+	require.NoError(t, err)
+	require.Equal(t, touched.Version, again.Version)
+	_, err = cl.Touch(ctx, key, time.Hour, client.IfVersion(put.Version))
+	require.ErrorIs(t, err, client.ErrPreconditionFailed)
+	got, err := cl.Get(ctx, key)
+	require.NoError(t, err)
+	require.Greater(t, got.TTL, 8*time.Hour)
+
+	// Every log has an ordinary put with the value.
+	for _, m := range c.members {
+		logged, err := m.store.Entries(touched.Partition, touched.Version, touched.Version, 1<<20)
+		require.NoError(t, err)
+		var e entry.Entry
+		require.NoError(t, entry.Decode(logged[0], &e))
+		require.Equal(t, entry.OpPut, e.Op)
+		require.Equal(t, "value", string(e.Value))
+		require.EqualValues(t, got.Attributes.Expires.UnixMilli(), e.Attributes.ExpiresMillis)
+	}
+
+	require.NoError(t, cl.Batch(ctx, []client.Op{{Kind: client.OpTouch, Key: key}})[0].Err)
+	got, err = cl.Get(ctx, key)
+	require.NoError(t, err)
+	require.Equal(t, attributes, got.Attributes, "without an expiry")
+
+	_, err = cl.Touch(ctx, key, time.Millisecond)
+	require.NoError(t, err)
+	await.Until(t, "the key is on no disk", func() bool { return c.keys() == 0 })
+
+	_, err = cl.Put(ctx, key, nil, client.WithAttributes(client.Attributes{Expires: time.Now().Add(-time.Hour)}))
+	require.NoError(t, err)
+	_, err = cl.Touch(ctx, key, time.Hour)
+	require.ErrorIs(t, err, client.ErrNotFound, "an expired key does not return")
+}
+
+// TestTouchLosesNoIncrement fails if a touch logs a value that is not the newest.
+func TestTouchLosesNoIncrement(t *testing.T) {
+	cl, ctx, key := newCluster(t, 3, touchable).client(), t.Context(), []byte("n")
+	for _, ttl := range []time.Duration{time.Hour, 9 * time.Hour} {
+		_, _, err := cl.Incr(ctx, key, 0, client.TTL(ttl))
+		require.NoError(t, err)
+		got, err := cl.Head(ctx, key)
+		require.NoError(t, err)
+		require.InDelta(t, 1, got.TTL.Hours(), 0.5, "only a new key gets the TTL")
+	}
+	var callers sync.WaitGroup
+	for range 8 {
+		callers.Go(func() {
+			for range 20 {
+				_, _, added := cl.Incr(ctx, key, 1)
+				_, touched := cl.Touch(ctx, key, time.Hour)
+				if err := errors.Join(added, touched); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	callers.Wait()
+	got, err := cl.Get(ctx, key)
+	require.NoError(t, err)
+	require.Equal(t, "160", string(got.Value))
+}
+
+func TestTouchedValuesCountAsInFlight(t *testing.T) {
+	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.TouchLevel})
+	_, err := c.client().Put(t.Context(), []byte("k"), make([]byte, 1000))
+	require.NoError(t, err)
+	n := c.members[0].node
+	others := int64(n.cfg.MaxInFlightBytes - 500)
+	n.inFlight.Add(1)
+	n.inFlightBytes.Add(others)
+	answer := c.request(&kringv1.Request{Op: kringv1.Op_OP_TOUCH, Key: []byte("k"), RequestId: []byte("01234567"), Attempt: 1})
+	n.inFlight.Add(-1)
+	require.Zero(t, n.inFlightBytes.Add(-others))
+	require.Equal(t, kverr.Busy, answer.Code)
+}
+
+func TestTouchWaitsForTheLevel(t *testing.T) {
+	c := newCluster(t, 3, transactional)
+	cl, ctx, key := c.client(), t.Context(), []byte("k")
+	_, touched := cl.Touch(ctx, key, time.Hour)
+	_, _, added := cl.Incr(ctx, key, 1, client.TTL(time.Hour))
+	_, deleted := cl.DeletePrefix(ctx, key, nil)
+	for _, err := range []error{touched, added, deleted} {
+		require.ErrorContains(t, err, "kring level raise")
+	}
+	answer := c.request(&kringv1.Request{Op: kringv1.Op_OP_TOUCH, Key: key, RequestId: []byte("01234567"), Attempt: 1})
+	require.Equal(t, kverr.UpgradeFirst, answer.Code)
+}
