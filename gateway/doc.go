@@ -7,9 +7,9 @@
 //     bytes), listener.go turns the refusal into problem+json.
 //  2. server.go takes an exchange from a pool, which holds the start time, the request ID and the status. It checks the
 //     Host, the origin and the limit of requests in flight. Then it calls the chi router. Nothing cleans or redirects.
-//  3. key.go cuts the key out of the path and decodes it exactly once.
-//  4. kv.go (reads) and mutate.go (writes) parse conditions, attributes and time limits. body.go reads the body under a
-//     deadline that enforces a minimum rate. Then the handler calls the Go client once.
+//  3. request.go cuts the key out of the path and decodes it exactly once. It also parses the query and the headers.
+//  4. kv.go (reads) and mutate.go (writes) have the handlers. body.go reads the body under a deadline that enforces a
+//     minimum rate. Then the handler calls the Go client once.
 //  5. The handler encodes the answer. problem.go renders all errors.
 //
 // For a request for a key, the gateway asks no coordinator, because the Go client holds the partition map. It starts no

@@ -16,7 +16,6 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/parse"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -157,18 +156,6 @@ func (x *exchange) token(r *http.Request) string {
 	}
 	sum := sha256.Sum256([]byte(key))
 	return hex.EncodeToString(sum[:])
-}
-
-func boolOf(q *query, name string) (bool, error) {
-	text, given := q.get(name)
-	if !given || text == "" {
-		return given, nil
-	}
-	b, err := parse.Bool(text)
-	if err != nil {
-		return false, kverr.Newf(kverr.BadRequest, "%s must be true or false", name)
-	}
-	return b, nil
 }
 
 func operationOf(o *api.OperationRequest) (*kringv1.Operation, error) {

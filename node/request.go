@@ -2,7 +2,9 @@ package node
 
 import (
 	"errors"
+	"slices"
 	"sort"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
@@ -13,6 +15,9 @@ import (
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
+
+// This file follows a request through the node: admit counts it, check validates it, prepare and ask pass it to the
+// protocol, and finish writes the answer.
 
 // request is one request until it is answered. It is also the protocol's token for it.
 type request struct {
@@ -41,90 +46,75 @@ type sink interface {
 	wakeWriter()        // to be called after one or more calls of respond
 }
 
-// finish fills the response from the protocol's answer and queues it.
-func (r *request) finish(a *replica.Answer) {
-	fill(&r.response, a)
-	if len(a.States) > 0 {
-		r.response.States = fromStates(a.States, r.mutation.propose.Checks)
+// admit counts a request as in flight, or returns why the node refuses it. There are two counts:
+//   - The stream counts every request, even a refused one, until its answer is sent. So a client that does not read its
+//     answers is stopped by its own stream.
+//   - The node counts only admitted requests, until they are answered. So a client that does not read its answers
+//     cannot use up the limit that all clients share.
+func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kverr.Error {
+	n := s.node
+	r.bytes = sizeOf(req)
+	onStream := s.inFlight.Add(1)
+	switch {
+	case n.draining.Load():
+		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node is stopping")
+	case onStream > int64(n.cfg.MaxStreamInFlight):
+		return kverr.Retry(kverr.Busy, busyRetryAfter, "this stream has too much in flight")
 	}
-	if a.Read != nil {
-		fillState(&r.response, a.Read, r.withoutValue)
+	if s.caller != nil {
+		if err := s.caller.check(req); err != nil {
+			return kverr.As(err)
+		}
 	}
-	r.sink.respond(r)
+	if err := r.check(req, partitions); err != nil {
+		return err
+	}
+	if req.Op == kringv1.Op_OP_TRANSACT && n.level() < ring.TransactionLevel {
+		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and transactions need %d", n.cfg.ID, n.level(), ring.TransactionLevel)
+	}
+	if req.Op == kringv1.Op_OP_TOUCH && n.level() < ring.TouchLevel {
+		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and a touch needs %d", n.cfg.ID, n.level(), ring.TouchLevel)
+	}
+	if stores(req) && n.cfg.Store.Full() {
+		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works",
+			n.cfg.ID)
+	}
+	r.counted = true
+	requests, bytes := n.inFlight.Add(1), n.inFlightBytes.Add(int64(r.bytes))
+	if requests > int64(n.cfg.MaxInFlight) || bytes > int64(n.cfg.MaxInFlightBytes) && requests > 1 {
+		return kverr.Retry(kverr.Busy, busyRetryAfter, "this node has too much in flight")
+	}
+	return nil
 }
 
-// fill writes the protocol's answer into a response. A read that has waited and is allowed keeps the value that it has
-// read.
-func fill(resp *kringv1.Response, a *replica.Answer) {
-	resp.Committed = a.Committed
-	if a.Verdict == replica.OK {
-		resp.Number, resp.Replayed, resp.TtlMillis = a.Number, a.Replayed, a.TTLMillis
-		if resp.Version == 0 && resp.Code == 0 {
-			resp.Version, resp.Existed = a.Version, a.Existed
-		}
+// discharge removes an answered request from the node's counts.
+func (n *Node) discharge(r *request) {
+	if !r.counted {
 		return
 	}
-	resp.Value, resp.Attributes, resp.ValueBytes = nil, nil, 0
-	resp.Version, resp.Existed, resp.Message = a.Version, a.Existed, a.Reason
-	switch a.Verdict {
-	case replica.NotPrimary:
-		resp.Code = kverr.NotPrimary
-		if a.Configuration != nil {
-			resp.Configuration = ringpb.FromPartition(a.Configuration)
-		}
-	case replica.Busy:
-		resp.Code, resp.RetryAfterMillis = kverr.Busy, millis(busyRetryAfter)
-	case replica.Unavailable:
-		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(a.RetryAfter)
-	case replica.PreconditionFailed:
-		resp.Code = kverr.PreconditionFailed
-	case replica.OutcomeUnknown:
-		resp.Code, resp.Forgotten = kverr.OutcomeUnknown, a.Forgotten
-	case replica.RequestTooOld:
-		resp.Code = kverr.RequestTooOld
-	case replica.Conflict:
-		resp.Code, resp.RetryAfterMillis = kverr.Conflict, millis(busyRetryAfter)
-	case replica.IdempotencyMismatch:
-		resp.Code, resp.Message = kverr.IdempotencyMismatch, "the idempotency key was used for another request"
-	case replica.NotANumber:
-		resp.Code, resp.Message = kverr.NotANumber, "the value is not a decimal number of 64 bits, or would not be one after the increment"
-	case replica.NotFound:
-		resp.Code = kverr.NotFound
-	case replica.Invalid:
-		resp.Code = kverr.BadRequest
-	case replica.TooLate:
-		resp.Code = kverr.Deadline
-	case replica.Failed:
-		fillError(resp, a.Err)
-	case replica.OK:
+	r.counted = false
+	n.inFlightBytes.Add(int64(-r.bytes))
+	n.endOne(&n.inFlight)
+}
+
+// endOne lowers a count that must reach 0 before the node stops.
+func (n *Node) endOne(count *atomic.Int64) {
+	if count.Add(-1) == 0 && n.draining.Load() {
+		wake(n.drained)
 	}
 }
 
-// fillState replaces what a read has read with the state that the protocol returned.
-func fillState(resp *kringv1.Response, s *replica.State, withoutValue bool) {
-	resp.Code, resp.Version, resp.Value, resp.Attributes, resp.ValueBytes = 0, s.Version, s.Value, nil, uint64(len(s.Value))
-	if !s.Exists {
-		resp.Code = kverr.NotFound
-		return
+// charge adds the bytes that a read has found to the request's count. It returns Busy if the node's limit is exceeded.
+func (n *Node) charge(r *request, bytes int) *kverr.Error {
+	r.bytes += bytes
+	if n.inFlightBytes.Add(int64(bytes)) > int64(n.cfg.MaxInFlightBytes) && n.inFlight.Load() > 1 {
+		return kverr.Retry(kverr.Busy, busyRetryAfter, "this node has too much in flight")
 	}
-	resp.Attributes = fromAttributes(&s.Attributes)
-	if withoutValue {
-		resp.Value = nil
-	}
+	return nil
 }
 
-func millis(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
-
-// fillError writes an error of the store. Nothing was logged. If the store has stopped or has found damaged data, this
-// node stops too. The client then gets Unavailable, because another node with the right data is about to take over.
-func fillError(resp *kringv1.Response, err error) {
-	resp.Code, resp.Message = kverr.Internal, err.Error()
-	if errors.Is(err, replica.ErrReadTooLarge) {
-		resp.Code = kverr.ValueTooLarge
-	}
-	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrClosed) {
-		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(closedRetryAfter)
-	}
+func fillRefusal(resp *kringv1.Response, err *kverr.Error) {
+	resp.Code, resp.Message, resp.RetryAfterMillis = err.Code, err.Message, millis(err.RetryAfter)
 }
 
 func isMutation(op kringv1.Op) bool {
@@ -267,4 +257,245 @@ func fromAttributes(a *entry.Attributes) *kringv1.Attributes {
 		}
 	}
 	return out
+}
+
+// frameWork contains the events for the protocol from one frame of requests, or from a part of it.
+type frameWork struct {
+	reads     []replica.Read
+	proposals []*replica.Propose
+}
+
+// prepare adds a request to b. For a read, it first reads the value from the store.
+func (n *Node) prepare(b *frameWork, r *request, req *kringv1.Request, at replica.Time) {
+	if isMutation(req.Op) {
+		b.proposals = append(b.proposals, r.proposal(req, at))
+		return
+	}
+	n.read(r, req)
+	read := replica.Read{
+		Token: r, Partition: ring.PartitionID(req.Partition), Epoch: ring.Epoch(req.Epoch), Deadline: deadline(req, at),
+		ReadAt: at, Key: req.Key,
+	}
+	if a := r.response.Attributes; a != nil {
+		read.ExpiresMillis = a.ExpiresUnixMillis
+	}
+	r.withoutValue = req.Op == kringv1.Op_OP_HEAD
+	b.reads = append(b.reads, read)
+}
+
+// ask passes the reads and proposals in b to the protocol, and empties b.
+func (n *Node) ask(b *frameWork) {
+	if len(b.reads)+len(b.proposals) == 0 {
+		return
+	}
+	n.reads.Add(uint64(len(b.reads)))
+	n.writes.Add(uint64(len(b.proposals)))
+	b.proposals = n.lookAhead(b.proposals)
+	n.engine.do(func(t replica.Time, core *replica.Core) {
+		for i := range b.reads {
+			core.Step(t, &b.reads[i])
+		}
+		for _, p := range b.proposals {
+			core.Step(t, p)
+		}
+	})
+	for i := range b.reads {
+		r := b.reads[i].Token.(*request)
+		switch b.reads[i].Result {
+		case replica.ReadAllowed:
+			r.response.Committed, r.response.TtlMillis = b.reads[i].Committed, b.reads[i].TTLMillis
+			r.sink.respond(r)
+		case replica.ReadRefused:
+			r.finish(&b.reads[i].Answer)
+		case replica.ReadWaits:
+		}
+	}
+	clear(b.reads)
+	clear(b.proposals)
+	b.reads, b.proposals = b.reads[:0], b.proposals[:0]
+}
+
+// lookAhead reads the state that the protocol needs to judge proposals, so that the protocol does not read the disk
+// under its lock. The protocol uses this state only if nothing was applied to the partition in between.
+//
+// A small request can make the node read a large value. So these values count as bytes in flight. lookAhead refuses
+// proposals above the limit, and returns the others.
+func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
+	wanted := false
+	for _, p := range proposals {
+		wanted = wanted || looksAhead(p)
+	}
+	if !wanted {
+		return proposals
+	}
+	n.engine.mu.Lock()
+	for _, p := range proposals {
+		if !looksAhead(p) {
+			continue
+		}
+		if mark, ok := n.engine.core.AppliedMark(p.Partition); ok {
+			p.Ahead = &replica.Ahead{Mark: mark}
+		}
+	}
+	n.engine.mu.Unlock()
+	return slices.DeleteFunc(proposals, func(p *replica.Propose) bool {
+		if p.Ahead == nil {
+			return false
+		}
+		if err := n.readAhead(p); err != nil {
+			p.Ahead = nil // the protocol reads again and returns the error
+			return false
+		}
+		if !p.NeedsValue() {
+			return false
+		}
+		r := p.Token.(*request)
+		refusal := n.charge(r, len(p.Ahead.State.Value))
+		if refusal != nil {
+			p.Ahead = nil
+			fillRefusal(&r.response, refusal)
+			r.sink.respond(r)
+		}
+		return refusal != nil
+	})
+}
+
+// readAhead fills p.Ahead from the store.
+func (n *Node) readAhead(p *replica.Propose) (err error) {
+	disk := diskReader{n.cfg.Store}
+	switch {
+	case len(p.Checks) > 0:
+		p.Ahead.States, err = disk.states(p.Partition, p.Checks)
+	case p.Judged():
+		p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.NeedsValue())
+	}
+	if err != nil || p.Entry.Idempotency == nil {
+		return err
+	}
+	kept, ok, err := disk.Kept(p.Partition, p.Entry.Idempotency.Key)
+	if ok {
+		p.Ahead.Kept = &kept
+	}
+	return err
+}
+
+func looksAhead(p *replica.Propose) bool { return p.Judged() || p.Entry.Idempotency != nil }
+
+// read reads the applied state into the response. The protocol decides later whether the response may be sent.
+func (n *Node) read(r *request, req *kringv1.Request) {
+	var (
+		v     store.Value
+		size  int
+		found bool
+		err   error
+	)
+	p := ring.PartitionID(req.Partition)
+	if req.Op == kringv1.Op_OP_HEAD {
+		v, size, found, err = n.cfg.Store.Head(p, req.Key)
+	} else {
+		v, found, err = n.cfg.Store.Get(p, req.Key)
+		size = len(v.Value)
+	}
+	resp := &r.response
+	if err == nil && found {
+		if refusal := n.charge(r, len(v.Value)); refusal != nil {
+			fillRefusal(resp, refusal)
+			return
+		}
+	}
+	switch {
+	case err != nil:
+		fillError(resp, err)
+	case !found:
+		resp.Code = kverr.NotFound
+	default:
+		resp.Version, resp.Value, resp.ValueBytes = v.Version, v.Value, uint64(size)
+		resp.Attributes = fromAttributes(&v.Attributes)
+	}
+}
+
+// finish fills the response from the protocol's answer and queues it.
+func (r *request) finish(a *replica.Answer) {
+	fill(&r.response, a)
+	if len(a.States) > 0 {
+		r.response.States = fromStates(a.States, r.mutation.propose.Checks)
+	}
+	if a.Read != nil {
+		fillState(&r.response, a.Read, r.withoutValue)
+	}
+	r.sink.respond(r)
+}
+
+// fill writes the protocol's answer into a response. A read that has waited and is allowed keeps the value that it has
+// read.
+func fill(resp *kringv1.Response, a *replica.Answer) {
+	resp.Committed = a.Committed
+	if a.Verdict == replica.OK {
+		resp.Number, resp.Replayed, resp.TtlMillis = a.Number, a.Replayed, a.TTLMillis
+		if resp.Version == 0 && resp.Code == 0 {
+			resp.Version, resp.Existed = a.Version, a.Existed
+		}
+		return
+	}
+	resp.Value, resp.Attributes, resp.ValueBytes = nil, nil, 0
+	resp.Version, resp.Existed, resp.Message = a.Version, a.Existed, a.Reason
+	switch a.Verdict {
+	case replica.NotPrimary:
+		resp.Code = kverr.NotPrimary
+		if a.Configuration != nil {
+			resp.Configuration = ringpb.FromPartition(a.Configuration)
+		}
+	case replica.Busy:
+		resp.Code, resp.RetryAfterMillis = kverr.Busy, millis(busyRetryAfter)
+	case replica.Unavailable:
+		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(a.RetryAfter)
+	case replica.PreconditionFailed:
+		resp.Code = kverr.PreconditionFailed
+	case replica.OutcomeUnknown:
+		resp.Code, resp.Forgotten = kverr.OutcomeUnknown, a.Forgotten
+	case replica.RequestTooOld:
+		resp.Code = kverr.RequestTooOld
+	case replica.Conflict:
+		resp.Code, resp.RetryAfterMillis = kverr.Conflict, millis(busyRetryAfter)
+	case replica.IdempotencyMismatch:
+		resp.Code, resp.Message = kverr.IdempotencyMismatch, "the idempotency key was used for another request"
+	case replica.NotANumber:
+		resp.Code, resp.Message = kverr.NotANumber, "the value is not a decimal number of 64 bits, or would not be one after the increment"
+	case replica.NotFound:
+		resp.Code = kverr.NotFound
+	case replica.Invalid:
+		resp.Code = kverr.BadRequest
+	case replica.TooLate:
+		resp.Code = kverr.Deadline
+	case replica.Failed:
+		fillError(resp, a.Err)
+	case replica.OK:
+	}
+}
+
+// fillState replaces what a read has read with the state that the protocol returned.
+func fillState(resp *kringv1.Response, s *replica.State, withoutValue bool) {
+	resp.Code, resp.Version, resp.Value, resp.Attributes, resp.ValueBytes = 0, s.Version, s.Value, nil, uint64(len(s.Value))
+	if !s.Exists {
+		resp.Code = kverr.NotFound
+		return
+	}
+	resp.Attributes = fromAttributes(&s.Attributes)
+	if withoutValue {
+		resp.Value = nil
+	}
+}
+
+func millis(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
+
+// fillError writes an error of the store. Nothing was logged. If the store has stopped or has found damaged data, this
+// node stops too. The client then gets Unavailable, because another node with the right data is about to take over.
+func fillError(resp *kringv1.Response, err error) {
+	resp.Code, resp.Message = kverr.Internal, err.Error()
+	if errors.Is(err, replica.ErrReadTooLarge) {
+		resp.Code = kverr.ValueTooLarge
+	}
+	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrClosed) {
+		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(closedRetryAfter)
+	}
 }
