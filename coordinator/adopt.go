@@ -246,7 +246,7 @@ func (e *evidence) partitions(newest *ring.Table, f *finding) {
 	}
 	for _, t := range []*ring.Table{e.base, newest} {
 		for i := range t.Partitions {
-			take("the table", &t.Partitions[i])
+			take("the partition map", &t.Partitions[i])
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(e.records)) {

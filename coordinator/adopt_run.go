@@ -195,7 +195,7 @@ func (e *evidence) fetchTable(ctx context.Context, a *asker, answers map[string]
 	}
 	r := a.all(ctx, map[string]bool{newest: true}, true)[newest]
 	if r == nil || r.table == nil {
-		return fmt.Errorf("the node at %s told of a table and did not send it: it is asked again", newest)
+		return fmt.Errorf("the node at %s told of a partition map and did not send it: it is asked again", newest)
 	}
 	e.records[r.member.Node] = r
 	return nil

@@ -73,7 +73,7 @@ func TestBackupFromAFollower(t *testing.T) {
 func TestNoBackupOfWhatHasNotFormed(t *testing.T) {
 	c := newCluster(t, 1, 3)
 	c.allReady()
-	stream, err := c.leader().masters().Backup(timeout(t), &kringv1.BackupRequest{})
+	stream, err := c.leader().coordinatorsClient().Backup(timeout(t), &kringv1.BackupRequest{})
 	require.NoError(t, err)
 	_, err = stream.Recv()
 	require.Equal(t, kverr.Conflict, kverr.CodeOf(kverr.FromGRPC(err)))

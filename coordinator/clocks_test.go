@@ -58,7 +58,7 @@ func TestClocksAreThoseOfMost(t *testing.T) {
 		require.False(t, got.GetEarly(), name)
 		v, all := h.view(table, gossipAlive, after(1000)), true
 		for i := range table.Members {
-			all = all && v.MayLead(&table.Members[i])
+			all = all && v.MayBePrimary(&table.Members[i])
 		}
 		require.Equal(t, c.leadsAll, all, name)
 	}

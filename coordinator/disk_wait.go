@@ -18,7 +18,7 @@ func (c *Coordinator) openDisk(ctx context.Context) (*disk, error) {
 		if err == nil {
 			return d, nil
 		}
-		if !mayRecover(err) {
+		if !isDiskFault(err) {
 			return nil, err
 		}
 		if err.Error() != said {
@@ -34,7 +34,7 @@ func (c *Coordinator) openDisk(ctx context.Context) (*disk, error) {
 	}
 }
 
-// mayRecover reports whether the disk is full or fails. Other errors mean that the directory is wrong.
-func mayRecover(err error) bool {
+// isDiskFault reports whether the disk is full or fails. Other errors mean that the directory is wrong.
+func isDiskFault(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EIO)
 }

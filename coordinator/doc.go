@@ -5,7 +5,7 @@
 // How a change is made, from the outside in:
 //
 //  1. server.go, watch.go, cluster.go: a call is decoded and answered, or forwarded to the leader (forward.go).
-//  2. membership.go, heartbeat.go, lead.go: the leader decides what to propose. These files keep the clocks and the
+//  2. membership.go, heartbeat.go, leader.go: the leader decides what to propose. These files keep the clocks and the
 //     reports of the nodes, and failover.go declares nodes failed. Package plan contains the other decisions.
 //  3. Package state applies the command, in the same way on every coordinator.
 //  4. machine.go connects the state to raft, and feed.go sends the new partition map to all watchers.

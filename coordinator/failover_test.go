@@ -308,7 +308,7 @@ func TestNewRolesAreForThoseThatCanTakeThem(t *testing.T) {
 		}
 		return out
 	}
-	require.Equal(t, []bool{false, true, true, true}, may(v.MayLead))
+	require.Equal(t, []bool{false, true, true, true}, may(v.MayBePrimary))
 	require.Equal(t, []bool{false, false, false, true}, may(v.MayReceive))
 	require.False(t, v[table.Members[0].Node].Full, "not known is not full")
 
@@ -319,7 +319,7 @@ func TestNewRolesAreForThoseThatCanTakeThem(t *testing.T) {
 	restarted := table.Members[0]
 	restarted.Boot = 2
 	v = h.view(table.WithMember(table.Version+1, restarted), gossipAlive, after(30))
-	require.True(t, v.MayLead(&restarted))
+	require.True(t, v.MayBePrimary(&restarted))
 }
 
 func TestCoordinatorsThatWereSetBack(t *testing.T) {

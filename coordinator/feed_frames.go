@@ -57,7 +57,7 @@ func (f *feed) frame(key frameKey) (frame, error) {
 func encodeFrame(resp *kringv1.WatchRingResponse) (frame, error) {
 	b := make([]byte, resp.SizeVT())
 	if _, err := resp.MarshalToSizedBufferVT(b); err != nil {
-		return frame{}, fmt.Errorf("coordinator: encode the table: %w", err)
+		return frame{}, fmt.Errorf("coordinator: encode the partition map: %w", err)
 	}
 	return frame{encoded: mem.BufferSlice{mem.SliceBuffer(b)}}, nil
 }

@@ -71,7 +71,7 @@ func (c *Coordinator) watchLeader(ctx context.Context) error {
 		case <-stuck:
 		case <-timer.C:
 			if c.loss.set(true) {
-				c.cfg.Logger.Warn("no leader: watchers are given the table and sent to other coordinators",
+				c.cfg.Logger.Warn("no leader: watchers are given the partition map and sent to other coordinators",
 					"for", c.cfg.LeaderlessAfter, "waiting_for", c.waitingText())
 			}
 		}

@@ -39,7 +39,7 @@ func newMetrics(c *Coordinator) *metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: ns, Subsystem: sub, Name: name, Help: help}, labels)
 	}
 	m := &metrics{
-		watchers:  prometheus.NewGauge(opts("watchers", "Streams that follow the table.")),
+		watchers:  prometheus.NewGauge(opts("watchers", "Streams that follow the partition map.")),
 		inFlight:  prometheus.NewGauge(opts("calls_in_flight", "Unary calls being answered.")),
 		forwarded: counter("forwarded_total", "Calls handed on to the leader.", "method", "code"),
 		proposals: counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
@@ -62,7 +62,7 @@ func newMetrics(c *Coordinator) *metrics {
 	m.begun = prometheus.NewCounter(prometheus.CounterOpts{
 		Namespace: ns, Subsystem: sub, Name: "moves_begun_total", Help: "Copies that the planner had join.",
 	})
-	m.ahead = prometheus.NewGauge(opts("copies_ahead", "Copies on nodes whose epoch is above the table's for long: the coordinators were set back."))
+	m.ahead = prometheus.NewGauge(opts("copies_ahead", "Copies on nodes whose epoch is above the partition map's for long: the coordinators were set back."))
 	m.detected = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Namespace: ns, Subsystem: sub, Name: "failover_silence_seconds", Help: "How long a failed node had been silent when it was failed over.",
 		Buckets: []float64{0.25, 0.5, 0.75, 1, 1.25, 1.5, 2, 3, 4, 6, 10},
@@ -81,7 +81,7 @@ func newMetrics(c *Coordinator) *metrics {
 	gauge("raft_applied_index", "Log index applied.", func() float64 {
 		return c.sample(func() float64 { return float64(c.consensus.raft.AppliedIndex()) })
 	})
-	gauge("table_version", "Version of the table.", func() float64 { return float64(c.feed.table().Version) })
+	gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.feed.table().Version) })
 	gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })
 	gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
 		func() float64 { return c.beats.oldest(c.feed.table(), time.Now()).Seconds() })

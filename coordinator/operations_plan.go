@@ -106,7 +106,7 @@ func (c *Coordinator) tryPlan(op *kringv1.Operation, before *ring.Table, trial *
 }
 
 // notes tells operators what the figures do not show.
-func (c *Coordinator) notes(op *kringv1.Operation, in *plan.Input, whole *plan.Whole) []string {
+func (c *Coordinator) notes(op *kringv1.Operation, in *plan.Input, whole *plan.Outcome) []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 	node := op.GetNodeId()

@@ -30,7 +30,7 @@ func (c *Coordinator) planMoves(now time.Time) error {
 			"held", counts.Held)
 	}
 	c.metrics.noteMoves(counts)
-	c.metrics.handovers.Add(float64(c.handovers.Settle(t, now)))
+	c.metrics.handovers.Add(float64(c.handovers.RemoveFinished(t, now)))
 	c.handovers.Ask(t, leads, counts.Ill == 0, now)
 	if len(changes) == 0 || counts.Ill == 0 && now.Sub(c.planned) < c.moves.GatherFor() {
 		return nil // the next round follows soon

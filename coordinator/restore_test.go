@@ -153,7 +153,7 @@ func (l *lossy) takeBackup() []byte {
 
 func (l *lossy) backupFrom(p *process) ([]byte, error) {
 	l.t.Helper()
-	stream, err := p.masters().Backup(timeout(l.t), &kringv1.BackupRequest{})
+	stream, err := p.coordinatorsClient().Backup(timeout(l.t), &kringv1.BackupRequest{})
 	require.NoError(l.t, err)
 	var b []byte
 	for {
@@ -248,7 +248,7 @@ func TestRestoreOfAnOldBackup(t *testing.T) {
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)))
 	_, err = p.client().Locate(timeout(t), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 1}})
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "an old table misleads")
-	stream, err := p.masters().Backup(timeout(t), &kringv1.BackupRequest{})
+	stream, err := p.coordinatorsClient().Backup(timeout(t), &kringv1.BackupRequest{})
 	require.NoError(t, err)
 	_, err = stream.Recv()
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "what may be old is not backed up")
@@ -369,14 +369,14 @@ func TestRestoreWithoutANode(t *testing.T) {
 	}
 	p.start()
 	await.Until(t, "it waits for n3", func() bool { return bytes.Contains([]byte(l.waitingFor(p)), []byte("the records of n3")) })
-	_, err = p.masters().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3", "n33"}})
+	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3", "n33"}})
 	require.Equal(t, kverr.BadRequest, kverr.CodeOf(kverr.FromGRPC(err)))
 	require.ErrorContains(t, err, "do not wait for n33")
-	_, err = p.masters().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
+	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
 	require.NoError(t, err)
 	l.adopted(p, 1)
 	require.Equal(t, ring.MemberDown, p.coordinator.feed.table().Member("n3").State)
-	_, err = p.masters().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
+	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
 	require.Equal(t, kverr.Conflict, kverr.CodeOf(kverr.FromGRPC(err)))
 }
 
@@ -411,7 +411,7 @@ func TestRebuildFromTheNodes(t *testing.T) {
 	// Another coordinator is added and gets the same state.
 	c2 := l.join("c2")
 	_, err = repeat(t, func(ctx context.Context) (*kringv1.AddCoordinatorResponse, error) {
-		return p.masters().AddCoordinator(ctx, &kringv1.AddCoordinatorRequest{Id: "c2"})
+		return p.coordinatorsClient().AddCoordinator(ctx, &kringv1.AddCoordinatorRequest{Id: "c2"})
 	})
 	require.NoError(t, err)
 	l.voters("c2", "c7")

@@ -32,12 +32,12 @@ func TestSkewedNodesDoNotLead(t *testing.T) {
 		v := h.view(table, gossipAlive, after(1000))
 		var may []bool
 		for i := range table.Members {
-			may = append(may, v.MayLead(&table.Members[i]))
+			may = append(may, v.MayBePrimary(&table.Members[i]))
 		}
 		require.Equal(t, []bool{true, true, true, false}, may, name)
 	}
 
 	h := listener()
 	beats(t, h, 0, 1000, func(r *kringv1.HeartbeatRequest) { r.UnixNanos = 0 }, 1, 2, 3, 4)
-	require.True(t, h.view(table, gossipAlive, after(1000)).MayLead(&table.Members[0]), "a release that tells no time")
+	require.True(t, h.view(table, gossipAlive, after(1000)).MayBePrimary(&table.Members[0]), "a release that tells no time")
 }

@@ -16,16 +16,16 @@ import (
 
 const maxCoordinators = 9 // more would only make decisions slower
 
-// settleCoordinators runs on the leader until ctx ends. It gives added coordinators their votes when they have caught
+// changeVoters runs on the leader until ctx ends. It gives added coordinators their votes when they have caught
 // up, and removes those that have to leave. Every step follows from raft's configuration and the state, so any leader
-// continues the work. settleCoordinators waits for raft, so it has its own goroutine.
-func (c *Coordinator) settleCoordinators(ctx context.Context) {
+// continues the work. changeVoters waits for raft, so it has its own goroutine.
+func (c *Coordinator) changeVoters(ctx context.Context) {
 	ticker := time.NewTicker(leadEvery)
 	defer ticker.Stop()
 	said := ""
 	for {
 		if c.led.Load() {
-			err := c.settleStep()
+			err := c.takeVoterStep()
 			if err != nil && err.Error() != said && c.consensus.leading() {
 				c.cfg.Logger.Warn("could not change the coordinators", "error", err)
 				said = err.Error()
@@ -42,8 +42,8 @@ func (c *Coordinator) settleCoordinators(ctx context.Context) {
 	}
 }
 
-// settleStep takes the first step that is due.
-func (c *Coordinator) settleStep() error {
+// takeVoterStep takes the first step that is due.
+func (c *Coordinator) takeVoterStep() error {
 	servers, err := c.consensus.servers()
 	if err != nil {
 		return err
@@ -52,36 +52,36 @@ func (c *Coordinator) settleStep() error {
 	if moved, ok := readdress(servers, seen); ok {
 		return c.readdress(moved)
 	}
-	due := settle(servers, c.machine.leaving(), seen)
+	due := nextVoterStep(servers, c.machine.leaving(), seen)
 	switch due.what {
-	case settlePromote:
+	case voterPromote:
 		return c.promote(due.server)
-	case settleConfirm:
+	case voterConfirm:
 		return c.confirmLeaving(due.server)
-	case settleRemove:
+	case voterRemove:
 		return c.takeOut(due.server)
 	}
 	return nil
 }
 
-type settleKind uint8
+type voterStepKind uint8
 
 const (
-	settleNothing settleKind = iota
-	settlePromote
-	settleConfirm // its replacement votes, so it leaves permanently
-	settleRemove
+	voterNothing voterStepKind = iota
+	voterPromote
+	voterConfirm // its replacement votes, so it leaves permanently
+	voterRemove
 )
 
-type settling struct {
-	what   settleKind
+type voterStep struct {
+	what   voterStepKind
 	server raft.Server
 }
 
-// settle returns the next step towards the requested changes. It is a pure function. It does not promote a coordinator
+// nextVoterStep returns the next step towards the requested changes. It is a pure function. It does not promote a coordinator
 // that is to be removed. It gives a vote only to a coordinator that reports to hold all decisions and still has the
 // address with which it was added.
-func settle(servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member) settling {
+func nextVoterStep(servers []raft.Server, leavers map[string]state.Leaving, seen map[string]gossip.Member) voterStep {
 	votes := map[string]bool{}
 	for _, s := range servers {
 		votes[string(s.ID)] = s.Suffrage == raft.Voter
@@ -91,14 +91,14 @@ func settle(servers []raft.Server, leavers map[string]state.Leaving, seen map[st
 		m := seen[string(s.ID)]
 		switch {
 		case leaves && l.After == "":
-			return settling{settleRemove, s}
+			return voterStep{voterRemove, s}
 		case leaves && votes[l.After]:
-			return settling{settleConfirm, s}
+			return voterStep{voterConfirm, s}
 		case s.Suffrage != raft.Voter && m.Alive && !m.Leaving && m.Disk == gossip.DiskUsed && m.RaftAddress == string(s.Address):
-			return settling{settlePromote, s}
+			return voterStep{voterPromote, s}
 		}
 	}
-	return settling{}
+	return voterStep{}
 }
 
 func (c *Coordinator) promote(s raft.Server) error {

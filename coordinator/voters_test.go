@@ -49,23 +49,23 @@ func TestSettle(t *testing.T) {
 		servers  []raft.Server
 		leavers  map[string]state.Leaving
 		seen     map[string]gossip.Member
-		what     settleKind
+		what     voterStepKind
 		expected string
 	}{
-		"nothing to do":                     {three, nil, all, settleNothing, ""},
-		"caught up":                         {four, nil, all, settlePromote, "c4"},
-		"does not hold everything yet":      {four, nil, with(func(m *gossip.Member) { m.Disk = gossip.DiskCatchingUp }), settleNothing, ""},
-		"dead":                              {four, nil, with(func(m *gossip.Member) { m.Alive = false }), settleNothing, ""},
-		"elsewhere":                         {four, nil, with(func(m *gossip.Member) { m.RaftAddress = "c5:1" }), settleNothing, ""},
-		"removed before it votes":           {four, map[string]state.Leaving{"c4": {}}, all, settleRemove, "c4"},
-		"removed":                           {three, map[string]state.Leaving{"c2": {}}, all, settleRemove, "c2"},
-		"removed long ago":                  {three, map[string]state.Leaving{"c9": {}}, all, settleNothing, ""},
-		"replaced, the new one votes first": {four, map[string]state.Leaving{"c1": {After: "c4"}}, all, settlePromote, "c4"},
-		"replaced, the new one is not there": {three, map[string]state.Leaving{"c1": {After: "c4"}}, all, settleNothing,
+		"nothing to do":                     {three, nil, all, voterNothing, ""},
+		"caught up":                         {four, nil, all, voterPromote, "c4"},
+		"does not hold everything yet":      {four, nil, with(func(m *gossip.Member) { m.Disk = gossip.DiskCatchingUp }), voterNothing, ""},
+		"dead":                              {four, nil, with(func(m *gossip.Member) { m.Alive = false }), voterNothing, ""},
+		"elsewhere":                         {four, nil, with(func(m *gossip.Member) { m.RaftAddress = "c5:1" }), voterNothing, ""},
+		"removed before it votes":           {four, map[string]state.Leaving{"c4": {}}, all, voterRemove, "c4"},
+		"removed":                           {three, map[string]state.Leaving{"c2": {}}, all, voterRemove, "c2"},
+		"removed long ago":                  {three, map[string]state.Leaving{"c9": {}}, all, voterNothing, ""},
+		"replaced, the new one votes first": {four, map[string]state.Leaving{"c1": {After: "c4"}}, all, voterPromote, "c4"},
+		"replaced, the new one is not there": {three, map[string]state.Leaving{"c1": {After: "c4"}}, all, voterNothing,
 			""},
-		"replaced": {append(three[:3:3], voter("c4")), map[string]state.Leaving{"c1": {After: "c4"}}, all, settleConfirm, "c1"},
+		"replaced": {append(three[:3:3], voter("c4")), map[string]state.Leaving{"c1": {After: "c4"}}, all, voterConfirm, "c1"},
 	} {
-		got := settle(test.servers, test.leavers, test.seen)
+		got := nextVoterStep(test.servers, test.leavers, test.seen)
 		require.Equal(t, test.what, got.what, name)
 		require.EqualValues(t, test.expected, got.server.ID, name)
 	}
@@ -169,7 +169,7 @@ func (p *process) ended() error {
 	return err
 }
 
-func (p *process) masters() kringv1.CoordinatorsServiceClient {
+func (p *process) coordinatorsClient() kringv1.CoordinatorsServiceClient {
 	return kringv1.NewCoordinatorsServiceClient(p.conn)
 }
 
@@ -189,13 +189,13 @@ func repeat[R any](t *testing.T, call func(context.Context) (R, error)) (R, erro
 
 func (c *cluster) add(through *process, id string) (*kringv1.AddCoordinatorResponse, error) {
 	return repeat(c.t, func(ctx context.Context) (*kringv1.AddCoordinatorResponse, error) {
-		return through.masters().AddCoordinator(ctx, &kringv1.AddCoordinatorRequest{Id: id})
+		return through.coordinatorsClient().AddCoordinator(ctx, &kringv1.AddCoordinatorRequest{Id: id})
 	})
 }
 
 func (c *cluster) remove(through *process, id string) (*kringv1.RemoveCoordinatorResponse, error) {
 	return repeat(c.t, func(ctx context.Context) (*kringv1.RemoveCoordinatorResponse, error) {
-		return through.masters().RemoveCoordinator(ctx, &kringv1.RemoveCoordinatorRequest{Id: id})
+		return through.coordinatorsClient().RemoveCoordinator(ctx, &kringv1.RemoveCoordinatorRequest{Id: id})
 	})
 }
 
@@ -218,7 +218,7 @@ func (c *cluster) voters(ids ...string) {
 	c.t.Helper()
 	var got []string
 	await.Until(c.t, "the voters", func() bool {
-		resp, err := c.leader().masters().ListCoordinators(timeout(c.t), &kringv1.ListCoordinatorsRequest{})
+		resp, err := c.leader().coordinatorsClient().ListCoordinators(timeout(c.t), &kringv1.ListCoordinatorsRequest{})
 		if err != nil {
 			return false
 		}
@@ -248,7 +248,7 @@ func TestCoordinatorsAreAdded(t *testing.T) {
 	_, err := c.add(c.processes[0], "c9")
 	require.Equal(t, kverr.NotFound, kverr.CodeOf(err))
 	await.Until(t, "c2 is seen", func() bool {
-		resp, err := c.processes[0].masters().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
+		resp, err := c.processes[0].coordinatorsClient().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
 		require.NoError(t, err)
 		all := resp.GetCoordinators()
 		return len(all) == 2 && all[1].GetId() == "c2" && !all[1].GetMember() && all[1].GetAlive()
@@ -257,7 +257,7 @@ func TestCoordinatorsAreAdded(t *testing.T) {
 	await.Until(t, "c1 believes that the directory of c2 was used", func() bool {
 		return c.processes[0].coordinator.coordinatorsNow()["c2"].Disk == gossip.DiskUsed
 	})
-	_, err = c.processes[0].masters().AddCoordinator(timeout(t), &kringv1.AddCoordinatorRequest{Id: "c2"})
+	_, err = c.processes[0].coordinatorsClient().AddCoordinator(timeout(t), &kringv1.AddCoordinatorRequest{Id: "c2"})
 	statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err)) // c2 itself knows better
 	require.NoError(t, c2.talk.SetDisk(gossip.DiskFresh))
 	resp, err := c.add(c.processes[0], "c2")
@@ -359,7 +359,7 @@ func TestCoordinatorIsReplaced(t *testing.T) {
 	c.join("c4")
 	replace := func(oldID, newID string) error {
 		_, err := repeat(t, func(ctx context.Context) (*kringv1.ReplaceCoordinatorResponse, error) {
-			return c.leader().masters().ReplaceCoordinator(ctx, &kringv1.ReplaceCoordinatorRequest{OldId: oldID, NewId: newID})
+			return c.leader().coordinatorsClient().ReplaceCoordinator(ctx, &kringv1.ReplaceCoordinatorRequest{OldId: oldID, NewId: newID})
 		})
 		return err
 	}
@@ -373,7 +373,7 @@ func TestCoordinatorIsReplaced(t *testing.T) {
 	}
 	c.voters(want...)
 	require.NoError(t, replace(old.id, "c4"), "to ask again does no harm")
-	events, err := c.leader().masters().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
+	events, err := c.leader().coordinatorsClient().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
 	require.NoError(t, err)
 	for _, s := range events.GetCoordinators() {
 		require.True(t, !s.GetMember() || s.GetAppliedIndex() > 0, s.GetId())

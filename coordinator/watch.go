@@ -68,9 +68,9 @@ func (w *watcher) step(ctx context.Context, send func(any) error) error {
 	case <-w.c.stopping:
 		return kverr.New(kverr.Unavailable, "this coordinator is stopping: ask another")
 	case <-lost:
-		return kverr.Retry(kverr.Unavailable, retryNoLeader, "this coordinator knows no leader, and its table may be old: ask another")
+		return kverr.Retry(kverr.Unavailable, retryNoLeader, "this coordinator knows no leader, and its partition map may be old: ask another")
 	case <-behind:
-		return kverr.Newf(kverr.Unavailable, "this coordinator's table is at version %d, behind %d: ask another", t.Version, w.version)
+		return kverr.Newf(kverr.Unavailable, "this coordinator's partition map is at version %d, behind %d: ask another", t.Version, w.version)
 	case <-changed:
 		return nil
 	}

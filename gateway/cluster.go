@@ -24,7 +24,7 @@ func (g *Gateway) noTable() error {
 	if opening, ok := g.config.Client.(interface{ NotReady() string }); ok {
 		reason = opening.NotReady()
 	}
-	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway holds no table of the ring: "+reason)
+	return kverr.Retry(kverr.Unavailable, time.Second, "this gateway holds no partition map: "+reason)
 }
 
 // askCluster asks a coordinator for the state of the cluster. The first error means that no coordinator answered. The

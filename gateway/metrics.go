@@ -115,11 +115,11 @@ func (m *metrics) count(method string, status int, took time.Duration, sent int6
 	}
 }
 
-// statsCollector exports the counters of the Go client as metrics. requests and master together show that requests for
+// statsCollector exports the counters of the Go client as metrics. requests and lookups together show that requests for
 // keys do not go through the coordinators.
 type statsCollector struct {
 	client                                                                  Cluster
-	requests, master, attempts, withdrawn, frames, updates, waitRefused     *prometheus.Desc
+	requests, lookups, attempts, withdrawn, frames, updates, waitRefused    *prometheus.Desc
 	tableVersion, watchConnected, inFlight, waiting, partitions, membersNow *prometheus.Desc
 	relayed, unreachable                                                    *prometheus.Desc
 }
@@ -131,18 +131,18 @@ func newStatsCollector(client Cluster) *statsCollector {
 	return &statsCollector{
 		client:         client,
 		requests:       desc("requests_total", "Requests for keys that the client finished."),
-		master:         desc("master_requests_total", "Requests for keys that had to wait for a coordinator before they could be answered."),
+		lookups:        desc("master_requests_total", "Requests for keys that had to wait for a coordinator before they could be answered."),
 		attempts:       desc("attempts_total", "Requests sent to nodes, repeats included."),
 		withdrawn:      desc("attempts_withdrawn_total", "Of the attempts: given up because another node became primary meanwhile."),
 		frames:         desc("frames_total", "Batch frames sent to nodes."),
-		updates:        desc("table_updates_total", "Changes of the ring's table received."),
-		tableVersion:   desc("table_version", "Version of the table held; 0: none."),
-		watchConnected: desc("watch_connected", "1 while the table is being followed at a coordinator."),
+		updates:        desc("table_updates_total", "Changes of the partition map received."),
+		tableVersion:   desc("table_version", "Version of the partition map held; 0: none."),
+		watchConnected: desc("watch_connected", "1 while the partition map is being followed at a coordinator."),
 		inFlight:       desc("client_in_flight", "Requests waiting for nodes."),
 		waiting:        desc("client_waiting", "Requests being tried again because a node refused them or is away; bounded."),
 		waitRefused:    desc("client_wait_refused_total", "Requests answered 503 at once because so many were being tried again."),
-		partitions:     desc("partitions", "Partitions in the table held; 0: not formed."),
-		membersNow:     desc("members", "Nodes in the table held."),
+		partitions:     desc("partitions", "Partitions in the partition map held; 0: not formed."),
+		membersNow:     desc("members", "Nodes in the partition map held."),
 		relayed:        desc("relayed_nodes", "Nodes that this gateway reaches only through another node."),
 		unreachable:    desc("unreachable_nodes", "Nodes that are up and that this gateway cannot reach."),
 	}
@@ -151,7 +151,7 @@ func newStatsCollector(client Cluster) *statsCollector {
 // Describe lists the metrics.
 func (s *statsCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		s.requests, s.master, s.attempts, s.withdrawn, s.frames, s.updates, s.waitRefused,
+		s.requests, s.lookups, s.attempts, s.withdrawn, s.frames, s.updates, s.waitRefused,
 		s.tableVersion, s.watchConnected, s.inFlight, s.waiting, s.partitions, s.membersNow,
 		s.relayed, s.unreachable,
 	} {
@@ -169,7 +169,7 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v)
 	}
 	counter(s.requests, stats.Requests)
-	counter(s.master, stats.MasterRequests)
+	counter(s.lookups, stats.MasterRequests)
 	counter(s.attempts, stats.Attempts)
 	counter(s.withdrawn, stats.Withdrawn)
 	counter(s.frames, stats.Frames)

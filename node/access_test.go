@@ -30,9 +30,9 @@ func TestTokensOutliveARestart(t *testing.T) {
 	require.Equal(t, kverr.WrongCluster, kverr.CodeOf(kverr.FromGRPC(err)))
 
 	list := &kringv1.AccessList{Version: 5, Tokens: []*kringv1.Token{{Name: "anonymous", Read: [][]byte{[]byte("public/")}}}}
-	c.master.mu.Lock()
-	c.master.access = list
-	c.master.mu.Unlock()
+	c.coordinator.mu.Lock()
+	c.coordinator.access = list
+	c.coordinator.mu.Unlock()
 	await.Until(t, "the list is on the disk", func() bool {
 		var kept kringv1.KnownAccess
 		b, err := m.store.(store.AccessKeeper).Access()
@@ -41,7 +41,7 @@ func TestTokensOutliveARestart(t *testing.T) {
 		return proto.Equal(list, kept.GetList())
 	})
 	c.stop(m)
-	c.master.server.Stop()
+	c.coordinator.server.Stop()
 	c.start(m)
 	known, err := asked("test")
 	require.NoError(t, err)

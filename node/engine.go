@@ -293,12 +293,12 @@ func (e *engine) receive(ev *replica.Received) {
 	e.deliver(answers)
 }
 
-// leadsFor reports whether this node is the primary of a partition that joiner joins, so that joiner may fetch a
+// isPrimaryFor reports whether this node is the primary of a partition that joiner joins, so that joiner may fetch a
 // snapshot.
-func (e *engine) leadsFor(p ring.PartitionID, epoch ring.Epoch, joiner ring.Replica) bool {
+func (e *engine) isPrimaryFor(p ring.PartitionID, epoch ring.Epoch, joiner ring.Replica) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.core.LeadsFor(p, epoch, joiner)
+	return e.core.IsPrimaryFor(p, epoch, joiner)
 }
 
 // requests returns the recent request IDs of a partition, encoded for a snapshot.

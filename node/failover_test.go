@@ -27,8 +27,8 @@ import (
 func (c *cluster) healthy() {
 	c.t.Helper()
 	await.Until(c.t, "all copies in sync again", func() bool {
-		for _, p := range c.master.current().Partitions {
-			if len(p.InSync) != int(c.master.settings.Replicas) || len(p.Joining) > 0 {
+		for _, p := range c.coordinator.current().Partitions {
+			if len(p.InSync) != int(c.coordinator.settings.Replicas) || len(p.Joining) > 0 {
 				return false
 			}
 		}
@@ -39,7 +39,7 @@ func (c *cluster) healthy() {
 				open += primaries
 			}
 		}
-		return open == int(c.master.settings.Partitions)
+		return open == int(c.coordinator.settings.Partitions)
 	})
 }
 
@@ -119,7 +119,7 @@ func TestKilledNode(t *testing.T) {
 	self := killed.node.self()
 	c.kill(killed)
 	await.Until(t, "nobody counts on it", func() bool {
-		for _, p := range c.master.current().Partitions {
+		for _, p := range c.coordinator.current().Partitions {
 			if p.IsInSync(self) || p.Primary == self || !p.IsJoining(self) {
 				return false
 			}
@@ -180,7 +180,7 @@ func TestWipedDisk(t *testing.T) {
 	l.more(100)
 	l.stop()
 	l.audit()
-	for _, p := range c.master.current().Partitions {
+	for _, p := range c.coordinator.current().Partitions {
 		require.True(t, p.IsInSync(wiped.node.self()))
 	}
 }
@@ -192,17 +192,17 @@ func TestHandover(t *testing.T) {
 	l.more(100)
 	to := c.members[1].node.self()
 	ask := func() (left int) {
-		c.master.mu.Lock()
-		defer c.master.mu.Unlock()
-		c.master.handovers = nil
-		for _, p := range c.master.table.Partitions {
+		c.coordinator.mu.Lock()
+		defer c.coordinator.mu.Unlock()
+		c.coordinator.handovers = nil
+		for _, p := range c.coordinator.table.Partitions {
 			if p.Primary != to {
-				c.master.handovers = append(c.master.handovers, &kringv1.Handover{
+				c.coordinator.handovers = append(c.coordinator.handovers, &kringv1.Handover{
 					Partition: uint32(p.ID), Epoch: uint64(p.Epoch), To: ringpb.FromReplica(to),
 				})
 			}
 		}
-		return len(c.master.handovers)
+		return len(c.coordinator.handovers)
 	}
 	await.Until(t, "everything is led by one", func() bool { return ask() == 0 })
 	c.healthy()
@@ -220,9 +220,9 @@ func TestStopsInOrder(t *testing.T) {
 		l.more(200)
 		self := m.node.self()
 		c.stop(m)
-		require.True(t, c.master.beat(m.id).Leaving)
-		for _, p := range c.master.current().Partitions {
-			require.False(t, p.IsInSync(self), "%s is done with partition %d: %v: %v", m.id, p.ID, p, c.master.history(p.ID))
+		require.True(t, c.coordinator.beat(m.id).Leaving)
+		for _, p := range c.coordinator.current().Partitions {
+			require.False(t, p.IsInSync(self), "%s is done with partition %d: %v: %v", m.id, p.ID, p, c.coordinator.history(p.ID))
 		}
 		l.more(200)
 		c.start(m)
@@ -244,19 +244,19 @@ func TestAddFirst(t *testing.T) {
 	gone := second.node.self()
 	c.kill(second)
 	await.Until(t, "the last one leads", func() bool {
-		for _, p := range c.master.current().Partitions {
+		for _, p := range c.coordinator.current().Partitions {
 			if p.Primary == gone {
 				return false
 			}
 		}
 		return true
 	})
-	for _, p := range c.master.current().Partitions {
+	for _, p := range c.coordinator.current().Partitions {
 		require.Len(t, p.InSync, 2, "never below min_insync")
 	}
 	c.start(first)
 	l.more(500)
-	for _, p := range c.master.current().Partitions {
+	for _, p := range c.coordinator.current().Partitions {
 		require.True(t, p.IsInSync(first.node.self()) || !p.IsInSync(gone))
 	}
 	c.start(second)
@@ -309,7 +309,7 @@ func TestSilentPeersAreNamed(t *testing.T) {
 	named := func(want ...string) func() bool {
 		return func() bool {
 			for _, m := range c.members[:2] {
-				beat := c.master.beat(m.id)
+				beat := c.coordinator.beat(m.id)
 				if len(beat.GetSilentPeers()) != len(want) || len(want) > 0 && beat.SilentPeers[0] != want[0] {
 					return false
 				}

@@ -187,7 +187,7 @@ func (in *incoming) run(ctx context.Context) error {
 	defer cancel()
 	address := n.addressOf(in.From)
 	if address == "" {
-		return kverr.Newf(kverr.Unavailable, "the table has no address of %v", in.From)
+		return kverr.Newf(kverr.Unavailable, "the partition map has no address of %v", in.From)
 	}
 	// The snapshot has its own connection, so that it does not delay entries and beacons.
 	conn, err := grpc.NewClient(address, append(n.dialOptions(), transferWindows()...)...)

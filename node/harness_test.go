@@ -32,14 +32,14 @@ type member struct {
 }
 
 type cluster struct {
-	t         testing.TB
-	via       network
-	master    *master
-	members   []*member
-	options   store.Options
-	configure func(*Config)                      // nil: nothing
-	clock     func() replica.Time                // nil: the system's
-	disk      func(*member) (store.Store, error) // nil: a directory
+	t           testing.TB
+	via         network
+	coordinator *coordinator
+	members     []*member
+	options     store.Options
+	configure   func(*Config)                      // nil: nothing
+	clock       func() replica.Time                // nil: the system's
+	disk        func(*member) (store.Store, error) // nil: a directory
 }
 
 func newCluster(t testing.TB, nodes int, settings ring.Settings) *cluster {
@@ -52,11 +52,11 @@ func newClusterOn(t testing.TB, nodes int, settings ring.Settings, options store
 	return c
 }
 
-// startAll starts a master and nodes, and stops them at the end of the test.
+// startAll starts a coordinator and nodes, and stops them at the end of the test.
 func (c *cluster) startAll(nodes int, settings ring.Settings) {
-	var stopMaster func()
-	c.master, stopMaster = startMaster(c.t, c.via, settings, nodes)
-	c.t.Cleanup(stopMaster)
+	var stopCoordinator func()
+	c.coordinator, stopCoordinator = startCoordinator(c.t, c.via, settings, nodes)
+	c.t.Cleanup(stopCoordinator)
 	dir := c.t.TempDir()
 	for i := range nodes {
 		id := ring.NodeID(fmt.Sprintf("n%d", i+1))
@@ -82,7 +82,7 @@ func (c *cluster) start(m *member) {
 	cfg := DefaultConfig()
 	cfg.ID, cfg.Store, cfg.Listener, cfg.Clock = m.id, disk, c.via.listen(c.t, string(m.id)), c.clock
 	cfg.DialOptions = c.via.dialOptions(string(m.id))
-	cfg.Seeds = client.StaticSeeds(c.master.address)
+	cfg.Seeds = client.StaticSeeds(c.coordinator.address)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	if c.configure != nil {
 		c.configure(&cfg)
@@ -130,7 +130,7 @@ func (c *cluster) openClient() *client.Client {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cl, err := client.Open(ctx, client.Config{
-		Timeout: time.Minute, Seeds: client.StaticSeeds(c.master.address), Logger: slog.New(slog.DiscardHandler),
+		Timeout: time.Minute, Seeds: client.StaticSeeds(c.coordinator.address), Logger: slog.New(slog.DiscardHandler),
 		DialOptions: append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, c.via.dialOptions(clientHost)...),
 	})
 	require.NoError(c.t, err)

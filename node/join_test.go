@@ -18,9 +18,9 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// cutOff forwards calls to the master, but sends only the first partition map, like a coordinator that is cut off.
+// cutOff forwards calls to the coordinator, but sends only the first partition map, like a coordinator that is cut off.
 type cutOff struct {
-	*master
+	*coordinator
 	first   *ring.Table
 	watches atomic.Int64
 }
@@ -37,8 +37,8 @@ func (c *cutOff) WatchRing(_ *kringv1.WatchRingRequest, stream grpc.ServerStream
 // TestJoinBesideACoordinatorThatIsCutOff: a node that follows a cut-off coordinator never sees its own registration
 // there, so it changes to another one.
 func TestJoinBesideACoordinatorThatIsCutOff(t *testing.T) {
-	m := newMaster(t, ring.Settings{Partitions: 16, Replicas: 1, MinInSync: 1}, 1)
-	stale := &cutOff{master: m, first: m.table}
+	m := newCoordinator(t, ring.Settings{Partitions: 16, Replicas: 1, MinInSync: 1}, 1)
+	stale := &cutOff{coordinator: m, first: m.table}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	server := grpc.NewServer(codec.ServerOptions()...)

@@ -35,9 +35,9 @@ func TestAllStopAtOnce(t *testing.T) {
 			require.NoError(t, err)
 		}
 		deaf := func(is bool) {
-			v.master.mu.Lock()
-			defer v.master.mu.Unlock()
-			v.master.deaf = is
+			v.coordinator.mu.Lock()
+			defer v.coordinator.mu.Unlock()
+			v.coordinator.deaf = is
 		}
 		deaf(true) // so that nothing can be handed over
 		require.Less(t, v.stopAtOnce(v.members), leaveTimeout/4)

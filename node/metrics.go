@@ -206,7 +206,7 @@ func (n *Node) gauges() []prometheus.Collector {
 		gauge("kring_node_clock_skew_seconds", "How far this node's wall clock is ahead of the time by which keys expire.", func() float64 {
 			return n.engine.skew().Seconds()
 		}),
-		gauge("kring_node_table_version", "Version of the ring's table that this node obeys.", func() float64 { return float64(n.tableVersion()) }),
+		gauge("kring_node_table_version", "Version of the partition map that this node obeys.", func() float64 { return float64(n.tableVersion()) }),
 		stat("kring_node_log_bytes", "Bytes of log segments on disk.", func(s store.Stats) float64 { return float64(s.LogBytes) }),
 		stat("kring_node_data_bytes", "Bytes of data on disk.", func(s store.Stats) float64 { return float64(s.DataBytes) }),
 		stat("kring_node_disk_free_bytes", "Free space on the disk of the data directory; 0: not known.", func(s store.Stats) float64 {

@@ -39,7 +39,7 @@ const (
 func BenchmarkMove(b *testing.B) {
 	useThreads(b)
 	c := newCluster(b, 2, ring.Settings{Partitions: 64, Replicas: 2, MinInSync: 1})
-	c.master.limit(&kringv1.TransferLimits{Transfers: 4})
+	c.coordinator.limit(&kringv1.TransferLimits{Transfers: 4})
 	cl := c.client()
 	value := []byte(storetest.Noise(0, moveValueBytes+moveValues))
 	inParallelFor(b, moveValues, func(i int) error {
@@ -88,21 +88,21 @@ func (c *cluster) moveTo(m *member) time.Duration {
 	self := m.node.self()
 	await.Until(c.t, "it is ready", m.node.Ready)
 	change := func(f func(*ring.Partition)) {
-		c.master.mu.Lock()
-		defer c.master.mu.Unlock()
+		c.coordinator.mu.Lock()
+		defer c.coordinator.mu.Unlock()
 		var next []ring.Partition
-		for _, p := range c.master.table.Partitions {
+		for _, p := range c.coordinator.table.Partitions {
 			p = p.Clone()
 			f(&p)
 			p.Epoch = p.Epoch.Next()
 			next = append(next, p)
 		}
-		c.master.update(func(t *ring.Table) *ring.Table { return t.WithPartitions(t.Version+1, next...) })
+		c.coordinator.update(func(t *ring.Table) *ring.Table { return t.WithPartitions(t.Version+1, next...) })
 	}
 	begun := time.Now()
 	change(func(p *ring.Partition) { p.Joining = append(p.Joining, self) })
 	await.Until(c.t, "everything is here", func() bool {
-		return !slices.ContainsFunc(c.master.current().Partitions, func(p ring.Partition) bool { return !p.IsInSync(self) })
+		return !slices.ContainsFunc(c.coordinator.current().Partitions, func(p ring.Partition) bool { return !p.IsInSync(self) })
 	})
 	took := time.Since(begun)
 	change(func(p *ring.Partition) { *p = without(*p, self) })

@@ -110,7 +110,7 @@ func TestKeysExpire(t *testing.T) {
 // keys returns the number of keys in all copies together.
 func (c *cluster) keys() (n uint64) {
 	for _, m := range c.members {
-		for p := range ring.PartitionID(c.master.settings.Partitions) {
+		for p := range ring.PartitionID(c.coordinator.settings.Partitions) {
 			found, err := m.store.Count(p)
 			require.NoError(c.t, err)
 			n += found.Keys
@@ -167,13 +167,13 @@ func TestIdempotencyKeys(t *testing.T) {
 
 // request sends a mutation directly to the partition's primary. It waits until the primary is open.
 func (c *cluster) request(req *kringv1.Request) *kringv1.Response {
-	p := ring.PartitionOf(req.Key, c.master.settings.Partitions)
+	p := ring.PartitionOf(req.Key, c.coordinator.settings.Partitions)
 	req.Partition, req.RequestId = uint32(p), append([]byte("request "), req.RequestId...)
 	var resp *kringv1.Response
 	await.Until(c.t, "the primary takes it", func() bool {
-		c.master.mu.Lock()
-		config := c.master.table.Partitions[p]
-		c.master.mu.Unlock()
+		c.coordinator.mu.Lock()
+		config := c.coordinator.table.Partitions[p]
+		c.coordinator.mu.Unlock()
 		req.Epoch = uint64(config.Epoch)
 		for _, m := range c.members {
 			if m.id == config.Primary.Node {

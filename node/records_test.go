@@ -17,7 +17,7 @@ func recorded(t *testing.T) (*cluster, *ring.Table) {
 	c := newCluster(t, 3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 	await.Until(t, "all nodes hold the table", func() bool {
 		for _, m := range c.members {
-			if held := m.node.table.Load(); held == nil || !held.Formed() || held.Version != c.master.current().Version {
+			if held := m.node.table.Load(); held == nil || !held.Formed() || held.Version != c.coordinator.current().Version {
 				return false
 			}
 		}
@@ -59,7 +59,7 @@ func TestRecordsOutliveARestart(t *testing.T) {
 	sameEpochs(t, resp, held)
 	require.Nil(t, records(t, m.node, &kringv1.GetRecordsRequest{}).GetTable())
 
-	c.master.server.Stop()
+	c.coordinator.server.Stop()
 	c.kill(m)
 	c.start(m)
 	resp = records(t, m.node, &kringv1.GetRecordsRequest{WithTable: true})
@@ -75,7 +75,7 @@ func TestRecordsOutliveARestart(t *testing.T) {
 func TestDecisionsOfBeforeARestoreAreRefused(t *testing.T) {
 	c, held := recorded(t)
 	n := c.members[0].node
-	c.master.server.Stop()
+	c.coordinator.server.Stop()
 	take := func(version uint64) bool {
 		table := *held
 		table.Version = version
@@ -104,9 +104,9 @@ func TestDecisionsOfBeforeARestoreAreRefusedAfterARestart(t *testing.T) {
 	records(t, m.node, &kringv1.GetRecordsRequest{TablesAbove: above, ClusterId: "test"})
 	c.kill(m)
 	registers := func() int {
-		c.master.mu.Lock()
-		defer c.master.mu.Unlock()
-		return c.master.registers
+		c.coordinator.mu.Lock()
+		defer c.coordinator.mu.Unlock()
+		return c.coordinator.registers
 	}
 	before := registers()
 	c.start(m)
@@ -120,13 +120,13 @@ func TestDecisionsOfBeforeARestoreAreRefusedAfterARestart(t *testing.T) {
 	require.Zero(t, n.tableVersion())
 	require.Equal(t, above, records(t, n, &kringv1.GetRecordsRequest{}).GetTablesAbove())
 
-	c.master.mu.Lock()
-	c.master.update(func(t *ring.Table) *ring.Table {
+	c.coordinator.mu.Lock()
+	c.coordinator.update(func(t *ring.Table) *ring.Table {
 		next := *t
 		next.Version = above
 		return &next
 	})
-	c.master.mu.Unlock()
+	c.coordinator.mu.Unlock()
 	await.Until(t, "the node follows the restored coordinators", func() bool { return n.tableVersion() > above })
 	_, starts = m.store.Starts()
 	require.Empty(t, starts)

@@ -157,7 +157,7 @@ func (n *Node) meet(theirs string, from ring.Replica, boot uint64) (ring.Replica
 	case theirs != cluster:
 		return from, 0, kverr.Newf(kverr.WrongCluster, "this node belongs to cluster %s, the caller to %s", cluster, theirs)
 	case !n.knows(from, boot):
-		return from, 0, kverr.Newf(kverr.Unavailable, "this node's table does not know %v in its start %d (yet)", from, boot)
+		return from, 0, kverr.Newf(kverr.Unavailable, "this node's partition map does not know %v in its start %d (yet)", from, boot)
 	case from.Node == n.cfg.ID:
 		return from, 0, kverr.Newf(kverr.WrongStore, "two nodes run under the name %s", n.cfg.ID)
 	}

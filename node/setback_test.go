@@ -41,7 +41,7 @@ func TestADirectoryFromTheSameRun(t *testing.T) {
 		v.disks["n1"] = copied
 		v.start(v.members[0])
 		await.Until(t, "it leads everything", func() bool {
-			for _, p := range v.master.current().Partitions {
+			for _, p := range v.coordinator.current().Partitions {
 				if p.Primary.Node != "n1" {
 					return false
 				}

@@ -24,7 +24,7 @@ func TestStopLeavesNothingInDoubt(t *testing.T) {
 	_, err := cl.Put(t.Context(), []byte("first"), nil)
 	require.NoError(t, err)
 	stopping := c.members[0]
-	table := c.master.current()
+	table := c.coordinator.current()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	stream, err := kringv1.NewDataServiceClient(dial(t, stopping.node)).Batch(ctx)
@@ -90,7 +90,7 @@ func TestHalfClosedStreamIsAnswered(t *testing.T) {
 	c.healthy()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	p := c.master.current().Partitions[ring.PartitionOf([]byte("k"), small.Partitions)]
+	p := c.coordinator.current().Partitions[ring.PartitionOf([]byte("k"), small.Partitions)]
 	for _, m := range c.members {
 		if m.id != p.Primary.Node {
 			continue

@@ -25,7 +25,7 @@ func TestVirtualStrayCopy(t *testing.T) {
 			_, err := cl.Put(t.Context(), fmt.Appendf(nil, "key %d", i), make([]byte, 1000))
 			require.NoError(t, err)
 		}
-		p := v.master.current().Partitions[0]
+		p := v.coordinator.current().Partitions[0]
 		member := func(which func(r ring.Replica) bool) *member {
 			return v.members[slices.IndexFunc(v.members, func(m *member) bool { return which(m.node.self()) })]
 		}
@@ -41,7 +41,7 @@ func TestVirtualStrayCopy(t *testing.T) {
 		require.NotZero(t, had)
 
 		v.fabric.isolate(string(in.id), true)
-		v.master.decide(t, 0, func(p *ring.Partition) {
+		v.coordinator.decide(t, 0, func(p *ring.Partition) {
 			p.InSync = slices.DeleteFunc(p.InSync, func(r ring.Replica) bool { return r == out.node.self() })
 			p.Joining = []ring.Replica{in.node.self()}
 		})
@@ -61,7 +61,7 @@ func TestVirtualStrayCopy(t *testing.T) {
 		v.start(out)
 		v.healthy()
 		require.Zero(t, keys(), "nor does a restart bring it back")
-		v.master.decide(t, 0, func(p *ring.Partition) {
+		v.coordinator.decide(t, 0, func(p *ring.Partition) {
 			p.InSync = slices.DeleteFunc(p.InSync, func(r ring.Replica) bool { return r == in.node.self() })
 			p.Joining = []ring.Replica{out.node.self()}
 		})

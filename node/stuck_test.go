@@ -44,7 +44,7 @@ func (g *gate) pass() {
 }
 
 // TestDiskHangs: if the disk of a node hangs, the nodes themselves notice it and request the removal of its copies. The
-// master does not watch disks. The node comes back when its disk works again.
+// coordinator does not watch disks. The node comes back when its disk works again.
 func TestDiskHangs(t *testing.T) {
 	c := newCluster(t, 3, small)
 	hung := c.members[0]
@@ -69,7 +69,7 @@ func TestDiskHangs(t *testing.T) {
 	syncs.shut()
 	begun := time.Now()
 	await.Until(t, "nobody counts on the node whose disk hangs", func() bool {
-		for _, p := range c.master.current().Partitions {
+		for _, p := range c.coordinator.current().Partitions {
 			if p.IsInSync(self) {
 				return false
 			}

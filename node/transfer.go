@@ -57,7 +57,7 @@ func (n *Node) greetJoiner(req *kringv1.SnapshotRequest) (joiner ring.Replica, r
 		return joiner, refusal
 	case req.GetPartition() >= n.partitionCount():
 		return joiner, kverr.Newf(kverr.BadRequest, "partition %d of %d", req.GetPartition(), n.partitionCount())
-	case !n.engine.leadsFor(ring.PartitionID(req.GetPartition()), ring.Epoch(req.GetEpoch()), joiner):
+	case !n.engine.isPrimaryFor(ring.PartitionID(req.GetPartition()), ring.Epoch(req.GetEpoch()), joiner):
 		return joiner, kverr.Newf(kverr.StaleEpoch, "%s does not lead partition %d in epoch %v with %s joining", n.cfg.ID,
 			req.GetPartition(), ring.Epoch(req.GetEpoch()), joiner.Node)
 	}

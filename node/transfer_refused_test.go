@@ -27,20 +27,20 @@ func asking(t *testing.T) (c *cluster, source *member, p ring.Partition, req *kr
 	self, boot := joiner.node.self(), joiner.node.boot()
 	c.kill(joiner)
 	await.Until(t, "the stopped node joins", func() bool {
-		for _, p := range c.master.current().Partitions {
+		for _, p := range c.coordinator.current().Partitions {
 			if !p.IsJoining(self) {
 				return false
 			}
 		}
 		return true
 	})
-	p = c.master.current().Partitions[0]
+	p = c.coordinator.current().Partitions[0]
 	for _, m := range c.members {
 		if m.id == p.Primary.Node {
 			source = m
 		}
 	}
-	await.Until(t, "the primary knows of it", func() bool { return source.node.engine.leadsFor(0, p.Epoch, self) })
+	await.Until(t, "the primary knows of it", func() bool { return source.node.engine.isPrimaryFor(0, p.Epoch, self) })
 	return c, source, p, &kringv1.SnapshotRequest{
 		ClusterId: "test", Replica: ringpb.FromReplica(self), BootCount: boot, Partition: 0, Epoch: uint64(p.Epoch),
 	}
@@ -122,7 +122,7 @@ func TestSnapshotEndsWithItsJoiner(t *testing.T) {
 		code kverr.Code
 	}{
 		"no joiner any more": {func(c *cluster, joiner ring.Replica, _ context.CancelFunc) {
-			c.master.decide(t, 0, func(p *ring.Partition) { p.Joining = nil })
+			c.coordinator.decide(t, 0, func(p *ring.Partition) { p.Joining = nil })
 		}, kverr.StaleEpoch},
 		"gone": {func(_ *cluster, _ ring.Replica, cancel context.CancelFunc) { cancel() }, kverr.Canceled},
 	} {

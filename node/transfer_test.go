@@ -44,7 +44,7 @@ func (c *cluster) fill(values int) {
 func (c *cluster) wipe() *member {
 	c.t.Helper()
 	for _, m := range c.members {
-		if c.master.current().Partitions[0].Primary.Node != m.id {
+		if c.coordinator.current().Partitions[0].Primary.Node != m.id {
 			c.kill(m)
 			require.NoError(c.t, os.RemoveAll(m.dir))
 			return m
@@ -60,7 +60,7 @@ func TestLimitsHoldTransfers(t *testing.T) {
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(64)
 	m := c.wipe()
-	c.master.limit(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+	c.coordinator.limit(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
 	for _, other := range c.members {
 		if other != m {
 			await.Until(t, "the limits are known", func() bool {
@@ -73,23 +73,23 @@ func TestLimitsHoldTransfers(t *testing.T) {
 	c.start(m)
 	var told *kringv1.TransferProgress
 	await.Until(t, "it tells what it takes in", func() bool {
-		transfers := c.master.beat(m.id).GetTransfers()
+		transfers := c.coordinator.beat(m.id).GetTransfers()
 		if len(transfers) != 1 || transfers[0].Phase != kringv1.TransferProgress_PHASE_SNAPSHOT || transfers[0].BytesDone == 0 {
 			return false
 		}
 		told = transfers[0]
 		return true
 	})
-	p := c.master.current().Partitions[0]
+	p := c.coordinator.current().Partitions[0]
 	require.Equal(t, string(p.Primary.Node), told.GetFrom().GetNodeId())
 	require.True(t, p.IsJoining(m.node.self()))
 	require.Greater(t, told.BytesTotal, uint64(3<<20))
 	require.Less(t, told.BytesDone, uint64(2*chunkBytes), "no more than what a bucket holds at first, and a chunk")
 	require.InDelta(t, time.Now().UnixMilli(), told.StartedUnixMillis, float64(time.Minute.Milliseconds()))
 
-	c.master.limit(&kringv1.TransferLimits{})
+	c.coordinator.limit(&kringv1.TransferLimits{})
 	c.healthy()
-	await.Until(t, "it has ended", func() bool { return len(c.master.beat(m.id).GetTransfers()) == 0 })
+	await.Until(t, "it has ended", func() bool { return len(c.coordinator.beat(m.id).GetTransfers()) == 0 })
 	require.Greater(t, m.node.transferReceived.Load(), uint64(4<<20))
 	require.Greater(t, counted(t, m.node.metrics.receivedBytes[viaSnapshot][1]), 4e6, "the partition lacked a copy")
 	var source *member
@@ -100,8 +100,8 @@ func TestLimitsHoldTransfers(t *testing.T) {
 	}
 	require.GreaterOrEqual(t, source.node.transferSent.Load(), uint64(4<<20))
 	await.Until(t, "heartbeats tell it", func() bool {
-		return c.master.beat(m.id).GetTransferBytesReceived() == m.node.transferReceived.Load() &&
-			c.master.beat(source.id).GetTransferBytesSent() == source.node.transferSent.Load()
+		return c.coordinator.beat(m.id).GetTransferBytesReceived() == m.node.transferReceived.Load() &&
+			c.coordinator.beat(source.id).GetTransferBytesSent() == source.node.transferSent.Load()
 	})
 }
 
@@ -110,7 +110,7 @@ func TestSnapshotHasCredit(t *testing.T) {
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(128) // 8 MiB
 	joiner := c.wipe()
-	table := c.master.current()
+	table := c.coordinator.current()
 	source := c.members[0]
 	for _, m := range c.members {
 		if table.Partitions[0].Primary.Node == m.id {
@@ -160,9 +160,9 @@ func TestSlowJoinerNeedsOneSnapshot(t *testing.T) {
 			return other == m || other.store.Stats().LogBytes <= 4<<20
 		})
 	}
-	c.master.limit(&kringv1.TransferLimits{BytesPerSecond: 4 << 20, RepairBytesPerSecond: 4 << 20})
+	c.coordinator.limit(&kringv1.TransferLimits{BytesPerSecond: 4 << 20, RepairBytesPerSecond: 4 << 20})
 	c.start(m)
-	await.Until(t, "it joins", func() bool { return c.master.current().Partitions[0].IsJoining(m.node.self()) })
+	await.Until(t, "it joins", func() bool { return c.coordinator.current().Partitions[0].IsJoining(m.node.self()) })
 	writing, stop := context.WithCancel(t.Context())
 	defer stop()
 	cl, value := c.client(), []byte(storetest.Noise(0, 64<<10))

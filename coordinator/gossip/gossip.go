@@ -319,7 +319,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failed := make(chan error, 1)
-	beside.Go(func() { g.settle(ctx) })
+	beside.Go(func() { g.probeRivals(ctx) })
 	beside.Go(func() {
 		if err := g.followName(ctx); err != nil {
 			failed <- err

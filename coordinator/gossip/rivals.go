@@ -20,13 +20,13 @@ import (
 // believes that the old process is alive. So each process asks the old one itself, which takes two probe timeouts at
 // most.
 const (
-	settleEvery  = time.Second // while two processes run as the same member
-	settlePings  = 2
-	clashForgets = time.Minute
-	maxClashes   = 256
-	sameMoment   = time.Second      // boots that became known within this time are ordered by their own clocks
-	youngFor     = 10 * time.Second // how long after its start a process may learn that another one is the member
-	maxPings     = 64               // at once
+	probeRivalsEvery = time.Second // while two processes run as the same member
+	settlePings      = 2
+	clashForgets     = time.Minute
+	maxClashes       = 256
+	sameMoment       = time.Second      // boots that became known within this time are ordered by their own clocks
+	youngFor         = 10 * time.Second // how long after its start a process may learn that another one is the member
+	maxPings         = 64               // at once
 )
 
 // Clash says that several processes run as the same member.
@@ -120,11 +120,11 @@ func runningOf(live []Member) []Member {
 	return running
 }
 
-// settle asks the live boots that share a role and ID whether they run. It repeats that while there are any.
-func (g *Gossip) settle(ctx context.Context) {
+// probeRivals asks the live boots that share a role and ID whether they run. It repeats that while there are any.
+func (g *Gossip) probeRivals(ctx context.Context) {
 	changes := g.Subscribe()
 	defer changes.Close()
-	ticker := time.NewTicker(settleEvery)
+	ticker := time.NewTicker(probeRivalsEvery)
 	defer ticker.Stop()
 	for {
 		if rivals := g.view.rivals(); len(rivals) > 0 {

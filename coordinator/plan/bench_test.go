@@ -50,7 +50,7 @@ func benchmarkPlanner(b *testing.B, table *ring.Table) {
 	}
 	refresh(in)
 	m := p.plan
-	changed := carryOut(b, table, m.changes)
+	changed := applyChanges(b, table, m.changes)
 	b.Run("changed", func(b *testing.B) {
 		b.ReportAllocs()
 		one, two := *in, *in

@@ -96,7 +96,7 @@ func (w *world) checkRest() {
 		w.bad("%v", err)
 		return
 	}
-	copies, leads := CountCopies(w.table), leadsOf(w.table)
+	copies, leads := CountCopies(w.table), primariesOf(w.table)
 	taking, total := 0, 0.0
 	for i := range w.table.Members {
 		if w.table.Members[i].State == ring.MemberUp {

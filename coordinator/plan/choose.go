@@ -64,7 +64,7 @@ func (m *Plan) choose(in *Input) {
 			used.take(p.Primary.Node, r.Node)
 		}
 		m.state.UnderWay += len(v.coming)
-		if v.lead != (LeadWish{}) {
+		if v.lead != (PrimaryWish{}) {
 			m.leads = append(m.leads, v.lead)
 		}
 		if v.sheds != shedNothing {

@@ -23,7 +23,7 @@ import (
 // preferred may be nil.
 func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangePartitionCommand {
 	living := v.living(t)
-	leads := countLeads(t, v, living)
+	leads := countPrimaries(t, v, living)
 	var changes []*kringv1.ChangePartitionCommand
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
@@ -118,8 +118,8 @@ type leadership struct {
 	shares map[ring.NodeID]float64 // planned number of primaries by weight, for nodes that may be primaries
 }
 
-// countLeads counts the primaries. It omits lost ones, because Failover replaces them.
-func countLeads(t *ring.Table, v View, living map[ring.Replica]bool) *leadership {
+// countPrimaries counts the primaries. It omits lost ones, because Failover replaces them.
+func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *leadership {
 	l := &leadership{leads: map[ring.NodeID]int{}, shares: map[ring.NodeID]float64{}}
 	for i := range t.Partitions {
 		if r := t.Partitions[i].Primary; living[r] {
@@ -128,7 +128,7 @@ func countLeads(t *ring.Table, v View, living map[ring.Replica]bool) *leadership
 	}
 	total := 0.0
 	for i := range t.Members {
-		if m := &t.Members[i]; v.MayLead(m) {
+		if m := &t.Members[i]; v.MayBePrimary(m) {
 			l.shares[m.Node] = weightOf(m)
 			total += weightOf(m)
 		}
@@ -158,7 +158,7 @@ func (l *leadership) choose(t *ring.Table, v View, p *ring.Partition, owner ring
 		share := l.shares[r.Node]
 		tier, ratio := 1, float64(l.leads[r.Node]+1)/max(share, 1)
 		switch {
-		case !v.MayLead(m):
+		case !v.MayBePrimary(m):
 			tier = 2
 		case r.Node == owner && float64(l.leads[r.Node]) < math.Floor(share):
 			tier = 0

@@ -46,8 +46,8 @@ func viewOf(t *ring.Table, h Health, nodes ...ring.NodeID) View {
 	return v
 }
 
-// carryOut applies the changes. The rules must allow all of them.
-func carryOut(t require.TestingT, table *ring.Table, changes []*kringv1.ChangePartitionCommand) *ring.Table {
+// applyChanges applies the changes. The rules must allow all of them.
+func applyChanges(t require.TestingT, table *ring.Table, changes []*kringv1.ChangePartitionCommand) *ring.Table {
 	for _, c := range changes {
 		next, err := table.Change(ring.Epoch(c.GetExpectedEpoch()), ringpb.ToPartition(c.GetDesired()))
 		require.NoError(t, err, c.GetReason())
@@ -124,7 +124,7 @@ func TestFailover(t *testing.T) {
 				v[id] = Condition{Health: Suspect}
 			}
 			changes := Failover(table, v, []ring.NodeID{test.owner})
-			after := carryOut(t, table, changes)
+			after := applyChanges(t, table, changes)
 			if test.want.Primary.IsZero() {
 				require.Empty(t, changes)
 				return
@@ -148,7 +148,7 @@ func TestThePreferredOwnerTakesOver(t *testing.T) {
 		table.Partitions = append(table.Partitions, p)
 	}
 	owners := slices.Repeat([]ring.NodeID{"c"}, 8)
-	after := carryOut(t, table, Failover(table, viewOf(table, Failed, "a"), owners))
+	after := applyChanges(t, table, Failover(table, viewOf(table, Failed, "a"), owners))
 	require.Equal(t, rC, after.Partitions[0].Primary)
 	require.Equal(t, rC, after.Partitions[1].Primary)
 	require.Equal(t, rB, after.Partitions[2].Primary, "c has its share of two")
@@ -232,7 +232,7 @@ func TestFailoverHoldsForAnyTable(t *testing.T) {
 		preferred, err := ring.Preferred([]ring.NodeID{"n0", "n1", "n2"}, table.Settings.Partitions)
 		require.NoError(t, err)
 		changes := Failover(table, v, preferred)
-		after := carryOut(t, table, changes)
+		after := applyChanges(t, table, changes)
 		for i := range table.Partitions {
 			old, now := &table.Partitions[i], &after.Partitions[i]
 			alive := living(table, v, old.InSync)
@@ -247,7 +247,7 @@ func TestFailoverHoldsForAnyTable(t *testing.T) {
 				require.Equal(t, old.Primary, now.Primary, "a living primary is not replaced")
 				continue
 			}
-			fit := slices.DeleteFunc(slices.Clone(alive), func(r ring.Replica) bool { return !v.MayLead(table.Member(r.Node)) })
+			fit := slices.DeleteFunc(slices.Clone(alive), func(r ring.Replica) bool { return !v.MayBePrimary(table.Member(r.Node)) })
 			if len(fit) > 0 {
 				require.Contains(t, fit, now.Primary)
 			}
@@ -279,7 +279,7 @@ func TestFailoverIsBalanced(t *testing.T) {
 	require.NoError(t, err)
 	for i := range table.Members {
 		dead := table.Members[i].Node
-		after := carryOut(t, table, Failover(table, viewOf(table, Failed, dead), preferred))
+		after := applyChanges(t, table, Failover(table, viewOf(table, Failed, dead), preferred))
 		leads := map[ring.NodeID]int{}
 		for j := range after.Partitions {
 			leads[after.Partitions[j].Primary.Node]++

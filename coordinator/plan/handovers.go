@@ -65,8 +65,8 @@ func (h *Handovers) Of(r ring.Replica) []*kringv1.Handover {
 	return out
 }
 
-// Settle removes the requests that have succeeded or failed, and returns how many succeeded.
-func (h *Handovers) Settle(t *ring.Table, now time.Time) (done int) {
+// RemoveFinished removes the requests that have succeeded or failed, and returns how many succeeded.
+func (h *Handovers) RemoveFinished(t *ring.Table, now time.Time) (done int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for id, a := range h.asked {
@@ -93,7 +93,7 @@ func (h *Handovers) Settle(t *ring.Table, now time.Time) (done int) {
 
 // Ask requests the wished handovers within the limits and withdraws those that are no longer wished. Needed ones come
 // first, because a copy can leave only after them. The others wait until the cluster has been healthy for a while.
-func (h *Handovers) Ask(t *ring.Table, wishes []LeadWish, well bool, now time.Time) {
+func (h *Handovers) Ask(t *ring.Table, wishes []PrimaryWish, well bool, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {

@@ -25,7 +25,7 @@ func fiveNodes(t *testing.T, partitions uint32) *ring.Table {
 	return table
 }
 
-func leadsOf(table *ring.Table) map[ring.NodeID]int {
+func primariesOf(table *ring.Table) map[ring.NodeID]int {
 	leads := map[ring.NodeID]int{}
 	for i := range table.Partitions {
 		leads[table.Partitions[i].Primary.Node]++
@@ -37,8 +37,8 @@ func leadsOf(table *ring.Table) map[ring.NodeID]int {
 // requests that in its answers to the heartbeats of their present nodes.
 func TestLeadershipComesBack(t *testing.T) {
 	table := fiveNodes(t, 256)
-	led := leadsOf(table)["n2"]
-	table = carryOut(t, table, Failover(table, viewOf(table, Failed, "n2"), nil))
+	led := primariesOf(table)["n2"]
+	table = applyChanges(t, table, Failover(table, viewOf(table, Failed, "n2"), nil))
 	for i := range table.Partitions { // it has caught up
 		p := table.Partitions[i].Clone()
 		if len(p.Joining) == 0 {
@@ -81,14 +81,14 @@ func TestLeadershipComesBack(t *testing.T) {
 			}
 		}
 		require.LessOrEqual(t, all, maxHandovers)
-		require.Equal(t, all, h.Settle(table, now))
+		require.Equal(t, all, h.RemoveFinished(table, now))
 		if all == 0 {
 			break
 		}
 		now = now.Add(200 * time.Millisecond)
 	}
 	require.Greater(t, rounds, 2)
-	require.InDelta(t, led, leadsOf(table)["n2"], float64(led)/10)
+	require.InDelta(t, led, primariesOf(table)["n2"], float64(led)/10)
 	require.Empty(t, planOf(t, table, in.View, nil).leads, "and then rests")
 }
 
@@ -97,7 +97,7 @@ func TestHandoversThatComeToNothing(t *testing.T) {
 	p := &table.Partitions[3]
 	to := Without(p.InSync, p.Primary)[0]
 	for _, needed := range []bool{false, true} {
-		wishes := []LeadWish{{partition: 3, to: to, needed: needed}}
+		wishes := []PrimaryWish{{partition: 3, to: to, needed: needed}}
 		h := NewHandovers()
 		ask := func(millis int) { h.Ask(table, wishes, true, after(millis)) }
 		ask(-5000)
@@ -111,13 +111,13 @@ func TestHandoversThatComeToNothing(t *testing.T) {
 		if needed {
 			asked = -3000
 		}
-		require.Zero(t, h.Settle(table, after(asked+4999)))
+		require.Zero(t, h.RemoveFinished(table, after(asked+4999)))
 		require.Len(t, h.Of(p.Primary), 1)
-		require.Zero(t, h.Settle(table, after(asked+5000)))
+		require.Zero(t, h.RemoveFinished(table, after(asked+5000)))
 		require.Empty(t, h.Of(p.Primary), "it had its time")
 		ask(5000)
 		require.Empty(t, h.Of(p.Primary), "not at once again")
-		require.Zero(t, h.Settle(table, after(5000).Add(handoverPause)))
+		require.Zero(t, h.RemoveFinished(table, after(5000).Add(handoverPause)))
 		ask(70_000)
 		require.Len(t, h.Of(p.Primary), 1)
 

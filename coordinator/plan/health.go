@@ -60,8 +60,8 @@ func (v View) AnyFailed() bool {
 	return false
 }
 
-// MayLead reports whether m is healthy enough to be a primary. An unfit replica becomes one only if no fit one exists.
-func (v View) MayLead(m *ring.Member) bool {
+// MayBePrimary reports whether m is healthy enough to be a primary. An unfit replica becomes one only if no fit one exists.
+func (v View) MayBePrimary(m *ring.Member) bool {
 	c := v[m.Node]
 	return c.Health == Healthy && !c.Leaving && !c.Skewed && m.State != ring.MemberDraining
 }

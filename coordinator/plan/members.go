@@ -30,7 +30,7 @@ func membersOf(in *Input) []planMember {
 		draining, failed := m.State == ring.MemberDraining, c.Health == Failed
 		out[i] = planMember{
 			node: m.Node, store: m.Store, zone: m.Zone, weight: m.Weight, draining: draining, failed: failed, full: c.Full,
-			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m), leads: in.View.MayLead(m), fit: c.Health == Healthy && !c.Leaving,
+			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m), leads: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving,
 		}
 	}
 	return out
@@ -156,8 +156,8 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 	return &next, urgent
 }
 
-// aimLeads computes the primary of each partition for the time when all copies are in place.
-func (m *Plan) aimLeads(in *Input, planning *ring.Table) error {
+// aimPrimaries computes the primary of each partition for the time when all copies are in place.
+func (m *Plan) aimPrimaries(in *Input, planning *ring.Table) error {
 	final := *planning
 	final.Partitions = slices.Clone(planning.Partitions)
 	for i := range final.Partitions {

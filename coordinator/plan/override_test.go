@@ -83,7 +83,7 @@ func TestRecoverPartitionsCommand(t *testing.T) {
 	require.Empty(t, changes)
 	changes = planOf(t, s.Table, viewOf(s.Table, Failed, "a", "b"), nil).changes
 	require.NotEmpty(t, changes)
-	next := carryOut(t, s.Table, changes)
+	next := applyChanges(t, s.Table, changes)
 	require.Equal(t, p.SeqFloor, next.Partitions[0].SeqFloor)
 	require.True(t, next.Partitions[0].IsJoining(rD) || next.Partitions[0].IsJoining(rep("e")), "%+v", next.Partitions[0])
 }

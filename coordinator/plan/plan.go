@@ -48,8 +48,8 @@ type Move struct {
 // touches reports whether the copy moves from or to id.
 func (m *Move) touches(id ring.NodeID) bool { return m.From.Node == id || m.To.Node == id }
 
-// LeadWish is a planned handover: another in-sync replica should become the primary.
-type LeadWish struct {
+// PrimaryWish is a planned handover: another in-sync replica should become the primary.
+type PrimaryWish struct {
 	partition ring.PartitionID
 	to        ring.Replica
 	needed    bool // the primary's copy must leave, which is possible only after the handover
@@ -59,7 +59,7 @@ type LeadWish struct {
 type Plan struct {
 	version uint64                            // version of the partition map for which the targets were computed
 	changes []*kringv1.ChangePartitionCommand // to decide now
-	leads   []LeadWish                        // all planned handovers; Handovers chooses the ones to request now
+	leads   []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
 	state   Counts
 	nodes   []ring.NodeTarget // the final copies of each node, sorted by node
 	stale   staleness         // whether the targets still fit
@@ -174,5 +174,5 @@ func (m *Plan) aim(in *Input) error {
 		m.targets[i] = partitionTarget{holders: placed.Holders, urgent: urgent[ring.PartitionID(i)]}
 	}
 	m.nodes = target.Nodes
-	return m.aimLeads(in, planning)
+	return m.aimPrimaries(in, planning)
 }

@@ -107,7 +107,7 @@ func TestRepair(t *testing.T) {
 				require.Empty(t, changes)
 				return
 			}
-			after := carryOut(t, table, changes)
+			after := applyChanges(t, table, changes)
 			got := after.Partitions[0].Clone()
 			joined := 0
 			for _, id := range test.joins {
@@ -138,10 +138,10 @@ func TestRepairHoldsForAnyTable(t *testing.T) {
 		}
 		for round := 0; ; round++ {
 			require.Less(t, round, 60, "does not come to rest")
-			table = carryOut(t, table, Failover(table, v, nil))
+			table = applyChanges(t, table, Failover(table, v, nil))
 			before := table
 			changes := planOf(t, table, v, out).changes
-			table = carryOut(t, table, changes)
+			table = applyChanges(t, table, changes)
 			checkRepair(t, before, table, v)
 			took := takeIn(t, handOverNeeded(t, table, v, out), v)
 			if len(changes) == 0 && took == table {
@@ -157,7 +157,7 @@ func TestRepairHoldsForAnyTable(t *testing.T) {
 			}
 			require.False(t, s.need > 0 && hasRoom(table, v, p), "partition %d still lacks copies: %+v", i, p)
 			canLead := slices.ContainsFunc(Without(p.InSync, p.Primary), func(r ring.Replica) bool {
-				return !v.lost(table, r) && v.MayLead(table.Member(r.Node))
+				return !v.lost(table, r) && v.MayBePrimary(table.Member(r.Node))
 			})
 			if s.alive >= int(table.Settings.Replicas) && (canLead || table.Settings.Replicas > 1 && table.Member(p.Primary.Node).State != ring.MemberDraining) {
 				require.LessOrEqual(t, len(p.InSync)+len(p.Joining), int(table.Settings.Replicas), "%+v", p)

@@ -35,7 +35,7 @@ func (p *Planner) Forget() {
 }
 
 // Steps returns the next steps of the plan: the changes to decide and the handovers to request. There must be a plan.
-func (p *Planner) Steps() ([]*kringv1.ChangePartitionCommand, []LeadWish, Counts) {
+func (p *Planner) Steps() ([]*kringv1.ChangePartitionCommand, []PrimaryWish, Counts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.plan.changes, p.plan.leads, p.plan.state

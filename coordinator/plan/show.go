@@ -74,8 +74,8 @@ func boolCompare(a, b bool) int {
 	return 1
 }
 
-// Whole is the result of a plan that is followed to its end.
-type Whole struct {
+// Outcome is the result of a plan that is followed to its end.
+type Outcome struct {
 	Moves  []Move // those of the first round come first
 	Before []nodeBalance
 	After  []nodeBalance // in the order of Before
@@ -91,8 +91,8 @@ type nodeBalance struct {
 
 // ToEnd follows the plan to its end, as if every transfer completed and no node failed. To see the effect of an
 // operation, callers apply the operation to in.Table first.
-func ToEnd(in *Input) (*Whole, error) {
-	w := &Whole{Before: balanceOf(in.Table)}
+func ToEnd(in *Input) (*Outcome, error) {
+	w := &Outcome{Before: balanceOf(in.Table)}
 	next := *in
 	for round := range maxRounds {
 		m, err := Make(&next)

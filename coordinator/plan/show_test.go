@@ -65,7 +65,7 @@ func TestTheListOfMoves(t *testing.T) {
 	all := m.List(in)
 	require.Len(t, all, m.state.Begun+m.state.Waiting)
 
-	in.Table = carryOut(t, table, m.changes)
+	in.Table = applyChanges(t, table, m.changes)
 	m.look(in)
 	require.Empty(t, m.changes, "no more than the limits allow")
 	require.Equal(t, 3, m.state.UnderWay)

@@ -185,7 +185,7 @@ func TestGrowingAndShrinkingMovesTheLeast(t *testing.T) {
 	least, before := 0.0, 0
 	step := func(name string, must float64) {
 		looks := w.settle(20000)
-		copies, leads := w.spread(CountCopies(w.table)), w.spread(leadsOf(w.table))
+		copies, leads := w.spread(CountCopies(w.table)), w.spread(primariesOf(w.table))
 		t.Logf("%s: %d copies moved, %.3f × the least; copies max/mean %.3f, primaries %.3f; %d looks", name, w.began-before,
 			float64(w.began-before)/must, copies, leads, looks)
 		require.LessOrEqual(t, float64(w.began-before), 1.1*must)
@@ -196,7 +196,7 @@ func TestGrowingAndShrinkingMovesTheLeast(t *testing.T) {
 		least, before = least+must, w.began
 	}
 	w.set(w.newMember())
-	for leadsOf(w.table)["n06"] < 40 {
+	for primariesOf(w.table)["n06"] < 40 {
 		w.lookAround()
 		require.Less(t, w.looks, 3000)
 	}
@@ -255,7 +255,7 @@ func TestANodeThatStaysAwayIsReplaced(t *testing.T) {
 		require.LessOrEqual(t, n, 1024*3/4*106/100, "%s: %v", id, copies)
 	}
 	require.Equal(t, 1024*3, copies["n01"]+copies["n02"]+copies["n04"]+copies["n05"])
-	require.Equal(t, 1024, leadsOf(w.table)["n01"]+leadsOf(w.table)["n02"]+leadsOf(w.table)["n04"]+leadsOf(w.table)["n05"])
+	require.Equal(t, 1024, primariesOf(w.table)["n01"]+primariesOf(w.table)["n02"]+primariesOf(w.table)["n04"]+primariesOf(w.table)["n05"])
 }
 
 // TestBrokenPlansAreNoticed checks the checks: each case breaks one rule of the planner, and a few simulated clusters

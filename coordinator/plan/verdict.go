@@ -20,7 +20,7 @@ type verdict struct {
 	sheds  shedding
 	// ill: copies are missing or on unhealthy nodes, so handovers for balance must wait.
 	ill   bool
-	lead  LeadWish // zero: none
+	lead  PrimaryWish // zero: none
 	stale staleness
 }
 
@@ -84,11 +84,11 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 	}
 	switch primaryFirst := len(v.adds) > 0 && m.primaryFirst(p, target); {
 	case covered:
-		v.lead = m.leadOf(p, target, target.holders)
+		v.lead = m.primaryWishOf(p, target, target.holders)
 	case primaryFirst:
-		v.lead, v.begin = m.leadOf(p, target, Filter(target.holders, func(r ring.Replica) bool { return p.IsInSync(r) && m.lives(r) })), 0
+		v.lead, v.begin = m.primaryWishOf(p, target, Filter(target.holders, func(r ring.Replica) bool { return p.IsInSync(r) && m.lives(r) })), 0
 	}
-	v.rests = len(v.coming) == 0 && len(v.adds) == 0 && len(v.leaves) == 0 && v.sheds == shedNothing && v.lead == LeadWish{}
+	v.rests = len(v.coming) == 0 && len(v.adds) == 0 && len(v.leaves) == 0 && v.sheds == shedNothing && v.lead == PrimaryWish{}
 	return v
 }
 
@@ -110,8 +110,8 @@ func (m *Plan) primaryFirst(p *ring.Partition, target *partitionTarget) bool {
 		slices.ContainsFunc(target.holders, p.IsInSync)
 }
 
-// leadOf returns the planned handover of p to one of the replicas in among, which must all be in sync.
-func (m *Plan) leadOf(p *ring.Partition, target *partitionTarget, among []ring.Replica) LeadWish {
+// primaryWishOf returns the planned handover of p to one of the replicas in among, which must all be in sync.
+func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, among []ring.Replica) PrimaryWish {
 	needed := !slices.Contains(target.holders, p.Primary)
 	to := target.primary
 	may := func(r ring.Replica) bool { c := m.member(r); return c != nil && c.leads }
@@ -126,9 +126,9 @@ func (m *Plan) leadOf(p *ring.Partition, target *partitionTarget, among []ring.R
 		}
 	}
 	if to == p.Primary || !may(to) || !p.IsInSync(to) {
-		return LeadWish{}
+		return PrimaryWish{}
 	}
-	return LeadWish{partition: p.ID, to: to, needed: needed}
+	return PrimaryWish{partition: p.ID, to: to, needed: needed}
 }
 
 // shed returns p without the copies that may leave, and the reason.

@@ -142,7 +142,7 @@ func (w *world) lookAround() (idle bool) {
 		w.check(c)
 		w.decide(c)
 	}
-	w.handovers.Settle(w.table, w.now())
+	w.handovers.RemoveFinished(w.table, w.now())
 	w.handovers.Ask(w.table, m.leads, m.state.Ill == 0, w.now())
 	w.handOver()
 	w.catchUp()

@@ -124,7 +124,7 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 	op.Id, op.State, op.StartedUnixMillis = index, OpRunning, now
 	op.CopiesTotal, op.BytesTotal = c.GetOperation().GetCopiesTotal(), c.GetOperation().GetBytesTotal()
 	s.supersede(index, now, op)
-	s.carryOut(index, now, op)
+	s.applySetting(index, now, op)
 	s.Operations.Put(index, op)
 	if c.GetToken() != "" {
 		s.Operations.Tokens[c.GetToken()] = op.GetId()
@@ -207,8 +207,8 @@ func supersedes(later, earlier *kringv1.Operation) bool {
 	return false
 }
 
-// carryOut applies op's setting and stores the previous value in op. checkOperation must have accepted op.
-func (s *State) carryOut(index uint64, now int64, op *kringv1.Operation) {
+// applySetting applies op's setting and stores the previous value in op. checkOperation must have accepted op.
+func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
 	m := s.Table.Member(ring.NodeID(op.GetNodeId()))
 	switch op.GetKind() {
 	case OpDrain, OpRemove, OpReplace, OpUndrain:

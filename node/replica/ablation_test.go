@@ -54,7 +54,7 @@ func (a *ablation) started(n *simNode) {
 func (a *ablation) before(n *simNode, ev Event) func() {
 	if a != nil && a.trusts {
 		for _, p := range n.core.all {
-			p.whole = true
+			p.complete = true
 		}
 	}
 	if a == nil || a.onBefore == nil {
@@ -309,7 +309,7 @@ var ablations = []ablation{
 		for _, p := range n.core.all {
 			if p.config.Primary == n.replica {
 				p.restarted = false
-				n.core.lead(p)
+				n.core.becomePrimary(p)
 			}
 		}
 	}},

@@ -2,11 +2,11 @@ package replica
 
 import "github.com/kringdb/kring/ring"
 
-// LeadsFor reports whether joiner may get a snapshot of the partition from this node. The node must be the primary, at
+// IsPrimaryFor reports whether joiner may get a snapshot of the partition from this node. The node must be the primary, at
 // or past the given epoch, and joiner must still be catching up.
-func (c *Core) LeadsFor(id ring.PartitionID, epoch ring.Epoch, joiner ring.Replica) bool {
+func (c *Core) IsPrimaryFor(id ring.PartitionID, epoch ring.Epoch, joiner ring.Replica) bool {
 	p := c.partitions[id]
-	return p != nil && p.leads() && p.config.Epoch >= epoch && p.config.IsJoining(joiner)
+	return p != nil && p.isPrimary() && p.config.Epoch >= epoch && p.config.IsJoining(joiner)
 }
 
 // Ahead counts the partitions for which this node has promised a newer epoch than t has.

@@ -41,7 +41,7 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 		c.appendEntries(p, a)
 		c.voidFetch(p)
 		c.learnCommitted(p, a.Committed)
-		p.learnWhole(a)
+		p.learnComplete(a)
 	default:
 		p.mismatch = true
 	}

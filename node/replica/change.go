@@ -37,9 +37,9 @@ func (c *Core) wish(p *partition) {
 	switch {
 	case p.asksEnds:
 		desired, reason = c.wishEnds(p)
-	case p.leads() && (p.closing != nil || c.giveAway(p)):
+	case p.isPrimary() && (p.closing != nil || c.giveAway(p)):
 		desired, reason = c.wishClosing(p)
-	case p.leads():
+	case p.isPrimary():
 		desired, reason = c.wishMembers(p)
 	case c.handedOver && p.role == roleBackup && c.mayShrink(p):
 		desired, reason = demoted(p.config.Clone(), c.cfg.Self), "the node is stopping"

@@ -71,7 +71,7 @@ func (c *Core) syncedTo(position uint64) {
 // receiveAck processes the ack of a member: its progress, the lease that it grants, and the commits that follow.
 func (c *Core) receiveAck(q *peer, a *Ack) {
 	p := c.partitions[a.Partition]
-	if p == nil || !p.leads() {
+	if p == nil || !p.isPrimary() {
 		return
 	}
 	m := p.member(q)
@@ -158,7 +158,7 @@ func (c *Core) advanceCommit(p *partition) {
 func (c *Core) learnCommitted(p *partition, seq uint64) {
 	c.commitTo(p, min(seq, p.matched, p.durable))
 	// If an entry of this epoch is committed, this log also holds everything that was committed before the epoch.
-	p.whole = p.whole || p.committed > 0 && p.epochAt(p.committed) == p.config.Epoch
+	p.complete = p.complete || p.committed > 0 && p.epochAt(p.committed) == p.config.Epoch
 }
 
 // commitTo raises the commit point and queues the committed entries for applying.
@@ -212,7 +212,7 @@ func (c *Core) takeFrom(p *partition, batch []Apply, maxBytes int) ([]Apply, int
 	for p.queued < p.committed && maxBytes > 0 {
 		if seq := p.queued + 1; seq > p.tailBase {
 			t := p.tail.at(int(seq - p.tailBase - 1))
-			batch = append(batch, Apply{p.id, t.entry, p.leads()})
+			batch = append(batch, Apply{p.id, t.entry, p.isPrimary()})
 			maxBytes -= len(t.bytes)
 			p.queued = seq
 			continue
@@ -229,7 +229,7 @@ func (c *Core) takeFrom(p *partition, batch []Apply, maxBytes int) ([]Apply, int
 				return batch, maxBytes, err
 			}
 			p.hybrid = max(p.hybrid, e.HybridTime)
-			batch = append(batch, Apply{p.id, e, p.leads()})
+			batch = append(batch, Apply{p.id, e, p.isPrimary()})
 			maxBytes -= len(b)
 			p.queued = e.Seq
 		}
@@ -269,7 +269,7 @@ func (c *Core) appliedBatch(batch []Apply) {
 		switch {
 		case c.jumping(p):
 			c.jumpIfReady(p)
-		case p.leads():
+		case p.isPrimary():
 			c.openIfReady(p)
 			c.releaseWaits(p)
 			if p.closing != nil {

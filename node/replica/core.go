@@ -74,21 +74,21 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 		attempts:   make(map[entry.RequestID]attemptMark),
 	}
 	for i := range recovered {
-		p, err := c.recover(&recovered[i])
+		p, err := c.load(&recovered[i])
 		if err != nil {
 			return nil, err
 		}
 		c.add(p)
-		if err := c.recoverRequests(p, &recovered[i]); err != nil {
+		if err := c.loadRequests(p, &recovered[i]); err != nil {
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-// recover builds a partition from its state on disk. The partition grants no lease and serves no request until a
+// load builds a partition from its state on disk. The partition grants no lease and serves no request until a
 // configuration arrives. recover assumes that the replica granted a lease just before it stopped (rule 13).
-func (c *Core) recover(r *entry.Recovered) (*partition, error) {
+func (c *Core) load(r *entry.Recovered) (*partition, error) {
 	p := newPartition(r.Partition)
 	p.restarted = true
 	p.applied, p.queued, p.committed = r.Applied, r.Applied, r.Applied
@@ -99,7 +99,7 @@ func (c *Core) recover(r *entry.Recovered) (*partition, error) {
 		p.epochs = append([]entry.EpochStart{{Epoch: r.TrimEpoch, First: r.Trim}}, p.epochs...)
 	}
 	p.grantUntil = c.now.add(c.cfg.grant())
-	if err := c.recoverHybrid(p, r); err != nil {
+	if err := c.loadHybrid(p, r); err != nil {
 		return nil, err
 	}
 	if len(r.Configuration) > 0 {
@@ -113,9 +113,9 @@ func (c *Core) recover(r *entry.Recovered) (*partition, error) {
 	return p, nil
 }
 
-// recoverHybrid sets p.hybrid at least to the newest entry's hybrid time. Hybrid time never falls along a log, but the
+// loadHybrid sets p.hybrid at least to the newest entry's hybrid time. Hybrid time never falls along a log, but the
 // clock may have stepped back since.
-func (c *Core) recoverHybrid(p *partition, r *entry.Recovered) error {
+func (c *Core) loadHybrid(p *partition, r *entry.Recovered) error {
 	p.hybrid = r.HybridTime // covers entries that the log may no longer hold
 	if r.Last == r.Trim {
 		return nil // the log is empty
@@ -216,7 +216,7 @@ func (c *Core) tick() {
 	for _, p := range c.active {
 		c.expire(p)
 		c.expireHeld(p)
-		if p.leads() {
+		if p.isPrimary() {
 			c.compareEnds(p)
 			c.openIfReady(p)
 			c.resend(p)

@@ -30,8 +30,8 @@
 // because of Config.MinInSync. A requested change may be decided at any time until the epoch moves, so an addition
 // counts from the request on.
 //
-// If an open primary is also the primary of the next epoch, it continues under that epoch (leadOn). Every other change
-// of the epoch closes the partition. The replica then opens it again as its primary (lead), or takes another role
+// If an open primary is also the primary of the next epoch, it continues under that epoch (stayPrimary). Every other change
+// of the epoch closes the partition. The replica then opens it again as its primary (becomePrimary), or takes another role
 // (follow).
 //
 // # Snapshots
@@ -77,6 +77,6 @@
 //	       executed if an earlier attempt may be forgotten or a later one has arrived (ids.go)
 //	19     a key has expired once the log says so, whatever the clocks say (expiry.go); keys expire by the caller's
 //	       clock, not by hybrid time, which only orders entries and never falls along a log (append)
-//	27     a restarted replica asks where the in-sync logs end before it begins an epoch as its primary (whole.go)
+//	27     a restarted replica asks where the in-sync logs end before it begins an epoch as its primary (log_end.go)
 //	28     a transaction is one entry, judged against one moment of the log (transaction.go)
 package replica

@@ -163,7 +163,7 @@ func (c *Core) leaveNext() {
 			c.activate(p)
 		}
 		switch {
-		case !p.leads():
+		case !p.isPrimary():
 			continue
 		case p.closing == nil && p.role == rolePrimary:
 			open = append(open, p)
@@ -204,7 +204,7 @@ func (c *Core) Left() bool {
 	}
 	for _, p := range c.all {
 		switch {
-		case p.leads():
+		case p.isPrimary():
 			for i := range p.members {
 				if c.canTake(p, p.members[i].peer.replica) {
 					return false

@@ -128,10 +128,10 @@ func (c *Core) installRequests(p *partition, seq uint64, chunks [][]byte) {
 
 const recoverChunk = 512 // entries read at a time
 
-// recoverRequests reads request IDs from the log after a restart. It reads those of the last Config.RequestsFor,
+// loadRequests reads request IDs from the log after a restart. It reads those of the last Config.RequestsFor,
 // counted back from the newest entry, and those of all entries that may not be committed. By their hybrid times,
 // entries may be closer together than they really were. So Config.MaxRequests is a limit as well.
-func (c *Core) recoverRequests(p *partition, r *entry.Recovered) error {
+func (c *Core) loadRequests(p *partition, r *entry.Recovered) error {
 	p.requests.from = r.Trim
 	horizon := uint64(0)
 	if window := uint64(c.cfg.RequestsFor.Milliseconds()); p.hybrid>>16 > window {

@@ -245,6 +245,6 @@ func TestRestartedNodeLeadsOnNobodysWord(t *testing.T) {
 		n2.core.Step(r.now, &Received{From: r.nodes[0].replica, Boot: r.nodes[0].boot, Frame: &Frame{
 			SentAt: r.now, Decided: []ring.Partition{config},
 		}})
-		require.Equal(t, !restarted, n2.core.partitions[0].leads())
+		require.Equal(t, !restarted, n2.core.partitions[0].isPrimary())
 	}
 }

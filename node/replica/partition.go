@@ -47,7 +47,7 @@ type partition struct {
 
 	promisePosition uint64 // record of the newest promise; the promise is durable once this is synced (rule 5)
 	restarted       bool   // recovered from disk: must not be the primary again in this epoch (rule 6)
-	whole           bool   // since the start, the log was found to hold everything committed (rule 27)
+	complete        bool   // since the start, the log was found to hold everything committed (rule 27)
 	grantUntil      Time   // this replica may have granted leases to another primary until then
 	inActive        bool   // is in Core.active
 	applyDue        bool   // is in Core.applies
@@ -103,7 +103,7 @@ type wait struct {
 type member struct {
 	peer          *peer
 	inSync        bool   // in the effective in-sync set: by the configuration, or by a requested addition
-	match         uint64 // entries up to here are acked, in this epoch or in one that leadOn has continued
+	match         uint64 // entries up to here are acked, in this epoch or in one that stayPrimary has continued
 	next          uint64 // next entry to send
 	probing       bool   // it is not known how far its log agrees: only one message at a time
 	needsSnapshot bool   // the log no longer holds entry next
@@ -127,7 +127,7 @@ func newPartition(id ring.PartitionID) *partition {
 	return &partition{id: id, config: ring.Partition{ID: id}}
 }
 
-func (p *partition) leads() bool { return p.role == rolePrimary || p.role == roleOpening }
+func (p *partition) isPrimary() bool { return p.role == rolePrimary || p.role == roleOpening }
 
 // isActive reports whether ticks have to check p.
 func (c *Core) isActive(p *partition) bool {
@@ -254,14 +254,14 @@ func (c *Core) configure(config *ring.Partition) {
 	case config.Epoch == p.config.Epoch:
 		c.resume(p)
 	case config.Primary == c.cfg.Self && p.role == rolePrimary && config.Epoch == p.config.Epoch.Next() && config.SeqFloor == p.config.SeqFloor:
-		c.leadOn(p, config.Clone())
+		c.stayPrimary(p, config.Clone())
 	case config.Primary == c.cfg.Self:
 		released := c.takesReleased(p, config)
 		c.promise(p, config.Clone())
 		if released {
 			p.grantUntil = c.now
 		}
-		c.lead(p)
+		c.becomePrimary(p)
 	default:
 		asked := p.hasAsked(config)
 		// A backup takes the epoch from here or from its primary's first message, whichever comes first. The sooner it

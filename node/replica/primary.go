@@ -5,10 +5,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// lead begins an epoch in which this node is the primary. The promise was already output, but may not be durable yet.
-// lead appends a no-op and asks every other member how far its log agrees. The partition takes requests only after
+// becomePrimary begins an epoch in which this node is the primary. The promise was already output, but may not be durable yet.
+// becomePrimary appends a no-op and asks every other member how far its log agrees. The partition takes requests only after
 // openIfReady has opened it.
-func (c *Core) lead(p *partition) {
+func (c *Core) becomePrimary(p *partition) {
 	p.role = roleOpening
 	p.members = c.membersOf(p)
 	if c.jumping(p) {
@@ -33,7 +33,7 @@ func (c *Core) beginEpoch(p *partition) {
 	c.activate(p)
 }
 
-// leadOn continues as the open primary under the next epoch. Either members have changed, or only the epoch has. Logged
+// stayPrimary continues as the open primary under the next epoch. Either members have changed, or only the epoch has. Logged
 // entries and waiting requests stay, and so does what is known about members that stay. Each member is first sent the
 // new epoch. It counts as knowing the epoch once it has acked in it.
 //
@@ -46,7 +46,7 @@ func (c *Core) beginEpoch(p *partition) {
 //
 // Until the new promise is durable, this node commits and sends nothing in the epoch (rule 6). So the node may forget
 // the epoch without a trace, and then begin it like any other.
-func (c *Core) leadOn(p *partition, config ring.Partition) {
+func (c *Core) stayPrimary(p *partition, config ring.Partition) {
 	before := p.members
 	if p.closing != nil {
 		c.changed(p)
@@ -104,7 +104,7 @@ func (c *Core) AppliedMark(id ring.PartitionID) (mark uint64, ok bool) {
 // 7, 12, 13).
 func (c *Core) openIfReady(p *partition) {
 	if p.role == roleOpening && p.applied >= p.openSeq && c.canAck(p) && c.now >= p.grantUntil {
-		p.role, p.openedAt, p.whole = rolePrimary, c.now, true
+		p.role, p.openedAt, p.complete = rolePrimary, c.now, true
 		p.expiresFrom = 0 // as a backup, this node left expired keys to the primary
 		c.changed(p)
 		c.retryHeld(p)

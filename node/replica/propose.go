@@ -60,7 +60,7 @@ func (c *Core) misrouted(p *partition, epoch ring.Epoch) (Answer, bool) {
 	case p.config.Epoch > epoch:
 		newer := p.config
 		return Answer{Verdict: NotPrimary, Configuration: &newer}, true
-	case p.config.Epoch < epoch || !p.leads() && !p.restarted || p.config.Primary != c.cfg.Self:
+	case p.config.Epoch < epoch || !p.isPrimary() && !p.restarted || p.config.Primary != c.cfg.Self:
 		return Answer{Verdict: NotPrimary}, true
 	case p.role != rolePrimary:
 		return Answer{

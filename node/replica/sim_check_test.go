@@ -135,7 +135,7 @@ func (g *ghost) check(n *simNode) {
 			g.commits(n, p, seq)
 		}
 		g.before[p] = p.committed
-		if p.leads() {
+		if p.isPrimary() {
 			g.sees(g.eraOf(p), p)
 		}
 		if p.role == rolePrimary && n.core.canAck(p) {
@@ -192,7 +192,7 @@ func (g *ghost) commits(n *simNode, p *partition, seq uint64) {
 			g.w.fail("partition %d: hybrid time falls from entry %d to %d", p.id, seq-1, seq)
 		}
 	}
-	if !p.leads() {
+	if !p.isPrimary() {
 		return
 	}
 	for _, r := range p.config.InSync {

@@ -125,7 +125,7 @@ func (n *simNode) poison() {
 	}
 	n.w.logf(n, "gives hybrid times that are 8 hours ahead")
 	for _, p := range n.core.all {
-		if p.leads() {
+		if p.isPrimary() {
 			n.w.saw(sawPoison)
 			p.hybrid = max(p.hybrid, (n.wall()+8*3600*1000)<<16)
 		}

@@ -52,7 +52,7 @@ func (g *ghost) eraUpTo(p ring.PartitionID, floor uint64) *era {
 // mayBegin begins an era once the log of the chosen copy is final. That is so if all entries and the promise are
 // durable, or if the copy has already jumped. before is the commit point before this step.
 func (g *ghost) mayBegin(n *simNode, p *partition, before uint64) {
-	if !p.leads() || p.config.SeqFloor <= g.newest(p.id).floor {
+	if !p.isPrimary() || p.config.SeqFloor <= g.newest(p.id).floor {
 		return
 	}
 	last := before // for a copy that has jumped

@@ -13,7 +13,7 @@ func (n *simNode) fetch(f Fetch) {
 	n.w.logf(n, "  asks %s for a snapshot of p%d", f.From.Node, f.Partition)
 	n.after(w.between(time.Millisecond, 10*time.Millisecond), func() {
 		from := w.nodeOf(f.From)
-		if !w.reach(n, from) || from.replica != f.From || !from.leads(f.Partition) {
+		if !w.reach(n, from) || from.replica != f.From || !from.isPrimary(f.Partition) {
 			n.step(&InstallFailed{Partition: f.Partition, Epoch: f.Epoch})
 			return
 		}
@@ -37,9 +37,9 @@ func (d *simDisk) epochOf(p ring.PartitionID, seq uint64) ring.Epoch {
 	return d.log(p).epochs[seq-1]
 }
 
-func (n *simNode) leads(id ring.PartitionID) bool {
+func (n *simNode) isPrimary(id ring.PartitionID) bool {
 	p := n.core.partitions[id]
-	return p != nil && p.leads()
+	return p != nil && p.isPrimary()
 }
 
 // transfer is the transfer of one snapshot.

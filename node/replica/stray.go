@@ -36,7 +36,7 @@ func (c *Core) isStray(p *partition) bool {
 // stays, and so do the grants that earlier acks gave.
 //
 // No replica can miss the dropped data. A configuration without this node was decided. If a later one has the node
-// again, it lists it as a joiner first. Its primary remembers no earlier ack of this node, because leadOn continues
+// again, it lists it as a joiner first. Its primary remembers no earlier ack of this node, because stayPrimary continues
 // only into the next epoch. The node then joins with what its log says, which is nothing. The records of the drop
 // follow the promise in the log. So a crash that keeps them also keeps the promise.
 func (c *Core) drop(ev *Drop) {

@@ -275,7 +275,7 @@ func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *b
 	}
 	q.fresh = 0
 	if v == reroute && !known {
-		c.askMaster(q)
+		c.askCoordinators(q)
 	}
 	d := b.atLeast(o.err.RetryAfter)
 	if time.Until(w.deadline) < d+retryMargin {
@@ -310,11 +310,11 @@ func (c *Client) takePlace(q *call, o *outcome, d time.Duration) error {
 	return e
 }
 
-// askMaster requests the partition's primary from the coordinators.
-func (c *Client) askMaster(q *call) {
+// askCoordinators requests the partition's primary from the coordinators.
+func (c *Client) askCoordinators(q *call) {
 	if !q.refused {
 		q.refused = true
-		c.master.Add(1)
+		c.lookups.Add(1)
 	}
 	c.refresher.ask(q.partition)
 }
@@ -384,7 +384,7 @@ const (
 // lost: the stream broke, or the client withdrew the attempt because the partition map named another primary. Or the
 // answer was OUTCOME_UNKNOWN, INTERNAL or CORRUPT. Before that, nothing has been logged, and a refusal can be final.
 //
-// Only two things settle a request in doubt: an answer from a node that knows the request IDs in its log, or the
+// Only two things end the doubt: an answer from a node that knows the request IDs in its log, or the
 // caller's deadline. All attempts have the same request ID and rising numbers. Only the answer to the latest attempt
 // counts. The stream forgets an attempt before the next one is sent, and nodes refuse lower numbers than they have
 // seen.
@@ -420,7 +420,7 @@ func (q *call) judgeRetry(o *outcome) verdict {
 	}
 	switch {
 	case code == kverr.Deadline || code == kverr.Canceled:
-		return q.settled(giveUp)
+		return q.unlessInDoubt(giveUp)
 	case o.full:
 		// The client has no room for another request to this node. Only a request in doubt waits for room.
 		if q.doubt {
@@ -435,10 +435,10 @@ func (q *call) judgeRetry(o *outcome) verdict {
 		return again // the client has checked the level, so the node learns of it in a moment
 	case code == kverr.RequestTooOld && q.mutation:
 		if q.renewed < maxRenewals {
-			return q.settled(renew)
+			return q.unlessInDoubt(renew)
 		}
-		return q.settled(giveUp)
-	case settles(code):
+		return q.unlessInDoubt(giveUp)
+	case endsDoubt(code):
 		return giveUp
 	case q.doubt:
 		return again
@@ -449,8 +449,8 @@ func (q *call) judgeRetry(o *outcome) verdict {
 // maxRenewals bounds how often a mutation gets a new request ID.
 const maxRenewals = 3
 
-// settled returns v, or unknown if the request is in doubt.
-func (q *call) settled(v verdict) verdict {
+// unlessInDoubt returns v, or unknown if the request is in doubt.
+func (q *call) unlessInDoubt(v verdict) verdict {
 	if q.doubt {
 		return unknown
 	}
@@ -460,8 +460,8 @@ func (q *call) settled(v verdict) verdict {
 // leavesDoubt reports whether a mutation answered with code may have been logged.
 func leavesDoubt(code kverr.Code) bool { return kverr.OutcomeOf(code) == kverr.Unknown }
 
-// settles reports whether code settles all attempts: nodes look for the request ID in their log before they return it.
-func settles(code kverr.Code) bool {
+// endsDoubt reports whether code is the answer to all attempts: nodes look for the request ID in their log before they return it.
+func endsDoubt(code kverr.Code) bool {
 	switch code {
 	case kverr.PreconditionFailed, kverr.NotANumber, kverr.NotFound, kverr.IdempotencyMismatch:
 		return true

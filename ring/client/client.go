@@ -33,8 +33,8 @@ type Client struct {
 	random   [8]byte // first half of every request ID of this client
 	mutation atomic.Uint64
 
-	requests, attempts, withdrawn, master, frames atomic.Uint64
-	inFlight                                      atomic.Int64
+	requests, attempts, withdrawn, lookups, frames atomic.Uint64
+	inFlight                                       atomic.Int64
 
 	closed    <-chan struct{} // closed by Close, once all streams have ended
 	cancel    context.CancelFunc
@@ -90,7 +90,7 @@ func newClient(cfg Config) (*Client, error) {
 	c.cancel, c.closed = cancel, running.Done()
 	c.running.Go(func() {
 		if err := watcher.Run(running, c.pool.reconcile); err != nil {
-			cfg.Logger.Error("following the ring's table has ended", "error", err)
+			cfg.Logger.Error("following the partition map has ended", "error", err)
 		}
 	})
 	c.running.Go(func() { c.refresher.run(running) })
@@ -194,7 +194,7 @@ func (c *Client) Stats() Stats {
 		Requests:       c.requests.Load(),
 		Attempts:       c.attempts.Load(),
 		Withdrawn:      c.withdrawn.Load(),
-		MasterRequests: c.master.Load(),
+		MasterRequests: c.lookups.Load(),
 		TableUpdates:   c.watcher.Updates(),
 		WatchConnected: c.watcher.Connected(),
 		InFlight:       int(c.inFlight.Load()),

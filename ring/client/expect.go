@@ -58,7 +58,7 @@ func (w *Watcher) overdue() {
 	if w.expected.missed++; w.expected.missed >= maxMissed {
 		w.expected.version, w.expected.missed = 0, 0
 	}
-	w.expected.cancel(kverr.Newf(kverr.Unavailable, "its table is behind: version %d is known to be decided, and it stays at %d or below "+
+	w.expected.cancel(kverr.Newf(kverr.Unavailable, "its partition map is behind: version %d is known to be decided, and it stays at %d or below "+
 		"for %s", version, held, w.cfg.ExpectWithin))
 }
 

@@ -70,7 +70,7 @@ func TestMovedPartitionCostsOneHop(t *testing.T) {
 	require.Equal(t, first.Partitions, c.CoordinatorsTable().Partitions, "nor what the coordinators have said")
 }
 
-func TestNodeThatIsBehindSendsTheClientToTheMaster(t *testing.T) {
+func TestNodeThatIsBehindSendsTheClientToTheCoordinators(t *testing.T) {
 	n1, n2, first, second := moved(t)
 	co := startCoordinator(t, first)
 	c := open(t, Config{}, co)

@@ -35,7 +35,7 @@ func (p *partition) end() logEnd { return logEnd{p.epochAt(p.last), p.last} }
 // askEnds asks the members where their logs end, if p's log may be incomplete. It returns false if this is not
 // necessary.
 func (c *Core) askEnds(p *partition) bool {
-	if p.whole || len(p.config.InSync) < 2 {
+	if p.complete || len(p.config.InSync) < 2 {
 		return false
 	}
 	p.asksEnds, p.asksSince = true, c.now
@@ -144,9 +144,9 @@ func (p *partition) settingBackBlocks() *member {
 	return nil
 }
 
-// learnWhole notes that this log has everything that an open primary has committed.
-func (p *partition) learnWhole(a *Append) {
-	p.whole = p.whole || a.Open && p.matched >= a.Committed
+// learnComplete notes that this log has everything that an open primary has committed.
+func (p *partition) learnComplete(a *Append) {
+	p.complete = p.complete || a.Open && p.matched >= a.Committed
 }
 
 // waitingForEnd returns, for operators, what p waits for before it begins its epoch.

@@ -59,7 +59,7 @@ func (c *Coordinator) startLeading(ctx context.Context) (stop func()) {
 	go func() {
 		defer close(done)
 		var settling sync.WaitGroup
-		settling.Go(func() { c.settleCoordinators(ctx) })
+		settling.Go(func() { c.changeVoters(ctx) })
 		c.lead(ctx)
 		settling.Wait()
 	}()

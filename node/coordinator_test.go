@@ -17,10 +17,10 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// master is the smallest coordinator that nodes can work with. It creates the partitions once enough nodes have
+// coordinator is the smallest coordinator that nodes can work with. It creates the partitions once enough nodes have
 // registered, and raises epochs when a node restarts. It decides what nodes request, and replaces a primary whose
 // heartbeats have stopped. The tests in cmd run real coordinators with real nodes.
-type master struct {
+type coordinator struct {
 	kringv1.UnimplementedCoordinatorServiceServer
 	address  string
 	server   *grpc.Server
@@ -40,19 +40,19 @@ type master struct {
 	access    *kringv1.AccessList
 }
 
-// masterSilent is how long a primary's heartbeats must have stopped before a backup takes over.
-const masterSilent = 750 * time.Millisecond
+// coordinatorSilent is how long a primary's heartbeats must have stopped before a backup takes over.
+const coordinatorSilent = 750 * time.Millisecond
 
-func newMaster(t testing.TB, settings ring.Settings, expect int) *master {
-	m, stop := startMaster(t, loopback{}, settings, expect)
+func newCoordinator(t testing.TB, settings ring.Settings, expect int) *coordinator {
+	m, stop := startCoordinator(t, loopback{}, settings, expect)
 	t.Cleanup(stop)
 	return m
 }
 
-func startMaster(t testing.TB, via network, settings ring.Settings, expect int) (_ *master, stop func()) {
-	listener := via.listen(t, "master")
+func startCoordinator(t testing.TB, via network, settings ring.Settings, expect int) (_ *coordinator, stop func()) {
+	listener := via.listen(t, "coordinator")
 	settings.ClusterID = "test"
-	m := &master{
+	m := &coordinator{
 		address: listener.Addr().String(), server: grpc.NewServer(codec.ServerOptions()...),
 		settings: settings, expect: expect,
 		table: &ring.Table{Version: 1, Settings: settings}, changed: make(chan struct{}),
@@ -62,18 +62,18 @@ func startMaster(t testing.TB, via network, settings ring.Settings, expect int) 
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
 	tasks.Go(func() { _ = m.server.Serve(listener) }) // ends with Stop
-	tasks.Go(func() { m.watchOver(ctx) })
+	tasks.Go(func() { m.detectFailures(ctx) })
 	return m, func() { cancel(); m.server.Stop(); tasks.Wait() }
 }
 
 // update replaces the partition map. mu must be held.
-func (m *master) update(f func(t *ring.Table) *ring.Table) {
+func (m *coordinator) update(f func(t *ring.Table) *ring.Table) {
 	m.table = f(m.table)
 	close(m.changed)
 	m.changed = make(chan struct{})
 }
 
-func (m *master) Register(_ context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
+func (m *coordinator) Register(_ context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
 	member := ringpb.ToMember(req.Member)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -103,7 +103,7 @@ func (m *master) Register(_ context.Context, req *kringv1.RegisterRequest) (*kri
 
 // readmit raises the epochs of the partitions of which a restarted node was the primary. If the node has another disk,
 // the new replica replaces the old one as a joiner.
-func (m *master) readmit(t *ring.Table, before *ring.Member, now ring.Member, err *error) []ring.Partition {
+func (m *coordinator) readmit(t *ring.Table, before *ring.Member, now ring.Member, err *error) []ring.Partition {
 	var raised []ring.Partition
 	for _, p := range t.Partitions {
 		next := p.Clone()
@@ -143,7 +143,7 @@ func without(p ring.Partition, gone ring.Replica) ring.Partition {
 	return p
 }
 
-func (m *master) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
+func (m *coordinator) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.beats[ring.NodeID(req.Id)], m.beatAt[ring.NodeID(req.Id)] = req, time.Now()
@@ -154,14 +154,14 @@ func (m *master) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest) (*k
 }
 
 // limit sets the transfer limits that nodes get from their next heartbeats on.
-func (m *master) limit(limits *kringv1.TransferLimits) {
+func (m *coordinator) limit(limits *kringv1.TransferLimits) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.limits = limits
 }
 
 // nobodyStays reports whether all nodes are stopping. mu must be held.
-func (m *master) nobodyStays() bool {
+func (m *coordinator) nobodyStays() bool {
 	for i := range m.table.Members {
 		if !m.beats[m.table.Members[i].Node].GetLeaving() {
 			return false
@@ -171,13 +171,13 @@ func (m *master) nobodyStays() bool {
 }
 
 // beat returns the newest heartbeat of a node.
-func (m *master) beat(id ring.NodeID) *kringv1.HeartbeatRequest {
+func (m *coordinator) beat(id ring.NodeID) *kringv1.HeartbeatRequest {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.beats[id]
 }
 
-func (m *master) ChangePartitions(
+func (m *coordinator) ChangePartitions(
 	_ context.Context, req *kringv1.ChangePartitionsRequest,
 ) (*kringv1.ChangePartitionsResponse, error) {
 	m.mu.Lock()
@@ -210,7 +210,7 @@ func (m *master) ChangePartitions(
 }
 
 // history returns the changes that nodes have requested for a partition.
-func (m *master) history(id ring.PartitionID) (out []string) {
+func (m *coordinator) history(id ring.PartitionID) (out []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, change := range m.asked {
@@ -221,14 +221,14 @@ func (m *master) history(id ring.PartitionID) (out []string) {
 	return out
 }
 
-func (m *master) current() *ring.Table {
+func (m *coordinator) current() *ring.Table {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.table
 }
 
 // decide changes one partition with f.
-func (m *master) decide(t testing.TB, id ring.PartitionID, f func(p *ring.Partition)) {
+func (m *coordinator) decide(t testing.TB, id ring.PartitionID, f func(p *ring.Partition)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p := m.table.Partitions[id]
@@ -239,8 +239,8 @@ func (m *master) decide(t testing.TB, id ring.PartitionID, f func(p *ring.Partit
 	m.update(func(t *ring.Table) *ring.Table { return t.WithPartition(t.Version+1, next) })
 }
 
-// watchOver replaces primaries that are silent by one of their backups, until ctx ends.
-func (m *master) watchOver(ctx context.Context) {
+// detectFailures replaces primaries that are silent by one of their backups, until ctx ends.
+func (m *coordinator) detectFailures(ctx context.Context) {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -253,12 +253,12 @@ func (m *master) watchOver(ctx context.Context) {
 	}
 }
 
-func (m *master) failover() {
+func (m *coordinator) failover() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	live := func(r ring.Replica) bool {
 		member := m.table.Member(r.Node)
-		return member != nil && member.Store == r.Store && time.Since(m.beatAt[r.Node]) < masterSilent
+		return member != nil && member.Store == r.Store && time.Since(m.beatAt[r.Node]) < coordinatorSilent
 	}
 	var decided []ring.Partition
 	for _, p := range m.table.Partitions {
@@ -289,7 +289,7 @@ func (m *master) failover() {
 	}
 }
 
-func (m *master) WatchRing(_ *kringv1.WatchRingRequest, stream grpc.ServerStreamingServer[kringv1.WatchRingResponse]) error {
+func (m *coordinator) WatchRing(_ *kringv1.WatchRingRequest, stream grpc.ServerStreamingServer[kringv1.WatchRingResponse]) error {
 	for {
 		m.mu.Lock()
 		table, changed := m.table, m.changed
