@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 const (
@@ -93,7 +95,7 @@ func (l *diskLog) persist() { l.persistent = true }
 func (l *diskLog) run(name string, do func(log *wal.WAL, retried bool) error) error {
 	flight := l.watch.begin(name)
 	defer flight.end()
-	wait := diskRetryFirst
+	wait := backoff.Backoff{Base: diskRetryFirst, Max: diskRetryLast}
 	for retried := false; ; retried = true {
 		opened, err := l.attempt(name, retried, do)
 		if err == nil || errors.Is(err, raft.ErrLogNotFound) || !l.persistent {
@@ -103,8 +105,7 @@ func (l *diskLog) run(name string, do func(log *wal.WAL, retried bool) error) er
 		select {
 		case <-l.closing:
 			return err
-		case <-time.After(wait):
-			wait = min(2*wait, diskRetryLast)
+		case <-time.After(wait.Exact()):
 		}
 		if err := l.openAgain(opened); err != nil {
 			flight.failed(err)

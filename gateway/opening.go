@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -55,12 +56,8 @@ func (o *Opening) Run(ctx context.Context, open func(ctx context.Context) (Backe
 		}
 		reason := err.Error()
 		o.reason.Store(&reason)
-		pause := time.NewTimer(openPause)
-		select {
-		case <-ctx.Done():
-			pause.Stop()
+		if !backoff.Pause(ctx, openPause) {
 			return fmt.Errorf("gateway: ended before the cluster was found: %w", ctx.Err())
-		case <-pause.C:
 		}
 	}
 }

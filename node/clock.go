@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -195,7 +196,7 @@ func (n *Node) askTime(ctx context.Context) {
 	defer cancel()
 	last := pulse{at: time.Now()}
 	for n.heartbeat(ctx, n.pulse(&last)); n.engine.keptUnixNanos() == 0; n.heartbeat(ctx, n.pulse(&last)) {
-		if pause(ctx, askTimeEvery) != nil {
+		if !backoff.Pause(ctx, askTimeEvery) {
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -92,18 +93,6 @@ const (
 	registerAgain = time.Second      // pause after an answer from coordinators from before a restore
 )
 
-// pause waits for d. It returns an error if ctx ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
-}
-
 // askRestored calls askToRegister, and repeats that if coordinators from before a restore have answered. The restored
 // coordinators do not know a start that those have accepted. They would refuse this data directory as one that was set
 // back.
@@ -113,8 +102,8 @@ func (n *Node) askRestored(ctx context.Context, req *kringv1.RegisterRequest) (*
 		if err != nil || !n.outdated(resp.GetTableVersion()) {
 			return resp, err
 		}
-		if err := pause(ctx, registerAgain); err != nil {
-			return nil, err
+		if !backoff.Pause(ctx, registerAgain) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -141,8 +130,8 @@ func (n *Node) askToRegister(
 		}
 		if strangers {
 			reached = n.reaches(ctx, req.GetClusterId())
-			if err := pause(ctx, registerAgain); err != nil {
-				return nil, err
+			if !backoff.Pause(ctx, registerAgain) {
+				return nil, ctx.Err()
 			}
 		}
 	}

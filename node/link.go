@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -55,7 +56,7 @@ func (l *link) signal() { wake(l.due) }
 func (l *link) run(ctx context.Context) {
 	defer close(l.done)
 	log := l.node.log.With("peer", l.peer.Node)
-	retry := linkRetryMin
+	retry := backoff.Backoff{Base: linkRetryMin, Max: linkRetryMax}
 	for ctx.Err() == nil {
 		start := time.Now()
 		err := l.connect(ctx)
@@ -65,14 +66,9 @@ func (l *link) run(ctx context.Context) {
 		l.lost(err)
 		log.Log(ctx, levelOf(err), "connection to peer lost", "error", err)
 		if time.Since(start) > time.Second {
-			retry = linkRetryMin
+			retry.Reset()
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(retry):
-		}
-		retry = min(2*retry, linkRetryMax)
+		backoff.Pause(ctx, retry.Exact())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // tally shows on standard error how far work on many keys has come: as one line that changes on a terminal, otherwise
@@ -82,7 +83,7 @@ func (t *tally) end(err error) {
 type patience struct {
 	timeout time.Duration
 	last    time.Time // when something last worked
-	pause   time.Duration
+	pause   backoff.Backoff
 }
 
 const (
@@ -91,24 +92,16 @@ const (
 )
 
 func newPatience(timeout time.Duration) *patience {
-	return &patience{timeout: timeout, last: time.Now(), pause: firstPause}
+	return &patience{timeout: timeout, last: time.Now(), pause: backoff.Backoff{Base: firstPause, Max: longestPause}}
 }
 
 // worked notes a success.
-func (p *patience) worked() { p.last, p.pause = time.Now(), firstPause }
+func (p *patience) worked() {
+	p.last = time.Now()
+	p.pause.Reset()
+}
 
 // again waits before the next attempt. It returns false if there should be none.
 func (p *patience) again(ctx context.Context) bool {
-	if time.Since(p.last) > p.timeout {
-		return false
-	}
-	timer := time.NewTimer(p.pause)
-	defer timer.Stop()
-	p.pause = min(2*p.pause, longestPause)
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return time.Since(p.last) <= p.timeout && backoff.Pause(ctx, p.pause.Exact())
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -325,7 +326,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 			failed <- err
 		}
 	})
-	backoff := joinBackoffFirst
+	retry := backoff.Backoff{Base: joinBackoffFirst, Max: joinBackoffLast}
 	changes := g.Subscribe()
 	defer changes.Close()
 	told := time.Now()
@@ -337,10 +338,9 @@ func (g *Gossip) Run(ctx context.Context) error {
 		}
 		wait := rejoinEvery
 		if !g.callMissing(ctx) {
-			wait = backoff
-			backoff = min(2*backoff, joinBackoffLast)
+			wait = retry.Exact()
 		} else {
-			backoff = joinBackoffFirst
+			retry.Reset()
 		}
 		for timer := time.After(wait); timer != nil; {
 			g.remember()

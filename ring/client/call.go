@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -78,7 +79,7 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	}
 	w.deadline, w.ownTime = deadline, !ok
 	c.fill(w, q)
-	b := backoff{base: retryBase, max: retryMax}
+	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		o := c.attempt(ctx, q, w)
 		if o.err == nil {
@@ -253,7 +254,7 @@ const (
 
 // retry pauses if necessary and returns nil if another attempt should be made now. Otherwise, it returns the error for
 // the caller. judgeRetry has the rules.
-func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *backoff) error {
+func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *backoff.Backoff) error {
 	v := q.judgeRetry(o)
 	switch v {
 	case giveUp:
@@ -277,7 +278,7 @@ func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *b
 	if v == reroute && !known {
 		c.askCoordinators(q)
 	}
-	d := b.atLeast(o.err.RetryAfter)
+	d := b.AtLeast(o.err.RetryAfter)
 	if time.Until(w.deadline) < d+retryMargin {
 		return q.giveUpError(o.err, d).Because(context.DeadlineExceeded)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -242,7 +243,7 @@ func failover[Request, Response any](
 	req Request, lastResort func() (Response, bool),
 ) (Response, error) {
 	var none Response
-	b := backoff{base: seedsBackoffBase, max: seedsBackoffMax}
+	b := backoff.Backoff{Base: seedsBackoffBase, Max: seedsBackoffMax}
 	for {
 		seeds := c.order(ctx)
 		err := error(nil)
@@ -275,7 +276,7 @@ func failover[Request, Response any](
 				return resp, nil
 			}
 		}
-		if !pause(ctx, b.next()) {
+		if !backoff.Pause(ctx, b.Next()) {
 			return none, kverr.Newf(kverr.CodeOf(ctx.Err()), "no coordinator answered in time; the last failure: %v", err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -114,7 +115,7 @@ func (d *detours) list(least time.Duration) []Detour {
 
 // follow keeps a path to the node until the direct one works or the node is no longer up.
 func (d *detours) follow(one *detour) {
-	p, wait := d.pool, backoff{base: pathRetryBase, max: pathRetryMax}
+	p, wait := d.pool, backoff.Backoff{Base: pathRetryBase, Max: pathRetryMax}
 	for search := true; ; {
 		m := p.up(one.Node, one.address)
 		if m == nil || d.answers(m, nil) {
@@ -131,7 +132,7 @@ func (d *detours) follow(one *detour) {
 			}
 			d.mu.Unlock()
 		}
-		timer := time.NewTimer(wait.next())
+		timer := time.NewTimer(wait.Next())
 		select {
 		case <-timer.C:
 			search = one.Via == ""

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -114,7 +115,7 @@ func (w *Watcher) Updates() uint64 { return w.updates.Load() }
 // map that results from a coordinator's message. The calls are in order and come from one goroutine. onTable must not
 // block for long.
 func (w *Watcher) Run(ctx context.Context, onTable func(*ring.Table)) error {
-	b := backoff{base: watchBackoffBase, max: watchBackoffMax}
+	b := backoff.Backoff{Base: watchBackoffBase, Max: watchBackoffMax}
 	said := map[string]error{} // last failure by seed, so that each is logged once
 	for ctx.Err() == nil {
 		seeds := w.cfg.Coordinators.order(ctx)
@@ -131,7 +132,7 @@ func (w *Watcher) Run(ctx context.Context, onTable func(*ring.Table)) error {
 				break
 			}
 			if settled {
-				b.reset()
+				b.Reset()
 			}
 			if kverr.CodeOf(err) == kverr.WrongCluster {
 				strangers++
@@ -144,7 +145,7 @@ func (w *Watcher) Run(ctx context.Context, onTable func(*ring.Table)) error {
 			w.failed(failures(address, said))
 		}
 		w.cfg.Coordinators.seeds.unanswered()
-		pause(ctx, b.next())
+		backoff.Pause(ctx, b.Next())
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -61,7 +62,7 @@ func (c *Coordinators) WatchEvents(
 	ctx context.Context, req *kringv1.WatchEventsRequest, take func(*kringv1.WatchEventsResponse) error,
 ) error {
 	f := eventFollower{c: c, at: req.GetAfterId(), all: req.GetAll(), take: take}
-	b := backoff{base: seedsBackoffBase, max: seedsBackoffMax}
+	b := backoff.Backoff{Base: seedsBackoffBase, Max: seedsBackoffMax}
 	for {
 		seeds := c.order(ctx)
 		err := error(nil)
@@ -79,12 +80,12 @@ func (c *Coordinators) WatchEvents(
 			case !elsewhere(err):
 				return err
 			case time.Since(started) > eventsSettled:
-				b.reset()
+				b.Reset()
 			}
 			c.cfg.Logger.Debug("a stream of events has ended; trying the next coordinator", "coordinator", address, "error", err)
 		}
 		c.seeds.unanswered()
-		if !pause(ctx, b.next()) {
+		if !backoff.Pause(ctx, b.Next()) {
 			return kverr.Newf(kverr.CodeOf(ctx.Err()), "no coordinator tells what happens; the last failure: %v", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -96,7 +97,7 @@ func (d *prefixDeletion) delete(ctx context.Context, ops []Op) error {
 		if len(limited) == len(ops) && waited {
 			return results[0].Err // other requests use up the token's rate
 		}
-		if ops = limited; !pause(ctx, time.Second) {
+		if ops = limited; !backoff.Pause(ctx, time.Second) {
 			return contextError(ctx)
 		}
 	}

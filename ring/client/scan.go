@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -222,7 +223,7 @@ func (s *scan) fill(ctx context.Context) error {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	b := backoff{base: retryBase, max: retryMax}
+	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		changed := s.client.watcher.Changed()
 		failure := s.place()
@@ -238,7 +239,7 @@ func (s *scan) fill(ctx context.Context) error {
 		if failure == nil {
 			continue // a source was emptied by other ones' refusals
 		}
-		timer := time.NewTimer(b.atLeast(failure.RetryAfter))
+		timer := time.NewTimer(b.AtLeast(failure.RetryAfter))
 		select {
 		case <-timer.C:
 		case <-changed:

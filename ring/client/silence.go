@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // silentAfter is how long a stream may wait for answers without getting any before its node gets a health check. The
@@ -67,7 +69,7 @@ func (s *batchStream) asks(ctx context.Context) bool {
 // the stream refuses requests.
 func (s *batchStream) awaitLife(ctx context.Context) bool {
 	for !s.asks(ctx) {
-		if !pause(ctx, s.silent/looksPerSilence) {
+		if !backoff.Pause(ctx, s.silent/looksPerSilence) {
 			return false
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -105,22 +106,22 @@ func newBatchStream(node ring.NodeID, conn grpc.ClientConnInterface, silent time
 
 // run serves the stream until ctx ends. Then every waiter has failed, and later ones fail at once.
 func (s *batchStream) run(ctx context.Context) {
-	b := backoff{base: reopenBase, max: reopenMax}
+	b := backoff.Backoff{Base: reopenBase, Max: reopenMax}
 	for s.awaitWork(ctx) {
 		answered, err := s.session(ctx)
 		if ctx.Err() != nil {
 			break
 		}
 		if answered {
-			b.reset()
+			b.Reset()
 			continue
 		}
-		d := b.next()
+		d := b.Next()
 		s.refuse(kverr.Retry(kverr.Unavailable, d, err.Error()))
 		if s.failed != nil {
 			s.failed()
 		}
-		if !pause(ctx, d) {
+		if !backoff.Pause(ctx, d) {
 			break
 		}
 		if errors.Is(err, errSilent) && !s.awaitLife(ctx) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 const (
@@ -43,12 +44,7 @@ func (c *Client) FollowEvents(ctx context.Context, after uint64, take func(e api
 		case errors.As(err, &p) && !p.Retryable:
 			return err
 		}
-		timer := time.NewTimer(eventsPause)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
+		backoff.Pause(ctx, eventsPause)
 	}
 }
 

@@ -1,4 +1,4 @@
-package client
+package backoff
 
 import (
 	"context"
@@ -9,28 +9,28 @@ import (
 )
 
 func TestBackoffGrowsWithinItsBounds(t *testing.T) {
-	b := backoff{base: 10 * time.Millisecond, max: 75 * time.Millisecond}
+	b := Backoff{Base: 10 * time.Millisecond, Max: 75 * time.Millisecond}
 	for range 2 {
 		for _, millis := range []int{10, 20, 40, 75, 75} {
 			most := time.Duration(millis) * time.Millisecond
-			d := b.next()
+			d := b.Next()
 			require.LessOrEqual(t, d, most)
 			require.GreaterOrEqual(t, d, most/2)
 		}
 		for range 100 { // no overflow
-			require.LessOrEqual(t, b.next(), b.max)
+			require.LessOrEqual(t, b.Next(), b.Max)
 		}
-		b.reset()
+		b.Reset()
 	}
-	d := b.atLeast(time.Second)
+	d := b.AtLeast(time.Second)
 	require.GreaterOrEqual(t, d, time.Second)
 	require.LessOrEqual(t, d, time.Second+time.Second/4+1)
-	require.LessOrEqual(t, b.atLeast(0), b.max)
+	require.LessOrEqual(t, b.AtLeast(0), b.Max)
 }
 
 func TestPauseEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	require.True(t, pause(ctx, 1))
+	require.True(t, Pause(ctx, 1))
 	cancel()
-	require.False(t, pause(ctx, time.Hour))
+	require.False(t, Pause(ctx, time.Hour))
 }

@@ -1,0 +1,48 @@
+// Package backoff computes and waits for the pauses between the attempts of a retry loop.
+package backoff
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+// Backoff computes pauses that double with each failure, from Base to Max. Both must be positive.
+type Backoff struct {
+	Base, Max time.Duration
+	last      time.Duration
+}
+
+// Exact returns the next pause. It is for a loop that does not compete with others.
+func (b *Backoff) Exact() time.Duration {
+	b.last = min(max(2*b.last, b.Base), b.Max)
+	return b.last
+}
+
+// Next returns the next pause, shortened by up to half at random. So callers that were refused together do not retry
+// together.
+func (b *Backoff) Next() time.Duration {
+	d := b.Exact()
+	return d/2 + rand.N(d/2+1)
+}
+
+// AtLeast is Next for a server that has asked for a pause. It lengthens that pause by up to a quarter at random, and
+// returns the longer of the two.
+func (b *Backoff) AtLeast(asked time.Duration) time.Duration {
+	return max(b.Next(), asked+rand.N(asked/4+1))
+}
+
+// Reset starts again at Base.
+func (b *Backoff) Reset() { b.last = 0 }
+
+// Pause waits for d. It returns false if ctx ends first.
+func Pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
