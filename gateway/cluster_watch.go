@@ -7,7 +7,6 @@ import (
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -21,41 +20,12 @@ func (g *Gateway) getWatch(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if g.config.Control == nil {
-		return kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
-	}
-	if r.Method == http.MethodHead {
-		newEventStream(x).begin()
-		return nil
-	}
-	if g.eventStreams.Add(1) > int64(g.config.MaxEventStreams) {
-		g.eventStreams.Add(-1)
-		return x.laterEvents(r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
-	}
-	defer g.eventStreams.Add(-1)
-	g.watched.enter()
-	defer g.watched.leave()
-
-	ctx, cancel := context.WithCancel(g.forwarding(r))
-	s := &watchStream{eventStream: newEventStream(x), source: &g.watched}
-	ended := make(chan error, 1)
-	go func() {
-		defer close(ended)
-		ended <- g.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
-			select {
-			case s.answers <- resp:
-				return nil
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		})
-	}()
-	err = s.run(ctx, ended)
-	cancel()
-	for range ended { // WatchEvents has returned once this loop ends
-		continue
-	}
-	return err
+	return g.streamEvents(x, r, req, func(ctx context.Context, events *eventStream, ended <-chan error) error {
+		g.watched.enter()
+		defer g.watched.leave()
+		s := &watchStream{eventStream: events, source: &g.watched}
+		return s.run(ctx, ended)
+	})
 }
 
 // watchStream is the answer to one request. It is an eventStream that also sends the state of the cluster.

@@ -31,6 +31,16 @@ func (g *Gateway) getEvents(x *exchange, r *http.Request) error {
 	if wantsJSON(r.Header) {
 		return g.listEvents(x, r, req)
 	}
+	return g.streamEvents(x, r, req, func(ctx context.Context, s *eventStream, ended <-chan error) error {
+		return s.run(ctx, r, ended)
+	})
+}
+
+// streamEvents takes one of the gateway's limited streams, and follows the coordinators' events while run sends the
+// answer. run receives the events from s.answers, and the reason for their end from ended.
+func (g *Gateway) streamEvents(
+	x *exchange, r *http.Request, req *kringv1.WatchEventsRequest, run func(ctx context.Context, s *eventStream, ended <-chan error) error,
+) error {
 	if g.config.Control == nil {
 		return kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
 	}
@@ -40,7 +50,7 @@ func (g *Gateway) getEvents(x *exchange, r *http.Request) error {
 	}
 	if g.eventStreams.Add(1) > int64(g.config.MaxEventStreams) {
 		g.eventStreams.Add(-1)
-		return x.laterEvents(r, kverr.Busy, "this gateway has as many streams of events open as it takes: close some, or ask another")
+		return x.laterEvents(r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
 	}
 	defer g.eventStreams.Add(-1)
 	ctx, cancel := context.WithCancel(g.forwarding(r))
@@ -57,7 +67,7 @@ func (g *Gateway) getEvents(x *exchange, r *http.Request) error {
 			}
 		})
 	}()
-	err = s.run(ctx, r, ended)
+	err := run(ctx, s, ended)
 	cancel()
 	for range ended { // WatchEvents has returned once this loop ends
 		continue

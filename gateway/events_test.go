@@ -170,7 +170,7 @@ func TestBrowsersWaitForEvents(t *testing.T) {
 
 	second := h.events("/v1/cluster/events", browser)
 	require.Equal(t, 200, second.head.StatusCode)
-	require.Contains(t, second.block(), "as many streams")
+	require.Contains(t, second.block(), "limit of event streams")
 	_, err := second.body.ReadByte()
 	require.ErrorIs(t, err, io.EOF, "it ends, and the browser comes back a second later")
 
