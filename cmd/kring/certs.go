@@ -69,7 +69,8 @@ func newCertsNew() *cobra.Command {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %s, valid until %s.\n\nStart every member with the file of its role:\n"+
-				"  %s node --identity %s …\n", dir, a.Identity(identity.Node).Expires().Format(time.DateOnly), program(), filepath.Join(dir, "node.pem"))
+				"  %s node --identity %s …\n", dir, a.Identity(identity.Node).Expires().Format(time.DateOnly), program(),
+				shellWord(filepath.Join(dir, "node.pem")))
 			return err
 		},
 	}
