@@ -25,8 +25,8 @@ async function ask(changed) {
 // busy lists what stands out. point shows a key on the ring.
 export function busy({ changed, point }) {
   if (!known.asking && performance.now() - known.asked > EVERY) ask(changed)
-  const rate = b => h('span', { class: 'muted' }, [b.reads_per_second > 0 && `${short(b.reads_per_second)} reads/s`, b.writes_per_second > 0 && `${short(b.writes_per_second)} writes/s`].filter(Boolean).join(', '))
-  const name = k => (k.key ? button(k.key, () => point(k.key), { class: 'name' }) : h('span', {}, `base64 ${k.key_base64}`))
+  const rate = b => h('span', { class: 'muted' }, [b.reads_per_second > 0 && `${short(b.reads_per_second)} reads/s`, b.writes_per_second > 0 && `${short(b.writes_per_second)} writes/s`].filter(Boolean).join(', '), ` on ${b.node}`)
+  const name = k => (k.key ? button(k.key, () => point(k.key), { class: 'name', title: k.key }) : h('span', {}, `base64 ${k.key_base64}`))
   const rows = [
     ...known.keys.slice(0, MOST).map(k => h('li', { key: `k ${k.key ?? ''} ${k.key_base64 ?? ''}` }, dot(k.node), name(k), rate(k))),
     ...known.partitions.slice(0, MOST).map(p => h('li', { key: `p ${p.partition} ${p.node}` }, dot(p.node), h('span', {}, `Partition ${p.partition}`), rate(p))),

@@ -98,6 +98,10 @@ function drawScale(pen, { table, shape, ink }) {
   pen.textBaseline = 'middle'
   for (let k = 0; k < 8; k++) {
     const a = angle(k, 8), r = shape.outer + 25
-    pen.fillText(String(Math.round(table.size * k / 8)), shape.centre + r * Math.cos(a), shape.centre + r * Math.sin(a))
+    pen.save()
+    pen.translate(shape.centre + r * Math.cos(a), shape.centre + r * Math.sin(a))
+    if (table.size > 1024) pen.rotate(a + (k > 2 && k < 6 ? -1 : 1) * Math.PI / 2) // longer numbers fit only along the ring
+    pen.fillText(String(Math.round(table.size * k / 8)), 0, 0)
+    pen.restore()
   }
 }

@@ -31,6 +31,14 @@ const condition = n => {
   return joining ? ['joining', `+${number(joining)}`] : []
 }
 
+// urgency orders a long list. During a move most nodes receive copies, and they must not hide a node that fails.
+function urgency(n) {
+  const [tone] = condition(n)
+  if (tone === 'down') return 4
+  if (n.report?.load?.errors_per_second > 0) return 3
+  return tone === 'joining' ? 1 : tone ? 2 : 0
+}
+
 // nodes lists them. act is called with the kind of operation and the node, select with a name.
 export function nodes({ selected, all }, { act, add, select, point, more }) {
   const known = state.members?.nodes ?? [], shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
@@ -38,8 +46,7 @@ export function nodes({ selected, all }, { act, add, select, point, more }) {
   const held = n => state.table?.held[places.get(n.node)] ?? n.copies
   const most = Math.max(1, ...known.map(n => Math.max(held(n), shares.get(n.node) ?? 0)))
   const byName = new Map(known.map(n => [n.node, n])), sorted = inOrder(byName.keys()).map(name => byName.get(name))
-  const notable = n => condition(n).length > 0 || n.node === selected
-  const shown = all || sorted.length <= FEW ? sorted : [...sorted.filter(notable), ...sorted.filter(n => !notable(n))].slice(0, FEW)
+  const shown = all || sorted.length <= FEW ? sorted : [...sorted].sort((a, b) => urgency(b) - urgency(a)).filter((n, i) => i < FEW || n.node === selected)
   const row = n => {
     const load = n.state === 'down' ? undefined : n.report?.load, [tone, text] = condition(n), open = n.node === selected
     return [h('tr', { key: n.node, class: open ? 'open' : '', onpointerenter: e => point({ node: n.node }, e), onpointerleave: e => point(null, e) },
@@ -65,6 +72,7 @@ function details({ address, zone, weight, primaries, state: is, report }) {
   return h('dl', { class: 'facts' },
     fact('Address', address), fact('Zone', zone), fact('Weight', weight === 100 ? '' : String(weight)),
     fact(is === 'down' ? 'Down since' : 'Up since', since && `${clock(since)} (${span(now() - Date.parse(since))})`),
+    fact('Latency, p99', is !== 'down' && load?.p99_us && latency(load.p99_us)),
     fact('Primary of', primaries > 0 && count(primaries, 'partition')), fact('Disk used', load && bytes(load.bytes_on_disk)), fact('Disk sync, p99', load?.sync_p99_ms && latency(load.sync_p99_ms * 1000)))
 }
 
