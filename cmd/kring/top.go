@@ -10,12 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/cmd/internal/top"
 )
 
 const topHelp = `Watch the cluster: nodes with copies, primaries and load, balance, client latency, operations with progress, transfers
-with rate and remaining time, and the newest events. The display fits the terminal, from 80 columns and 24 lines.
+with rate and remaining time, busy keys, and the newest events. The display needs 80 columns and 24 lines.
 Keys: q quits, p pauses or resumes transfers (after a question), h shows help.
 
 If a gateway of --addr fails, the command shows that and asks the next one.
@@ -51,7 +52,11 @@ func newTop() *cobra.Command {
 			case flags.timeout <= 0:
 				return exit.Usagef("--timeout %s: must be above 0", flags.timeout)
 			}
-			w, err := top.NewWatcher(top.Config{Addresses: flags.addresses, Interval: interval, Timeout: flags.timeout})
+			options, err := rest.ReadOptions(flags.ca, flags.tokenFile)
+			if err != nil {
+				return exit.With(exit.Usage, err)
+			}
+			w, err := top.NewWatcher(top.Config{Addresses: flags.addresses, Options: options, Interval: interval, Timeout: flags.timeout})
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}

@@ -29,6 +29,12 @@ func (c *Client) Members(ctx context.Context) (*api.Members, error) {
 	return v, c.JSON(ctx, api.MembersPath, nil, v)
 }
 
+// Busy returns the busiest keys and partitions.
+func (c *Client) Busy(ctx context.Context) (*api.Busy, error) {
+	v := &api.Busy{}
+	return v, c.JSON(ctx, api.BusyPath, nil, v)
+}
+
 // Base64 writes bytes as the parameters that end in _base64 take them.
 func Base64(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
 

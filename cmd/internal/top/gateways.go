@@ -19,10 +19,10 @@ type gateways struct {
 	switched chan struct{} // closed when another gateway becomes the current one
 }
 
-func newGateways(addresses []string) (*gateways, error) {
+func newGateways(addresses []string, o rest.Options) (*gateways, error) {
 	g := &gateways{switched: make(chan struct{})}
 	for _, a := range addresses {
-		c, err := rest.New([]string{a})
+		c, err := rest.NewWith([]string{a}, o)
 		if err != nil {
 			return nil, err
 		}

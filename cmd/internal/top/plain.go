@@ -82,6 +82,10 @@ func Plain(s *Snapshot, after uint64) string {
 			}
 		}
 	}
+	for _, b := range busiest(s) {
+		add("busy partition %d node %s reads/s %s writes/s %s %s", b.Partition, clean(b.Node), output.Rate(b.ReadsPerSecond),
+			output.Rate(b.WritesPerSecond), busyName(&b))
+	}
 	for i := range s.Events {
 		if e := &s.Events[i]; e.ID > after {
 			add("event %s %s", e.Time.UTC().Format(time.RFC3339), e.text(func(t time.Time) string { return t.UTC().Format(time.RFC3339) }))

@@ -63,6 +63,7 @@ type Snapshot struct {
 	Cluster   Part[api.Cluster]
 	Members   Part[api.Members]
 	Rebalance Part[api.Rebalance]
+	Busy      Part[api.Busy]
 	// Operations are sorted, newest first.
 	Operations Part[api.Operations]
 	// Events are the newest ones, sorted, newest last.

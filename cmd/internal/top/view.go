@@ -125,7 +125,7 @@ func body(s *Snapshot, o *Options) []section {
 		return []section{{head: say(normal, "Asking again. --addr http://HOST:PORT,… names others.").cutTo(o.Width)}}
 	}
 	var out []section
-	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, eventSection} {
+	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, busySection, eventSection} {
 		if section, ok := make(s, o); ok {
 			out = append(out, section)
 		}
@@ -138,6 +138,7 @@ var helpText = []string{
 	"COPIES  in sync, and after + those that catch up; │ marks the node's share",
 	"LEADS   partitions of which the node is the primary",
 	"P99     latency on the node; FREE is space on its disk",
+	"BUSY    keys and partitions with far more requests than others (admins only)",
 	"balance the fullest node, relative to its share, over the mean: 1.00 is even",
 	"guard   what copies may use now of their limit of bytes a second: it shrinks",
 	"        while clients' p99 is above the time that is named",

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write the pictures anew")
 
 var fixtures = map[string]func(testing.TB) *Snapshot{
 	"healthy": healthy, "join": joining, "drain": draining, "failure": failing, "starting": starting, "none": without, "lost": lost,
-	"forming": forming, "many": many,
+	"forming": forming, "many": many, "busy": busy,
 }
 
 // golden compares text with a file of testdata.

@@ -21,7 +21,8 @@ const (
 
 // Config says which gateways a Watcher asks, and how often.
 type Config struct {
-	Addresses []string      // of gateways, tried in turn
+	Addresses []string // of gateways, tried in turn
+	Options   rest.Options
 	Interval  time.Duration // between two requests of one kind; above 0
 	Timeout   time.Duration // of one request; above 0
 }
@@ -41,7 +42,7 @@ type Watcher struct {
 
 // NewWatcher checks the addresses. Run starts the requests.
 func NewWatcher(c Config) (*Watcher, error) {
-	g, err := newGateways(c.Addresses)
+	g, err := newGateways(c.Addresses, c.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -66,11 +67,12 @@ func (w *Watcher) Snapshot() *Snapshot {
 func (w *Watcher) Run(ctx context.Context) {
 	defer w.gateways.close()
 	var first, all sync.WaitGroup
-	first.Add(5)
+	first.Add(6)
 	all.Go(func() { w.askCluster(ctx, &first) })
 	all.Go(func() { ask(ctx, w, &first, &w.parts.Members, (*rest.Client).Members) })
 	all.Go(func() { ask(ctx, w, &first, &w.parts.Rebalance, (*rest.Client).Rebalance) })
 	all.Go(func() { ask(ctx, w, &first, &w.parts.Operations, (*rest.Client).Operations) })
+	all.Go(func() { w.askBusy(ctx, &first) })
 	all.Go(func() { w.follow(ctx, &first) })
 	all.Go(func() { w.lookAtAway(ctx) })
 	first.Wait()
