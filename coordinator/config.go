@@ -78,6 +78,8 @@ type Config struct {
 	RaftSecurity RaftSecurity
 
 	GRPCOptions []grpc.ServerOption
+	// Services registers further services at the gRPC server. Package guard decides who may call them. nil: none.
+	Services func(grpc.ServiceRegistrar)
 	// DialOptions are used for connections to other coordinators and to nodes. The default transport is insecure.
 	DialOptions []grpc.DialOption
 	Logger      *slog.Logger

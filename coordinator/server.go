@@ -41,6 +41,9 @@ func (c *Coordinator) newServer() *grpc.Server {
 	kringv1.RegisterOperationsServiceServer(s, server{Coordinator: c})
 	kringv1.RegisterCoordinatorsServiceServer(s, server{Coordinator: c})
 	kringv1.RegisterAccessServiceServer(s, server{Coordinator: c})
+	if c.cfg.Services != nil {
+		c.cfg.Services(s)
+	}
 	return s
 }
 

@@ -34,6 +34,8 @@ func needOf(method, path string) need {
 		return needsKeys
 	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, tokensPath), !reads:
 		return needsAdmin
+	case strings.HasPrefix(path, debugPath):
+		return needsAdmin
 	}
 	return needsToken
 }
@@ -158,7 +160,8 @@ func (g *Gateway) tokens() *access.List {
 // checkedAgain reports whether the coordinators check the token of a request themselves. Without a partition map, such a
 // request may therefore use a list of tokens from any cluster. So operators can watch a secure cluster form.
 func (g *Gateway) checkedAgain(r *http.Request) bool {
-	return g.config.Secure && g.config.Client.Table() == nil && needOf(r.Method, r.URL.Path) != needsKeys
+	return g.config.Secure && g.config.Client.Table() == nil && needOf(r.Method, r.URL.Path) != needsKeys &&
+		!strings.HasPrefix(r.URL.Path, debugPath)
 }
 
 // found returns a channel that is closed once the gateway belongs to a cluster; nil: it does from its start.

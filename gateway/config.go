@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -82,6 +83,10 @@ type Config struct {
 	JoinAddresses func() []string
 	Program       string
 	Identity      func() *api.Identity // nil: the gateway has none
+
+	// Debug serves GET requests of administrators below /debug/. In a secure cluster, gRPC calls with the context of a
+	// request carry its token. nil: there are no such paths.
+	Debug http.Handler
 
 	MaxValueBytes   int64         // of the body of a PUT; at most 16 MiB
 	DefaultTimeout  time.Duration // of a request that sets none; 0: client.Config.Timeout, which is cheaper

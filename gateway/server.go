@@ -51,6 +51,9 @@ func (g *Gateway) routes() *chi.Mux {
 	}).ServeHTTP)
 	get("/", g.handle(g.getIndex))
 	get(dashboardPath+"{file}", g.handle(g.getDashboardFile))
+	if g.config.Debug != nil {
+		mux.Get(debugPath+"*", g.handle(g.getDebug))
+	}
 	mux.NotFound(g.handle(noRoute))
 	mux.MethodNotAllowed(g.handle(g.wrongMethod))
 	return mux

@@ -28,6 +28,8 @@ type Config struct {
 	Joined           func(clusterID string) // called after every registration that a cluster accepts; nil: nothing
 	DialOptions      []grpc.DialOption      // TLS
 	ServerOptions    []grpc.ServerOption    // TLS
+	// Services registers further services at the gRPC server. Package guard decides who may call them. nil: none.
+	Services func(grpc.ServiceRegistrar)
 
 	Lease          time.Duration // default 1 s
 	Drift          float64       // default 0.2

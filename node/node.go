@@ -188,6 +188,9 @@ func (n *Node) Run(ctx context.Context) error {
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
 	options = append(options, guard.ServerOptions(n.checkToken, n.audit)...)
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)
+	if n.cfg.Services != nil {
+		n.cfg.Services(server)
+	}
 	kringv1.RegisterDataServiceServer(server, n)
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)

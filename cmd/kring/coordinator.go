@@ -63,7 +63,7 @@ func newCoordinator() *cobra.Command {
 	f.StringVar(&config.AdvertiseRaft, "advertise-raft", "", "IP:PORT or NAME:PORT at which others reach --raft, if different")
 	f.StringVar(&config.Metrics, "metrics", coordinatorMetrics, "IP:PORT for /metrics, /livez and /readyz; empty: none")
 	settings.MayBeEmpty(f, "metrics")
-	flags.pprofFlag(f)
+	flags.pprofFlag(f, "--metrics")
 	f.IntVar(&config.BootstrapCoordinators, "bootstrap-coordinators", bootstrapCoordinators,
 		"number of coordinators that form a new cluster: 1, 3 or 5; 0: join a running cluster")
 	f.IntVar(&config.BootstrapNodes, "bootstrap-nodes", bootstrapNodes, "number of nodes that form a new cluster")

@@ -119,7 +119,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	d := &dev{
 		cmd: cmd, flags: flags, dir: dir, temporary: temporary, created: created, began: began,
-		cluster: cluster.New(t, devRunner(flags, dir, t, logger)),
+		cluster: cluster.New(t, devRunner(cmd, flags, dir, t, logger)),
 	}
 	return d.run(ctx, logger)
 }
@@ -181,13 +181,13 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *topology.T
 	return t, false, nil
 }
 
-func devRunner(flags *devFlags, dir string, t *topology.Topology, logger *slog.Logger) cluster.Runner {
+func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *topology.Topology, logger *slog.Logger) cluster.Runner {
 	if !flags.processes {
 		if os.Getenv("GOMAXPROCS") == "" {
 			runtime.GOMAXPROCS(procs.Threads(len(t.Of(topology.Node))))
 		}
 		procs.Settle(0)
-		return cluster.InProcess{Logger: logger, Version: versionName(), MemoryBytes: procs.Memory()}
+		return cluster.InProcess{Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: procs.Memory()}
 	}
 	binary, err := os.Executable()
 	if err != nil {

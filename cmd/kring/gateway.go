@@ -45,6 +45,7 @@ func newGateway() *cobra.Command {
 	}
 	flags.register(cmd, gatewayGossip)
 	http.register(cmd, gatewayHTTP)
+	flags.pprofFlag(cmd.Flags(), "--http and --https")
 	return cmd
 }
 

@@ -106,7 +106,7 @@ func newRoot() *cobra.Command {
 	add(groupRun, newDev(), newCoordinator(), newNode(), newGateway())
 	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newExport(), newImport(), newBenchCommand())
 	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
-		newProbe())
+		newProbe(), newDebug())
 	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),
 		newOperation(), newRebalance(), newRecover(), newLevel(), newCerts(), newToken())
 	root.AddCommand(newVersion(), newCompletion(), newManual())

@@ -62,9 +62,9 @@ func (f *memberFlags) register(cmd *cobra.Command, gossip string) {
 	f.log.register(cmd, "info")
 }
 
-// pprofFlag registers --pprof, for members with a metrics endpoint.
-func (f *memberFlags) pprofFlag(flags *pflag.FlagSet) {
-	flags.BoolVar(&f.pprof, "pprof", false, "allow other machines to read Go's profiles at --metrics, under /debug/pprof/")
+// pprofFlag registers --pprof. at is the flag with the address that serves profiles.
+func (f *memberFlags) pprofFlag(flags *pflag.FlagSet, at string) {
+	flags.BoolVar(&f.pprof, "pprof", false, "allow other machines to read Go's profiles at "+at+", under /debug/pprof/")
 }
 
 // idFlag registers --id. usage describes the default, because the name of this machine would look like a constant.
@@ -97,7 +97,7 @@ func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func()
 	}
 	return member.Common{
 		Security: security, ID: f.id, ClusterName: f.cluster, Gossip: f.gossip, AdvertiseGossip: f.advertiseGossip, Join: f.join,
-		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: procs.Memory(), Logger: logger.With("member", f.id),
+		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: procs.Memory(), Logger: logger.With("member", f.id), Process: processOf(cmd),
 	}, nil
 }
 

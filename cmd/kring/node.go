@@ -76,7 +76,7 @@ func newNode() *cobra.Command {
 	f.StringVar(&config.Zone, "zone", "", "rack or data centre: copies of a partition are spread over zones; empty: a zone of its own")
 	f.StringVar(&cache, "cache", "", "memory for the read cache, such as 4G; empty: an eighth of the process's memory")
 	settings.MayBeEmpty(f, "metrics")
-	flags.pprofFlag(f)
+	flags.pprofFlag(f, "--metrics")
 	f.Uint32Var(&config.Weight, "weight", ring.DefaultWeight, "share of the data; 100 is the normal share")
 	return cmd
 }

@@ -83,6 +83,8 @@ var rules = map[string]rule{
 	kringv1.OperationsService_GetRebalance_FullMethodName:    {everybody, AnyToken},
 	kringv1.OperationsService_WatchEvents_FullMethodName:     {everybody, AnyToken},
 
+	kringv1.DiagnosisService_GetDiagnosis_FullMethodName: {Admin, AdminToken},
+
 	kringv1.PeerService_Exchange_FullMethodName: {Node, NoToken},
 	kringv1.PeerService_Snapshot_FullMethodName: {Node, NoToken},
 

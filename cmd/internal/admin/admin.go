@@ -80,7 +80,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	s.profiles(mux)
+	Profiles(mux, s.Profiles)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.Registry, promhttp.HandlerOpts{
 		Registry: s.Registry, MaxRequestsInFlight: 4, Timeout: answerTimeout / 2,
 	}))

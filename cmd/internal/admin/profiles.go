@@ -7,13 +7,14 @@ import (
 	"net/netip"
 )
 
-// profiles adds the handlers of net/http/pprof. A profile costs CPU time, and shows paths and flags.
-func (s *Server) profiles(mux *http.ServeMux) {
+// Profiles adds the handlers of net/http/pprof. A profile costs CPU time, and shows paths and flags.
+// Unless remote is set, only this machine may read them.
+func Profiles(mux *http.ServeMux, remote bool) {
 	for path, handler := range map[string]http.HandlerFunc{
 		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 	} {
 		mux.HandleFunc("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-			if !s.Profiles && !local(r) {
+			if !remote && !local(r) {
 				say(w, http.StatusForbidden, "only this machine may read profiles: start the member with --pprof to allow others\n")
 				return
 			}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
 	"github.com/kringdb/kring/cmd/internal/topology"
@@ -19,7 +20,8 @@ const Name = "kring-dev"
 type InProcess struct {
 	Logger      *slog.Logger
 	Version     string
-	MemoryBytes int64 // memory that all members together may use; 0: unknown
+	Settings    map[string]string // of this process, see diagnosis.Process
+	MemoryBytes int64             // memory that all members together may use; 0: unknown
 }
 
 // Start opens the member and runs it.
@@ -43,7 +45,7 @@ func (r InProcess) Start(t *topology.Topology, spec topology.Member) (Handle, er
 func (r InProcess) open(t *topology.Topology, spec topology.Member) (*member.Member, error) {
 	common := member.Common{
 		ID: spec.ID, ClusterName: Name, Gossip: spec.Gossip, Join: t.Join(), Logger: r.Logger.With("member", spec.ID),
-		MemoryBytes: r.MemoryBytes / int64(len(t.Members)),
+		MemoryBytes: r.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: r.Version, Settings: r.Settings},
 	}
 	if path := t.Identity(spec.Role); path != "" {
 		file, err := identity.Open(path, identity.Role(spec.Role), Name, common.Logger)

@@ -58,7 +58,7 @@ func ForMember(w io.Writer, format, level string) (*slog.Logger, *Writer, error)
 			slog.New(h).Error("log lines were dropped, because nothing read them", "lines", lines)
 		}
 	})
-	h, err := handler(out, format, level)
+	h, err := handler(io.MultiWriter(&recent, out), format, level)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -76,6 +76,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	}
 	config.DialOptions, config.Logger, config.Registry = c.Security.DialOptions(identity.Coordinator, identity.Node), c.Logger, registry
 	config.GRPCOptions, config.Secure = c.Security.ServerOptions(), c.Security.File != nil && !c.Security.AcceptPlain
+	config.Services = c.source(registry).Register
 	if c.Security.File != nil {
 		config.RaftSecurity = c.Security
 	}

@@ -86,6 +86,7 @@ func (m *Member) serveHTTP(
 		}
 	}
 	config.JoinAddresses = func() []string { return m.coordinatorGossip(c.Join) }
+	config.Debug = m.debugHandler(c, registry, b.Table)
 	g, err := gateway.New(config)
 	if err != nil {
 		return nil, err

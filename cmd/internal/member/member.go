@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/kringdb/kring/cmd/internal/admin"
+	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/coordinator/gossip"
@@ -41,9 +42,10 @@ type Common struct {
 	AdvertiseGossip string   // empty: Gossip. If that is every interface: service.LocalAddress, as for all listeners
 	Join            []string // gossip addresses of other members
 	MemoryBytes     int64    // memory that the member may use; 0: unknown
-	Profiles        bool     // other machines may read Go's profiles at the metrics endpoint
+	Profiles        bool     // other machines may read Go's profiles
 	Insecure        bool     // listeners may be reachable from other machines without encryption
 	Security        identity.Security
+	Process         diagnosis.Process
 	Logger          *slog.Logger
 }
 
@@ -64,6 +66,7 @@ func newRegistry(c *Common) *prometheus.Registry {
 // Member is a coordinator, a node or a gateway that is ready to run.
 type Member struct {
 	id       string
+	role     gossip.Role
 	logger   *slog.Logger
 	gossip   *gossip.Gossip
 	registry *prometheus.Registry
@@ -152,6 +155,7 @@ func (m *Member) joinGossip(c *Common, role gossip.Role, g gossip.Config) error 
 	if err := service.CheckPlainAddress(c.Gossip, c.open()); err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
+	m.role = role
 	g.ClusterName, g.ID, g.Role = c.ClusterName, c.ID, role
 	g.BindAddr, g.AdvertiseAddr, g.Join, g.Logger = c.Gossip, c.AdvertiseGossip, c.Join, c.Logger
 	if bound := netip.MustParseAddrPort(c.Gossip); g.AdvertiseAddr == "" && bound.Addr().Unmap().IsUnspecified() {

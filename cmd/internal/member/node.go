@@ -112,6 +112,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()
 	config.Logger, config.Registry = n.config.Logger, n.registry
+	config.Services = n.config.source(n.registry).Register
 	sizeNode(&config, n.config.MemoryBytes)
 	made, err := node.New(config)
 	if err != nil {

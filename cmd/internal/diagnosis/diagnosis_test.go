@@ -1,0 +1,54 @@
+package diagnosis
+
+import (
+	"archive/zip"
+	"bytes"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/ring"
+)
+
+// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a cluster of an older level.
+func TestCollectKeepsWhatItGets(t *testing.T) {
+	mux := http.NewServeMux()
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	client, err := rest.NewWith([]string{server.URL}, rest.Options{})
+	require.NoError(t, err)
+	defer client.Close()
+	config := Config{Gateway: client, Timeout: time.Minute, Progress: func(string) {}}
+	var b bytes.Buffer
+	_, err = Collect(t.Context(), &b, config)
+	require.ErrorContains(t, err, "older release")
+
+	self := Member{Role: "gateway", ID: "../g1"}
+	(&Relay{
+		Self: self, Source: &Source{Metrics: prometheus.NewRegistry()},
+		Members: func() []Member {
+			return []Member{self, {Role: "node", ID: "n1", Address: server.Listener.Addr().String()}}
+		},
+		Table: func() *ring.Table { return &ring.Table{Settings: ring.Settings{Level: ring.DiagnosisLevel - 1}} },
+	}).Routes(mux)
+	summary, err := Collect(t.Context(), &b, config)
+	require.NoError(t, err)
+	require.Equal(t, []int{2, 1}, []int{summary.Members, summary.Answered})
+	require.Regexp(t, `node/n1: .*kring level raise(?s:.*)status.json: `, strings.Join(summary.Missing, "\n"))
+	archive, err := zip.NewReader(bytes.NewReader(b.Bytes()), int64(b.Len()))
+	require.NoError(t, err)
+	require.Equal(t, "kring-debug/gateway/_._g1/goroutines.txt", archive.File[0].Name)
+	require.Equal(t, "kring-debug/missing.txt", archive.File[len(archive.File)-1].Name)
+
+	for _, profile := range []string{"", "-1s", "1h", "soon"} {
+		answer := httptest.NewRecorder()
+		mux.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, reportPath+"?profile="+profile, http.NoBody))
+		require.Equal(t, http.StatusBadRequest, answer.Code, profile)
+	}
+}

@@ -1,0 +1,109 @@
+package diagnosis
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// The paths of a Relay. Only `kring debug` uses them, so they are not part of the REST API.
+const (
+	membersPath = "/debug/members"
+	reportPath  = "/debug/report" // ?member=node/n1&profile=5s
+)
+
+// relayTimeout limits the wait for a member, in addition to the duration of its CPU profile.
+const relayTimeout = 30 * time.Second
+
+// Member is a process of the cluster.
+type Member struct {
+	Role    string `json:"role"`
+	ID      string `json:"id"`
+	Address string `json:"address,omitempty"` // for gRPC; gateways have none
+}
+
+func (m Member) String() string { return m.Role + "/" + m.ID }
+
+// Relay serves the reports of members at a gateway. The gateway admits only administrators. In a secure cluster, each
+// member checks their token again.
+type Relay struct {
+	Self        Member
+	Source      *Source            // of Self
+	Members     func() []Member    // according to gossip, which works without a leading coordinator
+	Table       func() *ring.Table // may return nil
+	DialOptions []grpc.DialOption
+}
+
+// Routes adds the paths of the relay to mux.
+func (r *Relay) Routes(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+membersPath, func(w http.ResponseWriter, _ *http.Request) { send(w, http.StatusOK, r.Members()) })
+	mux.HandleFunc("GET "+reportPath, r.serveReport)
+}
+
+func (r *Relay) serveReport(w http.ResponseWriter, req *http.Request) {
+	profile, err := time.ParseDuration(req.URL.Query().Get("profile"))
+	if err != nil || profile < 0 || profile > MaxProfile {
+		send(w, http.StatusBadRequest, api.Problem{Code: "bad_request", Detail: fmt.Sprintf("profile: write a duration from 0s to %s", MaxProfile)})
+		return
+	}
+	ctx, cancel := context.WithTimeout(req.Context(), profile+relayTimeout)
+	defer cancel()
+	report, err := r.report(ctx, req.URL.Query().Get("member"), &kringv1.GetDiagnosisRequest{ProfileMillis: uint32(profile.Milliseconds())})
+	if err != nil {
+		send(w, http.StatusServiceUnavailable, api.Problem{Code: "unavailable", Detail: err.Error()})
+		return
+	}
+	send(w, http.StatusOK, report)
+}
+
+// report asks the member with this name. The caller cannot choose an address.
+func (r *Relay) report(ctx context.Context, name string, req *kringv1.GetDiagnosisRequest) (*Report, error) {
+	if name == r.Self.String() {
+		return r.Source.GetDiagnosis(ctx, req)
+	}
+	members, table := r.Members(), r.Table()
+	if table != nil { // the problem may be that gossip does not work
+		for _, m := range table.Members {
+			members = append(members, Member{Role: "node", ID: string(m.Node), Address: m.Address})
+		}
+	}
+	i := slices.IndexFunc(members, func(m Member) bool { return m.String() == name && m.Address != "" })
+	if i < 0 {
+		return nil, fmt.Errorf("%s knows no address of this member", r.Self)
+	}
+	if table == nil || table.Settings.Level < ring.DiagnosisLevel {
+		return nil, fmt.Errorf("this needs cluster level %d: when all members run this release, run 'kring level raise'", ring.DiagnosisLevel)
+	}
+	conn, err := grpc.NewClient("passthrough:///"+members[i].Address, append(codec.DialOptions(), r.DialOptions...)...)
+	if err != nil {
+		return nil, err
+	}
+	report, err := kringv1.NewDiagnosisServiceClient(conn).GetDiagnosis(ctx, req)
+	if err != nil {
+		err = kverr.FromGRPC(err)
+	}
+	return report, errors.Join(err, conn.Close())
+}
+
+func send(w http.ResponseWriter, status int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	if p, ok := v.(api.Problem); ok {
+		w.Header().Set("Content-Type", "application/problem+json")
+		p.Status, p.Title = status, http.StatusText(status)
+		v = p
+	}
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(v) // after an error, this client can no longer receive a response
+}

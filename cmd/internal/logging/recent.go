@@ -1,0 +1,39 @@
+package logging
+
+import (
+	"bytes"
+	"sync"
+)
+
+// recentBytes is how much of its log a process keeps in memory.
+const recentBytes = 256 << 10
+
+// recent receives the lines of the logger that ForMember returns.
+var recent tail
+
+// Recent returns the newest log lines of this process, including those that its Writer has dropped.
+func Recent() []byte { return recent.bytes() }
+
+// tail keeps the newest lines, at most recentBytes.
+type tail struct {
+	mu    sync.Mutex
+	lines [][]byte
+	size  int
+}
+
+func (t *tail) Write(line []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lines, t.size = append(t.lines, bytes.Clone(line)), t.size+len(line)
+	for t.size > recentBytes {
+		t.size -= len(t.lines[0])
+		t.lines[0], t.lines = nil, t.lines[1:]
+	}
+	return len(line), nil
+}
+
+func (t *tail) bytes() []byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return bytes.Join(t.lines, nil)
+}

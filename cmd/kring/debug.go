@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/kringdb/kring/cmd/internal/diagnosis"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+)
+
+const debugHelp = `Write a zip archive for a bug report. It has the cluster's status, events, operations and partition map. For each
+member, it has the settings, recent log lines, metrics, goroutines, and profiles of CPU and memory. It has no values,
+tokens or identities, but it names addresses and paths.
+
+The gateway asks the coordinators and nodes, so you need to reach only gateways. On a cluster with tokens, you need that
+of an administrator. If a member does not answer, the command still succeeds, and missing.txt in the archive says why.
+
+The default for FILE is kring-debug-TIME.zip. If FILE is -, the archive goes to standard output.`
+
+func newDebug() *cobra.Command {
+	var (
+		flags   clientFlags
+		profile time.Duration
+	)
+	cmd := &cobra.Command{
+		Use: "debug [FILE]", Short: "Collect logs, metrics and profiles of all members", Long: debugHelp,
+		Example: "  kring debug\n  kring debug slow.zip --profile 20s\n  docker exec kring /kring debug - > debug.zip",
+		Args:    arguments(0, 1, "at most FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			path := "kring-debug-" + time.Now().UTC().Format("20060102-150405") + ".zip"
+			if len(args) > 0 && args[0] != "" {
+				path = args[0]
+			}
+			switch {
+			case profile < 0 || profile > diagnosis.MaxProfile:
+				return exit.Usagef("--profile %s: write 0s to %s", profile, diagnosis.MaxProfile)
+			case path == "-" && isScreen(cmd.OutOrStdout()):
+				return exit.Usagef("the archive is not text: name a file, or redirect the output")
+			}
+			options, err := rest.ReadOptions(flags.ca, flags.tokenFile)
+			if err != nil {
+				return exit.With(exit.Usage, err)
+			}
+			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error {
+				return writeDiagnosis(ctx, cmd, path, diagnosis.Config{Gateway: c, Options: options, Profile: profile, Timeout: flags.timeout})
+			})
+		},
+	}
+	flags.register(cmd)
+	cmd.Flags().Lookup("timeout").Usage = "how long to wait for each member, in addition to --profile"
+	cmd.Flags().DurationVar(&profile, "profile", 5*time.Second, "duration of the CPU profiles; 0s: none")
+	return cmd
+}
+
+func writeDiagnosis(ctx context.Context, cmd *cobra.Command, path string, c diagnosis.Config) error {
+	c.Progress = func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), output.Escape(line)) }
+	var summary diagnosis.Summary
+	err := writeFile(ctx, path, cmd.OutOrStdout(), func(w io.Writer) (err error) {
+		summary, err = diagnosis.Collect(ctx, w, c)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	name := shellWord(path)
+	if path == "-" {
+		name = "the archive"
+	}
+	c.Progress(fmt.Sprintf("Wrote %s with %d of %d members.", name, summary.Answered, summary.Members))
+	return nil
+}
+
+// processOf returns how cmd has started this process. The flags already have the values of variables and the file.
+func processOf(cmd *cobra.Command) diagnosis.Process {
+	p := diagnosis.Process{Version: versionName(), Settings: map[string]string{}}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		p.Settings[f.Name] = f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			p.Settings[f.Name] = strings.Join(list.GetSlice(), ",")
+		}
+	})
+	delete(p.Settings, "help")
+	return p
+}
