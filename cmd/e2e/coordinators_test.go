@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -35,13 +35,13 @@ func startChanging(t *testing.T, nodes int) *changing {
 	kring, err := binary()
 	require.NoError(t, err)
 	c := &changing{dir: t.TempDir()}
-	layout, err := topology.New(topology.Request{Dir: c.dir, Coordinators: 5, Nodes: nodes, Gateways: 2, Partitions: 32})
+	layout, err := local.NewTopology(local.Request{Dir: c.dir, Coordinators: 5, Nodes: nodes, Gateways: 2, Partitions: 32})
 	require.NoError(t, err)
 	replace := func(args []string, flag, value string) { args[slices.Index(args, flag)+1] = value }
-	runner := procs.Runner{
-		Binary: kring, LogDir: filepath.Join(c.dir, "logs"), Env: procs.Limits(len(layout.Members)),
-		Adapt: func(m topology.Member, p *procs.Command) {
-			if m.Role != topology.Coordinator {
+	runner := local.Processes{
+		Binary: kring, LogDir: filepath.Join(c.dir, "logs"), Env: resources.Shares(len(layout.Members)),
+		Adapt: func(m local.Member, p *local.Command) {
+			if m.Role != local.Coordinator {
 				return
 			}
 			// Only c1 to c3 form a cluster, and only once.
@@ -58,7 +58,7 @@ func startChanging(t *testing.T, nodes int) *changing {
 	return c
 }
 
-func (c *changing) member(t *testing.T, id string) topology.Member {
+func (c *changing) member(t *testing.T, id string) local.Member {
 	t.Helper()
 	m, ok := c.Topology().Member(id)
 	require.True(t, ok, id)
@@ -70,7 +70,7 @@ func (c *changing) member(t *testing.T, id string) topology.Member {
 func (c *changing) masters(t *testing.T, args ...string) (code int, out, errs string) {
 	t.Helper()
 	var addresses []string
-	for _, m := range c.Topology().Of(topology.Coordinator) {
+	for _, m := range c.Topology().Of(local.Coordinator) {
 		addresses = append(addresses, m.Listen)
 	}
 	return c.offline(t, append(args, "--coordinator", strings.Join(addresses, ","))...)
@@ -280,7 +280,7 @@ func (c *changing) testRebuild(t *testing.T, n int) {
 	w.until(t, "writes before the loss", func(since outcomes) bool { return since.acknowledged > 200 })
 	c.loseCoordinators(t)
 	var addresses []string
-	for _, m := range c.Topology().Of(topology.Node) {
+	for _, m := range c.Topology().Of(local.Node) {
 		require.NoError(t, c.Kill(m.ID))
 		addresses = append(addresses, m.Listen)
 	}

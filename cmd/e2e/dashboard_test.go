@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/devctl"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/await"
@@ -259,11 +259,11 @@ const (
 func (d *dashboard) testFailedNode(t *testing.T) {
 	for try := 1; ; try++ {
 		began := time.Now()
-		d.dev.ok(t, "dev", devctl.Kill, "n2")
+		d.dev.ok(t, "dev", local.OrderKill, "n2")
 		d.UntilText("#story", "n2 is down")
 		took := time.Since(began)
 		require.Empty(t, d.Audit())
-		d.dev.ok(t, "dev", devctl.Start, "n2")
+		d.dev.ok(t, "dev", local.OrderStart, "n2")
 		d.Until("!document.querySelector('#story').innerText.includes('n2')")
 		if t.Logf("shown after %s", took); took < shownWithin {
 			return
@@ -273,11 +273,11 @@ func (d *dashboard) testFailedNode(t *testing.T) {
 }
 
 func (d *dashboard) testRestartedGateway(t *testing.T) {
-	d.dev.ok(t, "dev", devctl.Kill, "g1")
+	d.dev.ok(t, "dev", local.OrderKill, "g1")
 	d.UntilText("#story", "This gateway does not answer")
 	d.UntilText("#live", "as of ")
 	require.Empty(t, d.Audit())
-	d.dev.ok(t, "dev", devctl.Start, "g1")
+	d.dev.ok(t, "dev", local.OrderStart, "g1")
 	d.UntilText("#live", "live")
 	for _, fault := range d.Faults() {
 		require.Contains(t, fault, "net::ERR_", "only the lost connection is reported")

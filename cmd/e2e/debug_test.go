@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // debug runs kring debug, checks the files of these members, and returns all files by name.
@@ -48,7 +48,7 @@ func (d *devRun) debug(t *testing.T, members ...string) map[string]string {
 
 func TestDebugWithANodeDown(t *testing.T) {
 	skipIfShort(t)
-	f := startProcesses(t, topology.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Replicas: 3, MinInSync: 2})
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Replicas: 3, MinInSync: 2})
 	d := &devRun{env: append(os.Environ(), "KRING_ADDR="+f.bases[0])}
 	f.until(t, "the gateway knows the newest level", func(context.Context) bool {
 		d.kring(t, nil, "level", "raise")

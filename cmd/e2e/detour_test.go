@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -90,11 +90,11 @@ func (l *lossy) Write(b []byte) (int, error) {
 // must succeed, and every increment must be applied once.
 func TestDetour(t *testing.T) {
 	skipIfShort(t)
-	f := startInProcess(t, topology.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
-	n2 := f.Topology().Of(topology.Node)[1]
+	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
+	n2 := f.Topology().Of(local.Node)[1]
 	p := newPath(n2.Listen)
 	c, err := client.Open(t.Context(), client.Config{
-		Seeds:       client.StaticSeeds(f.Topology().Of(topology.Coordinator)[0].Listen),
+		Seeds:       client.StaticSeeds(f.Topology().Of(local.Coordinator)[0].Listen),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(p.dial)},
 		Timeout:     healthyWithin,
 	})

@@ -14,10 +14,10 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/internal/await"
 )
 
@@ -64,7 +64,7 @@ func possible(t *testing.T, kinds []faults.Kind) isolation {
 	return i
 }
 
-func startBreakable(t *testing.T, request topology.Request, i isolation) *breakable {
+func startBreakable(t *testing.T, request local.Request, i isolation) *breakable {
 	t.Helper()
 	get := binary
 	if i.syncs {
@@ -74,7 +74,7 @@ func startBreakable(t *testing.T, request topology.Request, i isolation) *breaka
 	require.NoError(t, err)
 	dir := t.TempDir()
 	request.Dir = dir
-	layout, err := topology.New(request)
+	layout, err := local.NewTopology(request)
 	require.NoError(t, err)
 	b := &breakable{}
 	syncs := chaos.Syncs{Dir: filepath.Join(dir, "faults")}
@@ -84,7 +84,7 @@ func startBreakable(t *testing.T, request topology.Request, i isolation) *breaka
 	dirs, small := make(map[string]string), []string(nil)
 	for n, m := range layout.Members {
 		require.NoError(t, syncs.Make(m.ID))
-		if m.Role != topology.Node {
+		if m.Role != local.Node {
 			continue
 		}
 		if len(small) < i.smallDisks {
@@ -101,14 +101,14 @@ func startBreakable(t *testing.T, request topology.Request, i isolation) *breaka
 		b.links = connect(t, layout)
 		b.network = b.links
 	}
-	runner := procs.Runner{
-		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(layout.Members)),
-		Adapt: func(m topology.Member, c *procs.Command) {
+	runner := local.Processes{
+		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
+		Adapt: func(m local.Member, c *local.Command) {
 			expectNodes(layout, c, len(i.later))
 			if zone := i.zones[m.ID]; zone != "" {
 				c.Args = append(c.Args, "--zone", zone)
 			}
-			if at := slices.Index(c.Args, "--data"); at >= 0 && m.Role == topology.Node {
+			if at := slices.Index(c.Args, "--data"); at >= 0 && m.Role == local.Node {
 				c.Args[at+1] = b.disks.Dir(m.ID)
 			}
 			c.Env, c.Piped = append(c.Env, chaos.Environment+"="+syncs.Of(m.ID)), true
@@ -137,17 +137,17 @@ const elsewhere = "elsewhere"
 // addStrangers makes it possible to run processes that look like members. They use the network of the members.
 func (b *breakable) addStrangers(t *testing.T, kring, dir string) {
 	t.Helper()
-	host, adapt := "127.0.0.1", func(topology.Member, *procs.Command) {}
+	host, adapt := "127.0.0.1", func(local.Member, *local.Command) {}
 	if b.links != nil {
 		host = b.links.Address(elsewhere)
-		adapt = func(_ topology.Member, c *procs.Command) { b.moveTo(elsewhere, c) }
+		adapt = func(_ local.Member, c *local.Command) { b.moveTo(elsewhere, c) }
 	}
 	b.strangers = chaos.NewStrangers(b.control, kring, host, dir, adapt)
 	t.Cleanup(func() { require.NoError(t, b.strangers.Close()) })
 }
 
 // moveTo makes a command run in a network namespace.
-func (b *breakable) moveTo(namespace string, c *procs.Command) {
+func (b *breakable) moveTo(namespace string, c *local.Command) {
 	inside := b.links.Command(namespace)
 	c.Args = slices.Concat(inside[1:], []string{c.Binary}, c.Args, []string{"--insecure"})
 	c.Binary = inside[0]
@@ -179,7 +179,7 @@ func keepLogs(t *testing.T, logs string) {
 }
 
 // connect gives every member a network namespace and moves the member's addresses there.
-func connect(t *testing.T, layout *topology.Topology) *netns.Network {
+func connect(t *testing.T, layout *local.Topology) *netns.Network {
 	t.Helper()
 	var ids []string
 	for _, m := range layout.Members {

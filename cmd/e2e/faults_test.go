@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // seed returns KRING_E2E_SEED, or standard if that is not set.
@@ -66,7 +66,7 @@ func TestFaults(t *testing.T) {
 	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
 		return k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart // these take long
 	})...)
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = 100 * time.Second
@@ -88,7 +88,7 @@ func TestSoak(t *testing.T) {
 	duration, err := time.ParseDuration(text)
 	require.NoError(t, err, "KRING_E2E_SOAK")
 	chosen := kinds(faults.Kinds()...)
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, possible(t, chosen))
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, possible(t, chosen))
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = duration

@@ -15,7 +15,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/coordinator"
 )
 
@@ -82,7 +82,7 @@ var (
 func startProbed(t *testing.T, i isolation, of probing) (*breakable, *faults.Probe) {
 	t.Helper()
 	// As on real machines. In clusters for development, copies of a missing node are re-replicated sooner.
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2, OutAfter: coordinator.DefaultConfig().OutAfter}, i)
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, OutAfter: coordinator.DefaultConfig().OutAfter}, i)
 	var keys []string
 	for k := range of.keys {
 		keys = append(keys, fmt.Sprintf("probe/%d", k))
@@ -268,7 +268,7 @@ func logMetrics(t *testing.T, b *breakable, id string) {
 
 // figureIncrements counts up while nodes are killed.
 func figureIncrements(t *testing.T) {
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
 	c := b.config(seed(t, 1))
 	c.Load.Increments = setting(t, "KRING_FIGURES_INCREMENTS", 100_000, func(s string) (uint64, error) { return strconv.ParseUint(s, 10, 64) })
 	c.Load.Counters, c.Load.Registers, c.Load.Inserts, c.Load.Lists, c.Load.Expiring = 4, -1, -1, -1, -1

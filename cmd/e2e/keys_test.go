@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // weird is an unusual key with its paths. They follow /v1/kv/ and are sent unchanged.
@@ -110,7 +110,7 @@ func random(t *testing.T, n int) []byte {
 
 func TestOneProcess(t *testing.T) {
 	skipIfShort(t)
-	f := startInProcess(t, topology.Request{Coordinators: 1, Nodes: 3, Gateways: 1})
+	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1})
 	t.Run("values", func(t *testing.T) { testValues(t, f) })
 	t.Run("keys", func(t *testing.T) { testKeys(t, f) })
 	t.Run("refusals", func(t *testing.T) { testRefusals(t, f) })

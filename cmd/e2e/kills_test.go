@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -33,7 +32,7 @@ const (
 // be removed before another one is complete.
 func TestKillsDuringMoves(t *testing.T) {
 	skipIfShort(t)
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, killKeys, killValueBytes)
 	load := faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{
@@ -147,7 +146,7 @@ func (f *fixture) waitReady(t *testing.T, id string) {
 	require.True(t, ok)
 	ctx, cancel := context.WithTimeout(t.Context(), healthyWithin)
 	defer cancel()
-	require.NoError(t, cluster.AwaitReady(ctx, m.Endpoint()+"/readyz"))
+	require.NoError(t, local.AwaitReady(ctx, m.Endpoint()+"/readyz"))
 }
 
 // awaitMove waits until the joiner has received a part of a copy whose partition has a backup.

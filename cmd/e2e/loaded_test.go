@@ -10,7 +10,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/cluster"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // loaded calls do while clients with a token read and write through one gateway. No request may fail. If requests failed
@@ -70,6 +70,6 @@ func (f *fixture) restart(t *testing.T, gateway int, id string, change func()) {
 	defer cancel()
 	m, ok := f.Topology().Member(id)
 	require.True(t, ok)
-	require.NoError(t, cluster.AwaitReady(ctx, m.Endpoint()+"/readyz"))
+	require.NoError(t, local.AwaitReady(ctx, m.Endpoint()+"/readyz"))
 	require.NoError(t, f.rest[gateway].Wait(ctx, f.rest[gateway].Steady(time.Second)))
 }

@@ -15,10 +15,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -96,27 +95,27 @@ func loadTime(t *testing.T) time.Duration {
 
 // fixture is a running cluster.
 type fixture struct {
-	*cluster.Cluster
+	*local.Cluster
 	bases []string       // addresses of the gateways: http://IP:PORT
 	rest  []*rest.Client // one for each gateway
 	loads int            // calls of loaded
 }
 
 // start creates a cluster, starts it and waits until it is healthy. The cluster stops cleanly at the end of the test.
-func start(t *testing.T, request topology.Request, runner func(dir string, t *topology.Topology) cluster.Runner) *fixture {
+func start(t *testing.T, request local.Request, runner func(dir string, t *local.Topology) local.Runner) *fixture {
 	t.Helper()
 	dir := t.TempDir()
 	request.Dir = dir
-	layout, err := topology.New(request)
+	layout, err := local.NewTopology(request)
 	require.NoError(t, err)
 	return startLaidOut(t, dir, layout, runner(dir, layout))
 }
 
 // startLaidOut is start for an existing layout. The logs are below dir. The members in later do not start yet.
-func startLaidOut(t *testing.T, dir string, layout *topology.Topology, runner cluster.Runner, later ...string) *fixture {
+func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local.Runner, later ...string) *fixture {
 	t.Helper()
-	f := &fixture{Cluster: cluster.New(layout, runner)}
-	for _, m := range layout.Of(topology.Gateway) {
+	f := &fixture{Cluster: local.New(layout, runner)}
+	for _, m := range layout.Of(local.Gateway) {
 		base := "http://" + m.HTTP
 		c, err := rest.New([]string{base})
 		require.NoError(t, err)
@@ -140,20 +139,20 @@ func startLaidOut(t *testing.T, dir string, layout *topology.Topology, runner cl
 	return f
 }
 
-func startInProcess(t *testing.T, request topology.Request) *fixture {
+func startInProcess(t *testing.T, request local.Request) *fixture {
 	t.Helper()
-	return start(t, request, func(string, *topology.Topology) cluster.Runner {
+	return start(t, request, func(string, *local.Topology) local.Runner {
 		logger := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo}))
-		return cluster.InProcess{Logger: logger, Version: "test"}
+		return local.InProcess{Logger: logger, Version: "test"}
 	})
 }
 
-func startProcesses(t *testing.T, request topology.Request) *fixture {
+func startProcesses(t *testing.T, request local.Request) *fixture {
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
-	return start(t, request, func(dir string, layout *topology.Topology) cluster.Runner {
-		return procs.Runner{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(layout.Members))}
+	return start(t, request, func(dir string, layout *local.Topology) local.Runner {
+		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members))}
 	})
 }
 
@@ -164,7 +163,7 @@ func (f *fixture) waitHealthy(t *testing.T) {
 	require.NoError(t, f.WaitHealthy(ctx))
 	// WaitHealthy asks only the first gateway. The others must also have the partition map.
 	for _, base := range f.bases {
-		require.NoError(t, cluster.AwaitReady(ctx, base+"/readyz"))
+		require.NoError(t, local.AwaitReady(ctx, base+"/readyz"))
 	}
 }
 

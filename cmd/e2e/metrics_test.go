@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // metric returns one sample without labels from base's /metrics.
@@ -67,7 +67,7 @@ var transferLabels = regexp.MustCompile(`(direction|via|cause)="([^"]*)"`)
 func (f *fixture) transfers(t *testing.T) transferred {
 	t.Helper()
 	all := transferred{}
-	for _, m := range f.Topology().Of(topology.Node) {
+	for _, m := range f.Topology().Of(local.Node) {
 		if !f.Running(m.ID) {
 			continue
 		}

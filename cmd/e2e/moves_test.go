@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/procs"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -26,7 +26,7 @@ const movedWithin = 3 * time.Minute
 // may be lost. After each step, copies and primaries must be even.
 func TestNodesComeAndGo(t *testing.T) {
 	skipIfShort(t)
-	f := startWithout(t, topology.Request{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
+	f := startWithout(t, local.Request{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
 	n := keyCount(t)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
 	stop := f.load(t, n)
@@ -47,24 +47,24 @@ func TestNodesComeAndGo(t *testing.T) {
 }
 
 // startWithout starts all nodes but one. The cluster forms without that node.
-func startWithout(t *testing.T, request topology.Request, later string) *fixture {
+func startWithout(t *testing.T, request local.Request, later string) *fixture {
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
 	request.Dir = t.TempDir()
-	layout, err := topology.New(request)
+	layout, err := local.NewTopology(request)
 	require.NoError(t, err)
-	runner := procs.Runner{
-		Binary: kring, LogDir: filepath.Join(request.Dir, "logs"), Env: procs.Limits(len(layout.Members)),
-		Adapt: func(_ topology.Member, c *procs.Command) { expectNodes(layout, c, 1) },
+	runner := local.Processes{
+		Binary: kring, LogDir: filepath.Join(request.Dir, "logs"), Env: resources.Shares(len(layout.Members)),
+		Adapt: func(_ local.Member, c *local.Command) { expectNodes(layout, c, 1) },
 	}
 	return startLaidOut(t, request.Dir, layout, runner, later)
 }
 
 // expectNodes makes coordinators form the cluster without the given number of its nodes.
-func expectNodes(layout *topology.Topology, c *procs.Command, later int) {
+func expectNodes(layout *local.Topology, c *local.Command, later int) {
 	if at := slices.Index(c.Args, "--bootstrap-nodes"); at >= 0 {
-		c.Args[at+1] = strconv.Itoa(len(layout.Of(topology.Node)) - later)
+		c.Args[at+1] = strconv.Itoa(len(layout.Of(local.Node)) - later)
 	}
 }
 

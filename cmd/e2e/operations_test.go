@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -26,7 +26,7 @@ const drainWithin = 2 * time.Minute
 func TestDrainAndRemove(t *testing.T) {
 	skipIfShort(t)
 	const leaving = "n4"
-	f := startProcesses(t, topology.Request{Coordinators: 3, Nodes: 4, Gateways: 2})
+	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 4, Gateways: 2})
 	n := min(keyCount(t), 2000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
 	stopLoad := f.lightLoad(t, n)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/devctl"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/browser"
@@ -55,7 +55,7 @@ func TestPictures(t *testing.T) {
 	d.Click("Drain n5")
 	d.Until(moved(25))
 	d.pictures(directory, "drain")
-	d.dev.ok(t, "dev", devctl.Kill, "n2")
+	d.dev.ok(t, "dev", local.OrderKill, "n2")
 	d.UntilText("#story", "n2 is down")
 	d.pictures(directory, "down")
 }

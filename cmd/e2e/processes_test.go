@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -26,7 +26,7 @@ const callers = 32
 
 func TestProcesses(t *testing.T) {
 	skipIfShort(t)
-	f := startProcesses(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2})
+	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2})
 	n := keyCount(t)
 	for _, step := range []struct {
 		name string
@@ -193,7 +193,7 @@ func (f *fixture) deleteLate(t *testing.T, acknowledged map[string]bool) {
 
 // testNoCoordinators runs mixed load through running gateways while no coordinator runs. No request may fail.
 func testNoCoordinators(t *testing.T, f *fixture, n int) {
-	coordinators := f.Topology().Of(topology.Coordinator)
+	coordinators := f.Topology().Of(local.Coordinator)
 	for i, m := range coordinators {
 		end := f.Kill
 		if i == 0 {

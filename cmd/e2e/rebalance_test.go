@@ -13,7 +13,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -43,7 +43,7 @@ func startRebalancing(t *testing.T, out *figures, nodes int) *rebalancing {
 	}
 	r := &rebalancing{
 		t: t, out: out, calm: setting(t, "KRING_FIGURES_CALM", 30*time.Second, time.ParseDuration),
-		breakable: startBreakable(t, topology.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{later: later}),
+		breakable: startBreakable(t, local.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{later: later}),
 	}
 	r.watch = watchMoves(t, r.fixture)
 	r.tr = newTraffic(t, r.breakable, figureKeys(t))
@@ -64,7 +64,7 @@ func grownPeak(t *testing.T, nodes int) (peak float64) {
 		return 0
 	}
 	require.True(t, t.Run(fmt.Sprintf("peak of %d nodes", nodes), func(t *testing.T) {
-		b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{})
+		b := startBreakable(t, local.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{})
 		peak = newTraffic(t, b, peakKeys).peak(t, peakFor)
 	}))
 	return peak

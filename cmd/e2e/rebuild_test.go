@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -29,7 +29,7 @@ const awayNode = "n3"
 
 func startAbsence(t *testing.T, keys, valueBytes int, partitions uint32) *absence {
 	t.Helper()
-	a := &absence{valueBytes: valueBytes, breakable: startBreakable(t, topology.Request{
+	a := &absence{valueBytes: valueBytes, breakable: startBreakable(t, local.Request{
 		Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: partitions, OutAfter: rebuildOutAfter,
 	}, isolation{})}
 	a.watch = watchMoves(t, a.fixture)
@@ -200,7 +200,7 @@ func zonesHold(t *testing.T, size int, partitions uint32) {
 	}
 	last := fmt.Sprintf("n%d", 3*size+1)
 	i.later = []string{last}
-	b := startBreakable(t, topology.Request{
+	b := startBreakable(t, local.Request{
 		// The out-delay is the minimum.
 		Coordinators: 1, Nodes: 3*size + 1, Gateways: 1, Partitions: partitions, OutAfter: 3 * time.Second,
 	}, i)

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring"
 )
@@ -23,7 +23,7 @@ import (
 // empty one. Neither may bring back old data.
 func TestRecover(t *testing.T) {
 	skipIfShort(t)
-	f := startProcesses(t, topology.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
 	const n = 300
 	put := func(i, round int) error { return f.putInTheEnd(t.Context(), i, round) }
 	require.NoError(t, each(t, n, func(_ context.Context, i int) error { return put(i, 0) }))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -29,7 +29,7 @@ func TestRemainingTime(t *testing.T) {
 		sameness = 1.2             // the two figures are from two moments
 		unclear  = 3 * time.Second // near the end, the last seconds count more than the rate
 	)
-	f := startProcesses(t, topology.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 512})
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 512})
 	n := min(keyCount(t), 2000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
 	response, body := call(t, http.MethodPut, f.bases[0]+"/v1/cluster/rebalance", []byte(`{"transfers":1}`), "Content-Type", "application/json")

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -20,7 +20,7 @@ import (
 func TestReplace(t *testing.T) {
 	skipIfShort(t)
 	const old, by, keys, valueBytes = "n3", "n5", 3000, 1 << 10
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, keys, valueBytes)
 	load := faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{

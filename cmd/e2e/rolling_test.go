@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // TestRollingRestart restarts every node in turn under a load of inserts, as docs/operations.md describes. No request
@@ -26,7 +26,7 @@ import (
 // KRING_E2E_ROUNDS is the number of rounds (1).
 func TestRollingRestart(t *testing.T) {
 	skipIfShort(t)
-	b := startBreakable(t, topology.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
 	rounds := setting(t, "KRING_E2E_ROUNDS", 1, strconv.Atoi)
 	untilNotVoid(t, func(attempt int) (void string) {
 		return b.rollingRestart(t, fmt.Sprintf("rolling%d/", attempt), rounds)

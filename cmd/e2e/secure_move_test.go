@@ -10,11 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
 	"github.com/kringdb/kring/cmd/internal/identity"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/internal/await"
 )
 
@@ -32,12 +31,12 @@ func startSecurable(t *testing.T) *securable {
 	kring, err := binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
-	layout, err := topology.New(topology.Request{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
+	layout, err := local.NewTopology(local.Request{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
 	require.NoError(t, err)
 	s := &securable{dir: filepath.Join(dir, "identities"), flags: map[string][]string{}}
-	runner := procs.Runner{
-		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(layout.Members)),
-		Adapt: func(m topology.Member, c *procs.Command) {
+	runner := local.Processes{
+		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
+		Adapt: func(m local.Member, c *local.Command) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			c.Args = append(c.Args, s.flags[m.ID]...)
@@ -52,7 +51,7 @@ func (s *securable) identify(t *testing.T, flags ...string) {
 	t.Helper()
 	members := s.Topology().Members
 	last := len(members) - 1 // the load uses the last gateway until it is restarted itself
-	restart := func(gateway int, m topology.Member) {
+	restart := func(gateway int, m local.Member) {
 		s.restart(t, gateway, m.ID, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -73,7 +72,7 @@ func (s *securable) kring(t *testing.T, args ...string) (output string, err erro
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
-	args = append(args, "--identity", filepath.Join(s.dir, "admin.pem"), "--coordinator", s.Topology().First(topology.Coordinator).Listen)
+	args = append(args, "--identity", filepath.Join(s.dir, "admin.pem"), "--coordinator", s.Topology().First(local.Coordinator).Listen)
 	out, err := exec.CommandContext(t.Context(), kring, args...).Output()
 	return strings.TrimSpace(string(out)), err
 }
@@ -83,7 +82,7 @@ func (s *securable) kring(t *testing.T, args ...string) (output string, err erro
 func TestMoveToTLS(t *testing.T) {
 	skipIfShort(t)
 	s := startSecurable(t)
-	a, err := identity.NewAuthority(cluster.Name, 365*24*time.Hour)
+	a, err := identity.NewAuthority(local.Name, 365*24*time.Hour)
 	require.NoError(t, err)
 	require.NoError(t, identity.Write(s.dir, a.Identities(), a.Clients()))
 	s.identify(t, "--insecure")
@@ -114,7 +113,7 @@ func TestMoveToTLS(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(s.rest[i].Close)
 	}
-	coordinators := s.Topology().Of(topology.Coordinator)
+	coordinators := s.Topology().Of(local.Coordinator)
 	s.loaded(t, 0, token, func(errors func() map[string]uint64) {
 		for _, c := range coordinators {
 			require.NoError(t, s.Kill(c.ID))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/targettest"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -23,7 +23,7 @@ func testTargets(t *testing.T, f *fixture) {
 	})
 	t.Run("client", func(t *testing.T) {
 		var seeds []string
-		for _, m := range f.Topology().Of(topology.Coordinator) {
+		for _, m := range f.Topology().Of(local.Coordinator) {
 			seeds = append(seeds, m.Listen)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), healthyWithin)

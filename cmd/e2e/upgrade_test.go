@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/procs"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 )
 
 // upgradable is a cluster of processes. Each member runs the first release until it is upgraded.
@@ -29,15 +29,15 @@ func startReleased(t *testing.T) *upgradable {
 	kring, err := binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
-	layout, err := topology.New(topology.Request{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
+	layout, err := local.NewTopology(local.Request{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
 	require.NoError(t, err)
 	u := &upgradable{logs: filepath.Join(dir, "logs"), old: map[string]bool{}}
 	for _, m := range layout.Members {
 		u.old[m.ID] = true
 	}
-	runner := procs.Runner{
-		Binary: kring, LogDir: u.logs, Env: procs.Limits(len(layout.Members)),
-		Adapt: func(m topology.Member, c *procs.Command) {
+	runner := local.Processes{
+		Binary: kring, LogDir: u.logs, Env: resources.Shares(len(layout.Members)),
+		Adapt: func(m local.Member, c *local.Command) {
 			u.mu.Lock()
 			defer u.mu.Unlock()
 			if u.old[m.ID] {

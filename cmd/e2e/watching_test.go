@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -40,7 +40,7 @@ type moveTally struct {
 func watchMoves(t *testing.T, f *fixture) *moveWatch {
 	t.Helper()
 	var addresses []string
-	for _, m := range f.Topology().Of(topology.Coordinator) {
+	for _, m := range f.Topology().Of(local.Coordinator) {
 		addresses = append(addresses, m.Listen)
 	}
 	logger := slog.New(slog.NewTextHandler(t.Output(), nil))

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/await"
 )
@@ -184,13 +184,13 @@ func testKilledAtWork(t *testing.T, f *fixture, n int) {
 	disturbed := func(since outcomes) bool { return since.refused+since.unknown > 0 }
 	goesOn := func(since outcomes) bool { return since.acknowledged >= 10*callers }
 	for _, test := range []struct {
-		role  topology.Role
+		role  local.Role
 		id    string
 		noted func(since outcomes) bool
 	}{
-		{topology.Node, "n2", goesOn}, // other nodes take over before a request times out
-		{topology.Gateway, "g2", disturbed},
-		{topology.Coordinator, leader, goesOn},
+		{local.Node, "n2", goesOn}, // other nodes take over before a request times out
+		{local.Gateway, "g2", disturbed},
+		{local.Coordinator, leader, goesOn},
 	} {
 		t.Run(string(test.role), func(t *testing.T) {
 			w := f.startWorking(t, "work/"+test.id)
@@ -202,7 +202,7 @@ func testKilledAtWork(t *testing.T, f *fixture, n int) {
 			w.until(t, "writes after it is back", goesOn)
 			o := w.end(t)
 			t.Logf("%+v", o)
-			if test.role == topology.Coordinator {
+			if test.role == local.Coordinator {
 				require.Zero(t, o.refused+o.unknown, "coordinators stand in no write's way")
 			}
 			f.audit(t, n)

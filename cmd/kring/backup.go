@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	settings "github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/masters"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/datadir"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -29,14 +29,14 @@ A backup is for the case that all coordinators' directories are lost. While most
 restore one: replace the lost coordinators.`
 
 func newBackup() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	cmd := &cobra.Command{
 		Use: "backup FILE", Short: "Back up the coordinators' state to a file", Long: backupHelp,
 		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n" +
 			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: arguments(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				b, err := masters.Backup(ctx, c)
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				b, err := coordinators.Backup(ctx, c)
 				if err != nil {
 					return err
 				}

@@ -11,9 +11,8 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/suite"
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/procs"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -25,8 +24,8 @@ const (
 )
 
 // startMeasured starts a cluster of processes, with one coordinator and one gateway, and returns once it is healthy.
-func startMeasured(ctx context.Context, dir string, nodes, copies int) (c *cluster.Cluster, err error) {
-	t, err := topology.New(topology.Request{Dir: dir, Coordinators: 1, Nodes: nodes, Gateways: 1, Replicas: uint32(copies)})
+func startMeasured(ctx context.Context, dir string, nodes, copies int) (c *local.Cluster, err error) {
+	t, err := local.NewTopology(local.Request{Dir: dir, Coordinators: 1, Nodes: nodes, Gateways: 1, Replicas: uint32(copies)})
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +33,7 @@ func startMeasured(ctx context.Context, dir string, nodes, copies int) (c *clust
 	if err != nil {
 		return nil, err
 	}
-	c = cluster.New(t, procs.Runner{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(t.Members))})
+	c = local.New(t, local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members))})
 	if err := c.StartAll(); err != nil {
 		return nil, err
 	}
@@ -47,19 +46,19 @@ func startMeasured(ctx context.Context, dir string, nodes, copies int) (c *clust
 }
 
 // openMeasuredClient opens the Go client for a cluster.
-func openMeasuredClient(ctx context.Context, t *topology.Topology) (bench.Target, error) {
+func openMeasuredClient(ctx context.Context, t *local.Topology) (bench.Target, error) {
 	opening, cancel := context.WithTimeout(ctx, measuredTimeout)
 	defer cancel()
-	seeds := client.StaticSeeds(t.First(topology.Coordinator).Listen)
+	seeds := client.StaticSeeds(t.First(local.Coordinator).Listen)
 	return bench.OpenClient(opening, client.Config{Seeds: seeds, Timeout: measuredTimeout})
 }
 
-func openMeasuredREST(t *topology.Topology) (bench.Target, error) {
-	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.First(topology.Gateway).Endpoint()}, Timeout: measuredTimeout})
+func openMeasuredREST(t *local.Topology) (bench.Target, error) {
+	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.First(local.Gateway).Endpoint()}, Timeout: measuredTimeout})
 }
 
 // startBareHandler starts kring bench handler in a process of its own. A key's URL is url followed by the key.
-func startBareHandler(ctx context.Context, dir string, valueSize int) (p *procs.Process, url string, err error) {
+func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.Process, url string, err error) {
 	ports, err := freeport.Find(1)
 	if err != nil {
 		return nil, "", err
@@ -69,7 +68,7 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *procs.
 		return nil, "", err
 	}
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
-	p, err = procs.Start(procs.Command{
+	p, err = local.StartProcess(local.Command{
 		Name: "handler", Binary: binary, Args: []string{"bench", "handler", "--http", address, "--value-size", strconv.Itoa(valueSize)},
 		Log: filepath.Join(dir, "handler.log"),
 	})

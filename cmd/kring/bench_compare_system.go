@@ -9,9 +9,8 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/compare"
-	"github.com/kringdb/kring/cmd/internal/cluster"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/service"
-	"github.com/kringdb/kring/cmd/internal/topology"
 )
 
 // compareTurn is the hidden command whose process measures one of Kring's own systems for bench compare.
@@ -74,9 +73,9 @@ func openComparedCluster(ctx context.Context, s compare.Setup) (running *compare
 }
 
 // withoutGateway opens the Go client. Before that, it stops the gateway, which only had to report the cluster healthy.
-func withoutGateway(ctx context.Context, c *cluster.Cluster) (bench.Target, error) {
+func withoutGateway(ctx context.Context, c *local.Cluster) (bench.Target, error) {
 	t := c.Topology()
-	if err := c.Stop(t.First(topology.Gateway).ID); err != nil {
+	if err := c.Stop(t.First(local.Gateway).ID); err != nil {
 		return nil, err
 	}
 	return openMeasuredClient(ctx, t)

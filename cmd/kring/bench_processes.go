@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/cmd/internal/devctl"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // benchProcesses holds the flag that selects the processes whose CPU, memory and disk a run measures.
@@ -66,30 +66,30 @@ func (f *benchProcesses) find(t *benchTarget) (func() map[string]bench.ProcessRe
 
 // findDev returns the running kring dev whose first gateway is among the addresses. If addresses is nil, it returns the
 // only one that runs.
-func findDev(addresses []string) (devctl.State, bool, error) {
-	states, err := devctl.Running()
+func findDev(addresses []string) (local.DevState, bool, error) {
+	states, err := local.RunningDevs()
 	if err != nil {
-		return devctl.State{}, false, err
+		return local.DevState{}, false, err
 	}
 	if addresses != nil {
-		states = slices.DeleteFunc(states, func(s devctl.State) bool {
+		states = slices.DeleteFunc(states, func(s local.DevState) bool {
 			return !slices.ContainsFunc(addresses, func(a string) bool { return strings.TrimSuffix(a, "/") == s.Address })
 		})
 	}
 	if len(states) != 1 {
-		return devctl.State{}, false, nil
+		return local.DevState{}, false, nil
 	}
 	return states[0], true, nil
 }
 
 // devProcesses returns the current processes of the members, which change when members are killed and started.
-func devProcesses(s devctl.State, fixed map[string]bench.ProcessRef) map[string]bench.ProcessRef {
+func devProcesses(s local.DevState, fixed map[string]bench.ProcessRef) map[string]bench.ProcessRef {
 	refs := maps.Clone(fixed)
 	if !s.Processes {
 		refs[processesOfDev] = bench.ProcessRef{Pid: s.Pid} // one process with all members
 		return refs
 	}
-	now, err := devctl.Find(s.Data)
+	now, err := local.FindDev(s.Data)
 	if err != nil {
 		return refs // kring dev has ended
 	}

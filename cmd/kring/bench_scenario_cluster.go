@@ -18,17 +18,16 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/cmd/internal/chaos"
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 )
 
 // scenarioCluster implements scenarios.Cluster for a cluster of processes.
 type scenarioCluster struct {
 	*chaos.Cluster
-	cluster *cluster.Cluster
+	cluster *local.Cluster
 	rest    *rest.Client
 	http    *http.Client
 
@@ -43,7 +42,7 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
-	t, err := topology.New(topology.Request{
+	t, err := local.NewTopology(local.Request{
 		Dir: dir, Coordinators: s.Cluster.Coordinators, Nodes: s.Cluster.Nodes + s.Added(), Gateways: s.Cluster.Gateways,
 		Replicas: uint32(min(3, s.Cluster.Nodes)), OutAfter: scenarioOutAfter,
 	})
@@ -54,15 +53,15 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 	if err != nil {
 		return nil, err
 	}
-	runner := procs.Runner{
-		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(t.Members)),
-		Adapt: func(_ topology.Member, command *procs.Command) {
+	runner := local.Processes{
+		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members)),
+		Adapt: func(_ local.Member, command *local.Command) {
 			if at := slices.Index(command.Args, "--bootstrap-nodes"); at >= 0 {
 				command.Args[at+1] = strconv.Itoa(s.Cluster.Nodes) // the other nodes join later
 			}
 		},
 	}
-	c = &scenarioCluster{cluster: cluster.New(t, runner), http: &http.Client{Transport: &http.Transport{}}}
+	c = &scenarioCluster{cluster: local.New(t, runner), http: &http.Client{Transport: &http.Transport{}}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
@@ -75,7 +74,7 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 		return nil, err
 	}
 	for _, m := range t.Members {
-		if m.Role == topology.Node {
+		if m.Role == local.Node {
 			if len(c.started) == s.Cluster.Nodes {
 				continue
 			}
@@ -105,7 +104,7 @@ func (c *scenarioCluster) close() error {
 }
 
 func (c *scenarioCluster) addresses() (all []string) {
-	for _, m := range c.cluster.Topology().Of(topology.Gateway) {
+	for _, m := range c.cluster.Topology().Of(local.Gateway) {
 		all = append(all, m.Endpoint())
 	}
 	return all
@@ -122,7 +121,7 @@ func (c *scenarioCluster) Nodes() []string {
 func (c *scenarioCluster) AddNode() (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	nodes := c.cluster.Topology().Of(topology.Node)
+	nodes := c.cluster.Topology().Of(local.Node)
 	if len(c.started) == len(nodes) {
 		return "", errors.New("there is no node left to start")
 	}
@@ -258,7 +257,7 @@ func (c *scenarioCluster) Copies(ctx context.Context) (map[uint32][]string, erro
 func (c *scenarioCluster) Processes() map[string]bench.ProcessRef { return runningMembers(c.cluster) }
 
 // runningMembers returns the processes of the members that run now, by member id.
-func runningMembers(c *cluster.Cluster) map[string]bench.ProcessRef {
+func runningMembers(c *local.Cluster) map[string]bench.ProcessRef {
 	refs := make(map[string]bench.ProcessRef)
 	for _, m := range c.Topology().Members {
 		if c.Running(m.ID) {

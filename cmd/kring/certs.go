@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
-	"github.com/kringdb/kring/cmd/internal/masters"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -97,7 +97,7 @@ copy the files to all members; they read them within 10 seconds, without a resta
 The command asks the coordinators whether every member uses the files of the last step, and does not go on before.`
 
 func newCertsRotate() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	days := defaultDays
 	cmd := &cobra.Command{
 		Use: "rotate DIR", Short: "Replace the identities of a running cluster", Long: certsRotateHelp,
@@ -113,8 +113,8 @@ func newCertsRotate() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				cluster, err := masters.Cluster(ctx, c)
+			err = flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				cluster, err := coordinators.Cluster(ctx, c)
 				if err != nil {
 					return err
 				}

@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/cmd/internal/config"
-	"github.com/kringdb/kring/cmd/internal/devctl"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -136,7 +136,7 @@ func devNames(cmd *cobra.Command, args []string, _ string) ([]string, cobra.Shel
 	if err != nil || len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	state, err := devctl.Find(data)
+	state, err := local.FindDev(data)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

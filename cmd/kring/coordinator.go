@@ -6,7 +6,7 @@ import (
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/datadir"
 )
@@ -49,7 +49,7 @@ func newCoordinator() *cobra.Command {
 				return err
 			}
 			config.Common, config.Release = common, versionName()
-			procs.Settle(0)
+			resources.TuneGC(0)
 			return runMember(cmd, common.Logger, 0, func() (*member.Member, error) { return member.NewCoordinator(config) })
 		},
 	}

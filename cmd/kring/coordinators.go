@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
-	"github.com/kringdb/kring/cmd/internal/masters"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -23,15 +23,15 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// masterFlags are the flags of commands that send requests to the coordinators directly.
-type masterFlags struct {
+// coordinatorClientFlags are the flags of commands that send requests to the coordinators directly.
+type coordinatorClientFlags struct {
 	addresses, gateways []string
 	timeout             time.Duration
 	identity            string
 	ca, tokenFile       string
 }
 
-func (f *masterFlags) register(cmd *cobra.Command) {
+func (f *coordinatorClientFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.addresses, "coordinator", []string{coordinatorListen},
 		"the --listen addresses of coordinators, separated by commas")
 	cmd.Flags().StringSliceVar(&f.gateways, "addr", []string{defaultAddr},
@@ -42,7 +42,7 @@ func (f *masterFlags) register(cmd *cobra.Command) {
 }
 
 // dialOptions returns the options for a cluster with identities: with admin.pem, or with an administrator's token.
-func (f *masterFlags) dialOptions() ([]grpc.DialOption, error) {
+func (f *coordinatorClientFlags) dialOptions() ([]grpc.DialOption, error) {
 	if f.identity != "" {
 		return identity.AdminOptions(f.identity, identity.Coordinator)
 	}
@@ -53,7 +53,7 @@ func (f *masterFlags) dialOptions() ([]grpc.DialOption, error) {
 	return client.Security{CAFile: options.CA, Token: func() string { return options.Token }}.DialOptions()
 }
 
-func (f *masterFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *masters.Client) error) error {
+func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *coordinators.Client) error) error {
 	if f.timeout <= 0 {
 		return exit.Usagef("--timeout %s: must be above 0", f.timeout)
 	}
@@ -69,7 +69,7 @@ func (f *masterFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *m
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	c, err := masters.Open(addresses, options...)
+	c, err := coordinators.Open(addresses, options...)
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -85,7 +85,7 @@ func (f *masterFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *m
 const askGateway = 2 * time.Second
 
 // find returns the default address if a coordinator listens there, or else the addresses that a gateway reports.
-func (f *masterFlags) find(ctx context.Context) []string {
+func (f *coordinatorClientFlags) find(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, askGateway)
 	defer cancel()
 	if conn, err := new(net.Dialer).DialContext(ctx, "tcp", f.addresses[0]); err == nil {
@@ -125,7 +125,7 @@ const coordinatorsHelp = `List the coordinators, their votes and their progress.
             - if it does not answer`
 
 func newCoordinators() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	var format string
 	cmd := &cobra.Command{
 		Use: "coordinators", Short: "List coordinators", Long: coordinatorsHelp,
@@ -135,7 +135,7 @@ func newCoordinators() *cobra.Command {
 			if err := output.Check(format, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				list, err := listCoordinators(ctx, c)
 				if err != nil {
 					return err
@@ -152,8 +152,8 @@ func newCoordinators() *cobra.Command {
 	return cmd
 }
 
-func listCoordinators(ctx context.Context, c *masters.Client) ([]*kringv1.CoordinatorStatus, error) {
-	resp, err := masters.Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
+func listCoordinators(ctx context.Context, c *coordinators.Client) ([]*kringv1.CoordinatorStatus, error) {
+	resp, err := coordinators.Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
 	return resp.GetCoordinators(), err
 }
 
@@ -226,14 +226,14 @@ const addCoordinatorHelp = `Add a coordinator to a running cluster. Start it fir
 can interrupt and repeat it; the cluster continues anyway.`
 
 func newAddCoordinator() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	cmd := &cobra.Command{
 		Use: "add ID", Short: "Add a coordinator", Long: addCoordinatorHelp,
 		Example: "  kring coordinator add c4", Args: arguments(1, 1, "the ID of a coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := whenHeard(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
-					return masters.Call(ctx, c, &kringv1.AddCoordinatorRequest{Id: args[0]}, kringv1.CoordinatorsServiceClient.AddCoordinator)
+					return coordinators.Call(ctx, c, &kringv1.AddCoordinatorRequest{Id: args[0]}, kringv1.CoordinatorsServiceClient.AddCoordinator)
 				})
 				if err != nil {
 					return err
@@ -254,14 +254,14 @@ ones first. --force is for the case that gossip is wrong about failed coordinato
 coordinators decide nothing until enough of them are back; reads and writes continue.`
 
 func newRemoveCoordinator() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	var force bool
 	cmd := &cobra.Command{
 		Use: "remove ID", Short: "Remove a coordinator permanently", Long: removeCoordinatorHelp,
 		Example: "  kring coordinator remove c1", Args: arguments(1, 1, "the ID of a coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				resp, err := masters.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				resp, err := coordinators.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
 					kringv1.CoordinatorsServiceClient.RemoveCoordinator)
 				if err != nil {
 					return err
@@ -280,14 +280,14 @@ machine or to replace a lost one. Start NEW first, as for 'kring coordinator add
 own.`
 
 func newReplaceCoordinator() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	cmd := &cobra.Command{
 		Use: "replace OLD NEW", Short: "Replace a coordinator with another", Long: replaceCoordinatorHelp,
 		Example: "  kring coordinator replace c1 c4", Args: arguments(2, 2, "the IDs of the old and the new coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := whenHeard(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
-					return masters.Call(ctx, c, &kringv1.ReplaceCoordinatorRequest{OldId: args[0], NewId: args[1]},
+					return coordinators.Call(ctx, c, &kringv1.ReplaceCoordinatorRequest{OldId: args[0], NewId: args[1]},
 						kringv1.CoordinatorsServiceClient.ReplaceCoordinator)
 				})
 				if err != nil {
@@ -325,7 +325,7 @@ func whenHeard[R any](ctx context.Context, ask func() (R, error)) (R, error) {
 
 // waitForVoters waits until the leader reports that the coordinator in votes and the coordinator out is removed. Either
 // may be empty.
-func waitForVoters(ctx context.Context, cmd *cobra.Command, c *masters.Client, in, out string, warnings []string) error {
+func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, in, out string, warnings []string) error {
 	for {
 		list, err := listCoordinators(ctx, c)
 		if err == nil && settled(list, in, out) {

@@ -22,7 +22,7 @@ func TestCoordinatorsAreFound(t *testing.T) {
 	require.NoError(t, err)
 	local := []string{l.Addr().String()}
 
-	flags := masterFlags{addresses: local, gateways: []string{gateway.URL}}
+	flags := coordinatorClientFlags{addresses: local, gateways: []string{gateway.URL}}
 	require.Equal(t, local, flags.find(t.Context()))
 	require.NoError(t, l.Close())
 	require.Equal(t, []string{"10.0.0.2:7100", "10.0.0.1:7100"}, flags.find(t.Context()), "the live one first")

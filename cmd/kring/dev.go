@@ -13,14 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/devctl"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/logging"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
-	"github.com/kringdb/kring/cmd/internal/topology"
 )
 
 const devHelp = `Run a whole cluster on this machine until Ctrl-C: by default one coordinator, three nodes and one gateway in this
@@ -70,8 +68,8 @@ func newDev() *cobra.Command {
 	f.BoolVar(&flags.processes, "processes", false, "run each member as a process of its own")
 	f.BoolVar(&flags.secure, "secure", false, "encrypt all connections, and require tokens")
 	flags.log.register(cmd, "error")
-	cmd.AddCommand(newDevOrder(devctl.Kill, "Kill a member as a crash would", devKillHelp),
-		newDevOrder(devctl.Start, "Start a member that was killed", devStartHelp))
+	cmd.AddCommand(newDevOrder(local.OrderKill, "Kill a member as a crash would", devKillHelp),
+		newDevOrder(local.OrderStart, "Start a member that was killed", devStartHelp))
 	return cmd
 }
 
@@ -119,15 +117,15 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	d := &dev{
 		cmd: cmd, flags: flags, dir: dir, temporary: temporary, created: created, began: began,
-		cluster: cluster.New(t, devRunner(cmd, flags, dir, t, logger)),
+		cluster: local.New(t, devRunner(cmd, flags, dir, t, logger)),
 	}
 	return d.run(ctx, logger)
 }
 
 // settleHTTP checks that the first gateway's address, which users know, is free before any member starts. It replaces
 // port 0 with a free port.
-func settleHTTP(t *topology.Topology, insecure bool) error {
-	gateway := t.First(topology.Gateway)
+func settleHTTP(t *local.Topology, insecure bool) error {
+	gateway := t.First(local.Gateway)
 	l, err := service.Listen(gateway.HTTP, insecure)
 	if err != nil {
 		return fmt.Errorf("gateway %s: %w; choose another address with --http, port 0 for a free one", gateway.ID, err)
@@ -149,13 +147,13 @@ func devDir(data string) (dir string, temporary bool, err error) {
 }
 
 // devTopology returns the cluster that is kept in dir, or else a new one as the flags describe it. It writes nothing.
-func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *topology.Topology, created bool, err error) {
-	t, err := topology.Load(dir)
+func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topology, created bool, err error) {
+	t, err := local.LoadTopology(dir)
 	if err != nil {
 		return nil, false, err
 	}
 	if t == nil {
-		t, err = topology.New(topology.Request{
+		t, err = local.NewTopology(local.Request{
 			Dir: dir, Coordinators: flags.coordinators, Nodes: flags.nodes, Gateways: flags.gateways, HTTP: flags.http,
 		})
 		if err != nil {
@@ -163,8 +161,8 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *topology.T
 		}
 		return t, true, nil
 	}
-	for flag, role := range map[string]topology.Role{
-		"coordinators": topology.Coordinator, "nodes": topology.Node, "gateways": topology.Gateway,
+	for flag, role := range map[string]local.Role{
+		"coordinators": local.Coordinator, "nodes": local.Node, "gateways": local.Gateway,
 	} {
 		have := len(t.Of(role))
 		asked, err := cmd.Flags().GetInt(flag)
@@ -176,24 +174,24 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *topology.T
 		}
 	}
 	if cmd.Flags().Changed("http") {
-		t.First(topology.Gateway).HTTP = flags.http
+		t.First(local.Gateway).HTTP = flags.http
 	}
 	return t, false, nil
 }
 
-func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *topology.Topology, logger *slog.Logger) cluster.Runner {
+func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topology, logger *slog.Logger) local.Runner {
 	if !flags.processes {
 		if os.Getenv("GOMAXPROCS") == "" {
-			runtime.GOMAXPROCS(procs.Threads(len(t.Of(topology.Node))))
+			runtime.GOMAXPROCS(resources.Threads(len(t.Of(local.Node))))
 		}
-		procs.Settle(0)
-		return cluster.InProcess{Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: procs.Memory()}
+		resources.TuneGC(0)
+		return local.InProcess{Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: resources.Memory()}
 	}
 	binary, err := os.Executable()
 	if err != nil {
 		binary = os.Args[0]
 	}
-	return procs.Runner{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(t.Members))}
+	return local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members))}
 }
 
 // dev is a running `kring dev`.
@@ -204,7 +202,7 @@ type dev struct {
 	temporary bool
 	created   bool // by this run
 	began     time.Time
-	cluster   *cluster.Cluster
+	cluster   *local.Cluster
 }
 
 // run starts all members, watches them until ctx ends, and stops them.
@@ -271,7 +269,7 @@ func (d *dev) readyWithin(parent context.Context, patience time.Duration) bool {
 
 // takeOrders accepts orders from kring dev kill and kring dev start until the caller calls end.
 func (d *dev) takeOrders(logger *slog.Logger) (end func() error) {
-	server, err := devctl.New(devctl.State{
+	server, err := local.NewDevServer(local.DevState{
 		Pid: os.Getpid(), Data: d.dir, Address: d.address(), Processes: d.flags.processes,
 	}, d)
 	if err != nil {
@@ -292,7 +290,7 @@ func (d *dev) takeOrders(logger *slog.Logger) (end func() error) {
 func (d *dev) watch(ctx context.Context) error {
 	ticker := time.NewTicker(200 * time.Millisecond)
 	defer ticker.Stop()
-	told := make(map[cluster.Handle]bool)
+	told := make(map[local.Handle]bool)
 	for {
 		select {
 		case <-ctx.Done():
@@ -319,7 +317,7 @@ func (d *dev) watch(ctx context.Context) error {
 	}
 }
 
-// Kill, Start and Pids implement devctl.Controlled.
+// Kill, Start and Pids implement local.Controlled.
 
 // Kill ends a member at once.
 func (d *dev) Kill(id string) error { return d.cluster.Kill(id) }
@@ -333,7 +331,7 @@ func (d *dev) Start(id string) error {
 	return nil
 }
 
-// Pids returns every member's pid, as in devctl.State.
+// Pids returns every member's pid, as in local.DevState.
 func (d *dev) Pids() map[string]int {
 	pids := make(map[string]int)
 	for _, m := range d.cluster.Topology().Members {
@@ -362,15 +360,15 @@ func newDevOrder(order, short, help string) *cobra.Command {
 		Example: "  kring dev " + order + " n2",
 		Args:    arguments(1, 1, "the name of a member, such as n2"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			state, err := devctl.Find(data)
+			state, err := local.FindDev(data)
 			if err != nil {
 				return err
 			}
-			if err := devctl.Order(cmd.Context(), state, order, args[0]); err != nil {
+			if err := local.Order(cmd.Context(), state, order, args[0]); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, in the cluster at %s with its data in %s\n", args[0], map[string]string{
-				devctl.Kill: "killed", devctl.Start: "started",
+				local.OrderKill: "killed", local.OrderStart: "started",
 			}[order], state.Address, state.Data)
 			return err
 		},

@@ -3,12 +3,12 @@ package main
 import (
 	"fmt"
 
-	"github.com/kringdb/kring/cmd/internal/devctl"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // checkNotRunning returns an error if another kring dev of this user runs the cluster in dir.
 func checkNotRunning(dir string) error {
-	states, err := devctl.Running()
+	states, err := local.RunningDevs()
 	if err != nil {
 		return nil //nolint:nilerr // the members lock their directories
 	}

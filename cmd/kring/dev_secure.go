@@ -9,12 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/identity"
-	"github.com/kringdb/kring/cmd/internal/masters"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
 )
@@ -25,8 +24,8 @@ const tokenFile = "token"
 const devIdentityDays = 3650
 
 // secure gives a new cluster identities, and its first gateway an address for HTTPS.
-func secure(t *topology.Topology, dir string) error {
-	a, err := identity.NewAuthority(cluster.Name, devIdentityDays*24*time.Hour)
+func secure(t *local.Topology, dir string) error {
+	a, err := identity.NewAuthority(local.Name, devIdentityDays*24*time.Hour)
 	if err != nil {
 		return err
 	}
@@ -38,7 +37,7 @@ func secure(t *topology.Topology, dir string) error {
 	if err != nil {
 		return err
 	}
-	t.First(topology.Gateway).HTTPS = l.Addr().String()
+	t.First(local.Gateway).HTTPS = l.Addr().String()
 	return l.Close()
 }
 
@@ -65,7 +64,7 @@ func (d *dev) firstToken(ctx context.Context, path string) (text []byte, err err
 	if err != nil {
 		return nil, err
 	}
-	c, err := masters.Open([]string{t.First(topology.Coordinator).Listen}, options...)
+	c, err := coordinators.Open([]string{t.First(local.Coordinator).Listen}, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +73,7 @@ func (d *dev) firstToken(ctx context.Context, path string) (text []byte, err err
 	if err != nil {
 		return nil, err
 	}
-	_, err = masters.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: &kringv1.Token{
+	_, err = coordinators.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: &kringv1.Token{
 		Name: "dev", Hash: hash, Admin: true, CreatedUnixMillis: time.Now().UnixMilli(),
 	}}, kringv1.AccessServiceClient.PutToken)
 	if err != nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 )
 
 // keptCluster creates a directory with a cluster that has never run. The address of its gateway is http.
 func keptCluster(t *testing.T, http string) string {
 	t.Helper()
 	dir := t.TempDir()
-	layout, err := topology.New(topology.Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1, HTTP: http})
+	layout, err := local.NewTopology(local.Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1, HTTP: http})
 	require.NoError(t, err)
 	require.NoError(t, layout.Save(dir))
 	return dir
@@ -63,8 +63,8 @@ func TestDevNeedsOnlyTheAddressThatItUses(t *testing.T) {
 				return
 			}
 			require.NoError(t, err)
-			require.NotEqual(t, busy, layout.First(topology.Gateway).HTTP)
-			require.NotEqual(t, "127.0.0.1:0", layout.First(topology.Gateway).HTTP, "a free port was chosen")
+			require.NotEqual(t, busy, layout.First(local.Gateway).HTTP)
+			require.NotEqual(t, "127.0.0.1:0", layout.First(local.Gateway).HTTP, "a free port was chosen")
 		})
 	}
 }

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
-	"github.com/kringdb/kring/cmd/internal/topology"
 )
 
 // printf prints to standard output. It ignores errors, so that the cluster keeps running when the terminal is gone.
@@ -20,7 +19,7 @@ func (d *dev) printf(format string, args ...any) {
 
 // address returns the URL of the first gateway on this machine.
 func (d *dev) address() string {
-	return "http://" + reachable(d.cluster.Topology().Of(topology.Gateway)[0].HTTP)
+	return "http://" + reachable(d.cluster.Topology().Of(local.Gateway)[0].HTTP)
 }
 
 // reachable returns the address at which this machine reaches a listener, which may listen on every interface.
@@ -44,11 +43,11 @@ func (d *dev) announce() {
 		d.printf("It asks for the token in %s.\n", output.Printable(filepath.Join(d.dir, tokenFile)))
 	}
 	d.printf("\n")
-	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(t, topology.Coordinator),
-		amount(t, topology.Node), amount(t, topology.Gateway), how)
+	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(t, local.Coordinator),
+		amount(t, local.Node), amount(t, local.Gateway), how)
 	for _, m := range t.Members {
 		switch m.Role {
-		case topology.Gateway:
+		case local.Gateway:
 			d.printf("  %-4s gateway      http://%s\n", m.ID, m.HTTP)
 		default:
 			d.printf("  %-4s %-12s %s   metrics at http://%s/metrics\n", m.ID, m.Role, m.Listen, m.Metrics)
@@ -64,7 +63,7 @@ func (d *dev) announce() {
 	}
 }
 
-func amount(t *topology.Topology, role topology.Role) string {
+func amount(t *local.Topology, role local.Role) string {
 	n := len(t.Of(role))
 	text := fmt.Sprintf("%d %s", n, role)
 	if n > 1 {
@@ -92,7 +91,7 @@ Every request needs a token. In another terminal, first:
   curl --cacert "$KRING_CA" -H "Authorization: Bearer $KRING_TOKEN" $KRING_ADDR/v1/kv/some/key
 
 Ctrl-C ends it.
-`, t.First(topology.Gateway).HTTPS, shellWord(filepath.Join(t.Identities, "ca.pem")), shellWord(filepath.Join(d.dir, tokenFile)))
+`, t.First(local.Gateway).HTTPS, shellWord(filepath.Join(t.Identities, "ca.pem")), shellWord(filepath.Join(d.dir, tokenFile)))
 		return
 	}
 	d.printf(`
@@ -115,9 +114,9 @@ One more node for this very cluster. It gets its share of the data; kring drain 
 // oneMore returns the command line of a node that joins the cluster.
 func (d *dev) oneMore() string {
 	t := d.cluster.Topology()
-	id := fmt.Sprintf("n%d", len(t.Of(topology.Node))+1)
+	id := fmt.Sprintf("n%d", len(t.Of(local.Node))+1)
 	return fmt.Sprintf("%s node --id %s --data %s --cluster-name %s --join %s \\\n      --listen 127.0.0.1:0 --gossip 127.0.0.1:0 --metrics 127.0.0.1:0",
-		program(), id, shellWord(filepath.Join(d.dir, id)), cluster.Name, strings.Join(t.Join(), ","))
+		program(), id, shellWord(filepath.Join(d.dir, id)), local.Name, strings.Join(t.Join(), ","))
 }
 
 // sampleFile returns the path of a file that exists, for an example.

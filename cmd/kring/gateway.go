@@ -8,7 +8,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway"
 )
 
@@ -39,7 +39,7 @@ func newGateway() *cobra.Command {
 				return err
 			}
 			c := member.GatewayConfig{Common: common, HTTP: *http.config()}
-			procs.Settle(procs.GatewayGC)
+			resources.TuneGC(resources.GatewayGC)
 			return runMember(cmd, common.Logger, c.HTTP.ShutdownDelay, func() (*member.Member, error) { return member.NewGateway(c) })
 		},
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/logging"
 	"github.com/kringdb/kring/cmd/internal/member"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
@@ -97,7 +97,7 @@ func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func()
 	}
 	return member.Common{
 		Security: security, ID: f.id, ClusterName: f.cluster, Gossip: f.gossip, AdvertiseGossip: f.advertiseGossip, Join: f.join,
-		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: procs.Memory(), Logger: logger.With("member", f.id), Process: processOf(cmd),
+		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: resources.Memory(), Logger: logger.With("member", f.id), Process: processOf(cmd),
 	}, nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/node/store"
@@ -57,11 +57,11 @@ func newNode() *cobra.Command {
 			if http.Listen != "" {
 				config.HTTP, delay = http.config(), http.ShutdownDelay
 			}
-			procs.Settle(0)
+			resources.TuneGC(0)
 			if config.CacheBytes, err = cacheBytes(cache); err != nil {
 				return err
 			}
-			procs.Outside(config.OutsideHeap())
+			resources.Outside(config.OutsideHeap())
 			return runMember(cmd, common.Logger, delay, func() (*member.Member, error) { return member.NewNode(config) })
 		},
 	}
@@ -84,7 +84,7 @@ func newNode() *cobra.Command {
 // cacheBytes returns the size in --cache in bytes. If text is empty, it returns the default.
 func cacheBytes(text string) (int64, error) {
 	if text == "" {
-		return procs.Cache(), nil
+		return resources.Cache(), nil
 	}
 	n, err := parse.Bytes(text)
 	if err != nil {

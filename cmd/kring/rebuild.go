@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
-	"github.com/kringdb/kring/cmd/internal/masters"
 	"github.com/kringdb/kring/coordinator"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -167,7 +167,7 @@ anything, because a node may know of newer changes. If a node that you name was 
 acknowledged since then are lost. 'kring status' shows which nodes they wait for.`
 
 func newAcceptMissing() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "accept-missing NODE...", Short: "Let restored coordinators continue without lost nodes", Long: acceptMissingHelp,
@@ -176,8 +176,8 @@ func newAcceptMissing() *cobra.Command {
 			if err := askToGoWithout(cmd, yes, args); err != nil {
 				return err
 			}
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				_, err := masters.Call(ctx, c, &kringv1.AcceptMissingRequest{NodeIds: args}, kringv1.CoordinatorsServiceClient.AcceptMissing)
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				_, err := coordinators.Call(ctx, c, &kringv1.AcceptMissingRequest{NodeIds: args}, kringv1.CoordinatorsServiceClient.AcceptMissing)
 				if err != nil {
 					return err
 				}

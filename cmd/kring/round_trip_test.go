@@ -14,24 +14,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
 
 // startCluster runs a whole cluster in this process, and returns the address of its gateway.
 func startCluster(t testing.TB, nodes int, partitions uint32) string {
 	t.Helper()
-	layout, err := topology.New(topology.Request{Dir: t.TempDir(), Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: partitions})
+	layout, err := local.NewTopology(local.Request{Dir: t.TempDir(), Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: partitions})
 	require.NoError(t, err)
-	c := cluster.New(layout, cluster.InProcess{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+	c := local.New(layout, local.InProcess{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	require.NoError(t, c.StartAll())
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	require.NoError(t, c.WaitHealthy(ctx))
-	return layout.First(topology.Gateway).Endpoint()
+	return layout.First(local.Gateway).Endpoint()
 }
 
 // stored is a value with its attributes.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/masters"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/internal/parse"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -40,7 +40,7 @@ func newToken() *cobra.Command {
 
 func newTokenCreate() *cobra.Command {
 	var (
-		flags       masterFlags
+		flags       coordinatorClientFlags
 		read, write []string
 		admin       bool
 		expires     string
@@ -77,8 +77,8 @@ func newTokenCreate() *cobra.Command {
 			if err := access.Check(t); err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				if _, err := masters.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: t}, kringv1.AccessServiceClient.PutToken); err != nil {
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				if _, err := coordinators.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: t}, kringv1.AccessServiceClient.PutToken); err != nil {
 					return err
 				}
 				if secret != "" {
@@ -100,7 +100,7 @@ func newTokenCreate() *cobra.Command {
 
 func newTokenList() *cobra.Command {
 	var (
-		flags  masterFlags
+		flags  coordinatorClientFlags
 		format string
 	)
 	cmd := &cobra.Command{
@@ -110,8 +110,8 @@ func newTokenList() *cobra.Command {
 			if err := output.Check(format, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				resp, err := masters.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
 				if err != nil {
 					return err
 				}
@@ -161,15 +161,15 @@ func rightsText(t *kringv1.Token) string {
 }
 
 func newTokenRevoke() *cobra.Command {
-	var flags masterFlags
+	var flags coordinatorClientFlags
 	cmd := &cobra.Command{
 		Use: "revoke NAME", Aliases: []string{"delete", "remove"}, Short: "Revoke a token",
 		Long: "Revoke a token, and wait until every gateway and node refuses it. A member that reaches no coordinator still accepts it;\n" +
 			"the command names such members.",
 		Example: "  kring token revoke shop", Args: arguments(1, 1, "the NAME of the token"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *masters.Client) error {
-				resp, err := masters.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
+			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				resp, err := coordinators.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
 				switch {
 				case err != nil:
 					return err
@@ -194,12 +194,12 @@ const (
 )
 
 // untilKnown waits until all members use the newest list of tokens.
-func untilKnown(ctx context.Context, errors io.Writer, c *masters.Client) error {
+func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, knownWithin)
 	defer cancel()
 	var behind []string
 	for {
-		resp, err := masters.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
+		resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
 		if err == nil {
 			if behind = resp.GetBehind(); len(behind) == 0 {
 				return nil

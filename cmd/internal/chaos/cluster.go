@@ -15,20 +15,19 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/cluster"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 )
 
 // Cluster implements faults.Cluster, faults.Addresses and faults.Logs for a cluster of processes.
 type Cluster struct {
-	cluster *cluster.Cluster
+	cluster *local.Cluster
 	rest    *rest.Client
 	http    *http.Client
 
 	mu    sync.Mutex
-	ready map[string]cluster.Handle // the last run in which each member was ready, by member id
+	ready map[string]local.Handle // the last run in which each member was ready, by member id
 }
 
 var (
@@ -41,9 +40,9 @@ var (
 const askTimeout = 3 * time.Second
 
 // NewCluster returns a Cluster that injects faults into c, whose members must run as processes. Call Close at the end.
-func NewCluster(c *cluster.Cluster) (*Cluster, error) {
+func NewCluster(c *local.Cluster) (*Cluster, error) {
 	var bases []string
-	for _, m := range c.Topology().Of(topology.Gateway) {
+	for _, m := range c.Topology().Of(local.Gateway) {
 		bases = append(bases, m.Endpoint())
 	}
 	client, err := rest.New(bases)
@@ -52,7 +51,7 @@ func NewCluster(c *cluster.Cluster) (*Cluster, error) {
 	}
 	return &Cluster{
 		cluster: c, rest: client, http: &http.Client{Transport: &http.Transport{}, Timeout: askTimeout},
-		ready: make(map[string]cluster.Handle),
+		ready: make(map[string]local.Handle),
 	}, nil
 }
 
@@ -62,7 +61,7 @@ func (c *Cluster) Close() {
 	c.http.CloseIdleConnections()
 }
 
-func (c *Cluster) ids(role topology.Role) []string {
+func (c *Cluster) ids(role local.Role) []string {
 	var ids []string
 	for _, m := range c.cluster.Topology().Of(role) {
 		ids = append(ids, m.ID)
@@ -71,13 +70,13 @@ func (c *Cluster) ids(role topology.Role) []string {
 }
 
 // Nodes implements faults.Cluster.
-func (c *Cluster) Nodes() []string { return c.ids(topology.Node) }
+func (c *Cluster) Nodes() []string { return c.ids(local.Node) }
 
 // Coordinators implements faults.Cluster.
-func (c *Cluster) Coordinators() []string { return c.ids(topology.Coordinator) }
+func (c *Cluster) Coordinators() []string { return c.ids(local.Coordinator) }
 
 // Gateways implements faults.Cluster.
-func (c *Cluster) Gateways() []string { return c.ids(topology.Gateway) }
+func (c *Cluster) Gateways() []string { return c.ids(local.Gateway) }
 
 // Kill implements faults.Cluster.
 func (c *Cluster) Kill(id string) error { return c.cluster.Kill(id) }
@@ -155,7 +154,7 @@ func (c *Cluster) Whole(ctx context.Context) (whole bool, missing string, err er
 }
 
 // isReady returns nil if the member is ready. After a success, it does not ask again until the member's next start.
-func (c *Cluster) isReady(ctx context.Context, m topology.Member) error {
+func (c *Cluster) isReady(ctx context.Context, m local.Member) error {
 	run := c.cluster.Handle(m.ID)
 	c.mu.Lock()
 	seen := c.ready[m.ID] == run
@@ -172,7 +171,7 @@ func (c *Cluster) isReady(ctx context.Context, m topology.Member) error {
 	return nil
 }
 
-func (c *Cluster) askReady(ctx context.Context, m topology.Member) error {
+func (c *Cluster) askReady(ctx context.Context, m local.Member) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, m.Endpoint()+"/readyz", nil)
 	if err != nil {
 		return err

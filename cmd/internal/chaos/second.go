@@ -10,17 +10,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/procs"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 	"github.com/kringdb/kring/gateway/api"
 )
 
 // second is the cluster that StartSecond starts.
 type second struct {
-	layout  *topology.Topology // nil before the first start
-	cluster *cluster.Cluster
+	layout  *local.Topology // nil before the first start
+	cluster *local.Cluster
 	rest    *rest.Client
 	bridged bool     // the members in bridges also join the first cluster
 	written []string // keys; each has itself as its value
@@ -41,7 +39,7 @@ func (s *Strangers) StartSecond(ctx context.Context) error {
 			return err
 		}
 	}
-	two.cluster = cluster.New(two.layout, procs.Runner{
+	two.cluster = local.New(two.layout, local.Processes{
 		Binary: s.runner.Binary, LogDir: filepath.Join(s.dir, "logs", "second"), Env: s.runner.Env, Adapt: s.joinBoth,
 	})
 	if err := two.cluster.StartAll(); err != nil {
@@ -64,12 +62,12 @@ func (s *Strangers) StartSecond(ctx context.Context) error {
 		}
 	}
 	// A gateway has no directory, so it must find its cluster again.
-	return two.restart(ctx, two.layout.First(topology.Gateway).ID)
+	return two.restart(ctx, two.layout.First(local.Gateway).ID)
 }
 
 // layOut gives the second cluster its addresses and directories.
 func (s *Strangers) layOut() error {
-	layout, err := topology.New(topology.Request{Dir: filepath.Join(s.dir, "second"), Coordinators: 3, Nodes: 2, Gateways: 1, Partitions: 32})
+	layout, err := local.NewTopology(local.Request{Dir: filepath.Join(s.dir, "second"), Coordinators: 3, Nodes: 2, Gateways: 1, Partitions: 32})
 	if err != nil {
 		return err
 	}
@@ -78,13 +76,13 @@ func (s *Strangers) layOut() error {
 			return err
 		}
 	}
-	s.second.rest, err = rest.New([]string{layout.First(topology.Gateway).Endpoint()})
+	s.second.rest, err = rest.New([]string{layout.First(local.Gateway).Endpoint()})
 	s.second.layout = layout
 	return err
 }
 
 // joinBoth adds the first cluster's addresses to --join of the bridges.
-func (s *Strangers) joinBoth(m topology.Member, c *procs.Command) {
+func (s *Strangers) joinBoth(m local.Member, c *local.Command) {
 	if at := slices.Index(c.Args, "--join"); s.second.bridged && slices.Contains(bridges, m.ID) {
 		c.Args[at+1] = strings.Join(append(s.first.cluster.Topology().Join(), c.Args[at+1]), ",")
 	}

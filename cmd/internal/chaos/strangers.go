@@ -9,9 +9,8 @@ import (
 	"sync"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/cluster"
-	"github.com/kringdb/kring/cmd/internal/procs"
-	"github.com/kringdb/kring/cmd/internal/topology"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/resources"
 )
 
 // Strangers implements faults.Strangers. All its processes run at one IP address.
@@ -19,7 +18,7 @@ type Strangers struct {
 	first  *Cluster
 	host   string
 	dir    string
-	runner procs.Runner
+	runner local.Processes
 	second second
 
 	mu     sync.Mutex
@@ -30,15 +29,15 @@ var _ faults.Strangers = (*Strangers)(nil)
 
 // copied is a process that runs as a member of the first cluster.
 type copied struct {
-	cluster.Handle
-	member topology.Member
+	local.Handle
+	member local.Member
 }
 
 // NewStrangers returns a Strangers for processes beside the cluster first. They run at the IP address host and keep
-// their data and logs below dir. Adapt changes their commands as for a procs.Runner, and may be nil.
-func NewStrangers(first *Cluster, binary, host, dir string, adapt func(topology.Member, *procs.Command)) *Strangers {
+// their data and logs below dir. Adapt changes their commands as for a local.Processes, and may be nil.
+func NewStrangers(first *Cluster, binary, host, dir string, adapt func(local.Member, *local.Command)) *Strangers {
 	s := &Strangers{first: first, host: host, dir: dir, copies: make(map[string]copied)}
-	s.runner = procs.Runner{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: procs.Limits(len(first.cluster.Topology().Members)), Adapt: adapt}
+	s.runner = local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(first.cluster.Topology().Members)), Adapt: adapt}
 	return s
 }
 

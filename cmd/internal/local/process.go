@@ -1,6 +1,4 @@
-// Package procs runs members of a cluster as real processes that can be killed, paused and restarted. The end-to-end
-// tests and `kring dev --processes` use it.
-package procs
+package local
 
 import (
 	"context"
@@ -15,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/internal/spawn"
 )
@@ -42,8 +39,8 @@ type Process struct {
 	wanted bool // this process has requested the end
 }
 
-// Start runs the command. If the operating system supports it, the process ends when this one does.
-func Start(c Command) (*Process, error) {
+// StartProcess runs the command. If the operating system supports it, the process ends when this one does.
+func StartProcess(c Command) (*Process, error) {
 	log, err := os.OpenFile(c.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -225,7 +222,7 @@ func (p *Process) WaitReady(ctx context.Context, url string) error {
 		case <-ctx.Done():
 		}
 	}()
-	err := cluster.AwaitReady(ctx, url)
+	err := AwaitReady(ctx, url)
 	if err != nil && !p.Running() {
 		return p.ended()
 	}

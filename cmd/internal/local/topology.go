@@ -1,6 +1,4 @@
-// Package topology describes a cluster on one machine: its members with their directories and ports. Save keeps the
-// description in a file beside the members' data, so that a restarted cluster is the same as before.
-package topology
+package local
 
 import (
 	"encoding/json"
@@ -107,8 +105,8 @@ func (r *Request) Validate() error {
 	return nil
 }
 
-// New lays a cluster out on free loopback ports. It writes nothing.
-func New(r Request) (*Topology, error) {
+// NewTopology lays a cluster out on free loopback ports. It writes nothing.
+func NewTopology(r Request) (*Topology, error) {
 	if err := r.Validate(); err != nil {
 		return nil, err
 	}
@@ -254,8 +252,8 @@ func (t *Topology) Join() []string {
 	return addresses
 }
 
-// File is the name of the file in the cluster's directory in which Save keeps a topology.
-const File = "cluster.json"
+// topologyFile is the name of the file in the cluster's directory in which Save keeps a topology.
+const topologyFile = "cluster.json"
 
 // Save writes t to dir. After a crash, dir has either the old file or the new one. The members' directories must be
 // below dir. The file names them relative to dir, so dir may be moved and copied.
@@ -280,11 +278,11 @@ func (t *Topology) Save(dir string) error {
 	if err != nil {
 		return err
 	}
-	temporary := filepath.Join(dir, File+".new")
+	temporary := filepath.Join(dir, topologyFile+".new")
 	if err := os.WriteFile(temporary, append(text, '\n'), 0o600); err != nil {
 		return err
 	}
-	return os.Rename(temporary, filepath.Join(dir, File))
+	return os.Rename(temporary, filepath.Join(dir, topologyFile))
 }
 
 // checkData checks Data in the form that the file contains.
@@ -295,10 +293,10 @@ func (m *Member) checkData() error {
 	return nil
 }
 
-// Load reads what Save wrote to dir, even if dir has been moved since. If there is no file, Load returns nil without an
+// LoadTopology reads what Save wrote to dir, even if dir has been moved since. If there is no file, LoadTopology returns nil without an
 // error.
-func Load(dir string) (*Topology, error) {
-	path := filepath.Join(dir, File)
+func LoadTopology(dir string) (*Topology, error) {
+	path := filepath.Join(dir, topologyFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

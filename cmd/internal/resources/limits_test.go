@@ -1,4 +1,4 @@
-package procs
+package resources
 
 import (
 	"math"
@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestSettleLeavesTheEnvironmentItsSay checks that Settle keeps what the environment sets.
-func TestSettleLeavesTheEnvironmentItsSay(t *testing.T) {
+// TestTuneGCLeavesTheEnvironmentItsSay checks that TuneGC keeps what the environment sets.
+func TestTuneGCLeavesTheEnvironmentItsSay(t *testing.T) {
 	collect, memory := debug.SetGCPercent(100), debug.SetMemoryLimit(-1)
 	t.Cleanup(func() {
 		debug.SetGCPercent(collect)
@@ -20,21 +20,21 @@ func TestSettleLeavesTheEnvironmentItsSay(t *testing.T) {
 	t.Setenv("GOGC", "100")
 	t.Setenv("GOMEMLIMIT", "200MiB") // the runtime reads it only when the process starts
 	debug.SetMemoryLimit(200 << 20)
-	Settle(GatewayGC)
+	TuneGC(GatewayGC)
 	require.Equal(t, 100, debug.SetGCPercent(100))
 	require.EqualValues(t, 200<<20, debug.SetMemoryLimit(-1))
 	require.EqualValues(t, 25<<20, Cache())
 
 	t.Setenv("GOMEMLIMIT", "off")
 	debug.SetMemoryLimit(math.MaxInt64)
-	Settle(0)
+	TuneGC(0)
 	require.EqualValues(t, math.MaxInt64, debug.SetMemoryLimit(-1))
 
 	t.Setenv("GOGC", "")
 	t.Setenv("GOMEMLIMIT", "")
-	Settle(0)
+	TuneGC(0)
 	require.Equal(t, 100, debug.SetGCPercent(100))
-	Settle(GatewayGC)
+	TuneGC(GatewayGC)
 	require.Equal(t, GatewayGC, debug.SetGCPercent(100))
 	if machine := memoryBytes(); machine > 0 {
 		limit := uint64(debug.SetMemoryLimit(-1))
@@ -51,11 +51,16 @@ func TestProcessors(t *testing.T) {
 	if os.Getenv(child) != "" {
 		require.Equal(t, 1000, Threads(1))
 		require.Equal(t, 1002, Threads(3))
-		require.Equal(t, "GOMAXPROCS=250", Limits(4)[0])
+		require.Equal(t, "GOMAXPROCS=250", Shares(4)[0])
 		return
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=1m")
 	cmd.Env = append(os.Environ(), child+"=1", "GOMAXPROCS=1000")
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
+}
+
+func TestShares(t *testing.T) {
+	require.Contains(t, Shares(1000), "GOMAXPROCS=1")
+	require.NotEmpty(t, Shares(0))
 }

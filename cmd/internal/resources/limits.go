@@ -1,4 +1,5 @@
-package procs
+// Package resources finds how much memory and how many processors a process may use, and tunes Go's runtime to that.
+package resources
 
 import (
 	"fmt"
@@ -20,9 +21,9 @@ const (
 // runtime.NumCPU knows neither.
 var processors = runtime.GOMAXPROCS(0)
 
-// Limits returns environment variables that keep n Go processes on one machine from disturbing each other. Without
+// Shares returns environment variables that keep n Go processes on one machine from disturbing each other. Without
 // them, each process would use all cores, which costs all of them a third of their speed.
-func Limits(n int) []string {
+func Shares(n int) []string {
 	n = max(n, 1)
 	environment := []string{fmt.Sprintf("GOMAXPROCS=%d", max(leastThreads, processors/n))}
 	if memory := memoryBytes(); memory > 0 {
@@ -32,15 +33,15 @@ func Limits(n int) []string {
 	return environment
 }
 
-// GatewayGC is the argument of Settle for a gateway. A gateway has about 10 MB in use. By default, Go would collect
+// GatewayGC is the argument of TuneGC for a gateway. A gateway has about 10 MB in use. By default, Go would collect
 // after every further 10 MB, which takes a tenth of the gateway's processor time.
 const GatewayGC = 400
 
-// Settle configures Go's runtime for a process that has the machine or the container to itself. Unless GOMEMLIMIT is
+// TuneGC configures Go's runtime for a process that has the machine or the container to itself. Unless GOMEMLIMIT is
 // off, the memory limit becomes Memory. The limit is soft: near it, the garbage collector works more. Unless the
 // environment sets GOGC, garbage becomes its value: how much garbage may gather before a collection, in percent of the
 // memory in use. 0 leaves Go's default, 100.
-func Settle(garbage int) {
+func TuneGC(garbage int) {
 	if memory := Memory(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
 		debug.SetMemoryLimit(memory)
 	}

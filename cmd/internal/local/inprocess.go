@@ -1,4 +1,4 @@
-package cluster
+package local
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
-	"github.com/kringdb/kring/cmd/internal/topology"
 )
 
 // Name is the cluster name in gossip of clusters on one machine.
@@ -25,7 +24,7 @@ type InProcess struct {
 }
 
 // Start opens the member and runs it.
-func (r InProcess) Start(t *topology.Topology, spec topology.Member) (Handle, error) {
+func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
 	m, err := r.open(t, spec)
 	if err != nil {
 		return nil, err
@@ -42,7 +41,7 @@ func (r InProcess) Start(t *topology.Topology, spec topology.Member) (Handle, er
 	return h, nil
 }
 
-func (r InProcess) open(t *topology.Topology, spec topology.Member) (*member.Member, error) {
+func (r InProcess) open(t *Topology, spec Member) (*member.Member, error) {
 	common := member.Common{
 		ID: spec.ID, ClusterName: Name, Gossip: spec.Gossip, Join: t.Join(), Logger: r.Logger.With("member", spec.ID),
 		MemoryBytes: r.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: r.Version, Settings: r.Settings},
@@ -55,18 +54,18 @@ func (r InProcess) open(t *topology.Topology, spec topology.Member) (*member.Mem
 		common.Security.File = file
 	}
 	switch spec.Role {
-	case topology.Coordinator:
+	case Coordinator:
 		return member.NewCoordinator(member.CoordinatorConfig{
 			Common: common, Data: spec.Data, Listen: spec.Listen, Raft: spec.Raft, Metrics: spec.Metrics,
-			BootstrapCoordinators: len(t.Of(topology.Coordinator)), BootstrapNodes: len(t.Of(topology.Node)),
+			BootstrapCoordinators: len(t.Of(Coordinator)), BootstrapNodes: len(t.Of(Node)),
 			Partitions: t.Partitions, Replicas: t.Replicas, MinInSync: t.MinInSync, OutAfter: t.OutAfter,
 			Release: r.Version,
 		})
-	case topology.Node:
+	case Node:
 		return member.NewNode(member.NodeConfig{
 			Common: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics,
 		})
-	case topology.Gateway:
+	case Gateway:
 		return member.NewGateway(member.GatewayConfig{
 			Common: common,
 			// kring dev has checked the address that the user chose. All others are on loopback.

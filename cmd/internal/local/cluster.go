@@ -1,6 +1,12 @@
-// Package cluster runs a whole cluster on this machine. The members run in this process (InProcess) or as one process
-// each (the Runner of package procs). `kring dev` and the end-to-end tests share it.
-package cluster
+// Package local runs a cluster on this machine, for `kring dev`, benchmarks and tests.
+//
+// A Topology lists the members with their directories and ports. It is saved beside their data, so that a restarted
+// cluster is the same as before. A Cluster runs the members in this process (InProcess), or as processes that can be
+// killed, paused and restarted (Processes).
+//
+// Each running `kring dev` has a state file in a directory of its user (DevState), and a socket beside it (DevServer).
+// `kring dev kill` and `kring dev start` send their orders there.
+package local
 
 import (
 	"context"
@@ -11,13 +17,12 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/cmd/internal/topology"
 )
 
 // Runner starts members.
 type Runner interface {
 	// Start starts m and returns when it runs, before it is ready.
-	Start(t *topology.Topology, m topology.Member) (Handle, error)
+	Start(t *Topology, m Member) (Handle, error)
 }
 
 // Handle is one run of a member.
@@ -39,7 +44,7 @@ const stopGrace = 10 * time.Second
 
 // Cluster is a set of members, some of which run. Its methods may be called concurrently.
 type Cluster struct {
-	topology atomic.Pointer[topology.Topology]
+	topology atomic.Pointer[Topology]
 	runner   Runner
 
 	mu      sync.Mutex
@@ -48,14 +53,14 @@ type Cluster struct {
 }
 
 // New returns a cluster in which no member runs yet.
-func New(t *topology.Topology, runner Runner) *Cluster {
+func New(t *Topology, runner Runner) *Cluster {
 	c := &Cluster{runner: runner, handles: make(map[string]Handle)}
 	c.topology.Store(t)
 	return c
 }
 
 // Topology returns the current members and settings of the cluster.
-func (c *Cluster) Topology() *topology.Topology { return c.topology.Load() }
+func (c *Cluster) Topology() *Topology { return c.topology.Load() }
 
 // StartAll starts every member. If one fails to start, StartAll closes the cluster.
 func (c *Cluster) StartAll() error {
@@ -98,7 +103,7 @@ func (c *Cluster) StartElsewhere(ids ...string) error {
 
 // start starts the member with its addresses from now. The member gets the other members' addresses from known. The
 // caller holds mu.
-func (c *Cluster) start(known, now *topology.Topology, id string) error {
+func (c *Cluster) start(known, now *Topology, id string) error {
 	m, ok := now.Member(id)
 	switch {
 	case c.closed:
@@ -178,7 +183,7 @@ func (c *Cluster) unknown(id string) error {
 // WaitHealthy waits until every running member is ready, and the first gateway reports every partition open with all
 // its copies. If a member ends unexpectedly, WaitHealthy returns an error at once.
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
-	client, err := rest.New([]string{c.Topology().Of(topology.Gateway)[0].Endpoint()})
+	client, err := rest.New([]string{c.Topology().Of(Gateway)[0].Endpoint()})
 	if err != nil {
 		return err
 	}
@@ -244,13 +249,13 @@ func (c *Cluster) Close() error {
 	c.closed = true
 	c.mu.Unlock()
 	var failures []error
-	for _, role := range []topology.Role{topology.Gateway, topology.Node, topology.Coordinator} {
+	for _, role := range []Role{Gateway, Node, Coordinator} {
 		failures = append(failures, c.stopAll(role))
 	}
 	return errors.Join(failures...)
 }
 
-func (c *Cluster) stopAll(role topology.Role) error {
+func (c *Cluster) stopAll(role Role) error {
 	members := c.Topology().Of(role)
 	failures := make([]error, len(members))
 	var stopping sync.WaitGroup

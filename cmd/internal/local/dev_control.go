@@ -1,4 +1,4 @@
-package devctl
+package local
 
 import (
 	"context"
@@ -16,18 +16,18 @@ import (
 	"time"
 )
 
-// Controlled is the cluster on which a Server carries out orders.
+// Controlled is the cluster on which a DevServer carries out orders.
 type Controlled interface {
 	Kill(id string) error
 	Start(id string) error
-	// Pids returns every member's pid, as in State.Members.
+	// Pids returns every member's pid, as in DevState.Members.
 	Pids() map[string]int
 }
 
-// Orders that a Server accepts for a member.
+// Orders that a DevServer accepts for a member.
 const (
-	Kill  = "kill"
-	Start = "start"
+	OrderKill  = "kill"
+	OrderStart = "start"
 )
 
 const (
@@ -35,18 +35,18 @@ const (
 	answerBytes  = 64 << 10
 )
 
-// Server accepts orders for one cluster. The cluster's state file exists from New to the end of Run.
-type Server struct {
+// DevServer accepts orders for one cluster. The cluster's state file exists from NewDevServer to the end of Run.
+type DevServer struct {
 	dir      string
-	state    State
+	state    DevState
 	cluster  Controlled
 	listener net.Listener
 }
 
-// New opens the cluster's socket and writes its state file. The caller sets all fields of state except Members, Socket
+// NewDevServer opens the cluster's socket and writes its state file. The caller sets all fields of state except Members, Socket
 // and Folder.
-func New(state State, c Controlled) (*Server, error) {
-	dir, err := Dir()
+func NewDevServer(state DevState, c Controlled) (*DevServer, error) {
+	dir, err := stateDir()
 	if err != nil {
 		return nil, err
 	}
@@ -62,20 +62,20 @@ func New(state State, c Controlled) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("socket for kring dev: %w", err)
 	}
-	s := &Server{dir: dir, state: state, cluster: c, listener: l}
+	s := &DevServer{dir: dir, state: state, cluster: c, listener: l}
 	if err := s.publish(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return s, nil
 }
 
-func (s *Server) publish() error {
+func (s *DevServer) publish() error {
 	s.state.Members = s.cluster.Pids()
 	return s.state.save(s.dir)
 }
 
 // Run carries out orders, one at a time, until ctx ends. Then it removes the socket and the state file.
-func (s *Server) Run(ctx context.Context) error {
+func (s *DevServer) Run(ctx context.Context) error {
 	orders := make(chan struct{}, 1) // a lock, held by the order in progress
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /members/{id}/{order}", func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +85,7 @@ func (s *Server) Run(ctx context.Context) error {
 			return
 		}
 		defer func() { <-orders }()
-		s.answer(w, s.carryOut(r.PathValue("order"), r.PathValue("id")))
+		s.answer(w, s.execute(r.PathValue("order"), r.PathValue("id")))
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: orderTimeout}
 	ended := make(chan error, 1)
@@ -102,12 +102,12 @@ func (s *Server) Run(ctx context.Context) error {
 	return errors.Join(err, removeIfThere(s.state.Socket), removeIfThere(stateFile(s.dir, s.state.Pid)))
 }
 
-func (s *Server) carryOut(order, id string) error {
+func (s *DevServer) execute(order, id string) error {
 	var err error
 	switch order {
-	case Kill:
+	case OrderKill:
 		err = s.cluster.Kill(id)
-	case Start:
+	case OrderStart:
 		err = s.cluster.Start(id)
 	default:
 		return fmt.Errorf("there is no order %q", order)
@@ -119,7 +119,7 @@ type answer struct {
 	Error string `json:"error,omitempty"`
 }
 
-func (s *Server) answer(w http.ResponseWriter, err error) {
+func (s *DevServer) answer(w http.ResponseWriter, err error) {
 	var a answer
 	if err != nil {
 		a.Error = err.Error()
@@ -130,7 +130,7 @@ func (s *Server) answer(w http.ResponseWriter, err error) {
 }
 
 // Order sends an order for a member to a running cluster and waits for the result.
-func Order(ctx context.Context, state State, order, id string) error {
+func Order(ctx context.Context, state DevState, order, id string) error {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", state.Socket)
 	}}

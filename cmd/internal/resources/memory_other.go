@@ -1,6 +1,6 @@
 //go:build !linux
 
-package procs
+package resources
 
 // memoryBytes returns 0, which means unknown.
 func memoryBytes() uint64 { return 0 }

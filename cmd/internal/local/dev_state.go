@@ -1,6 +1,4 @@
-// Package devctl connects `kring dev kill` and similar commands with the running `kring dev`. Each running `kring dev`
-// has a state file in a directory of its user, and a socket beside it that accepts orders.
-package devctl
+package local
 
 import (
 	"encoding/json"
@@ -14,8 +12,8 @@ import (
 	"syscall"
 )
 
-// State describes a running `kring dev`.
-type State struct {
+// DevState describes a running `kring dev`.
+type DevState struct {
 	Pid       int            `json:"pid"`
 	Data      string         `json:"data"`      // directory of the cluster
 	Address   string         `json:"address"`   // URL of the first gateway: http://IP:PORT
@@ -31,9 +29,9 @@ const (
 	ownerOnly  = 0o700
 )
 
-// Dir returns the directory with the state files of this user's clusters, and creates it if it is missing. It refuses a
+// stateDir returns the directory with the state files of this user's clusters, and creates it if it is missing. It refuses a
 // directory that belongs to another user, or that another user can access.
-func Dir() (string, error) {
+func stateDir() (string, error) {
 	base := os.Getenv("XDG_RUNTIME_DIR")
 	name := "kring"
 	if base == "" {
@@ -59,7 +57,7 @@ func stateFile(dir string, pid int) string {
 }
 
 // save writes the state file atomically.
-func (s *State) save(dir string) error {
+func (s *DevState) save(dir string) error {
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return err
@@ -71,9 +69,9 @@ func (s *State) save(dir string) error {
 	return os.Rename(path+".new", path)
 }
 
-// Running returns this user's clusters whose process is alive. It removes the files of dead ones.
-func Running() ([]State, error) {
-	dir, err := Dir()
+// RunningDevs returns this user's clusters whose process is alive. It removes the files of dead ones.
+func RunningDevs() ([]DevState, error) {
+	dir, err := stateDir()
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +79,7 @@ func Running() ([]State, error) {
 	if err != nil {
 		return nil, err
 	}
-	var states []State
+	var states []DevState
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), filePrefix) || !strings.HasSuffix(e.Name(), fileSuffix) {
 			continue
@@ -90,7 +88,7 @@ func Running() ([]State, error) {
 		if err != nil {
 			continue // the cluster ended after ReadDir
 		}
-		var s State
+		var s DevState
 		if err := json.Unmarshal(text, &s); err != nil {
 			return nil, fmt.Errorf("%s: %w", filepath.Join(dir, e.Name()), err)
 		}
@@ -105,18 +103,18 @@ func Running() ([]State, error) {
 	return states, nil
 }
 
-// Find returns the running cluster in the directory data. If data is empty, it returns the cluster that was started in
+// FindDev returns the running cluster in the directory data. If data is empty, it returns the cluster that was started in
 // the current directory or has its data there. It never returns an unrelated cluster.
-func Find(data string) (State, error) {
-	states, err := Running()
+func FindDev(data string) (DevState, error) {
+	states, err := RunningDevs()
 	if err != nil {
-		return State{}, err
+		return DevState{}, err
 	}
 	here, err := filepath.Abs(data)
 	if err != nil {
-		return State{}, err
+		return DevState{}, err
 	}
-	var found []State
+	var found []DevState
 	var all []string
 	for _, s := range states {
 		if same(s.Data, here) || data == "" && s.Folder != "" && same(s.Folder, here) {
@@ -128,13 +126,13 @@ func Find(data string) (State, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return State{}, fmt.Errorf("several clusters run: name one by --data, one of %s", strings.Join(all, ", "))
+		return DevState{}, fmt.Errorf("several clusters run: name one by --data, one of %s", strings.Join(all, ", "))
 	case len(all) == 0:
-		return State{}, errors.New("no cluster runs: start one with kring dev --processes")
+		return DevState{}, errors.New("no cluster runs: start one with kring dev --processes")
 	case data == "":
-		return State{}, fmt.Errorf("no cluster was started in %s: name one by --data; running: %s", here, strings.Join(all, ", "))
+		return DevState{}, fmt.Errorf("no cluster was started in %s: name one by --data; running: %s", here, strings.Join(all, ", "))
 	}
-	return State{}, fmt.Errorf("no cluster runs in %s; running: %s", here, strings.Join(all, ", "))
+	return DevState{}, fmt.Errorf("no cluster runs in %s; running: %s", here, strings.Join(all, ", "))
 }
 
 // same reports whether two paths lead to the same directory.

@@ -1,4 +1,4 @@
-package procs
+package resources
 
 import (
 	"io/fs"

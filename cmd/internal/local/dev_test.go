@@ -1,4 +1,4 @@
-package devctl
+package local
 
 import (
 	"context"
@@ -42,81 +42,81 @@ func runtimeDir(t *testing.T) string {
 
 func TestOrders(t *testing.T) {
 	runtimeDir(t)
-	_, err := Find("")
+	_, err := FindDev("")
 	require.ErrorContains(t, err, "no cluster runs")
-	server, err := New(State{Pid: os.Getpid(), Data: "/data", Processes: true}, &fake{running: true})
+	server, err := NewDevServer(DevState{Pid: os.Getpid(), Data: "/data", Processes: true}, &fake{running: true})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()
 
-	state, err := Find("")
+	state, err := FindDev("")
 	require.NoError(t, err)
 	require.Equal(t, map[string]int{"n1": 42}, state.Members)
-	require.NoError(t, Order(ctx, state, Kill, "n1"))
-	state, err = Find("/data")
+	require.NoError(t, Order(ctx, state, OrderKill, "n1"))
+	state, err = FindDev("/data")
 	require.NoError(t, err)
 	require.Equal(t, map[string]int{"n1": 0}, state.Members, "the file follows")
-	require.ErrorContains(t, Order(ctx, state, Kill, "n1"), "only one")
+	require.ErrorContains(t, Order(ctx, state, OrderKill, "n1"), "only one")
 	require.ErrorContains(t, Order(ctx, state, "dance", "n1"), `no order "dance"`)
-	require.NoError(t, Order(ctx, state, Start, "n1"))
-	_, err = Find("/elsewhere")
+	require.NoError(t, Order(ctx, state, OrderStart, "n1"))
+	_, err = FindDev("/elsewhere")
 	require.ErrorContains(t, err, "running: /data")
 
 	cancel()
 	require.NoError(t, <-ended)
-	_, err = Find("")
+	_, err = FindDev("")
 	require.Error(t, err, "a cluster that stopped is not found")
 }
 
-// TestFindTakesNoUnrelatedCluster checks that Find without a path returns only a cluster that was started in the
+// TestFindTakesNoUnrelatedCluster checks that FindDev without a path returns only a cluster that was started in the
 // current directory, or has its data there.
 func TestFindTakesNoUnrelatedCluster(t *testing.T) {
 	runtimeDir(t)
-	dir, err := Dir()
+	dir, err := stateDir()
 	require.NoError(t, err)
 	here, elsewhere, data := t.TempDir(), t.TempDir(), t.TempDir()
-	one := State{Pid: os.Getpid(), Data: data, Folder: elsewhere}
+	one := DevState{Pid: os.Getpid(), Data: data, Folder: elsewhere}
 	require.NoError(t, one.save(dir))
 
 	t.Chdir(here)
-	_, err = Find("")
+	_, err = FindDev("")
 	require.ErrorContains(t, err, "no cluster was started in "+here)
 	require.ErrorContains(t, err, "running: "+data)
 	for _, folder := range []string{elsewhere, data} {
 		t.Chdir(folder)
-		found, err := Find("")
+		found, err := FindDev("")
 		require.NoError(t, err)
 		require.Equal(t, one, found)
 	}
 	t.Chdir(here)
-	found, err := Find(data)
+	found, err := FindDev(data)
 	require.NoError(t, err)
 	require.Equal(t, one, found)
 
-	second := State{Pid: os.Getppid(), Data: t.TempDir(), Folder: elsewhere}
+	second := DevState{Pid: os.Getppid(), Data: t.TempDir(), Folder: elsewhere}
 	require.NoError(t, second.save(dir))
 	t.Chdir(elsewhere)
-	_, err = Find("")
+	_, err = FindDev("")
 	require.ErrorContains(t, err, "several clusters run")
-	found, err = Find(second.Data)
+	found, err = FindDev(second.Data)
 	require.NoError(t, err)
 	require.Equal(t, second, found)
 
-	older := State{Pid: os.Getpid(), Data: data} // older releases did not write Folder
+	older := DevState{Pid: os.Getpid(), Data: data} // older releases did not write Folder
 	require.NoError(t, older.save(dir))
 	require.NoError(t, os.Remove(stateFile(dir, second.Pid)))
-	_, err = Find("")
+	_, err = FindDev("")
 	require.Error(t, err)
 }
 
 func TestLeftoversOfTheDeadAreRemoved(t *testing.T) {
 	runtimeDir(t)
-	dir, err := Dir()
+	dir, err := stateDir()
 	require.NoError(t, err)
-	dead := State{Pid: 1 << 30, Data: "/data"} // above every real pid
+	dead := DevState{Pid: 1 << 30, Data: "/data"} // above every real pid
 	require.NoError(t, dead.save(dir))
-	states, err := Running()
+	states, err := RunningDevs()
 	require.NoError(t, err)
 	require.Empty(t, states)
 	entries, err := os.ReadDir(dir)
@@ -128,6 +128,6 @@ func TestADirectoryOthersCanReadIsRefused(t *testing.T) {
 	base := runtimeDir(t)
 	require.NoError(t, os.Mkdir(filepath.Join(base, "kring"), 0o700))
 	require.NoError(t, os.Chmod(filepath.Join(base, "kring"), 0o755))
-	_, err := Dir()
+	_, err := stateDir()
 	require.ErrorContains(t, err, "not a directory of this user alone")
 }

@@ -1,4 +1,4 @@
-package procs
+package local
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 func shell(t *testing.T, script string) *Process {
 	t.Helper()
-	p, err := Start(Command{
+	p, err := StartProcess(Command{
 		Name: "x", Binary: "/bin/sh", Args: []string{"-c", script}, Env: []string{"WORD=hello"}, Log: filepath.Join(t.TempDir(), "x.log"),
 	})
 	require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestEndsByItself(t *testing.T) {
 func TestSettingsOfTheParentAreNotTheMembers(t *testing.T) {
 	t.Setenv("KRING_HTTP", "127.0.0.1:1")
 	t.Setenv("KRINGLE", "kept")
-	p, err := Start(Command{
+	p, err := StartProcess(Command{
 		Name: "x", Binary: "/bin/sh", Args: []string{"-c", `echo "http=$KRING_HTTP id=$KRING_ID other=$KRINGLE"; exit 1`},
 		Env: []string{"KRING_ID=given"}, Log: filepath.Join(t.TempDir(), "x.log"),
 	})
@@ -80,9 +80,4 @@ func TestWaitReady(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, shell(t, "exec sleep 60").WaitReady(ctx, s.URL), context.DeadlineExceeded)
-}
-
-func TestLimits(t *testing.T) {
-	require.Contains(t, Limits(1000), "GOMAXPROCS=1")
-	require.NotEmpty(t, Limits(0))
 }

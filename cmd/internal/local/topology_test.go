@@ -1,4 +1,4 @@
-package topology
+package local
 
 import (
 	"os"
@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNew(t *testing.T) {
+func TestNewTopology(t *testing.T) {
 	for _, test := range []struct {
 		nodes               int
 		replicas, minInSync uint32
 	}{{1, 1, 1}, {2, 2, 1}, {3, 3, 2}, {5, 3, 2}} {
-		layout, err := New(Request{Dir: "d", Coordinators: 3, Nodes: test.nodes, Gateways: 2, HTTP: "127.0.0.1:8080"})
+		layout, err := NewTopology(Request{Dir: "d", Coordinators: 3, Nodes: test.nodes, Gateways: 2, HTTP: "127.0.0.1:8080"})
 		require.NoError(t, err)
 		require.Equal(t, test.replicas, layout.Replicas)
 		require.Equal(t, test.minInSync, layout.MinInSync)
@@ -44,7 +44,7 @@ func TestRefusals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := good
 			change(&r)
-			_, err := New(r)
+			_, err := NewTopology(r)
 			require.Error(t, err)
 		})
 	}
@@ -52,28 +52,28 @@ func TestRefusals(t *testing.T) {
 
 func TestSaveAndLoad(t *testing.T) {
 	dir := t.TempDir()
-	none, err := Load(dir)
+	none, err := LoadTopology(dir)
 	require.NoError(t, err)
 	require.Nil(t, none)
-	layout, err := New(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
+	layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 	require.NoError(t, err)
 	require.NoError(t, layout.Save(dir))
-	again, err := Load(dir)
+	again, err := LoadTopology(dir)
 	require.NoError(t, err)
 	require.Equal(t, layout, again)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, File), []byte("{}"), 0o600))
-	_, err = Load(dir)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, topologyFile), []byte("{}"), 0o600))
+	_, err = LoadTopology(dir)
 	require.ErrorContains(t, err, "no whole cluster")
 }
 
 func TestMovedDirectory(t *testing.T) {
 	dir := t.TempDir()
-	layout, err := New(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
+	layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 	require.NoError(t, err)
 	require.NoError(t, layout.Save(dir))
 	moved := filepath.Join(t.TempDir(), "elsewhere")
 	require.NoError(t, os.Rename(dir, moved))
-	again, err := Load(moved)
+	again, err := LoadTopology(moved)
 	require.NoError(t, err)
 	for _, m := range again.Members {
 		if m.Role == Gateway {
@@ -88,16 +88,16 @@ func TestMovedDirectory(t *testing.T) {
 func TestDirectoriesStayWithTheCluster(t *testing.T) {
 	dir := t.TempDir()
 	for _, outside := range []string{"..", "../n1", "n1/../../n1", "/var/lib/n1", ".", ""} {
-		layout, err := New(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
+		layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 		require.NoError(t, err)
 		n1 := &layout.Members[1]
 		require.NoError(t, layout.Save(dir))
-		text, err := os.ReadFile(filepath.Join(dir, File))
+		text, err := os.ReadFile(filepath.Join(dir, topologyFile))
 		require.NoError(t, err)
 		changed := strings.Replace(string(text), `"data": "n1"`, `"data": "`+outside+`"`, 1)
 		require.NotEqual(t, string(text), changed)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, File), []byte(changed), 0o600))
-		_, err = Load(dir)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, topologyFile), []byte(changed), 0o600))
+		_, err = LoadTopology(dir)
 		require.ErrorContains(t, err, "of n1", "%q", outside)
 
 		n1.Data = filepath.Join(dir, outside)

@@ -1,4 +1,4 @@
-package procs
+package local
 
 import (
 	"os"
@@ -16,7 +16,7 @@ func TestStuckOutput(t *testing.T) {
 	there := func(name string) func() bool {
 		return func() bool { _, err := os.Stat(in(name)); return err == nil }
 	}
-	p, err := Start(Command{Name: "x", Binary: "/bin/sh", Log: in("log"), Piped: true, Args: []string{"-c", "cd " + dir +
+	p, err := StartProcess(Command{Name: "x", Binary: "/bin/sh", Log: in("log"), Piped: true, Args: []string{"-c", "cd " + dir +
 		"; echo before; : >began; while [ ! -e go ]; do sleep 0.01; done; : >tried; echo meanwhile; : >written; exit 3"}})
 	require.NoError(t, err)
 	await.Until(t, "the first line", there("began"))
@@ -41,7 +41,7 @@ func TestStuckOutput(t *testing.T) {
 }
 
 func TestOutputOfAProcessThatIsKilledWhileItIsStuck(t *testing.T) {
-	p, err := Start(Command{
+	p, err := StartProcess(Command{
 		Name: "x", Binary: "/bin/sh", Log: filepath.Join(t.TempDir(), "log"), Piped: true, Args: []string{"-c", "while :; do echo x; done"},
 	})
 	require.NoError(t, err)

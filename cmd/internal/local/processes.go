@@ -1,4 +1,4 @@
-package procs
+package local
 
 import (
 	"os"
@@ -7,24 +7,22 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kringdb/kring/cmd/internal/cluster"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/service"
-	"github.com/kringdb/kring/cmd/internal/topology"
 )
 
-// Runner runs members of a cluster as processes of a kring binary.
-type Runner struct {
+// Processes runs members of a cluster as processes of a kring binary.
+type Processes struct {
 	Binary   string
 	LogDir   string   // directory for the log of every member, ID.log
 	LogLevel string   // empty: info
-	Env      []string // added to this process's own, without its KRING_ variables; see Limits
+	Env      []string // added to this process's own, without its KRING_ variables; see resources.Shares
 	// Adapt may change a member's command before the member starts. nil changes nothing.
-	Adapt func(m topology.Member, c *Command)
+	Adapt func(m Member, c *Command)
 }
 
 // Start runs the member's process.
-func (r Runner) Start(t *topology.Topology, m topology.Member) (cluster.Handle, error) {
+func (r Processes) Start(t *Topology, m Member) (Handle, error) {
 	if err := os.MkdirAll(r.LogDir, 0o750); err != nil {
 		return nil, err
 	}
@@ -39,13 +37,13 @@ func (r Runner) Start(t *topology.Topology, m topology.Member) (cluster.Handle, 
 	if r.Adapt != nil {
 		r.Adapt(m, &c)
 	}
-	return Start(c)
+	return StartProcess(c)
 }
 
 // Args returns the command line that runs a member, without the binary.
-func Args(t *topology.Topology, m topology.Member) []string {
+func Args(t *Topology, m Member) []string {
 	args := []string{
-		string(m.Role), "--id", m.ID, "--cluster-name", cluster.Name,
+		string(m.Role), "--id", m.ID, "--cluster-name", Name,
 		"--gossip", m.Gossip, "--join", strings.Join(t.Join(), ","),
 	}
 	add := func(flag, value string) {
@@ -63,9 +61,9 @@ func Args(t *topology.Topology, m topology.Member) []string {
 		args = append(args, "--insecure-http") // kring dev has checked the address that the user chose
 	}
 	add("--identity", t.Identity(m.Role))
-	if m.Role == topology.Coordinator {
-		add("--bootstrap-coordinators", strconv.Itoa(len(t.Of(topology.Coordinator))))
-		add("--bootstrap-nodes", strconv.Itoa(len(t.Of(topology.Node))))
+	if m.Role == Coordinator {
+		add("--bootstrap-coordinators", strconv.Itoa(len(t.Of(Coordinator))))
+		add("--bootstrap-nodes", strconv.Itoa(len(t.Of(Node))))
 		add("--partitions", strconv.FormatUint(uint64(t.Partitions), 10))
 		add("--replicas", strconv.FormatUint(uint64(t.Replicas), 10))
 		add("--min-insync", strconv.FormatUint(uint64(t.MinInSync), 10))

@@ -1,6 +1,6 @@
-// Package masters calls the coordinators' own gRPC service, to list and change the coordinators and to back up their
+// Package coordinators calls the coordinators' own gRPC service, to list and change the coordinators and to back up their
 // state. It needs no gateway, so it works when the rest of the cluster is down.
-package masters
+package coordinators
 
 import (
 	"context"
