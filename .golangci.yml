@@ -61,6 +61,10 @@ linters:
           files: ["!${base-path}/cmd/**"]
           deny:
             - {pkg: github.com/kringdb/kring/cmd, desc: only cmd sees cmd}
+        only-the-lab-sees-bench:
+          files: ["!$test", "!${base-path}/bench/**", "!${base-path}/cmd/internal/lab/**", "!${base-path}/cmd/internal/chaos/**"]
+          deny:
+            - {pkg: github.com/kringdb/kring/bench, desc: "only lab, chaos and tests import what measures and breaks Kring"}
         ring-is-pure:
           files: ["${base-path}/ring/*.go", "!$test"]
           deny:

@@ -13,9 +13,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// defaultAddr is the default address of the gateways that `kring dev` and `kring gateway` start.
-const defaultAddr = "http://127.0.0.1:8080"
-
 // Defaults of --timeout.
 const (
 	callTimeout = 10 * time.Second // of one request
@@ -36,16 +33,6 @@ func (f *clientFlags) registerWith(cmd *cobra.Command, timeout time.Duration) {
 		"gateways, separated by commas; tried in turn")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", timeout, "how long to wait")
 	secretFlags(cmd, &f.ca, &f.tokenFile)
-}
-
-// secretFlags registers the flags for gateways with HTTPS and tokens. Most users set the variables instead, so the help
-// of each command leaves the flags out.
-func secretFlags(cmd *cobra.Command, ca, tokenFile *string) {
-	cmd.Flags().StringVar(ca, "ca", "", "ca.pem of a cluster with HTTPS")
-	cmd.Flags().StringVar(tokenFile, "token-file", "", "file with a token")
-	for _, name := range []string{"ca", "token-file"} {
-		cmd.Flags().Lookup(name).Hidden = true
-	}
 }
 
 // call calls do with a client, for at most --timeout. It sets the exit codes of the errors.

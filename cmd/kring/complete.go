@@ -9,9 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -37,7 +36,7 @@ var flagValues = map[string]cobra.CompletionFunc{
 	config.FileFlag: yamlFiles, "data": directories, "dir": directories, "binaries": directories,
 	"json": files, "html": files, "csv": files, "hlog": files, "markdown": files, "acks": files,
 	"output": oneOf(output.Table, output.JSON), "log-format": oneOf("text", "json"), "log-level": oneOf("debug", "info", "warn", "error"),
-	"guard": oneOf("on", "off"), "target": oneOf(targetREST, targetClient), "workload": oneOf(bench.WorkloadNames()...),
+	"guard": oneOf("on", "off"), "target": oneOf(lab.Targets()...), "workload": oneOf(lab.Workloads()...),
 	"node": nodeNames(-1), "accept-missing": nodeNames(-1),
 }
 
@@ -49,7 +48,7 @@ var argumentValues = map[string]cobra.CompletionFunc{
 	"kring dev kill": devNames, "kring dev start": devNames,
 	"kring coordinator backup": files, "kring coordinator restore": files, "kring bench report": files, "kring bench diff": files,
 	"kring recover salvage": directories,
-	"kring bench scenario":  cobra.FixedCompletions(scenarios.Names(), cobra.ShellCompDirectiveDefault),
+	"kring bench scenario":  cobra.FixedCompletions(lab.Scenarios(), cobra.ShellCompDirectiveDefault),
 }
 
 // complete registers the completions for the flags and arguments of cmd and its subcommands.

@@ -2,13 +2,13 @@ package main
 
 import (
 	"errors"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
@@ -68,7 +68,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return exit.With(exit.Usage, err)
 	}
 	if args := cmd.Flags().Args(); len(args) > 0 && takesCommandsOnly(cmd) { // the flag belongs to an unknown command
-		return unknownCommand(cmd, args[0])
+		return cli.UnknownCommand(cmd, args[0])
 	}
 	if unknown.GetSpecifiedShortnames() != "" {
 		return exit.Usagef("%w; write -- before an argument that begins with a dash, as in %s -- …", err, cmd.CommandPath())
@@ -85,21 +85,4 @@ func flagError(cmd *cobra.Command, err error) error {
 // takesCommandsOnly reports whether an argument of cmd can only be the name of a subcommand.
 func takesCommandsOnly(cmd *cobra.Command) bool {
 	return cmd.HasAvailableSubCommands() && cmd.ValidateArgs([]string{""}) != nil
-}
-
-// arguments returns a check that rejects a wrong number of arguments with a usage error.
-func arguments(least, most int, what string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) >= least && len(args) <= most {
-			return nil
-		}
-		if most == 0 && cmd.HasAvailableSubCommands() {
-			return unknownCommand(cmd, args[0])
-		}
-		got := strconv.Itoa(len(args))
-		if len(args) == 0 {
-			got = "none"
-		}
-		return exit.Usagef("takes %s, got %s: %s", what, got, cmd.UseLine())
-	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
@@ -104,7 +105,7 @@ func newRoot() *cobra.Command {
 		}
 	}
 	add(groupRun, newDev(), newCoordinator(), newNode(), newGateway())
-	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newExport(), newImport(), newBenchCommand())
+	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newExport(), newImport(), lab.NewCommand())
 	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
 		newProbe(), newDebug())
 	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),

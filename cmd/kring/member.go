@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -24,7 +25,7 @@ import (
 // Default addresses. Each role has its own range of ports, so that one member of each role runs on a machine without
 // flags for ports.
 const (
-	coordinatorListen  = "127.0.0.1:7100"
+	coordinatorListen  = cli.CoordinatorListen
 	coordinatorRaft    = "127.0.0.1:7101"
 	coordinatorGossip  = "127.0.0.1:7102"
 	coordinatorMetrics = "127.0.0.1:7103"

@@ -162,16 +162,6 @@ func confirm(cmd *cobra.Command, question string) error {
 	return fmt.Errorf("not confirmed: nothing was changed")
 }
 
-// isTerminal reports whether stream is a terminal.
-func isTerminal(stream any) bool {
-	file, ok := stream.(*os.File)
-	if !ok || file == nil {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0 && file.Name() != os.DevNull
-}
-
 // operationText describes an operation in a few words.
 func operationText(r *api.OperationRequest) string {
 	switch r.Kind {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -106,7 +107,7 @@ func groupArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	return exit.Usagef("unknown command %q for %s%s", args[0], cmd.CommandPath(), suggestions(cmd, args[0]))
+	return exit.Usagef("unknown command %q for %s%s", args[0], cmd.CommandPath(), cli.Suggestions(cmd, args[0]))
 }
 
 func newOperationVerb(verb string) *cobra.Command {

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/config"
-	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/logging"
 )
 
@@ -48,32 +47,3 @@ func warnOfUnknown(cmd *cobra.Command, environ []string) {
 
 // isCompletion reports whether a shell reads the output of cmd.
 func isCompletion(cmd *cobra.Command) bool { return strings.HasPrefix(cmd.Name(), "__") }
-
-// otherNames maps the names of commands in other stores to those of kring.
-var otherNames = map[string]string{
-	"set": "put", "store": "put", "write": "put", "rm": "del", "unset": "del", "erase": "del", "read": "get", "cat": "get", "fetch": "get",
-	"expire": "touch", "persist": "touch",
-	"inc": "incr", "scan": "ls", "dir": "ls", "find": "ls", "increment": "incr", "nodes": "members", "health": "status", "info": "status", "up": "dev", "server": "dev",
-}
-
-// unknownCommand returns the error for a name that no subcommand of cmd has. The error says what to write instead.
-func unknownCommand(cmd *cobra.Command, name string) error {
-	if cmd.HasParent() {
-		return exit.Usagef("unknown command %q for %s%s", name, cmd.CommandPath(), suggestions(cmd, name))
-	}
-	lower := strings.ToLower(name)
-	if other, ok := otherNames[lower]; ok {
-		return exit.Usagef("unknown command %q: use kring %s", name, other)
-	}
-	return exit.Usagef("unknown command %q%s", name, suggestions(cmd, name))
-}
-
-func suggestions(cmd *cobra.Command, name string) string {
-	var names []string
-	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			names = append(names, c.Name())
-		}
-	}
-	return config.DidYouMean(config.Similar(name, names))
-}

@@ -53,10 +53,6 @@ func newVersion() *cobra.Command {
 	return cmd
 }
 
-func outputFlag(cmd *cobra.Command, format *string) {
-	cmd.Flags().StringVarP(format, "output", "o", output.Table, "output format: table or json")
-}
-
 const completionHelp = `Print a script that lets a shell complete kring's commands and flags.
 
   bash:  source <(kring completion bash)

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"bytes"
@@ -13,20 +13,21 @@ import (
 	"github.com/kringdb/kring/bench/report"
 	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const benchReportHelp = `Draw a result that --json wrote as one HTML page: throughput and latency over time with what happened meanwhile, latency by
+const reportHelp = `Draw a result that --json wrote as one HTML page: throughput and latency over time with what happened meanwhile, latency by
 percentile, CPU and memory of the members, a scenario's steps and moves, a sweep's knee, or what 'kring bench cost' measured. The page
 holds everything: no script, nothing loaded. --html of these commands writes it at once.`
 
-func newBenchReport() *cobra.Command {
+func newReport() *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
-		Use: "report RESULT", Short: "Draw a result as an HTML page", Long: benchReportHelp,
+		Use: "report RESULT", Short: "Draw a result as an HTML page", Long: reportHelp,
 		Example: `  kring bench run --workload a --rate 2000 --json a.json
   kring bench report a.json --html a.html`,
-		Args: arguments(1, 1, "the file that --json wrote"),
+		Args: cli.Arguments(1, 1, "the file that --json wrote"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			page, err := readPage(args[0])
 			if err != nil {

@@ -1,4 +1,5 @@
-package main
+// Package lab has the commands below `kring bench`. It is the only part of the binary that imports the packages in bench.
+package lab
 
 import (
 	"context"
@@ -8,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/bench/scenarios"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -15,22 +18,23 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-func newBenchCommand() *cobra.Command {
+// NewCommand returns `kring bench` with its subcommands.
+func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure a cluster, and check what it promised",
-		Args:  arguments(0, 0, "a subcommand"),
+		Args:  cli.Arguments(0, 0, "a subcommand"),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit := &cobra.Command{
 		Use:   "audit",
 		Short: "Write keys, and later check that every acknowledged one is there",
-		Args:  arguments(0, 0, "write or verify"),
+		Args:  cli.Arguments(0, 0, "write or verify"),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	audit.AddCommand(newBenchAuditWrite(), newBenchAuditVerify())
-	cmd.AddCommand(newBenchLoad(), newBenchRun(), audit, newBenchScenario(), newBenchReport(), newBenchDiff(), newBenchRatio(), newBenchHandler(),
-		newBenchCompare(), newBenchCompareTurn(), newBenchStandard(), newBenchCost())
+	audit.AddCommand(newAuditWrite(), newAuditVerify())
+	cmd.AddCommand(newLoad(), newRun(), audit, newScenario(), newReport(), newDiff(), newRatio(), newHandler(),
+		newCompare(), newCompareTurn(), newStandard(), newCost())
 	return cmd
 }
 
@@ -39,8 +43,17 @@ const (
 	targetClient = "client"
 )
 
-// benchTarget holds the flags that select what is measured.
-type benchTarget struct {
+// Targets returns the values of --target.
+func Targets() []string { return []string{targetREST, targetClient} }
+
+// Workloads returns the values of --workload.
+func Workloads() []string { return bench.WorkloadNames() }
+
+// Scenarios returns the names of the built-in scenarios.
+func Scenarios() []string { return scenarios.Names() }
+
+// targetFlags holds the flags that select what is measured.
+type targetFlags struct {
 	kind         string
 	addresses    []string
 	coordinators []string
@@ -49,16 +62,16 @@ type benchTarget struct {
 	ca, token    string // files
 }
 
-func (f *benchTarget) register(cmd *cobra.Command) {
+func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.kind, "target", targetREST, "rest: through gateways; client: the Go client, straight to the nodes")
-	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{defaultAddr}, "rest: gateways, used in turn")
+	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "rest: gateways, used in turn")
 	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil, "client: the coordinators' gRPC addresses, as kring dev prints them")
 	cmd.Flags().IntVar(&f.connections, "connections", 64, "rest: connections to each gateway")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "of one request")
-	secretFlags(cmd, &f.ca, &f.token)
+	cli.SecretFlags(cmd, &f.ca, &f.token)
 }
 
-func (f *benchTarget) open(ctx context.Context) (bench.Target, error) {
+func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 	if f.timeout <= 0 || f.connections <= 0 {
 		return nil, exit.Usagef("--timeout and --connections must be above 0")
 	}
@@ -81,7 +94,7 @@ func (f *benchTarget) open(ctx context.Context) (bench.Target, error) {
 		return t, exit.With(exit.Usage, err)
 	case targetClient:
 		if len(f.coordinators) == 0 {
-			return nil, exit.Usagef("--target client needs --coordinators: their gRPC addresses, such as " + coordinatorListen +
+			return nil, exit.Usagef("--target client needs --coordinators: their gRPC addresses, such as " + cli.CoordinatorListen +
 				" (kring dev prints its own)")
 		}
 		opening, cancel := context.WithTimeout(ctx, f.timeout)
@@ -95,7 +108,7 @@ func (f *benchTarget) open(ctx context.Context) (bench.Target, error) {
 }
 
 // with opens the target, calls do with it, and closes it. A signal ends the context of do.
-func (f *benchTarget) with(cmd *cobra.Command, do func(ctx context.Context, t bench.Target) error) (err error) {
+func (f *targetFlags) with(cmd *cobra.Command, do func(ctx context.Context, t bench.Target) error) (err error) {
 	ctx, stop := service.UntilSignal(cmd.Context())
 	defer stop()
 	target, err := f.open(ctx)

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -8,26 +8,27 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const benchAuditHelp = `Write keys that nobody else writes, once each, and keep in a file which of them were acknowledged. 'kring bench audit
+const auditHelp = `Write keys that nobody else writes, once each, and keep in a file which of them were acknowledged. 'kring bench audit
 verify' reads the file, then every key, through this or another gateway, now or after any fault, and fails if one that was
 acknowledged is missing, has other bytes or is at an older version.`
 
-func newBenchAuditWrite() *cobra.Command {
+func newAuditWrite() *cobra.Command {
 	var (
-		target   benchTarget
+		target   targetFlags
 		settings bench.AuditSettings
 		file     string
 		workers  int
 		attempts int
 	)
 	cmd := &cobra.Command{
-		Use: "write", Short: "Write keys and keep which were acknowledged", Long: benchAuditHelp,
+		Use: "write", Short: "Write keys and keep which were acknowledged", Long: auditHelp,
 		Example: "  kring bench audit write --keys 100000 --acks acks.txt",
-		Args:    arguments(0, 0, "flags only"),
+		Args:    cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return target.with(cmd, func(ctx context.Context, t bench.Target) (err error) {
 				acks, err := bench.CreateAcks(file, settings)
@@ -47,25 +48,25 @@ func newBenchAuditWrite() *cobra.Command {
 	cmd.Flags().IntVar(&settings.ValueSize, "value-size", 128, "bytes of a value, 16 or more")
 	config.Sizes(cmd.Flags(), "value-size")
 	cmd.Flags().Uint64Var(&settings.Seed, "seed", 1, "of the values")
-	benchAuditFlags(cmd, &file, &workers)
+	auditFlags(cmd, &file, &workers)
 	cmd.Flags().IntVar(&attempts, "attempts", 1, "for one key, after errors that a retry may help")
 	return cmd
 }
 
-const benchAuditVerifyHelp = `Read every key that 'kring bench audit write' has in its file as acknowledged, through this or any other gateway, and
+const auditVerifyHelp = `Read every key that 'kring bench audit write' has in its file as acknowledged, through this or any other gateway, and
 fail if one is missing, cannot be read, has other bytes or is at an older version.`
 
-func newBenchAuditVerify() *cobra.Command {
+func newAuditVerify() *cobra.Command {
 	var (
-		target   benchTarget
+		target   targetFlags
 		file     string
 		workers  int
 		attempts int
 	)
 	cmd := &cobra.Command{
-		Use: "verify", Short: "Check every key that was acknowledged", Long: benchAuditVerifyHelp,
+		Use: "verify", Short: "Check every key that was acknowledged", Long: auditVerifyHelp,
 		Example: "  kring bench audit verify --acks acks.txt --addr http://127.0.0.1:8081",
-		Args:    arguments(0, 0, "flags only"),
+		Args:    cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			acks, err := bench.ReadAcks(file)
 			if err != nil {
@@ -83,7 +84,7 @@ func newBenchAuditVerify() *cobra.Command {
 		},
 	}
 	target.register(cmd)
-	benchAuditFlags(cmd, &file, &workers)
+	auditFlags(cmd, &file, &workers)
 	cmd.Flags().IntVar(&attempts, "attempts", 10, "to read one key, after errors that a retry may help")
 	return cmd
 }
@@ -94,7 +95,7 @@ func benchProgress(cmd *cobra.Command, keys uint64) func(uint64) {
 	return func(done uint64) { fmt.Fprintf(cmd.ErrOrStderr(), "%d of %d keys\n", done, keys) }
 }
 
-func benchAuditFlags(cmd *cobra.Command, file *string, workers *int) {
+func auditFlags(cmd *cobra.Command, file *string, workers *int) {
 	cmd.Flags().StringVar(file, "acks", "kring-acks.txt", "file of acknowledgements")
 	cmd.Flags().IntVar(workers, "workers", 64, "operations at a time")
 }

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"net/http"
@@ -8,12 +8,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
 )
+
+// kring runs a command as the binary does.
+func kring(args ...string) (code int, stdout, stderr string) {
+	var out, errs strings.Builder
+	root := &cobra.Command{Use: "kring", SilenceUsage: true}
+	root.AddCommand(NewCommand())
+	config.Spellings(root)
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit.With(exit.Usage, err) })
+	root.SetArgs(args)
+	root.SetOut(&out)
+	root.SetErr(&errs)
+	code = exit.Code(root.Execute())
+	return code, out.String(), errs.String()
+}
 
 // TestBenchRunWritesItsFiles checks that a run writes every requested file. Its server answers all requests alike.
 func TestBenchRunWritesItsFiles(t *testing.T) {

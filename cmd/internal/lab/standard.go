@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -7,10 +7,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const benchStandardHelp = `Start a cluster of processes on this machine (3 nodes, a coordinator, a gateway), measure the standard set, and stop it:
+const standardHelp = `Start a cluster of processes on this machine (3 nodes, a coordinator, a gateway), measure the standard set, and stop it:
 
   Go client   PUT with 1, 64, 256 callers, GET with 64, 256; YCSB A, B with 64
   open loop   PUT and GET at half of the highest rate of the first round
@@ -21,20 +22,20 @@ Each step is measured in every round; even rounds go through the steps in revers
 throughput, latency, CPU seconds for a million operations and peak memory by role, and bytes written to disk for each byte of
 keys and values. With the defaults it takes about 5 minutes.`
 
-const benchStandardExamples = `  kring bench standard
+const standardExamples = `  kring bench standard
   kring bench standard --rounds 5 --json standard.json
   kring bench standard --markdown docs/benchmarks.md`
 
-type benchStandardFlags struct {
-	benchSuiteFlags
+type standardFlags struct {
+	experimentFlags
 	config suite.StandardConfig
 }
 
-func newBenchStandard() *cobra.Command {
-	f := benchStandardFlags{benchSuiteFlags: benchSuiteFlags{place: suite.StandardPlace}}
+func newStandard() *cobra.Command {
+	f := standardFlags{experimentFlags: experimentFlags{place: suite.StandardPlace}}
 	cmd := &cobra.Command{
-		Use: "standard", Short: "Measure a cluster of its own with the standard set", Long: benchStandardHelp, Example: benchStandardExamples,
-		Args: arguments(0, 0, "flags only"),
+		Use: "standard", Short: "Measure a cluster of its own with the standard set", Long: standardHelp, Example: standardExamples,
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
@@ -42,11 +43,11 @@ func newBenchStandard() *cobra.Command {
 	return cmd
 }
 
-func (f *benchStandardFlags) run(cmd *cobra.Command) error {
+func (f *standardFlags) run(cmd *cobra.Command) error {
 	if err := errors.Join(f.shorten(cmd), f.config.Validate()); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-standard-", func(ctx context.Context, start suite.Start) (suiteReport, error) {
+	return f.inScratch(cmd, "kring-standard-", func(ctx context.Context, start suite.Start) (experimentReport, error) {
 		f.config.Start, f.config.Progress = start, f.progress(cmd.OutOrStdout())
 		r, err := suite.RunStandard(ctx, f.config)
 		if err != nil {

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"io"
@@ -75,7 +75,7 @@ func TestBenchReportDrawsCost(t *testing.T) {
 // TestWhatIsIncompleteIsKept checks that an incomplete report goes to the files, but not to the tables of the page.
 func TestWhatIsIncompleteIsKept(t *testing.T) {
 	dir := t.TempDir()
-	f := benchSuiteFlags{
+	f := experimentFlags{
 		place: suite.CostPlace, json: filepath.Join(dir, "c.json"), html: filepath.Join(dir, "c.html"), markdown: filepath.Join(dir, "c.md"),
 	}
 	before := suite.CostPlace.Begin() + "\nold\n" + suite.CostPlace.End()

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
@@ -16,23 +17,25 @@ import (
 // compareTurn is the hidden command whose process measures one of Kring's own systems for bench compare.
 const compareTurn = "compare-turn"
 
-func newBenchCompareTurn() *cobra.Command {
+func newCompareTurn() *cobra.Command {
 	return &cobra.Command{
 		Use: compareTurn, Hidden: true, Short: "Measure one system for bench compare",
-		Args: arguments(0, 0, "nothing"),
+		Args: cli.Arguments(0, 0, "nothing"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := service.UntilSignal(cmd.Context())
 			defer stop()
-			return compare.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), openCompared)
+			return compare.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), func(ctx context.Context, s compare.Setup) (*compare.Running, error) {
+				return openCompared(ctx, s, cmd.Root().Version)
+			})
 		},
 	}
 }
 
 // openCompared starts one of Kring's own systems.
-func openCompared(ctx context.Context, s compare.Setup) (*compare.Running, error) {
+func openCompared(ctx context.Context, s compare.Setup, version string) (*compare.Running, error) {
 	switch s.System {
 	case compare.Kring, compare.KringTwo, compare.KringREST:
-		return openComparedCluster(ctx, s)
+		return openComparedCluster(ctx, s, version)
 	case compare.Handler:
 		return openComparedHandler(ctx, s)
 	}
@@ -41,7 +44,7 @@ func openCompared(ctx context.Context, s compare.Setup) (*compare.Running, error
 
 const comparedNodes = 3
 
-func openComparedCluster(ctx context.Context, s compare.Setup) (running *compare.Running, err error) {
+func openComparedCluster(ctx context.Context, s compare.Setup, version string) (running *compare.Running, err error) {
 	copies := 3
 	if s.System == compare.KringTwo {
 		copies = 2
@@ -56,7 +59,7 @@ func openComparedCluster(ctx context.Context, s compare.Setup) (running *compare
 		}
 	}()
 	running = &compare.Running{Close: c.Close, Info: compare.Info{
-		Title: "Kring", Version: versionName(), Servers: "3 nodes and 1 coordinator, with a gateway",
+		Title: "Kring", Version: version, Servers: "3 nodes and 1 coordinator, with a gateway",
 		Guarantee: compare.Guarantee{
 			Copies: copies, Acknowledged: copies, Synced: copies, Sync: "every in-sync copy before the answer", Reads: compare.Linearizable,
 		},

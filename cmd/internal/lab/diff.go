@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"encoding/json"
@@ -12,11 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const benchDiffHelp = `Compare runs after a change with runs before it, figure by figure: the ratio of the geometric means, and the interval in which
+const diffHelp = `Compare runs after a change with runs before it, figure by figure: the ratio of the geometric means, and the interval in which
 it lies with a confidence of 95% (Welch's, on the logarithms). It ends with 1 if a figure is worse by more than --bound and
 the interval excludes that nothing has changed.
 
@@ -26,18 +27,18 @@ chance may have made. Take repeats of both sides in turns, on one machine that d
 
 Runs that were not asked for the same are refused.`
 
-func newBenchDiff() *cobra.Command {
+func newDiff() *cobra.Command {
 	var (
 		bound  float64
 		format string
 	)
 	cmd := &cobra.Command{
-		Use: "diff BEFORE AFTER", Short: "Compare runs, and fail on a regression", Long: benchDiffHelp,
+		Use: "diff BEFORE AFTER", Short: "Compare runs, and fail on a regression", Long: diffHelp,
 		Example: `  kring bench run --workload a --repeat 5 --json before.json
   kring bench run --workload a --repeat 5 --json after.json
   kring bench diff before.json after.json --bound 0.05
   kring bench diff a1.json,a2.json,a3.json b1.json,b2.json,b3.json`,
-		Args: arguments(2, 2, "two files that --json wrote, or lists of them"),
+		Args: cli.Arguments(2, 2, "two files that --json wrote, or lists of them"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			before, err := readResults(args[0])
 			if err != nil {
@@ -60,7 +61,7 @@ func newBenchDiff() *cobra.Command {
 		},
 	}
 	cmd.Flags().Float64Var(&bound, "bound", 0.05, "by which part a figure may be worse")
-	outputFlag(cmd, &format)
+	cli.OutputFlag(cmd, &format)
 	return cmd
 }
 

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package main
+package lab
 
 // onDisk accepts every directory. It checks the file system on Linux only.
 func onDisk(string) error { return nil }

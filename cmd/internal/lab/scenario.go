@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-const benchScenarioHelp = `Start a cluster of processes on this machine, load it, change it meanwhile as a file says, and report what users saw: how
+const scenarioHelp = `Start a cluster of processes on this machine, load it, change it meanwhile as a file says, and report what users saw: how
 long until the cluster noticed, until every sampled key could be written again and until all copies were in place, the
 bytes that moved against the least possible, the slowest second, failed requests, acknowledged writes that were lost, and
 whether the histories of the sampled keys are linearizable (by Porcupine). It ends with 1 if a write was lost, a check was
@@ -38,17 +38,17 @@ Ready: grow, shrink, failover, rolling-restart and master-away; --print shows on
 Events: add node, drain, remove, kill -9, stop, start, restart, pause, resume and a member (n1, c1, g1; kill -9, stop and
 start take coordinators, for all of them), and rolling restart.`
 
-type benchScenarioFlags struct {
+type scenarioFlags struct {
 	list, print, quiet bool
 	rate               float64
 	seed               uint64
 	outputs            benchOutputs
 }
 
-func newBenchScenario() *cobra.Command {
-	var f benchScenarioFlags
+func newScenario() *cobra.Command {
+	var f scenarioFlags
 	cmd := &cobra.Command{
-		Use: "scenario NAME|FILE", Short: "Change a cluster under load, and report what users saw", Long: benchScenarioHelp,
+		Use: "scenario NAME|FILE", Short: "Change a cluster under load, and report what users saw", Long: scenarioHelp,
 		Example: `  kring bench scenario failover --html failover.html
   kring bench scenario grow --print > mine.yaml
   kring bench scenario mine.yaml --json mine.json`,
@@ -84,7 +84,7 @@ func listScenarios(cmd *cobra.Command) error {
 	return nil
 }
 
-func (f *benchScenarioFlags) run(cmd *cobra.Command, name string) (err error) {
+func (f *scenarioFlags) run(cmd *cobra.Command, name string) (err error) {
 	s, err := scenarios.Open(name)
 	if err != nil {
 		return exit.With(exit.Usage, err)

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"bytes"
@@ -33,7 +33,7 @@ func requireGolden(t *testing.T, name, got string) {
 }
 
 func TestReleasedFieldsAndTables(t *testing.T) {
-	for name, r := range map[string]suiteReport{"standard": &suite.Standard{}, "cost": &suite.Cost{}, "compare": &compare.Report{}} {
+	for name, r := range map[string]experimentReport{"standard": &suite.Standard{}, "cost": &suite.Cost{}, "compare": &compare.Report{}} {
 		want, err := os.ReadFile(saved(name + ".json"))
 		require.NoError(t, err)
 		require.NoError(t, readResult(saved(name+".json"), r))

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"bytes"
@@ -18,14 +18,14 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// benchSuiteFlags are the common flags of the two commands that start clusters of their own and measure them.
-type benchSuiteFlags struct {
+// experimentFlags are the common flags of the two commands that start clusters of their own and measure them.
+type experimentFlags struct {
 	dir, json, html, markdown string // html: only for suites whose reports have a page
 	quick, quiet              bool
 	place                     tables.Place
 }
 
-func (f *benchSuiteFlags) register(cmd *cobra.Command, data *suite.Data) {
+func (f *experimentFlags) register(cmd *cobra.Command, data *suite.Data) {
 	flags := cmd.Flags()
 	flags.DurationVar(&data.Duration, "duration", 5*time.Second, "of each measurement")
 	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
@@ -41,7 +41,7 @@ func (f *benchSuiteFlags) register(cmd *cobra.Command, data *suite.Data) {
 }
 
 // shorten applies --quick. It does not change flags that were given.
-func (f *benchSuiteFlags) shorten(cmd *cobra.Command) error {
+func (f *experimentFlags) shorten(cmd *cobra.Command) error {
 	if !f.quick {
 		return nil
 	}
@@ -56,20 +56,20 @@ func (f *benchSuiteFlags) shorten(cmd *cobra.Command) error {
 	return errors.Join(failures...)
 }
 
-func (f *benchSuiteFlags) page() benchPage {
-	return benchPage{path: f.markdown, place: f.place}
+func (f *experimentFlags) page() markdownPage {
+	return markdownPage{path: f.markdown, place: f.place}
 }
 
 // progress returns the function that prints lines while the suite runs.
-func (f *benchSuiteFlags) progress(w io.Writer) func(line string) {
+func (f *experimentFlags) progress(w io.Writer) func(line string) {
 	if f.quiet {
 		return nil
 	}
 	return func(line string) { fmt.Fprintln(w, line) }
 }
 
-// suiteReport writes the figures of a suite in several formats.
-type suiteReport interface {
+// experimentReport writes the figures of a suite in several formats.
+type experimentReport interface {
 	WriteText(w io.Writer) error
 	WriteMarkdown(w io.Writer, command string) error
 	WriteJSON(w io.Writer) error
@@ -78,14 +78,14 @@ type suiteReport interface {
 // inScratch calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the files
 // that the flags request. A report that measure returns with an error is incomplete: the files receive it, but the page
 // does not.
-func (f *benchSuiteFlags) inScratch(cmd *cobra.Command, name string, measure func(context.Context, suite.Start) (suiteReport, error)) error {
+func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(context.Context, suite.Start) (experimentReport, error)) error {
 	if err := errors.Join(f.page().check(), checkWritable("json", f.json), checkWritable("html", f.html)); err != nil {
 		return err
 	}
 	ctx, stop := service.UntilSignal(cmd.Context())
 	defer stop()
 	return inScratch(ctx, f.dir, name, func(dir string) error {
-		r, err := measure(ctx, suiteClusters(dir))
+		r, err := measure(ctx, measuredClusters(dir))
 		if r == nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (f *benchSuiteFlags) inScratch(cmd *cobra.Command, name string, measure fun
 	})
 }
 
-func (f *benchSuiteFlags) save(cmd *cobra.Command, r suiteReport, complete bool) error {
+func (f *experimentFlags) save(cmd *cobra.Command, r experimentReport, complete bool) error {
 	failures := []error{r.WriteText(cmd.OutOrStdout())}
 	if f.json != "" {
 		var data bytes.Buffer

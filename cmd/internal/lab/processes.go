@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"maps"
@@ -27,7 +27,7 @@ func (f *benchProcesses) register(cmd *cobra.Command) {
 }
 
 // find returns the function for bench.Config.Processes, or nil if no process is measured.
-func (f *benchProcesses) find(t *benchTarget) (func() map[string]bench.ProcessRef, error) {
+func (f *benchProcesses) find(t *targetFlags) (func() map[string]bench.ProcessRef, error) {
 	fixed := map[string]bench.ProcessRef{}
 	dev := len(f.named) == 0 && t.kind == targetREST
 	address := t.addresses

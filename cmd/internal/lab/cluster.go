@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -87,9 +87,9 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.
 // measuredCopies is the number of copies of each key in the suite's clusters.
 const measuredCopies = 3
 
-// suiteClusters returns a function that starts the suite's clusters. Each cluster has a directory of its own below dir,
+// measuredClusters returns a function that starts the suite's clusters. Each cluster has a directory of its own below dir,
 // which is removed when the cluster has stopped.
-func suiteClusters(dir string) suite.Start {
+func measuredClusters(dir string) suite.Start {
 	return func(ctx context.Context, s suite.Spec) (c *suite.Cluster, err error) {
 		below, err := os.MkdirTemp(dir, strconv.Itoa(s.Nodes)+"-nodes-")
 		if err != nil {

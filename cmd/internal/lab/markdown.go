@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"fmt"
@@ -8,19 +8,19 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// benchPage is the place for a command's tables in the page that --markdown names. If path is empty, there is no page.
-type benchPage struct {
+// markdownPage is the place for a command's tables in the page that --markdown names. If path is empty, there is no page.
+type markdownPage struct {
 	path  string
 	place tables.Place
 }
 
 // usage returns the description of --markdown.
-func (p benchPage) usage() string {
+func (p markdownPage) usage() string {
 	return "also write the tables into this page, between its lines " + p.place.Begin() + " and " + p.place.End()
 }
 
 // check returns an error if update could not write the page. It runs before the measurement.
-func (p benchPage) check() error {
+func (p markdownPage) check() error {
 	if p.path == "" {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (p benchPage) check() error {
 }
 
 // update replaces the text in the page's place.
-func (p benchPage) update(text string) error {
+func (p markdownPage) update(text string) error {
 	if p.path == "" {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -10,10 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const benchRunHelp = `Load a cluster and print what came of it: a line a second, then a summary.
+const runHelp = `Load a cluster and print what came of it: a line a second, then a summary.
 
 With --rate the loop is open: operations start on a schedule, and latency counts from the time they were meant to start, so
 that a stall of the cluster shows in full (service time, from the real start, is printed beside it). With --closed, each of
@@ -45,20 +46,20 @@ members are measured where kring dev runs them; --process names others.
 of the keys: --hot-operations, --hot-keys). --value-size: bytes, or uniform:16-4096, zipfian:16-4096 (small ones are the
 most frequent) or histogram:FILE.`
 
-const benchRunExamples = `  kring bench run --load --workload b --rate 5000 --duration 30s
+const runExamples = `  kring bench run --load --workload b --rate 5000 --duration 30s
   kring bench run --workload put --closed 64 --json put.json --csv put.csv
   kring bench run --workload d --rate 2000 --value-size uniform:16-1024
   kring bench run --workload b --sweep --duration 5s --p99-limit 20ms
-  kring bench run --target client --coordinators ` + coordinatorListen + ` \
+  kring bench run --target client --coordinators ` + cli.CoordinatorListen + ` \
       --workload put --closed 64             (kring dev prints its coordinators)`
 
-type benchRunFlags struct {
-	target       benchTarget
+type runFlags struct {
+	target       targetFlags
 	keys         benchKeys
 	workload     string
 	distribution string
 	hot          bench.Hot
-	sweep        benchSweepFlags
+	sweep        sweepFlags
 	pace         bench.Pace
 	closed       int
 	outstanding  int
@@ -72,11 +73,11 @@ type benchRunFlags struct {
 	processes    benchProcesses
 }
 
-func newBenchRun() *cobra.Command {
-	var f benchRunFlags
+func newRun() *cobra.Command {
+	var f runFlags
 	cmd := &cobra.Command{
-		Use: "run", Short: "Load a cluster and measure it", Long: benchRunHelp, Example: benchRunExamples,
-		Args: arguments(0, 0, "flags only"),
+		Use: "run", Short: "Load a cluster and measure it", Long: runHelp, Example: runExamples,
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.target.register(cmd)
@@ -103,7 +104,7 @@ func newBenchRun() *cobra.Command {
 }
 
 // newWorkload creates the workload that the flags describe. All runs of --repeat share it.
-func (f *benchRunFlags) newWorkload() (*bench.Mix, error) {
+func (f *runFlags) newWorkload() (*bench.Mix, error) {
 	sizes, err := bench.ParseSizes(f.keys.sizes)
 	if err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func (f *benchRunFlags) newWorkload() (*bench.Mix, error) {
 	})
 }
 
-func (f *benchRunFlags) run(cmd *cobra.Command) error {
+func (f *runFlags) run(cmd *cobra.Command) error {
 	if f.pace.Rate > 0 && f.closed > 0 {
 		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")
 	}

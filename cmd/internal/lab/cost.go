@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -8,11 +8,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const benchCostHelp = `Measure what a request costs against the number of nodes (3, 5, 9), the size of values (16 B to 1 MiB) and the number of keys
+const costHelp = `Measure what a request costs against the number of nodes (3, 5, 9), the size of values (16 B to 1 MiB) and the number of keys
 (10,000 to 1,000,000; 10,000,000 too with --many-keys). Each point is a cluster of processes of its own on this machine, loaded, measured
 with PUT and GET from 64 callers of the Go client (against the number of nodes also in open loops at --rate), and stopped. Printed are
 CPU microseconds a request by role, throughput, p99, memory and bytes written to disk; --html draws them.
@@ -21,24 +22,24 @@ With the defaults it takes about 10 minutes; 10,000,000 keys take some 10 minute
 --value-sizes, --key-counts and --duration make it shorter. If it is ended, or a point fails, --json and --html keep what was measured by
 then, and say so; --markdown leaves the page as it is.`
 
-type benchCostFlags struct {
-	benchSuiteFlags
+type costFlags struct {
+	experimentFlags
 	config suite.CostConfig
 	axes   []string
 	values suite.CostAxes
 	many   bool
 }
 
-func newBenchCost() *cobra.Command {
-	f := benchCostFlags{benchSuiteFlags: benchSuiteFlags{place: suite.CostPlace}}
+func newCost() *cobra.Command {
+	f := costFlags{experimentFlags: experimentFlags{place: suite.CostPlace}}
 	values := suite.DefaultCostAxes()
 	cmd := &cobra.Command{
-		Use: "cost", Short: "Measure cost against nodes, value size and keys", Long: benchCostHelp,
+		Use: "cost", Short: "Measure cost against nodes, value size and keys", Long: costHelp,
 		Example: `  kring bench cost --html c.html --json c.json --markdown docs/benchmarks.md
   kring bench cost --axes nodes --nodes 3,6 --rate 1000
   kring bench cost --axes keys --many-keys --duration 10s
   kring bench report c.json --html c.html`,
-		Args: arguments(0, 0, "flags only"),
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
@@ -54,7 +55,7 @@ func newBenchCost() *cobra.Command {
 	return cmd
 }
 
-func (f *benchCostFlags) run(cmd *cobra.Command) error {
+func (f *costFlags) run(cmd *cobra.Command) error {
 	if err := f.shorten(cmd); err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -71,7 +72,7 @@ func (f *benchCostFlags) run(cmd *cobra.Command) error {
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-cost-", func(ctx context.Context, start suite.Start) (suiteReport, error) {
+	return f.inScratch(cmd, "kring-cost-", func(ctx context.Context, start suite.Start) (experimentReport, error) {
 		f.config.Start, f.config.Progress = start, f.progress(cmd.OutOrStdout())
 		r, err := suite.RunCost(ctx, f.config)
 		if r == nil {

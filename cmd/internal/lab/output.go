@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/report"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -153,7 +154,7 @@ func (o *benchOutput) close() error {
 // terminalWidth returns the width of the terminal w in characters. It returns 0 if w is no terminal, or one that cannot
 // move its cursor.
 func terminalWidth(w io.Writer) int {
-	if !isTerminal(w) || os.Getenv("TERM") == "dumb" || os.Getenv("TERM") == "" {
+	if !cli.IsTerminal(w) || os.Getenv("TERM") == "dumb" || os.Getenv("TERM") == "" {
 		return 0
 	}
 	file, ok := w.(*os.File)

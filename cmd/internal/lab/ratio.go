@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -11,13 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-const benchRatioHelp = `Read two URLs under the same closed loop, in turns, and print the ratio of their throughput, round by round and its
+const ratioHelp = `Read two URLs under the same closed loop, in turns, and print the ratio of their throughput, round by round and its
 median. {key} in a URL's path stands for one of --keys keys, evenly chosen, as 'kring bench run --load' writes them.
 
 What a gateway costs beside a bare handler:
@@ -26,7 +27,7 @@ What a gateway costs beside a bare handler:
   kring bench ratio --a 'http://127.0.0.1:8080/v1/kv/{key}' \
       --b 'http://127.0.0.1:9090/v1/kv/{key}'`
 
-func newBenchRatio() *cobra.Command {
+func newRatio() *cobra.Command {
 	var (
 		a, b        string
 		connections int
@@ -35,8 +36,8 @@ func newBenchRatio() *cobra.Command {
 		format      string
 	)
 	cmd := &cobra.Command{
-		Use: "ratio", Short: "Compare the reads of two URLs in one run", Long: benchRatioHelp,
-		Args: arguments(0, 0, "flags only"),
+		Use: "ratio", Short: "Compare the reads of two URLs in one run", Long: ratioHelp,
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			targetA, err := bench.NewURL(a, connections)
 			if err != nil {
@@ -73,7 +74,7 @@ func newBenchRatio() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&a, "a", defaultAddr+"/v1/kv/{key}", "URL that is compared")
+	flags.StringVar(&a, "a", cli.DefaultAddr+"/v1/kv/{key}", "URL that is compared")
 	flags.StringVar(&b, "b", "http://127.0.0.1:9090/v1/kv/{key}", "URL that it is compared with")
 	flags.IntVar(&connections, "connections", 64, "to each")
 	flags.DurationVar(&config.Duration, "duration", 5*time.Second, "of one turn")
@@ -81,11 +82,11 @@ func newBenchRatio() *cobra.Command {
 	flags.IntVar(&config.Rounds, "rounds", 3, "turns of each")
 	flags.Uint64Var(&keys.Count, "keys", 100_000, "number of keys for {key}")
 	flags.StringVar(&keys.Prefix, "key-prefix", bench.DefaultKeyPrefix, "of every key")
-	outputFlag(cmd, &format)
+	cli.OutputFlag(cmd, &format)
 	return cmd
 }
 
-func newBenchHandler() *cobra.Command {
+func newHandler() *cobra.Command {
 	var (
 		address  string
 		size     int
@@ -93,7 +94,7 @@ func newBenchHandler() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "handler", Short: "Serve one value from memory, to compare a gateway with",
-		Args: arguments(0, 0, "flags only"),
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			listener, err := service.Listen(address, insecure)
 			if err != nil {

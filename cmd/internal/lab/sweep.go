@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -12,15 +12,15 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// benchSweepFlags holds the flags of a sweep, which consists of runs at rising rates.
-type benchSweepFlags struct {
+// sweepFlags holds the flags of a sweep, which consists of runs at rising rates.
+type sweepFlags struct {
 	on     bool
 	growth float64
 	refine int
 	limit  time.Duration
 }
 
-func (f *benchSweepFlags) register(cmd *cobra.Command) {
+func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&f.on, "sweep", false, "find the knee: open loops of --duration each at rising rates, from --rate on "+
 		"(unless given, a tenth of what a closed loop reaches)")
@@ -29,7 +29,7 @@ func (f *benchSweepFlags) register(cmd *cobra.Command) {
 	flags.DurationVar(&f.limit, "p99-limit", 0, "sweep: a rate with a higher p99 is not held (ten times the first rate's unless given)")
 }
 
-func (f *benchSweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) error {
+func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) error {
 	s := bench.Sweep{Config: c, Growth: f.growth, Refine: f.refine, Limit: f.limit}
 	if s.Refine == 0 {
 		s.Refine = -1

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -26,23 +27,23 @@ func (f *benchKeys) register(cmd *cobra.Command) {
 	flags.Uint64Var(&f.seed, "seed", 1, "the same seed chooses the same operations and sizes")
 }
 
-const benchLoadHelp = `Write each key once, for 'kring bench run' to work on, and return when all are acknowledged. A refused write is tried again
+const loadHelp = `Write each key once, for 'kring bench run' to work on, and return when all are acknowledged. A refused write is tried again
 (--attempts); a load that ends without an error has written every key. The same --keys, --key-prefix, --value-size and --seed
 make the same keys and values. --first goes on where another load ended, or shares one among machines; --rate spares a
 cluster that has other users.`
 
-func newBenchLoad() *cobra.Command {
+func newLoad() *cobra.Command {
 	var (
-		target benchTarget
+		target targetFlags
 		keys   benchKeys
 		config bench.LoadConfig
 		quiet  bool
 	)
 	cmd := &cobra.Command{
-		Use: "load", Short: "Write the keys that runs work on", Long: benchLoadHelp,
+		Use: "load", Short: "Write the keys that runs work on", Long: loadHelp,
 		Example: `  kring bench load --keys 1000000 --value-size 1024
   kring bench load --first 1000000 --keys 500000 --rate 2000`,
-		Args: arguments(0, 0, "flags only"),
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if config.Sizes, err = bench.ParseSizes(keys.sizes); err != nil {

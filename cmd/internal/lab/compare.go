@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"bytes"
@@ -14,12 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-const benchCompareHelp = `Measure Kring beside etcd, Redis Cluster and NATS JetStream on this machine, in one run, and print the ratios.
+const compareHelp = `Measure Kring beside etcd, Redis Cluster and NATS JetStream on this machine, in one run, and print the ratios.
 
 In every round each system is started in a directory of its own, loaded, measured and stopped; the next round goes through them in
 the reverse order. Kring is measured through its Go client (kring), with two copies of each key (kring-two-copies) and through
@@ -35,7 +36,7 @@ Redis by SCAN, which has no order). --steps chooses some.
 The peers' servers and clients are not part of kring: 'make bench-peers' builds etcd, nats-server and ` + peerBinary + ` into
 bin/peers, and says what to install for Redis.`
 
-const benchCompareExamples = `  make bench-peers
+const compareExamples = `  make bench-peers
   kring bench compare --peers etcd,redis,nats
   kring bench compare --peers etcd --steps put-64 --rounds 5 --json c.json
   kring bench compare --peers etcd,redis,nats --markdown docs/benchmarks.md`
@@ -43,7 +44,7 @@ const benchCompareExamples = `  make bench-peers
 // peerBinary is the program that measures the peers. It contains their clients.
 const peerBinary = "kring-bench-peer"
 
-type benchCompareFlags struct {
+type compareFlags struct {
 	peers, steps   []string
 	dir, binaries  string
 	json, markdown string
@@ -51,11 +52,11 @@ type benchCompareFlags struct {
 	config         compare.Config
 }
 
-func newBenchCompare() *cobra.Command {
-	var f benchCompareFlags
+func newCompare() *cobra.Command {
+	var f compareFlags
 	cmd := &cobra.Command{
-		Use: "compare", Short: "Measure Kring beside etcd, Redis Cluster and NATS", Long: benchCompareHelp, Example: benchCompareExamples,
-		Args: arguments(0, 0, "flags only"),
+		Use: "compare", Short: "Measure Kring beside etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
+		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	flags := cmd.Flags()
@@ -77,7 +78,7 @@ func newBenchCompare() *cobra.Command {
 	return cmd
 }
 
-func (f *benchCompareFlags) run(cmd *cobra.Command) (err error) {
+func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 	if f.config.Systems, err = compare.Select(f.peers, f.steps); err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -99,11 +100,11 @@ func (f *benchCompareFlags) run(cmd *cobra.Command) (err error) {
 	})
 }
 
-func (f *benchCompareFlags) page() benchPage {
-	return benchPage{path: f.markdown, place: compare.Place}
+func (f *compareFlags) page() markdownPage {
+	return markdownPage{path: f.markdown, place: compare.Place}
 }
 
-func (f *benchCompareFlags) measure(ctx context.Context, cmd *cobra.Command) error {
+func (f *compareFlags) measure(ctx context.Context, cmd *cobra.Command) error {
 	text := cmd.OutOrStdout()
 	if !f.quiet {
 		f.config.Progress = func(line string) { fmt.Fprintln(text, line) }
@@ -116,7 +117,7 @@ func (f *benchCompareFlags) measure(ctx context.Context, cmd *cobra.Command) err
 }
 
 // given returns the flags that affect the figures, as they were given.
-func (f *benchCompareFlags) given(cmd *cobra.Command) string {
+func (f *compareFlags) given(cmd *cobra.Command) string {
 	var b strings.Builder
 	for _, name := range []string{"peers", "steps", "rounds", "duration", "warm-up", "keys", "value-size", "seed"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed || name == "peers" {
@@ -131,7 +132,7 @@ func (f *benchCompareFlags) given(cmd *cobra.Command) string {
 }
 
 // start starts the process that measures one system.
-func (f *benchCompareFlags) start(s compare.System) (compare.Turn, error) {
+func (f *compareFlags) start(s compare.System) (compare.Turn, error) {
 	if s.Peer != "" {
 		return compare.StartTurn(filepath.Join(f.binaries, peerBinary), "turn")
 	}
@@ -143,7 +144,7 @@ func (f *benchCompareFlags) start(s compare.System) (compare.Turn, error) {
 }
 
 // findPeers finds the program that measures the peers, and lets it check that their servers are installed.
-func (f *benchCompareFlags) findPeers(ctx context.Context) error {
+func (f *compareFlags) findPeers(ctx context.Context) error {
 	if len(f.peers) == 0 {
 		return nil
 	}
@@ -176,7 +177,7 @@ func (f *benchCompareFlags) findPeers(ctx context.Context) error {
 }
 
 // save writes the files that the flags request.
-func (f *benchCompareFlags) save(r *compare.Report, command string) error {
+func (f *compareFlags) save(r *compare.Report, command string) error {
 	var page, data bytes.Buffer
 	if err := errors.Join(r.WriteMarkdown(&page, command), r.WriteJSON(&data)); err != nil {
 		return err

@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"os"
@@ -43,7 +43,7 @@ func TestBenchCompareSaysWhatIsMissing(t *testing.T) {
 func TestUpdatePageKeepsTheRest(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
 	require.NoError(t, os.WriteFile(page, []byte("before\n"+compare.Place.Begin()+"\n"+compare.Place.End()+"\nafter\n"), 0o640))
-	require.NoError(t, benchPage{path: page, place: compare.Place}.update("tables"))
+	require.NoError(t, markdownPage{path: page, place: compare.Place}.update("tables"))
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	assert.Equal(t, "before\n"+compare.Place.Begin()+"\n\ntables\n\n"+compare.Place.End()+"\nafter\n", string(text))
@@ -55,7 +55,7 @@ func TestUpdatePageKeepsTheRest(t *testing.T) {
 // TestBenchCompareWritesBetweenItsLines checks that repeated runs change only the text between the command's own lines.
 func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 	dir := t.TempDir()
-	f := benchCompareFlags{markdown: filepath.Join(dir, "page.md"), json: filepath.Join(dir, "c.json")}
+	f := compareFlags{markdown: filepath.Join(dir, "page.md"), json: filepath.Join(dir, "c.json")}
 	require.NoError(t, os.WriteFile(f.markdown, []byte("before\n"+compare.Place.Begin()+"\nold\n"+compare.Place.End()+"\nafter\n"), 0o600))
 	for range 2 {
 		require.NoError(t, f.save(&compare.Report{Rounds: 7}, "kring bench compare --rounds 7"))
@@ -72,7 +72,7 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 
 // TestDocumentHasTheMarkers checks that docs/benchmarks.md has the lines between which the tables go.
 func TestDocumentHasTheMarkers(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "benchmarks.md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "benchmarks.md"))
 	require.NoError(t, err)
 	for _, place := range []tables.Place{compare.Place, suite.StandardPlace, suite.CostPlace} {
 		_, err = place.Update(string(text), "")

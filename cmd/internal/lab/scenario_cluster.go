@@ -1,4 +1,4 @@
-package main
+package lab
 
 import (
 	"bufio"
@@ -84,7 +84,7 @@ func startScenarioCluster(ctx context.Context, s *scenarios.Scenario, dir string
 			return nil, err
 		}
 	}
-	waiting, cancel := context.WithTimeout(ctx, readyWithin)
+	waiting, cancel := context.WithTimeout(ctx, measuredReady)
 	defer cancel()
 	return c, c.cluster.WaitHealthy(waiting)
 }

@@ -1,0 +1,92 @@
+// Package cli has the flags, defaults and checks that the commands of cmd/kring and of package lab share.
+package cli
+
+import (
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+)
+
+// DefaultAddr is the default address of the gateways that `kring dev` and `kring gateway` start.
+const DefaultAddr = "http://127.0.0.1:8080"
+
+// CoordinatorListen is the default gRPC address of a coordinator.
+const CoordinatorListen = "127.0.0.1:7100"
+
+// Arguments returns a check that rejects a wrong number of arguments with a usage error.
+func Arguments(least, most int, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) >= least && len(args) <= most {
+			return nil
+		}
+		if most == 0 && cmd.HasAvailableSubCommands() {
+			return UnknownCommand(cmd, args[0])
+		}
+		got := strconv.Itoa(len(args))
+		if len(args) == 0 {
+			got = "none"
+		}
+		return exit.Usagef("takes %s, got %s: %s", what, got, cmd.UseLine())
+	}
+}
+
+// otherNames maps the names of commands in other stores to those of kring.
+var otherNames = map[string]string{
+	"set": "put", "store": "put", "write": "put", "rm": "del", "unset": "del", "erase": "del", "read": "get", "cat": "get", "fetch": "get",
+	"expire": "touch", "persist": "touch",
+	"inc": "incr", "scan": "ls", "dir": "ls", "find": "ls", "increment": "incr", "nodes": "members", "health": "status", "info": "status", "up": "dev", "server": "dev",
+}
+
+// UnknownCommand returns the error for a name that no subcommand of cmd has. The error says what to write instead.
+func UnknownCommand(cmd *cobra.Command, name string) error {
+	if cmd.HasParent() {
+		return exit.Usagef("unknown command %q for %s%s", name, cmd.CommandPath(), Suggestions(cmd, name))
+	}
+	lower := strings.ToLower(name)
+	if other, ok := otherNames[lower]; ok {
+		return exit.Usagef("unknown command %q: use kring %s", name, other)
+	}
+	return exit.Usagef("unknown command %q%s", name, Suggestions(cmd, name))
+}
+
+// Suggestions names the subcommands of cmd that are similar to name.
+func Suggestions(cmd *cobra.Command, name string) string {
+	var names []string
+	for _, c := range cmd.Commands() {
+		if c.IsAvailableCommand() {
+			names = append(names, c.Name())
+		}
+	}
+	return config.DidYouMean(config.Similar(name, names))
+}
+
+// SecretFlags registers the flags for gateways with HTTPS and tokens. Most users set the variables instead, so the help
+// of each command leaves the flags out.
+func SecretFlags(cmd *cobra.Command, ca, tokenFile *string) {
+	cmd.Flags().StringVar(ca, "ca", "", "ca.pem of a cluster with HTTPS")
+	cmd.Flags().StringVar(tokenFile, "token-file", "", "file with a token")
+	for _, name := range []string{"ca", "token-file"} {
+		cmd.Flags().Lookup(name).Hidden = true
+	}
+}
+
+// OutputFlag registers -o.
+func OutputFlag(cmd *cobra.Command, format *string) {
+	cmd.Flags().StringVarP(format, "output", "o", output.Table, "output format: table or json")
+}
+
+// IsTerminal reports whether stream is a terminal.
+func IsTerminal(stream any) bool {
+	file, ok := stream.(*os.File)
+	if !ok || file == nil {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0 && file.Name() != os.DevNull
+}
