@@ -17,6 +17,7 @@
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
 #   make test-containers    the image and the compose file    make test-kubernetes  the manifests, on a real Kubernetes
+#   make test-clients    clients in Go and TypeScript, generated from /openapi.json; needs npm
 #   make clean   remove what was built (tools stay; clean-tools removes those)
 
 GO      ?= go
@@ -39,7 +40,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-containers test-kubernetes tidy tidy-check clean clean-tools tools
+.PHONY: run build test sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev
@@ -57,6 +58,10 @@ test:
 	$(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
 	cd $(PEERS) && $(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
 	$(SIM) -timeout $(TEST_TIMEOUT) -seeds 20000 -first 1000000
+
+# No part of .ci/run, because it needs npm.
+test-clients: build
+	gateway/testdata/clients/check $(BIN)/kring
 
 sim:
 	$(SIM) -timeout 0 -seeds $(SEEDS) -first $(FIRST)

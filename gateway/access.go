@@ -28,7 +28,7 @@ const (
 func needOf(method, path string) need {
 	reads := method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 	switch {
-	case path == "/livez", path == "/readyz", reads && (path == "/" || strings.HasPrefix(path, dashboardPath)):
+	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboardPath)):
 		return needsNothing
 	case path == api.KeysPath, path == api.BatchPath, strings.HasPrefix(path, keyPrefix), strings.HasPrefix(path, keyBase64Prefix):
 		return needsKeys

@@ -54,10 +54,8 @@ func TestDocumentedExamples(t *testing.T) {
 	require.Equal(t, string(page), string(got), "run go test ./gateway -run Documented -update, and read the difference")
 }
 
-// TestEveryCodeIsDocumented checks that the page has an anchor for each error code.
-func TestEveryCodeIsDocumented(t *testing.T) {
-	page, err := os.ReadFile(docsPath)
-	require.NoError(t, err)
+// errorCodes returns the codes that the gateway can send.
+func errorCodes() []string {
 	codes := []string{
 		"no_route", "method_not_allowed", "slow_body", "slow_header", "incomplete_body", "range_not_satisfiable", "cross_origin",
 		"misdirected", "header_too_large", "not_implemented",
@@ -67,7 +65,14 @@ func TestEveryCodeIsDocumented(t *testing.T) {
 			codes = append(codes, kverr.Name(kverr.Code(number)))
 		}
 	}
-	for _, code := range codes {
+	return codes
+}
+
+// TestEveryCodeIsDocumented checks that the page has an anchor for each error code.
+func TestEveryCodeIsDocumented(t *testing.T) {
+	page, err := os.ReadFile(docsPath)
+	require.NoError(t, err)
+	for _, code := range errorCodes() {
 		require.True(t, bytes.Contains(page, []byte(`<a id="error-`+code+`"></a>`)), code)
 	}
 }

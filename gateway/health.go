@@ -102,6 +102,7 @@ func (g *Gateway) getIndex(x *exchange, r *http.Request) error {
 			"GET, HEAD /livez",
 			"GET, HEAD /readyz",
 			"GET, HEAD /metrics",
+			"GET, HEAD /openapi.json",
 		},
 	})
 }

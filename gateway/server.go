@@ -49,6 +49,7 @@ func (g *Gateway) routes() *chi.Mux {
 	get("/metrics", promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{
 		Registry: g.registry, MaxRequestsInFlight: 4, Timeout: 10 * time.Second,
 	}).ServeHTTP)
+	get(openAPIPath, g.handle(getOpenAPI))
 	get("/", g.handle(g.getIndex))
 	get(dashboardPath+"{file}", g.handle(g.getDashboardFile))
 	if g.config.Debug != nil {
