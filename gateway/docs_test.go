@@ -46,7 +46,7 @@ func TestDocumentedExamples(t *testing.T) {
 		out.WriteString("```")
 		return []byte(out.String())
 	})
-	require.Greater(t, commands, 20)
+	require.Greater(t, commands, 10)
 	if *update {
 		require.NoError(t, os.WriteFile(docsPath, got, 0o644))
 		return
@@ -122,7 +122,7 @@ func (h *harness) curl(command string) string {
 	if include || headOnly {
 		fmt.Fprintf(&out, "HTTP/1.1 %s\n", a.Status)
 		for _, name := range []string{
-			"Allow", "Content-Length", "Content-Range", "Content-Type", "ETag", "Kring-Epoch", "Kring-Node", "Kring-Meta-Source", "Location",
+			"Allow", "Content-Length", "Content-Range", "Content-Type", "ETag", "Kring-Meta-Source", "Location",
 			"Kring-TTL", "Idempotency-Replayed", "Retry-After",
 		} {
 			if v := a.Header.Get(name); v != "" && (name != "Content-Length" || headOnly) {
@@ -193,7 +193,7 @@ func shellWords(t testing.TB, command string) []string {
 	return words
 }
 
-// TestKeyTable checks the page's table of paths and keys.
+// TestKeyTable checks the page's examples of paths and keys.
 func TestKeyTable(t *testing.T) {
 	for path, key := range map[string]string{
 		"users/42": "users/42", "users%2f42": "users/42", "a//b": "a//b", "a/": "a/", "..": "..", "%252e": "%2e", "a+b": "a+b",

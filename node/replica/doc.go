@@ -48,35 +48,7 @@
 // without leases and requests a new epoch for itself. Leave does this for a whole node. It also requests that the node
 // leaves the in-sync sets in which it is a backup.
 //
-// # Rules kept here (numbers of docs/replication.md)
+// # Rules
 //
-//	1      a removal counts once it is decided: until then, commits wait for the member (advanceCommit)
-//	2      an addition counts from its request on (ask), for commits, leases and barriers
-//	4, 24  epochs are compared on every request and message; a stale request is answered with the newer configuration
-//	5      lower epochs are refused; a promise is durable before its ack (canAck)
-//	6      a restarted primary stays closed until a higher epoch arrives (partition.restarted); a primary sends,
-//	       commits and requests nothing in an epoch before its promise is durable (canAck)
-//	7      an epoch opens with a no-op that is durable on the whole in-sync set (openIfReady), unless it directly
-//	       follows an epoch of the same open primary
-//	8      entries keep their original epoch; a log is truncated at the first mismatch, never below the commit point
-//	       (receiveAppend)
-//	9      members are (node, store ID) (ring.Replica everywhere)
-//	10     a joiner is added when it has everything committed, or the whole log of an opening primary (caughtUp); only
-//	       a joiner switches to a snapshot, never below what it has acked, and it acks the switch once that is durable
-//	       (flipIfReady)
-//	11     Read checks the lease after the caller has read and before it answers; a read from before the partition
-//	       opened is refused (Read.ReadAt)
-//	12, 13 a promoted replica waits until the grants that it gave have ended, a restarted one until those that it may
-//	       have given have ended (grantUntil); after a release no grant is in use (takesReleased)
-//	14     a lease needs every in-sync member (leaseHolds)
-//	15     a beacon extends leases only for the partitions and epochs that it listed, as the sender remembers them
-//	       (receiveBeaconAck)
-//	17     answers show committed state: a failed condition waits for the entry that it depends on, and for the lease
-//	       (answerWithoutLogging)
-//	18     retries under one request ID execute once: a logged request gets its first answer again; a retry is not
-//	       executed if an earlier attempt may be forgotten or a later one has arrived (ids.go)
-//	19     a key has expired once the log says so, whatever the clocks say (expiry.go); keys expire by the caller's
-//	       clock, not by hybrid time, which only orders entries and never falls along a log (append)
-//	27     a restarted replica asks where the in-sync logs end before it begins an epoch as its primary (log_end.go)
-//	28     a transaction is one entry, judged against one moment of the log (transaction.go)
+// Comments name rules by number. README.md lists them with their code and tests, and has six transcripts of the protocol.
 package replica
