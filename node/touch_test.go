@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -62,6 +63,12 @@ func TestTouch(t *testing.T) {
 	require.NoError(t, err)
 	_, err = cl.Touch(ctx, key, time.Hour)
 	require.ErrorIs(t, err, client.ErrNotFound, "an expired key does not return")
+
+	full := client.Attributes{ContentType: strings.Repeat("t", entry.MaxAttributeBytes-2)}
+	_, err = cl.Put(ctx, key, nil, client.WithAttributes(full))
+	require.NoError(t, err)
+	_, err = cl.Touch(ctx, key, time.Hour)
+	require.ErrorContains(t, err, "no room for an expiry")
 }
 
 // TestTouchLosesNoIncrement fails if a touch logs a value that is not the newest.
