@@ -31,6 +31,8 @@ func TestTouchAndDelPrefix(t *testing.T) {
 	run(exit.PreconditionFailed, "touch a/1 1h --if-version 999")
 	run(exit.OK, "touch a/1 none")
 
+	require.Contains(t, run(exit.Usage, "touch a/1"), "TTL is missing")
+
 	// These variables are meant for put and import.
 	t.Setenv("KRING_TTL", "1h")
 	t.Setenv("KRING_PREFIX", "a/")

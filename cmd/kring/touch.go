@@ -57,6 +57,9 @@ func newTTLOf(argument string) (ttl time.Duration, effect string, err error) {
 	if strings.EqualFold(argument, api.NoTTL) {
 		return 0, "never expires", nil
 	}
+	if argument == "" {
+		return 0, "", exit.Usagef("TTL is missing: give a duration such as 30m, or none to keep the key permanently")
+	}
 	if ttl, err = parse.Duration(argument); err != nil || ttl < time.Millisecond {
 		return 0, "", exit.Usagef("TTL %q: give 1ms or more, such as 30m, or none to keep the key permanently", argument)
 	}
