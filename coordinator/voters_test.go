@@ -34,7 +34,7 @@ func seen(ids ...string) map[string]gossip.Member {
 	return out
 }
 
-func TestSettle(t *testing.T) {
+func TestNextVoterStep(t *testing.T) {
 	three := []raft.Server{voter("c1"), voter("c2"), voter("c3")}
 	four := append(three[:3:3], nonvoter("c4"))
 	all := seen("c1", "c2", "c3", "c4")
