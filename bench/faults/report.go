@@ -10,8 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
+
+	"github.com/kringdb/kring/internal/table"
 )
 
 // Fault is a fault of the run with its results. Times count from the start of the run.
@@ -160,7 +161,7 @@ func (r *runner) settleCopies(ctx context.Context) (unequal []string, equal int,
 
 // Text writes the report as readable text.
 func (r *Report) Text(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	t := table.Columns(w)
 	fmt.Fprintf(t, "seed %d, %s, %v\n", r.Seed, r.Began.UTC().Format(time.RFC3339), r.Took.Round(time.Second))
 	fmt.Fprintf(t, "%d faults, %d effective, of %d kinds; %d writes acknowledged, %d of unknown outcome\n",
 		len(r.Faults), r.Effective, r.EffectiveKinds, r.Counts.Acknowledged(), r.Counts.Unknown())

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/peers/internal/etcd"
 	"github.com/kringdb/kring/bench/peers/internal/nats"
 	"github.com/kringdb/kring/bench/peers/internal/redis"
@@ -37,7 +37,7 @@ func command() *cobra.Command {
 	turn := &cobra.Command{
 		Use: "turn", Short: "Start, load, measure and stop one system, as standard input says", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return compare.Serve(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), open)
+			return experiment.Serve(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), open)
 		},
 	}
 	var binaries string
@@ -50,13 +50,13 @@ func command() *cobra.Command {
 	return root
 }
 
-func open(ctx context.Context, s compare.Setup) (*compare.Running, error) {
+func open(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
 	switch s.System {
-	case compare.Etcd:
+	case experiment.Etcd:
 		return etcd.Open(ctx, s)
-	case compare.Redis, compare.RedisDefaults:
+	case experiment.Redis, experiment.RedisDefaults:
 		return redis.Open(ctx, s)
-	case compare.NATS, compare.NATSDefaults:
+	case experiment.NATS, experiment.NATSDefaults:
 		return nats.Open(ctx, s)
 	}
 	return nil, fmt.Errorf("there is no peer %q", s.System)
@@ -72,11 +72,11 @@ func present(binaries string, peers []string) error {
 	}
 	for _, p := range peers {
 		switch p {
-		case compare.Etcd:
+		case experiment.Etcd:
 			built("etcd")
-		case compare.NATS:
+		case experiment.NATS:
 			built("nats-server")
-		case compare.Redis:
+		case experiment.Redis:
 			for _, name := range []string{redis.Server, redis.Interpreter} {
 				if _, err := exec.LookPath(name); err != nil {
 					missing = append(missing, fmt.Errorf("%s is not in PATH: install it (Debian: apt-get install redis-server; "+

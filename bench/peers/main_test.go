@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -31,7 +31,7 @@ func binaries(t *testing.T) string {
 
 func TestPresentSaysHowToGetWhatIsMissing(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	err := present(t.TempDir(), compare.Peers())
+	err := present(t.TempDir(), experiment.Peers())
 	for _, want := range []string{"etcd is not in", "nats-server is not in", "make bench-peers", "redis-server is not in PATH", "apt-get install redis-server"} {
 		require.ErrorContains(t, err, want)
 	}
@@ -40,10 +40,10 @@ func TestPresentSaysHowToGetWhatIsMissing(t *testing.T) {
 
 func TestPeersAreStores(t *testing.T) {
 	dir := filepath.Join(binaries(t), "peers")
-	require.NoError(t, present(dir, compare.Peers()))
-	for _, system := range []string{compare.Etcd, compare.Redis, compare.RedisDefaults, compare.NATS, compare.NATSDefaults} {
+	require.NoError(t, present(dir, experiment.Peers()))
+	for _, system := range []string{experiment.Etcd, experiment.Redis, experiment.RedisDefaults, experiment.NATS, experiment.NATSDefaults} {
 		t.Run(system, func(t *testing.T) {
-			running, err := open(t.Context(), compare.Setup{System: system, Dir: t.TempDir(), Binaries: dir})
+			running, err := open(t.Context(), experiment.Setup{System: system, Dir: t.TempDir(), Binaries: dir})
 			require.NoError(t, err)
 			defer func() {
 				require.NoError(t, running.Target.Close())
@@ -60,7 +60,7 @@ func TestPeersAreStores(t *testing.T) {
 			}
 			assert.GreaterOrEqual(t, len(running.Processes), running.Info.Guarantee.Copies)
 			assert.NotEmpty(t, running.Info.Version)
-			_, err = compare.Differences(compare.Side{Guarantee: running.Info.Guarantee}, compare.Side{Guarantee: running.Info.Guarantee}, compare.Writing)
+			_, err = experiment.Differences(experiment.Side{Guarantee: running.Info.Guarantee}, experiment.Side{Guarantee: running.Info.Guarantee}, experiment.Writing)
 			assert.NoError(t, err, "it states its guarantee")
 		})
 	}
@@ -70,7 +70,7 @@ func TestPeersAreStores(t *testing.T) {
 func TestCompare(t *testing.T) {
 	dir := binaries(t)
 	file, page := filepath.Join(t.TempDir(), "compare.json"), filepath.Join(t.TempDir(), "page.md")
-	require.NoError(t, os.WriteFile(page, []byte("# Before\n"+compare.Place.Begin()+"\n"+compare.Place.End()+"\nafter\n"), 0o600))
+	require.NoError(t, os.WriteFile(page, []byte("# Before\n"+experiment.ComparePlace.Begin()+"\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o600))
 	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "kring"), "bench", "compare", "--rounds", "2", "--duration", "300ms",
 		"--warm-up", "100ms", "--keys", "500", "--markdown", page, "--json", file)
 	cmd.WaitDelay = time.Minute
@@ -79,9 +79,9 @@ func TestCompare(t *testing.T) {
 	require.NoError(t, cmd.Run(), "%s", &errs)
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
-	var r compare.Report
+	var r experiment.Compare
 	require.NoError(t, json.Unmarshal(text, &r))
-	systems, err := compare.Select(compare.Peers(), nil)
+	systems, err := experiment.Select(experiment.Peers(), nil)
 	require.NoError(t, err)
 	require.Len(t, r.Systems, len(systems))
 	for _, s := range r.Systems {
@@ -96,7 +96,7 @@ func TestCompare(t *testing.T) {
 		}
 	}
 	for _, c := range r.Comparisons {
-		if c.Against == compare.Redis && c.Of == compare.Kring {
+		if c.Against == experiment.Redis && c.Of == experiment.Kring {
 			assert.NotEmpty(t, c.Unequal, "%s: two copies against three", c.Title)
 		}
 	}

@@ -7,12 +7,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/bench/report"
+	"github.com/kringdb/kring/internal/table"
 )
 
 // Report is the result of a scenario.
@@ -265,12 +265,11 @@ func (s Step) row() []string {
 
 // Text prints the steps and the checks of the scenario. It does not print the details of Result.
 func (p *Report) Text(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "\n%s\n", strings.Join(stepHeader, "\t"))
+	t := table.Table{Header: stepHeader}
 	for _, s := range p.Steps {
-		fmt.Fprintf(t, "%s\n", strings.Join(s.row(), "\t"))
+		t.Rows = append(t.Rows, s.row())
 	}
-	if err := t.Flush(); err != nil {
+	if _, err := io.WriteString(w, "\n"+t.Text()); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
 	verdict, _ := p.linearizable()

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/bench/experiment"
 )
 
 // benchmark runs kring bench with processes. It checks that the command leaves nothing in its data directory.
@@ -52,7 +52,7 @@ func readJSON(t *testing.T, path string, into any) {
 // TestBenchStandard runs the whole standard set briefly on a cluster of processes.
 func TestBenchStandard(t *testing.T) {
 	skipIfShort(t)
-	page, figures := pageFor(t, suite.StandardPlace.Begin(), suite.StandardPlace.End()), filepath.Join(t.TempDir(), "standard.json")
+	page, figures := pageFor(t, experiment.StandardPlace.Begin(), experiment.StandardPlace.End()), filepath.Join(t.TempDir(), "standard.json")
 	out := benchmark(t, "standard", "--quick", "--seed", "3", "--markdown", page, "--json", figures)
 	assert.Contains(t, out, "bare handler")
 	text, err := os.ReadFile(page)
@@ -65,21 +65,21 @@ func TestBenchStandard(t *testing.T) {
 	}
 	assert.NotContains(t, string(text), "old\n")
 
-	var r suite.Standard
+	var r experiment.Standard
 	readJSON(t, figures, &r)
-	require.Len(t, r.Steps, len(suite.StandardSteps()))
+	require.Len(t, r.Steps, len(experiment.StandardSteps()))
 	assert.Positive(t, r.REST.Median)
 	for _, s := range r.Steps {
 		require.Len(t, s.Figures, 1, s.Name)
 		f := s.Figures[0]
 		assert.Zero(t, f.Failed, s.Name)
 		assert.Positive(t, f.P99, s.Name)
-		assert.Greater(t, f.Memory[suite.Node], uint64(3<<20), "%s: three processes", s.Name)
-		assert.Positive(t, f.Memory[suite.Coordinator], s.Name)
-		assert.Positive(t, f.Memory[suite.Gateway], s.Name)
+		assert.Greater(t, f.Memory[experiment.Node], uint64(3<<20), "%s: three processes", s.Name)
+		assert.Positive(t, f.Memory[experiment.Coordinator], s.Name)
+		assert.Positive(t, f.Memory[experiment.Gateway], s.Name)
 		if s.Name == "put-256" {
 			assert.Greater(t, f.Disk, 3.0, "three copies of each byte")
-			assert.Positive(t, f.CPU[suite.Node])
+			assert.Positive(t, f.CPU[experiment.Node])
 		}
 	}
 }
@@ -88,22 +88,22 @@ func TestBenchStandard(t *testing.T) {
 // page.
 func TestBenchCost(t *testing.T) {
 	skipIfShort(t)
-	place, dir := suite.CostPlace, t.TempDir()
+	place, dir := experiment.CostPlace, t.TempDir()
 	page, figures, plots, again := pageFor(t, place.Begin(), place.End()), filepath.Join(dir, "c.json"), filepath.Join(dir, "c.html"), filepath.Join(dir, "a.html")
 	out := benchmark(t, "cost", "--quick", "--keys", "30", "--nodes", "4", "--value-sizes", "1048576", "--key-counts", "500", "--rate", "50",
 		"--duration", "300ms", "--markdown", page, "--json", figures, "--html", plots)
 	for _, want := range []string{"point 1 of 3, after ", "point 3 of 3, after ", "4 nodes, values of 128 B, 30 keys", "3 nodes, values of 1 MiB, 30 keys", "500 keys"} {
 		assert.Contains(t, out, want)
 	}
-	var r suite.Cost
+	var r experiment.Cost
 	readJSON(t, figures, &r)
 	require.Len(t, r.Points, 3)
 	cpu := 0.0
 	for _, p := range r.Points {
 		for _, s := range p.Steps {
 			assert.Zero(t, s.Figures.Failed, "%+v %s", p.Point, s.Workload)
-			assert.Greater(t, s.Figures.Memory[suite.Node], uint64(3<<20), "three processes and more")
-			cpu += s.Figures.CPU[suite.Node]
+			assert.Greater(t, s.Figures.Memory[experiment.Node], uint64(3<<20), "three processes and more")
+			cpu += s.Figures.CPU[experiment.Node]
 		}
 	}
 	assert.Positive(t, cpu)

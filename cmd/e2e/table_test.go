@@ -7,10 +7,11 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"text/tabwriter"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/table"
 )
 
 // figures is a table with a line for each measure and a column for each step.
@@ -57,27 +58,15 @@ func measured(what, format string, args ...any) measure {
 }
 
 func (f *figures) text() string {
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 3, ' ', 0)
-	line := func(cells []string) { _, _ = fmt.Fprintln(w, strings.Join(cells, "\t")) } // writes to memory cannot fail
-	line(append([]string{""}, f.columns...))
-	for _, row := range f.rows {
-		line(row)
-	}
-	_ = w.Flush()
-	return f.title + "\n" + strings.Join(f.conditions, "; ") + "\n\n" + b.String()
+	return f.title + "\n" + strings.Join(f.conditions, "; ") + "\n\n" + f.table().Text()
+}
+
+func (f *figures) table() table.Table {
+	return table.Table{Header: append([]string{""}, f.columns...), Rows: f.rows}
 }
 
 func (f *figures) markdown() string {
-	var b strings.Builder
-	line := func(cells []string) { b.WriteString("| " + strings.Join(cells, " | ") + " |\n") }
-	b.WriteString("## " + f.title + "\n\n" + f.began.UTC().Format(time.RFC3339) + ": " + strings.Join(f.conditions, "; ") + ".\n\n")
-	line(append([]string{""}, f.columns...))
-	b.WriteString(strings.Repeat("|---", len(f.columns)+1) + "|\n")
-	for _, row := range f.rows {
-		line(row)
-	}
-	return b.String()
+	return "## " + f.title + "\n\n" + f.began.UTC().Format(time.RFC3339) + ": " + strings.Join(f.conditions, "; ") + ".\n\n" + f.table().Markdown()
 }
 
 // show logs the figures and saves them as Markdown in the directory for reports. It also shows the measurements of a

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/freeport"
@@ -89,8 +89,8 @@ const measuredCopies = 3
 
 // measuredClusters returns a function that starts the suite's clusters. Each cluster has a directory of its own below dir,
 // which is removed when the cluster has stopped.
-func measuredClusters(dir string) suite.Start {
-	return func(ctx context.Context, s suite.Spec) (c *suite.Cluster, err error) {
+func measuredClusters(dir string) experiment.Start {
+	return func(ctx context.Context, s experiment.Spec) (c *experiment.Cluster, err error) {
 		below, err := os.MkdirTemp(dir, strconv.Itoa(s.Nodes)+"-nodes-")
 		if err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func measuredClusters(dir string) suite.Start {
 			return nil, err
 		}
 		closers = append(closers, processes.Close)
-		c = &suite.Cluster{Processes: runningMembers(processes), Roles: map[string]string{}}
+		c = &experiment.Cluster{Processes: runningMembers(processes), Roles: map[string]string{}}
 		for _, m := range processes.Topology().Members {
 			c.Roles[m.ID] = string(m.Role)
 		}

@@ -3,21 +3,18 @@ package lab
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/service"
 )
 
 const compareHelp = `Measure Kring beside etcd, Redis Cluster and NATS JetStream on this machine, in one run, and print the ratios.
@@ -45,41 +42,31 @@ const compareExamples = `  make bench-peers
 const peerBinary = "kring-bench-peer"
 
 type compareFlags struct {
-	peers, steps   []string
-	dir, binaries  string
-	json, markdown string
-	quiet          bool
-	config         compare.Config
+	experimentFlags
+	peers, steps []string
+	binaries     string
+	config       experiment.CompareConfig
 }
 
 func newCompare() *cobra.Command {
-	var f compareFlags
+	f := compareFlags{experimentFlags: experimentFlags{place: experiment.ComparePlace, command: compareGiven}}
 	cmd := &cobra.Command{
 		Use: "compare", Short: "Measure Kring beside etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
 		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
+	f.register(cmd, &f.config.Data)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&f.peers, "peers", compare.Peers(), "to measure beside Kring: some of "+strings.Join(compare.Peers(), ", ")+"; '' for none")
-	flags.StringSliceVar(&f.steps, "steps", nil, "some of "+strings.Join(compare.StepNames(), ", ")+" (all)")
+	flags.StringSliceVar(&f.peers, "peers", experiment.Peers(), "to measure beside Kring: some of "+strings.Join(experiment.Peers(), ", ")+"; '' for none")
+	flags.StringSliceVar(&f.steps, "steps", nil, "some of "+strings.Join(experiment.StepNames(), ", ")+" (all)")
 	flags.IntVar(&f.config.Rounds, "rounds", 3, "times that each system is measured")
-	flags.DurationVar(&f.config.Duration, "duration", 5*time.Second, "of each step")
-	flags.DurationVar(&f.config.WarmUp, "warm-up", time.Second, "before each step")
-	flags.Uint64Var(&f.config.Keys, "keys", 100_000, "number of keys")
-	flags.IntVar(&f.config.ValueSize, "value-size", 128, "bytes of a value")
-	config.Sizes(flags, "value-size")
 	config.MayBeEmpty(flags, "peers")
-	flags.Uint64Var(&f.config.Seed, "seed", 1, "the same seed chooses the same operations")
-	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (the system's temporary one)")
 	flags.StringVar(&f.binaries, "binaries", "", "directory of "+peerBinary+", etcd and nats-server (peers or bin/peers, beside kring or here)")
-	flags.StringVar(&f.json, "json", "", "also write all figures to this file")
-	flags.StringVar(&f.markdown, "markdown", "", f.page().usage())
-	flags.BoolVar(&f.quiet, "quiet", false, "print the tables only")
 	return cmd
 }
 
 func (f *compareFlags) run(cmd *cobra.Command) (err error) {
-	if f.config.Systems, err = compare.Select(f.peers, f.steps); err != nil {
+	if f.config.Systems, err = experiment.Select(f.peers, f.steps); err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	if err := f.findPeers(cmd.Context()); err != nil {
@@ -89,35 +76,18 @@ func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	if err := errors.Join(f.page().check(), checkWritable("json", f.json)); err != nil {
-		return err
-	}
-	ctx, stop := service.UntilSignal(cmd.Context())
-	defer stop()
-	return inScratch(ctx, f.dir, "kring-compare-", func(dir string) error {
-		f.config.Dir = dir
-		return f.measure(ctx, cmd)
+	return f.inScratch(cmd, "kring-compare-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Dir, f.config.Progress = dir, f.progress(cmd.OutOrStdout())
+		r, err := experiment.RunCompare(ctx, f.config)
+		if err != nil {
+			return nil, err
+		}
+		return r, nil
 	})
 }
 
-func (f *compareFlags) page() markdownPage {
-	return markdownPage{path: f.markdown, place: compare.Place}
-}
-
-func (f *compareFlags) measure(ctx context.Context, cmd *cobra.Command) error {
-	text := cmd.OutOrStdout()
-	if !f.quiet {
-		f.config.Progress = func(line string) { fmt.Fprintln(text, line) }
-	}
-	report, err := compare.Run(ctx, f.config)
-	if err != nil {
-		return err
-	}
-	return errors.Join(report.WriteText(text), f.save(report, cmd.CommandPath()+f.given(cmd)))
-}
-
-// given returns the flags that affect the figures, as they were given.
-func (f *compareFlags) given(cmd *cobra.Command) string {
+// compareGiven returns the command with the flags that affect the figures, as they were given.
+func compareGiven(cmd *cobra.Command) string {
 	var b strings.Builder
 	for _, name := range []string{"peers", "steps", "rounds", "duration", "warm-up", "keys", "value-size", "seed"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed || name == "peers" {
@@ -128,19 +98,19 @@ func (f *compareFlags) given(cmd *cobra.Command) string {
 			fmt.Fprintf(&b, " --%s %s", name, value)
 		}
 	}
-	return b.String()
+	return cmd.CommandPath() + b.String()
 }
 
 // start starts the process that measures one system.
-func (f *compareFlags) start(s compare.System) (compare.Turn, error) {
+func (f *compareFlags) start(s experiment.System) (experiment.Turn, error) {
 	if s.Peer != "" {
-		return compare.StartTurn(filepath.Join(f.binaries, peerBinary), "turn")
+		return experiment.StartTurn(filepath.Join(f.binaries, peerBinary), "turn")
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	return compare.StartTurn(self, "bench", compareTurn)
+	return experiment.StartTurn(self, "bench", compareTurn)
 }
 
 // findPeers finds the program that measures the peers, and lets it check that their servers are installed.
@@ -174,17 +144,4 @@ func (f *compareFlags) findPeers(ctx context.Context) error {
 	}
 	return fmt.Errorf("there is no %s in %s: run `make bench-peers`, or leave the peers out with --peers ''",
 		peerBinary, strings.Join(candidates, ", "))
-}
-
-// save writes the files that the flags request.
-func (f *compareFlags) save(r *compare.Report, command string) error {
-	var page, data bytes.Buffer
-	if err := errors.Join(r.WriteMarkdown(&page, command), r.WriteJSON(&data)); err != nil {
-		return err
-	}
-	var failures []error
-	if f.json != "" {
-		failures = append(failures, os.WriteFile(f.json, data.Bytes(), 0o600))
-	}
-	return errors.Join(append(failures, f.page().update(page.String()))...)
 }

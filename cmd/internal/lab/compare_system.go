@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -24,7 +24,7 @@ func newCompareTurn() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := service.UntilSignal(cmd.Context())
 			defer stop()
-			return compare.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), func(ctx context.Context, s compare.Setup) (*compare.Running, error) {
+			return experiment.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), func(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
 				return openCompared(ctx, s, cmd.Root().Version)
 			})
 		},
@@ -32,11 +32,11 @@ func newCompareTurn() *cobra.Command {
 }
 
 // openCompared starts one of Kring's own systems.
-func openCompared(ctx context.Context, s compare.Setup, version string) (*compare.Running, error) {
+func openCompared(ctx context.Context, s experiment.Setup, version string) (*experiment.Running, error) {
 	switch s.System {
-	case compare.Kring, compare.KringTwo, compare.KringREST:
+	case experiment.Kring, experiment.KringTwo, experiment.KringREST:
 		return openComparedCluster(ctx, s, version)
-	case compare.Handler:
+	case experiment.Handler:
 		return openComparedHandler(ctx, s)
 	}
 	return nil, fmt.Errorf("there is no system %q", s.System)
@@ -44,9 +44,9 @@ func openCompared(ctx context.Context, s compare.Setup, version string) (*compar
 
 const comparedNodes = 3
 
-func openComparedCluster(ctx context.Context, s compare.Setup, version string) (running *compare.Running, err error) {
+func openComparedCluster(ctx context.Context, s experiment.Setup, version string) (running *experiment.Running, err error) {
 	copies := 3
-	if s.System == compare.KringTwo {
+	if s.System == experiment.KringTwo {
 		copies = 2
 	}
 	c, err := startMeasured(ctx, s.Dir, comparedNodes, copies)
@@ -58,13 +58,13 @@ func openComparedCluster(ctx context.Context, s compare.Setup, version string) (
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	running = &compare.Running{Close: c.Close, Info: compare.Info{
+	running = &experiment.Running{Close: c.Close, Info: experiment.Info{
 		Title: "Kring", Version: version, Servers: "3 nodes and 1 coordinator, with a gateway",
-		Guarantee: compare.Guarantee{
-			Copies: copies, Acknowledged: copies, Synced: copies, Sync: "every in-sync copy before the answer", Reads: compare.Linearizable,
+		Guarantee: experiment.Guarantee{
+			Copies: copies, Acknowledged: copies, Synced: copies, Sync: "every in-sync copy before the answer", Reads: experiment.Linearizable,
 		},
 	}}
-	if s.System == compare.KringREST {
+	if s.System == experiment.KringREST {
 		running.Info.Client = "HTTP/1.1, 64 connections (fasthttp)"
 		running.Target, err = openMeasuredREST(c.Topology())
 	} else {
@@ -85,7 +85,7 @@ func withoutGateway(ctx context.Context, c *local.Cluster) (bench.Target, error)
 }
 
 // openComparedHandler starts the bare handler in a process of its own.
-func openComparedHandler(ctx context.Context, s compare.Setup) (*compare.Running, error) {
+func openComparedHandler(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
 	p, url, err := startBareHandler(ctx, s.Dir, s.ValueSize)
 	if err != nil {
 		return nil, err
@@ -95,12 +95,12 @@ func openComparedHandler(ctx context.Context, s compare.Setup) (*compare.Running
 	if err != nil {
 		return nil, errors.Join(err, end())
 	}
-	return &compare.Running{
+	return &experiment.Running{
 		Target: target, Close: end, Unverified: true,
 		Processes: map[string]bench.ProcessRef{s.System: {Pid: p.Pid()}},
-		Info: compare.Info{
+		Info: experiment.Info{
 			Title: "net/http and chi", Servers: "1 process that answers with one value from memory",
-			Client: "HTTP/1.1, 64 connections (fasthttp)", Guarantee: compare.Guarantee{Sync: "none", Reads: compare.NoStore},
+			Client: "HTTP/1.1, 64 connections (fasthttp)", Guarantee: experiment.Guarantee{Sync: "none", Reads: experiment.NoStore},
 		},
 	}, nil
 }

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -8,9 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/compare"
-	"github.com/kringdb/kring/bench/suite"
-	"github.com/kringdb/kring/bench/tables"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -29,7 +28,7 @@ func TestBenchCompareSaysWhatIsMissing(t *testing.T) {
 		"no server":   {[]string{"--peers", "nats", "--binaries", binaries}, "nothing of nats in " + binaries},
 		"no such one": {[]string{"--peers", "oracle"}, `unknown peer "oracle"`},
 		"no rounds":   {[]string{"--peers", "", "--rounds", "0"}, "1 round or more"},
-		"no markers":  {[]string{"--peers", "", "--markdown", page}, "--markdown " + page + ": the page must have each of the lines once: " + compare.Place.Begin()},
+		"no markers":  {[]string{"--peers", "", "--markdown", page}, "--markdown " + page + ": the page must have each of the lines once: " + experiment.ComparePlace.Begin()},
 		"no disk":     {[]string{"--peers", "", "--dir", filepath.Join(empty, "absent")}, "no such file"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -42,11 +41,11 @@ func TestBenchCompareSaysWhatIsMissing(t *testing.T) {
 
 func TestUpdatePageKeepsTheRest(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
-	require.NoError(t, os.WriteFile(page, []byte("before\n"+compare.Place.Begin()+"\n"+compare.Place.End()+"\nafter\n"), 0o640))
-	require.NoError(t, markdownPage{path: page, place: compare.Place}.update("tables"))
+	require.NoError(t, os.WriteFile(page, []byte("before\n"+experiment.ComparePlace.Begin()+"\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o640))
+	require.NoError(t, markdownPage{path: page, place: experiment.ComparePlace}.update("tables"))
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
-	assert.Equal(t, "before\n"+compare.Place.Begin()+"\n\ntables\n\n"+compare.Place.End()+"\nafter\n", string(text))
+	assert.Equal(t, "before\n"+experiment.ComparePlace.Begin()+"\n\ntables\n\n"+experiment.ComparePlace.End()+"\nafter\n", string(text))
 	info, err := os.Stat(page)
 	require.NoError(t, err)
 	assert.Equal(t, os.FileMode(0o640), info.Mode().Perm())
@@ -55,14 +54,19 @@ func TestUpdatePageKeepsTheRest(t *testing.T) {
 // TestBenchCompareWritesBetweenItsLines checks that repeated runs change only the text between the command's own lines.
 func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 	dir := t.TempDir()
-	f := compareFlags{markdown: filepath.Join(dir, "page.md"), json: filepath.Join(dir, "c.json")}
-	require.NoError(t, os.WriteFile(f.markdown, []byte("before\n"+compare.Place.Begin()+"\nold\n"+compare.Place.End()+"\nafter\n"), 0o600))
+	cmd := newCompare()
+	cmd.SetOut(io.Discard)
+	require.NoError(t, cmd.ParseFlags([]string{"--rounds", "7", "--peers", ""}))
+	f := experimentFlags{
+		place: experiment.ComparePlace, command: compareGiven, markdown: filepath.Join(dir, "page.md"), json: filepath.Join(dir, "c.json"),
+	}
+	require.NoError(t, os.WriteFile(f.markdown, []byte("before\n"+experiment.ComparePlace.Begin()+"\nold\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o600))
 	for range 2 {
-		require.NoError(t, f.save(&compare.Report{Rounds: 7}, "kring bench compare --rounds 7"))
+		require.NoError(t, f.save(cmd, &experiment.Compare{Rounds: 7}, true))
 		text, err := os.ReadFile(f.markdown)
 		require.NoError(t, err)
-		assert.Regexp(t, "(?s)^before\n"+compare.Place.Begin()+"\n\nTaken on .*\n\n"+compare.Place.End()+"\nafter\n$", string(text))
-		assert.Contains(t, string(text), "\nkring bench compare --rounds 7\n")
+		assert.Regexp(t, "(?s)^before\n"+experiment.ComparePlace.Begin()+"\n\nTaken on .*\n\n"+experiment.ComparePlace.End()+"\nafter\n$", string(text))
+		assert.Contains(t, string(text), "\ncompare --peers '' --rounds 7\n")
 		assert.NotContains(t, string(text), "old")
 	}
 	figures, err := os.ReadFile(f.json)
@@ -74,7 +78,7 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 func TestDocumentHasTheMarkers(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "benchmarks.md"))
 	require.NoError(t, err)
-	for _, place := range []tables.Place{compare.Place, suite.StandardPlace, suite.CostPlace} {
+	for _, place := range []experiment.Place{experiment.ComparePlace, experiment.StandardPlace, experiment.CostPlace} {
 		_, err = place.Update(string(text), "")
 		require.NoError(t, err, place)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -24,15 +24,15 @@ then, and say so; --markdown leaves the page as it is.`
 
 type costFlags struct {
 	experimentFlags
-	config suite.CostConfig
+	config experiment.CostConfig
 	axes   []string
-	values suite.CostAxes
+	values experiment.CostAxes
 	many   bool
 }
 
 func newCost() *cobra.Command {
-	f := costFlags{experimentFlags: experimentFlags{place: suite.CostPlace}}
-	values := suite.DefaultCostAxes()
+	f := costFlags{experimentFlags: experimentFlags{place: experiment.CostPlace, command: commandGiven}}
+	values := experiment.DefaultCostAxes()
 	cmd := &cobra.Command{
 		Use: "cost", Short: "Measure cost against nodes, value size and keys", Long: costHelp,
 		Example: `  kring bench cost --html c.html --json c.json --markdown docs/benchmarks.md
@@ -43,9 +43,10 @@ func newCost() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
+	f.registerQuick(cmd)
 	flags := cmd.Flags()
 	flags.Float64Var(&f.config.Rate, "rate", 2000, "of the open loops, operations a second")
-	flags.StringSliceVar(&f.axes, "axes", suite.Axes(), "some of "+strings.Join(suite.Axes(), ", "))
+	flags.StringSliceVar(&f.axes, "axes", experiment.Axes(), "some of "+strings.Join(experiment.Axes(), ", "))
 	flags.IntSliceVar(&f.values.Nodes, "nodes", values.Nodes, "numbers of nodes")
 	flags.IntSliceVar(&f.values.ValueSizes, "value-sizes", values.ValueSizes, "sizes of values in bytes; 10,000 keys, fewer where they would be more than 128 MiB")
 	config.Sizes(flags, "value-sizes")
@@ -60,21 +61,21 @@ func (f *costFlags) run(cmd *cobra.Command) error {
 		return exit.With(exit.Usage, err)
 	}
 	for _, axis := range f.axes {
-		if !slices.Contains(suite.Axes(), axis) {
-			return exit.Usagef("--axes %s: write some of %s", axis, strings.Join(suite.Axes(), ","))
+		if !slices.Contains(experiment.Axes(), axis) {
+			return exit.Usagef("--axes %s: write some of %s", axis, strings.Join(experiment.Axes(), ","))
 		}
 	}
-	if f.many && !slices.Contains(f.values.Keys, suite.ManyKeys) {
-		f.values.Keys = append(f.values.Keys, suite.ManyKeys)
+	if f.many && !slices.Contains(f.values.Keys, experiment.ManyKeys) {
+		f.values.Keys = append(f.values.Keys, experiment.ManyKeys)
 	}
-	points := suite.CostPoints(f.config.Data, f.values)
-	f.config.Points = slices.DeleteFunc(points, func(p suite.Point) bool { return !slices.Contains(f.axes, p.Axis) })
+	points := experiment.CostPoints(f.config.Data, f.values)
+	f.config.Points = slices.DeleteFunc(points, func(p experiment.Point) bool { return !slices.Contains(f.axes, p.Axis) })
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-cost-", func(ctx context.Context, start suite.Start) (experimentReport, error) {
-		f.config.Start, f.config.Progress = start, f.progress(cmd.OutOrStdout())
-		r, err := suite.RunCost(ctx, f.config)
+	return f.inScratch(cmd, "kring-cost-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Start, f.config.Progress = measuredClusters(dir), f.progress(cmd.OutOrStdout())
+		r, err := experiment.RunCost(ctx, f.config)
 		if r == nil {
 			return nil, err
 		}

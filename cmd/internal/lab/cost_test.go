@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -76,12 +76,13 @@ func TestBenchReportDrawsCost(t *testing.T) {
 func TestWhatIsIncompleteIsKept(t *testing.T) {
 	dir := t.TempDir()
 	f := experimentFlags{
-		place: suite.CostPlace, json: filepath.Join(dir, "c.json"), html: filepath.Join(dir, "c.html"), markdown: filepath.Join(dir, "c.md"),
+		command: commandGiven,
+		place:   experiment.CostPlace, json: filepath.Join(dir, "c.json"), html: filepath.Join(dir, "c.html"), markdown: filepath.Join(dir, "c.md"),
 	}
-	before := suite.CostPlace.Begin() + "\nold\n" + suite.CostPlace.End()
+	before := experiment.CostPlace.Begin() + "\nold\n" + experiment.CostPlace.End()
 	require.NoError(t, os.WriteFile(f.markdown, []byte(before), 0o600))
-	r := &suite.Cost{Format: suite.CostFormat, Incomplete: "1 of 2 points", Points: []suite.CostPoint{{
-		Point: suite.Point{Axis: suite.ByNodes, Nodes: 3, ValueSize: 16, Keys: 1}, Steps: []suite.CostStep{{Workload: "put"}},
+	r := &experiment.Cost{Format: experiment.CostFormat, Incomplete: "1 of 2 points", Points: []experiment.CostPoint{{
+		Point: experiment.Point{Axis: experiment.ByNodes, Nodes: 3, ValueSize: 16, Keys: 1}, Steps: []experiment.CostStep{{Workload: "put"}},
 	}}}
 	read := func(path string) string {
 		text, err := os.ReadFile(path)

@@ -11,21 +11,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/report"
-	"github.com/kringdb/kring/bench/suite"
-	"github.com/kringdb/kring/bench/tables"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// experimentFlags are the common flags of the two commands that start clusters of their own and measure them.
+// experimentFlags are the common flags of the commands that start clusters of their own and measure them.
 type experimentFlags struct {
-	dir, json, html, markdown string // html: only for suites whose reports have a page
+	dir, json, html, markdown string // html: only for experiments whose reports have a page
 	quick, quiet              bool
-	place                     tables.Place
+	place                     experiment.Place
+	command                   func(*cobra.Command) string // returns the command that a page shows
 }
 
-func (f *experimentFlags) register(cmd *cobra.Command, data *suite.Data) {
+func (f *experimentFlags) register(cmd *cobra.Command, data *experiment.Data) {
 	flags := cmd.Flags()
 	flags.DurationVar(&data.Duration, "duration", 5*time.Second, "of each measurement")
 	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
@@ -36,8 +36,11 @@ func (f *experimentFlags) register(cmd *cobra.Command, data *suite.Data) {
 	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (the system's temporary one)")
 	flags.StringVar(&f.json, "json", "", "also write all figures to this file")
 	flags.StringVar(&f.markdown, "markdown", "", f.page().usage())
-	flags.BoolVar(&f.quick, "quick", false, "all of it for a moment each, to see that it works; the figures say nothing")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the tables only")
+}
+
+func (f *experimentFlags) registerQuick(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.quick, "quick", false, "all of it for a moment each, to see that it works; the figures say nothing")
 }
 
 // shorten applies --quick. It does not change flags that were given.
@@ -60,7 +63,7 @@ func (f *experimentFlags) page() markdownPage {
 	return markdownPage{path: f.markdown, place: f.place}
 }
 
-// progress returns the function that prints lines while the suite runs.
+// progress returns the function that prints lines while the experiment runs.
 func (f *experimentFlags) progress(w io.Writer) func(line string) {
 	if f.quiet {
 		return nil
@@ -68,7 +71,7 @@ func (f *experimentFlags) progress(w io.Writer) func(line string) {
 	return func(line string) { fmt.Fprintln(w, line) }
 }
 
-// experimentReport writes the figures of a suite in several formats.
+// experimentReport writes the figures of an experiment in several formats.
 type experimentReport interface {
 	WriteText(w io.Writer) error
 	WriteMarkdown(w io.Writer, command string) error
@@ -78,14 +81,14 @@ type experimentReport interface {
 // inScratch calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the files
 // that the flags request. A report that measure returns with an error is incomplete: the files receive it, but the page
 // does not.
-func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(context.Context, suite.Start) (experimentReport, error)) error {
+func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) error {
 	if err := errors.Join(f.page().check(), checkWritable("json", f.json), checkWritable("html", f.html)); err != nil {
 		return err
 	}
 	ctx, stop := service.UntilSignal(cmd.Context())
 	defer stop()
 	return inScratch(ctx, f.dir, name, func(dir string) error {
-		r, err := measure(ctx, measuredClusters(dir))
+		r, err := measure(ctx, dir)
 		if r == nil {
 			return err
 		}
@@ -106,6 +109,6 @@ func (f *experimentFlags) save(cmd *cobra.Command, r experimentReport, complete 
 		return errors.Join(failures...)
 	}
 	var page bytes.Buffer
-	failures = append(failures, r.WriteMarkdown(&page, commandGiven(cmd)), f.page().update(page.String()))
+	failures = append(failures, r.WriteMarkdown(&page, f.command(cmd)), f.page().update(page.String()))
 	return errors.Join(failures...)
 }

@@ -10,9 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/scenarios"
-	"github.com/kringdb/kring/bench/suite"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -33,7 +32,7 @@ func requireGolden(t *testing.T, name, got string) {
 }
 
 func TestReleasedFieldsAndTables(t *testing.T) {
-	for name, r := range map[string]experimentReport{"standard": &suite.Standard{}, "cost": &suite.Cost{}, "compare": &compare.Report{}} {
+	for name, r := range map[string]experimentReport{"standard": &experiment.Standard{}, "cost": &experiment.Cost{}, "compare": &experiment.Compare{}} {
 		want, err := os.ReadFile(saved(name + ".json"))
 		require.NoError(t, err)
 		require.NoError(t, readResult(saved(name+".json"), r))

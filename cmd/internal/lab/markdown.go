@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/kringdb/kring/bench/tables"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
 // markdownPage is the place for a command's tables in the page that --markdown names. If path is empty, there is no page.
 type markdownPage struct {
 	path  string
-	place tables.Place
+	place experiment.Place
 }
 
 // usage returns the description of --markdown.

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/report"
 	"github.com/kringdb/kring/bench/scenarios"
-	"github.com/kringdb/kring/bench/suite"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
@@ -95,10 +95,10 @@ func readPage(path string) (report.Document, error) {
 		return report.Document{}, err
 	}
 	switch {
-	case kind.Cost != nil && kind.Format != suite.CostFormat:
-		return report.Document{}, exit.Usagef("%s has format %d of kring bench cost, this program reads %d", path, kind.Format, suite.CostFormat)
+	case kind.Cost != nil && kind.Format != experiment.CostFormat:
+		return report.Document{}, exit.Usagef("%s has format %d of kring bench cost, this program reads %d", path, kind.Format, experiment.CostFormat)
 	case kind.Cost != nil:
-		var r suite.Cost
+		var r experiment.Cost
 		err := readResult(path, &r)
 		return r.Page(), err
 	case kind.Format != bench.ResultFormat:

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/bench/suite"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
@@ -28,17 +28,18 @@ const standardExamples = `  kring bench standard
 
 type standardFlags struct {
 	experimentFlags
-	config suite.StandardConfig
+	config experiment.StandardConfig
 }
 
 func newStandard() *cobra.Command {
-	f := standardFlags{experimentFlags: experimentFlags{place: suite.StandardPlace}}
+	f := standardFlags{experimentFlags: experimentFlags{place: experiment.StandardPlace, command: commandGiven}}
 	cmd := &cobra.Command{
 		Use: "standard", Short: "Measure a cluster of its own with the standard set", Long: standardHelp, Example: standardExamples,
 		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
+	f.registerQuick(cmd)
 	cmd.Flags().IntVar(&f.config.Rounds, "rounds", 3, "times that each step is measured")
 	return cmd
 }
@@ -47,9 +48,9 @@ func (f *standardFlags) run(cmd *cobra.Command) error {
 	if err := errors.Join(f.shorten(cmd), f.config.Validate()); err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.inScratch(cmd, "kring-standard-", func(ctx context.Context, start suite.Start) (experimentReport, error) {
-		f.config.Start, f.config.Progress = start, f.progress(cmd.OutOrStdout())
-		r, err := suite.RunStandard(ctx, f.config)
+	return f.inScratch(cmd, "kring-standard-", func(ctx context.Context, dir string) (experimentReport, error) {
+		f.config.Start, f.config.Progress = measuredClusters(dir), f.progress(cmd.OutOrStdout())
+		r, err := experiment.RunStandard(ctx, f.config)
 		if err != nil {
 			return nil, err
 		}

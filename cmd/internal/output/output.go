@@ -2,13 +2,13 @@
 package output
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"unicode/utf8"
+
+	"github.com/kringdb/kring/internal/table"
 )
 
 // Formats of -o.
@@ -37,27 +37,16 @@ func Write(w io.Writer, v any) error {
 
 // Rows prints aligned columns. It escapes control characters in cells, so that no key can forge a line.
 func Rows(w io.Writer, header []string, rows [][]string) error {
-	var text bytes.Buffer
-	t := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	var all [][]string
 	for _, row := range append([][]string{header}, rows...) {
-		// Every row gets all columns, because a shorter row would end the alignment.
-		cells := make([]string, max(len(header), len(row)))
+		cells := make([]string, len(row))
 		for i, cell := range row {
 			cells[i] = Printable(cell)
 		}
-		if _, err := fmt.Fprintln(t, strings.Join(cells, "\t")); err != nil {
-			return err
-		}
+		all = append(all, cells)
 	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	for line := range strings.Lines(text.String()) {
-		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := io.WriteString(w, table.Table{Header: all[0], Rows: all[1:]}.Text())
+	return err
 }
 
 // Bytes adds b to a JSON object: as text under name if it is UTF-8, otherwise in base64 under name_base64.

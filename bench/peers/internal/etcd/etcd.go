@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/peers/internal/process"
 	"github.com/kringdb/kring/bench/peers/internal/target"
 	"github.com/kringdb/kring/proto/kverr"
@@ -24,7 +24,7 @@ const (
 )
 
 // Open starts three members, and returns once they have a leader.
-func Open(ctx context.Context, s compare.Setup) (running *compare.Running, err error) {
+func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
 	addresses, err := process.Addresses(2 * members)
 	if err != nil {
 		return nil, err
@@ -72,13 +72,13 @@ func Open(ctx context.Context, s compare.Setup) (running *compare.Running, err e
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
-	return &compare.Running{
+	return &experiment.Running{
 		Target: &store{client: client, endpoints: endpoints}, Processes: g.Processes(), Close: g.Close,
-		Info: compare.Info{
+		Info: experiment.Info{
 			Title: "etcd", Version: version, Servers: "3 members",
 			Client: "clientv3, one for all callers, with all members as endpoints",
-			Guarantee: compare.Guarantee{
-				Copies: members, Acknowledged: 2, Synced: 2, Sync: "a majority's logs before the answer", Reads: compare.Linearizable,
+			Guarantee: experiment.Guarantee{
+				Copies: members, Acknowledged: 2, Synced: 2, Sync: "a majority's logs before the answer", Reads: experiment.Linearizable,
 			},
 		},
 	}, nil
@@ -92,7 +92,7 @@ type store struct {
 
 // Describe implements bench.Target.
 func (t *store) Describe() bench.Description {
-	return bench.Description{Name: compare.Etcd, Endpoints: t.endpoints}
+	return bench.Description{Name: experiment.Etcd, Endpoints: t.endpoints}
 }
 
 // Get implements bench.Target. It is linearizable, which is the default of etcd.

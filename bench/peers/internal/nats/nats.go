@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/peers/internal/process"
 	"github.com/kringdb/kring/bench/peers/internal/target"
 	"github.com/kringdb/kring/proto/kverr"
@@ -46,9 +46,9 @@ const (
 	syncDefault = "2m"
 )
 
-// Open starts three servers and creates the bucket. For compare.NATS, the servers sync every message before they
-// acknowledge it. For compare.NATSDefaults, they acknowledge messages before the sync.
-func Open(ctx context.Context, s compare.Setup) (running *compare.Running, err error) {
+// Open starts three servers and creates the bucket. For experiment.NATS, the servers sync every message before they
+// acknowledge it. For experiment.NATSDefaults, they acknowledge messages before the sync.
+func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
 	addresses, err := process.Addresses(2 * servers)
 	if err != nil {
 		return nil, err
@@ -78,24 +78,24 @@ func Open(ctx context.Context, s compare.Setup) (running *compare.Running, err e
 	if err = store.create(ctx, g); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
-	running = &compare.Running{
+	running = &experiment.Running{
 		Target: store, Processes: g.Processes(), Close: g.Close,
-		Info: compare.Info{
+		Info: experiment.Info{
 			Title: "NATS JetStream KV", Version: connection.ConnectedServerVersion(), Servers: "3 servers, a bucket with 3 replicas in files, history 1",
 			Client: "nats.go's jetstream, one connection for all callers; a put waits for its acknowledgement",
-			Guarantee: compare.Guarantee{
-				Copies: servers, Acknowledged: 2, Synced: 2, Sync: "sync_interval: always, a majority before the answer", Reads: compare.AnyCopy,
+			Guarantee: experiment.Guarantee{
+				Copies: servers, Acknowledged: 2, Synced: 2, Sync: "sync_interval: always, a majority before the answer", Reads: experiment.AnyCopy,
 			},
 		},
 	}
-	if s.System == compare.NATSDefaults {
+	if s.System == experiment.NATSDefaults {
 		g := &running.Info.Guarantee
 		g.Synced, g.Sync = 0, "sync_interval: 2m, a majority has it in memory before the answer"
 	}
 	return running, nil
 }
 
-func start(g *process.Group, s compare.Setup, i int, listen string, cluster []string) error {
+func start(g *process.Group, s experiment.Setup, i int, listen string, cluster []string) error {
 	name := fmt.Sprintf("s%d", i+1)
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
@@ -108,7 +108,7 @@ func start(g *process.Group, s compare.Setup, i int, listen string, cluster []st
 		}
 	}
 	interval := syncAlways
-	if s.System == compare.NATSDefaults {
+	if s.System == experiment.NATSDefaults {
 		interval = syncDefault
 	}
 	text := fmt.Sprintf(configuration, name, host, port, filepath.Join(s.Dir, name), interval, cluster[i], strings.Join(routes, ", "))

@@ -8,7 +8,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/peers/internal/target"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -41,9 +41,9 @@ func newStore(servers []string, safe bool) (*store, error) {
 
 // Describe implements bench.Target.
 func (t *store) Describe() bench.Description {
-	name := compare.RedisDefaults
+	name := experiment.RedisDefaults
 	if t.safe {
-		name = compare.Redis
+		name = experiment.Redis
 	}
 	return bench.Description{Name: name, Endpoints: t.servers}
 }

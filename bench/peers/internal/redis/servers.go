@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/kringdb/kring/bench/compare"
+	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/bench/peers/internal/process"
 )
 
@@ -29,10 +29,10 @@ const (
 	Interpreter = "redis-cli"
 )
 
-// Open starts the cluster. For compare.Redis it uses `appendfsync always` and a WAIT 1 after each write. For
-// compare.RedisDefaults it uses `appendfsync everysec` and no WAIT.
-func Open(ctx context.Context, s compare.Setup) (running *compare.Running, err error) {
-	safe := s.System == compare.Redis
+// Open starts the cluster. For experiment.Redis it uses `appendfsync always` and a WAIT 1 after each write. For
+// experiment.RedisDefaults it uses `appendfsync everysec` and no WAIT.
+func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running, err error) {
+	safe := s.System == experiment.Redis
 	addresses, err := process.Addresses(2 * servers)
 	if err != nil {
 		return nil, err
@@ -57,19 +57,19 @@ func Open(ctx context.Context, s compare.Setup) (running *compare.Running, err e
 	if err != nil {
 		return nil, err
 	}
-	running = &compare.Running{Target: store, Processes: g.Processes(), Close: g.Close, Info: compare.Info{
+	running = &experiment.Running{Target: store, Processes: g.Processes(), Close: g.Close, Info: experiment.Info{
 		Title: "Redis Cluster", Version: version, Servers: "3 primaries with 1 replica each, append-only files, no snapshots",
 		Client: "rueidis, one for all callers, which pipelines them over two connections to each server",
-		Guarantee: compare.Guarantee{
-			Copies: 2, Acknowledged: 1, Synced: 0, Sync: "appendfsync everysec, no WAIT", Reads: compare.FromPrimary,
+		Guarantee: experiment.Guarantee{
+			Copies: 2, Acknowledged: 1, Synced: 0, Sync: "appendfsync everysec, no WAIT", Reads: experiment.FromPrimary,
 		},
 	}}
 	if safe {
 		running.Info.Client += "; writes take a connection each, for SET and WAIT 1 in one round trip"
 		// A replica acknowledges a write in the same pass of its event loop in which it syncs the write. Redis 7.0 does
 		// so, but does not guarantee it.
-		running.Info.Guarantee = compare.Guarantee{
-			Copies: 2, Acknowledged: 2, Synced: 2, Sync: "appendfsync always, and WAIT 1", Reads: compare.FromPrimary,
+		running.Info.Guarantee = experiment.Guarantee{
+			Copies: 2, Acknowledged: 2, Synced: 2, Sync: "appendfsync always, and WAIT 1", Reads: experiment.FromPrimary,
 		}
 	}
 	return running, nil

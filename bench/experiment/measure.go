@@ -1,18 +1,16 @@
-// Package suite measures clusters with fixed lists of steps. Each cluster runs on one machine, and the caller provides
-// the function that starts it. The standard set shows how fast the data path is and what it costs. The cost measurement
-// shows how the cost of a request depends on the number of nodes, the value size and the number of keys.
-package suite
+package experiment
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/bench"
 )
 
-// The roles of a cluster's processes, in the order of the tables. Generator is the process of the suite itself.
+// The roles of a cluster's processes, in the order of the tables. Generator is the process of the experiment itself.
 const (
 	Node        = "node"
 	Coordinator = "coordinator"
@@ -71,9 +69,9 @@ func (d *Data) mix(workload string) (*bench.Mix, error) {
 
 // load writes every key once, and returns the number of keys a second. onSecond, if not nil, is called once a second
 // with the number of written keys.
-func (d *Data) load(ctx context.Context, c *Cluster, workers int, onSecond func(written uint64)) (perSecond float64, err error) {
+func (d *Data) load(ctx context.Context, t bench.Target, workers int, onSecond func(written uint64)) (perSecond float64, err error) {
 	loaded, err := bench.Load(ctx, bench.LoadConfig{
-		Target: c.Client, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed, Workers: workers, OnSecond: onSecond,
+		Target: t, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed, Workers: workers, OnSecond: onSecond,
 	})
 	if err != nil {
 		return 0, fmt.Errorf("load: %w", err)
@@ -84,23 +82,47 @@ func (d *Data) load(ctx context.Context, c *Cluster, workers int, onSecond func(
 // measure carries out one step. It fails if the step was interrupted, read a wrong value, or had only failed
 // operations.
 func (d *Data) measure(ctx context.Context, c *Cluster, t bench.Target, workload string, pace bench.Pace) (*bench.Result, error) {
+	result, err := d.run(ctx, workload, c.Processes, bench.Config{Target: t, Pace: pace})
+	if err != nil {
+		return nil, err
+	}
+	return result, result.Err()
+}
+
+// run completes config and runs it. It fails if the run was interrupted.
+func (d *Data) run(ctx context.Context, workload string, servers map[string]bench.ProcessRef, config bench.Config) (*bench.Result, error) {
 	mix, err := d.mix(workload)
 	if err != nil {
 		return nil, err
 	}
-	runner, err := bench.NewRunner(bench.Config{
-		Target: t, Workload: mix, Pace: pace, WarmUp: d.WarmUp, Duration: d.Duration,
-		Processes: func() map[string]bench.ProcessRef { return c.Processes },
-	})
+	config.Workload, config.WarmUp, config.Duration = mix, d.WarmUp, d.Duration
+	config.Processes = func() map[string]bench.ProcessRef { return servers }
+	runner, err := bench.NewRunner(config)
 	if err != nil {
 		return nil, err
 	}
 	result, err := runner.Run(ctx)
-	if err != nil {
-		return nil, err
+	if err == nil && result.Interrupted {
+		err = errors.New("interrupted")
 	}
-	if result.Interrupted {
-		return nil, errors.New("interrupted")
+	return result, err
+}
+
+// inRound returns all in the order of a round: as given in odd rounds, and reversed in even ones. So a machine that
+// slows down or warms up affects all equally.
+func inRound[T any](round int, all []T) []T {
+	all = slices.Clone(all)
+	if round%2 == 0 {
+		slices.Reverse(all)
 	}
-	return result, result.Err()
+	return all
+}
+
+// Progress receives progress messages. It may be nil.
+type Progress func(line string)
+
+func (p Progress) say(format string, args ...any) {
+	if p != nil {
+		p(fmt.Sprintf(format, args...))
+	}
 }

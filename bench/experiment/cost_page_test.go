@@ -1,4 +1,4 @@
-package suite
+package experiment
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ import (
 )
 
 func figures(throughput, cpu float64) Figures {
-	return Figures{Throughput: throughput, P99: 1000, CPU: map[string]float64{Node: cpu - 1, Gateway: 1, Generator: 77}}
+	return Figures{Speed: Speed{Throughput: throughput, P99: 1000}, CPU: map[string]float64{Node: cpu - 1, Gateway: 1, Generator: 77}}
 }
 
 // measured returns the figures of two points on each axis.

@@ -1,4 +1,4 @@
-package suite
+package experiment
 
 import (
 	"fmt"
@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/bench/report"
-	"github.com/kringdb/kring/bench/tables"
+	"github.com/kringdb/kring/internal/table"
 )
 
 // costAxis describes an axis in tables and plots.
@@ -60,7 +60,7 @@ const pointColumns = 3
 
 // withoutConstants makes a table narrower. If a column that describes the points has the same value in all rows, the
 // value moves to a note.
-func withoutConstants(t tables.Table) report.Table {
+func withoutConstants(t table.Table) report.Table {
 	var constant []string
 	shown := report.Table{Title: t.Title, Rows: make([][]string, len(t.Rows))}
 	for i, name := range t.Header {

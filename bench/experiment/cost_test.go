@@ -1,4 +1,4 @@
-package suite
+package experiment
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package suite
+package experiment
 
 import (
 	"bytes"
@@ -115,7 +115,7 @@ func TestTablesSayWhatWasMeasured(t *testing.T) {
 	r := &Standard{
 		Started: time.Now(), Rounds: 1, Data: Data{Keys: 5, ValueSize: 16, Duration: 5 * time.Second},
 		Machine: bench.Machine{CPU: "A chip", Cores: 2}, Versions: bench.Versions{Go: "go1.99"},
-		Steps: []*StandardStep{{Step: Step{Name: "x", Title: "PUT", REST: true, Rate: 600}, Figures: []Figures{newFigures(c, result)}}},
+		Steps: []*StandardFigures{{StandardStep: StandardStep{Name: "x", Title: "PUT", REST: true, Rate: 600}, Figures: []Figures{newFigures(c, result)}}},
 		REST:  bench.Ratios{Rounds: []bench.Round{{A: 60, B: 100, Ratio: 0.6}, {A: 70, B: 100, Ratio: 0.7}}},
 	}
 	var b bytes.Buffer

@@ -1,4 +1,4 @@
-package suite
+package experiment
 
 import (
 	"context"
@@ -97,8 +97,7 @@ type CostConfig struct {
 	// Rate is the number of operations a second in the open loops, along ByNodes.
 	Rate  float64
 	Start Start
-	// Progress, if not nil, is called with each progress message.
-	Progress func(line string)
+	Progress
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -174,12 +173,6 @@ func RunCost(ctx context.Context, c CostConfig) (r *Cost, err error) {
 	return r, err
 }
 
-func (c *CostConfig) say(format string, args ...any) {
-	if c.Progress != nil {
-		c.Progress(fmt.Sprintf(format, args...))
-	}
-}
-
 func (c *CostConfig) point(ctx context.Context, r *Cost, p Point) (err error) {
 	cluster, err := c.Start(ctx, Spec{Nodes: p.Nodes})
 	if err != nil {
@@ -220,7 +213,7 @@ func (c *CostConfig) load(ctx context.Context, cluster *Cluster, data *Data) (pe
 	if data.ValueSize > costSmall {
 		workers = costWorkers
 	}
-	return data.load(ctx, cluster, workers, func(written uint64) {
+	return data.load(ctx, cluster.Client, workers, func(written uint64) {
 		if seconds++; seconds%costSayEvery == 0 {
 			c.say("  loaded %s of %s keys", report.Count.Text(float64(written)), report.Count.Text(float64(data.Keys)))
 		}

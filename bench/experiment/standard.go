@@ -1,4 +1,4 @@
-package suite
+package experiment
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/bench"
 )
 
-// Step is one measurement of the standard set.
-type Step struct {
+// StandardStep is one measurement of the standard set.
+type StandardStep struct {
 	Name     string `json:"name"`
 	Title    string `json:"title"`
 	Workload string `json:"workload"` // one of bench.WorkloadNames
@@ -28,8 +28,8 @@ type Step struct {
 const connections = 64
 
 // StandardSteps returns the steps of the standard set, in the order of odd rounds.
-func StandardSteps() []Step {
-	return []Step{
+func StandardSteps() []StandardStep {
+	return []StandardStep{
 		{Name: "put-1", Title: "PUT", Workload: "put", Workers: 1},
 		{Name: "put-64", Title: "PUT", Workload: "put", Workers: 64},
 		{Name: "put-256", Title: "PUT", Workload: "put", Workers: 256},
@@ -52,8 +52,7 @@ type StandardConfig struct {
 	Data
 	Rounds int
 	Start  Start
-	// Progress, if not nil, is called with each progress message.
-	Progress func(line string)
+	Progress
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -62,12 +61,6 @@ func (c *StandardConfig) Validate() error {
 		return errors.New("there must be 1 round or more")
 	}
 	return c.Data.Validate()
-}
-
-func (c *StandardConfig) say(format string, args ...any) {
-	if c.Progress != nil {
-		c.Progress(fmt.Sprintf(format, args...))
-	}
 }
 
 // StandardFormat increases when a field of Standard changes its meaning.
@@ -79,18 +72,18 @@ type Standard struct {
 	Started time.Time `json:"started"`
 	Elapsed float64   `json:"elapsed_seconds"`
 	Data
-	Rounds          int             `json:"rounds"`
-	LoadedPerSecond float64         `json:"loaded_per_second"`
-	Machine         bench.Machine   `json:"machine"`
-	Versions        bench.Versions  `json:"versions"`
-	Steps           []*StandardStep `json:"standard_steps"`
+	Rounds          int                `json:"rounds"`
+	LoadedPerSecond float64            `json:"loaded_per_second"`
+	Machine         bench.Machine      `json:"machine"`
+	Versions        bench.Versions     `json:"versions"`
+	Steps           []*StandardFigures `json:"standard_steps"`
 	// REST compares the gateway (a) with a bare handler of net/http and chi (b). Both are read over 64 connections.
 	REST bench.Ratios `json:"rest_get_to_bare_handler"`
 }
 
-// StandardStep holds the figures of one step, by round.
-type StandardStep struct {
-	Step
+// StandardFigures holds the figures of one step, by round.
+type StandardFigures struct {
+	StandardStep
 	Figures []Figures `json:"figures"`
 }
 
@@ -103,14 +96,14 @@ func RunStandard(ctx context.Context, c StandardConfig) (r *Standard, err error)
 	}
 	r = &Standard{Format: StandardFormat, Started: time.Now().UTC(), Data: c.Data, Rounds: c.Rounds}
 	for _, s := range StandardSteps() {
-		r.Steps = append(r.Steps, &StandardStep{Step: s})
+		r.Steps = append(r.Steps, &StandardFigures{StandardStep: s})
 	}
 	cluster, err := c.Start(ctx, Spec{Nodes: standardNodes, BareValue: c.ValueSize})
 	if err != nil {
 		return nil, fmt.Errorf("start the cluster: %w", err)
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
-	if r.LoadedPerSecond, err = c.load(ctx, cluster, loadWorkers, nil); err != nil {
+	if r.LoadedPerSecond, err = c.load(ctx, cluster.Client, loadWorkers, nil); err != nil {
 		return nil, err
 	}
 	c.say("the cluster runs, %.0f keys loaded a second", r.LoadedPerSecond)
@@ -127,11 +120,7 @@ func RunStandard(ctx context.Context, c StandardConfig) (r *Standard, err error)
 }
 
 func (c *StandardConfig) round(ctx context.Context, cluster *Cluster, r *Standard, round int) error {
-	steps := slices.Clone(r.Steps)
-	if round%2 == 0 {
-		slices.Reverse(steps)
-	}
-	for _, s := range steps {
+	for _, s := range inRound(round, r.Steps) {
 		if len(s.HalfOf) > 0 && round == 1 {
 			s.Rate = r.halfOfPeak(s.HalfOf)
 		}

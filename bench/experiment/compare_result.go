@@ -1,21 +1,18 @@
-package compare
+package experiment
 
 import (
-	"encoding/json"
-	"fmt"
 	"io"
 	"slices"
 	"time"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/tables"
 )
 
-// ReportFormat increases when a field of Report changes its meaning.
-const ReportFormat = 1
+// CompareFormat increases when a field of Compare changes its meaning.
+const CompareFormat = 1
 
-// Report is the result of a comparison: the output of --json.
-type Report struct {
+// Compare is the result of a comparison: the output of --json.
+type Compare struct {
 	Format      int            `json:"format"`
 	Started     time.Time      `json:"started"`
 	Elapsed     float64        `json:"elapsed_seconds"`
@@ -41,22 +38,15 @@ type Measured struct {
 
 // MeasuredStep holds the figures of one step, by round.
 type MeasuredStep struct {
-	Name    string    `json:"name"`
-	Rate    float64   `json:"rate,omitempty"` // of an open loop
-	Figures []Figures `json:"figures"`
+	Name    string        `json:"name"`
+	Rate    float64       `json:"rate,omitempty"` // of an open loop
+	Figures []TurnFigures `json:"figures"`
 }
 
-// Figures holds the figures of one step in one turn. Times are in microseconds.
-type Figures struct {
-	Round      int     `json:"round"`
-	Throughput float64 `json:"operations_per_second"`
-	P50        float64 `json:"p50_us"` // in an open loop from the intended start
-	P99        float64 `json:"p99_us"`
-	P999       float64 `json:"p999_us"`
-	Failed     uint64  `json:"failed"`
-	// Unserved is the number of slots of an open loop that were skipped or not sent. Above 0, the rate was not held and
-	// the percentiles are lower bounds.
-	Unserved uint64 `json:"unserved"`
+// TurnFigures holds the figures of one step in one turn.
+type TurnFigures struct {
+	Round int `json:"round"`
+	Speed
 	// CPU is the number of CPU seconds that the servers used for one million operations. Memory is the sum of their
 	// peak resident memory in bytes. Disk is the number of bytes that they wrote to disk for each byte of keys and
 	// values. 0 means not known.
@@ -67,10 +57,9 @@ type Figures struct {
 	Notes     []string `json:"notes,omitempty"`
 }
 
-func newFigures(round int, r *bench.Result) Figures {
-	f := Figures{
-		Round: round, Throughput: r.Throughput, P50: r.Latency.P50, P99: r.Latency.P99, P999: r.Latency.P999, Failed: r.Failed,
-		Unserved: r.Generator.Skipped + r.Generator.Unsent, Disk: r.DiskPerUserByte, Generator: r.Generator.CPUShare, Notes: r.Generator.Notes,
+func newTurnFigures(round int, r *bench.Result) TurnFigures {
+	f := TurnFigures{
+		Round: round, Speed: speedOf(r), Disk: r.DiskPerUserByte, Generator: r.Generator.CPUShare, Notes: r.Generator.Notes,
 	}
 	for _, p := range r.Processes {
 		f.CPU += p.PerMillion
@@ -79,19 +68,8 @@ func newFigures(round int, r *bench.Result) Figures {
 	return f
 }
 
-func (f Figures) String() string {
-	text := fmt.Sprintf("%8.0f/s  p50 %6.2f ms  p99 %7.2f ms  servers %5.0f CPU s/M", f.Throughput, f.P50/1e3, f.P99/1e3, f.CPU)
-	if f.Failed > 0 {
-		text += fmt.Sprintf("  %d FAILED", f.Failed)
-	}
-	if f.Unserved > 0 {
-		text += fmt.Sprintf("  %d not served in time", f.Unserved)
-	}
-	return text
-}
-
 // of returns the value of one figure.
-func (f Figures) of(what Figure) float64 {
+func (f TurnFigures) of(what Figure) float64 {
 	switch what {
 	case P99:
 		return f.P99
@@ -102,9 +80,9 @@ func (f Figures) of(what Figure) float64 {
 	}
 }
 
-func newReport(c *Config) *Report {
-	r := &Report{
-		Format: ReportFormat, Started: time.Now().UTC(), Rounds: c.Rounds, Keys: c.Keys, ValueSize: c.ValueSize, Seed: c.Seed,
+func newCompare(c *CompareConfig) *Compare {
+	r := &Compare{
+		Format: CompareFormat, Started: time.Now().UTC(), Rounds: c.Rounds, Keys: c.Keys, ValueSize: c.ValueSize, Seed: c.Seed,
 		Duration: c.Duration.Seconds(), WarmUp: c.WarmUp.Seconds(), Comparisons: []Comparison{},
 	}
 	for _, s := range c.Systems {
@@ -113,7 +91,7 @@ func newReport(c *Config) *Report {
 	return r
 }
 
-func (r *Report) system(name string) *Measured {
+func (r *Compare) system(name string) *Measured {
 	i := slices.IndexFunc(r.Systems, func(m *Measured) bool { return m.Name == name })
 	if i < 0 {
 		return nil
@@ -129,13 +107,13 @@ func (m *Measured) step(name string) *MeasuredStep {
 	return m.Steps[i]
 }
 
-func (r *Report) opened(s System, o *Opened) {
+func (r *Compare) opened(s System, o *Opened) {
 	m := r.system(s.Name)
 	m.Info = o.Info
 	m.LoadedPerSecond = append(m.LoadedPerSecond, o.LoadedPerSecond)
 }
 
-func (r *Report) add(s System, step Step, f Figures, result *bench.Result) {
+func (r *Compare) add(s System, step Step, f TurnFigures, result *bench.Result) {
 	r.Machine, r.Versions = result.Machine, result.Versions
 	m := r.system(s.Name)
 	measured := m.step(step.Name)
@@ -148,7 +126,7 @@ func (r *Report) add(s System, step Step, f Figures, result *bench.Result) {
 
 // halfOfPeak returns half of the highest throughput that the reference reached in the first round, in the steps that
 // s.halfOf names. All systems get that rate in all rounds. halfOfPeak returns 0 if the reference was not measured.
-func (r *Report) halfOfPeak(s Step) float64 {
+func (r *Compare) halfOfPeak(s Step) float64 {
 	m := r.system(reference)
 	if m == nil {
 		return 0
@@ -163,16 +141,6 @@ func (r *Report) halfOfPeak(s Step) float64 {
 }
 
 // WriteJSON writes the report as indented JSON.
-func (r *Report) WriteJSON(w io.Writer) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	return e.Encode(r)
-}
-
-func (s *MeasuredStep) spread(of func(Figures) float64) tables.Spread {
-	all := make([]float64, len(s.Figures))
-	for i, f := range s.Figures {
-		all[i] = of(f)
-	}
-	return tables.SpreadOf(all)
+func (r *Compare) WriteJSON(w io.Writer) error {
+	return writeJSON(w, r)
 }

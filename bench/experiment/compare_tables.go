@@ -1,51 +1,32 @@
-package compare
+package experiment
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"strings"
 
-	"github.com/kringdb/kring/bench/tables"
+	"github.com/kringdb/kring/internal/table"
 )
 
 // WriteMarkdown writes the systems, the figures and the ratios as tables for a page. command is the command that
 // measured them.
-func (r *Report) WriteMarkdown(w io.Writer, command string) error {
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\n\n```\n%s\n```\n\n", r.heading(), command)
-	for _, t := range r.tables() {
-		t.Markdown(&b)
-		b.WriteByte('\n')
-	}
-	for i, note := range r.notes() {
-		fmt.Fprintf(&b, "%d. %s\n", i+1, note)
-	}
-	_, err := w.Write(b.Bytes())
-	return err
+func (r *Compare) WriteMarkdown(w io.Writer, command string) error {
+	return writeMarkdown(w, r.heading(), command, r.tables(), r.notes()...)
 }
 
 // WriteText writes the figures and the ratios for a terminal, without the descriptions of the systems.
-func (r *Report) WriteText(w io.Writer) error {
-	if err := tables.WriteText(w, r.tables()[1:]...); err != nil {
-		return err
-	}
-	for i, note := range r.notes() {
-		if _, err := fmt.Fprintf(w, "%d. %s\n", i+1, note); err != nil {
-			return err
-		}
-	}
-	return nil
+func (r *Compare) WriteText(w io.Writer) error {
+	return writeText(w, r.tables()[1:], r.notes()...)
 }
 
-func (r *Report) heading() string {
+func (r *Compare) heading() string {
 	return fmt.Sprintf("%s %d keys, values of %d bytes, %d rounds, %g s a step. Medians over the rounds, and the lowest and highest.",
-		tables.Taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Rounds, r.Duration)
+		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Rounds, r.Duration)
 }
 
-func (r *Report) tables() []tables.Table {
-	systems := tables.Table{Header: []string{"system", "what", "copies", "with the write, and synced, when it is acknowledged", "sync", "reads", "client"}}
-	figures := tables.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte"}}
+func (r *Compare) tables() []table.Table {
+	systems := table.Table{Header: []string{"system", "what", "copies", "with the write, and synced, when it is acknowledged", "sync", "reads", "client"}}
+	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte"}}
 	for _, m := range r.Systems {
 		g := m.Guarantee
 		systems.Rows = append(systems.Rows, []string{
@@ -58,19 +39,19 @@ func (r *Report) tables() []tables.Table {
 				step += fmt.Sprintf(" (%.0f/s)", s.Rate)
 			}
 			figures.Rows = append(figures.Rows, []string{
-				m.Name, step, s.spread(func(f Figures) float64 { return f.Throughput }).Text(0),
-				s.spread(func(f Figures) float64 { return f.P50 / 1e3 }).Text(2),
-				s.spread(func(f Figures) float64 { return f.P99 / 1e3 }).Text(2),
-				s.spread(func(f Figures) float64 { return f.CPU }).Text(0),
-				s.spread(func(f Figures) float64 { return f.Disk }).Text(1),
+				m.Name, step, spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.Throughput }).Text(0),
+				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P50 / 1e3 }).Text(2),
+				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P99 / 1e3 }).Text(2),
+				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.CPU }).Text(0),
+				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.Disk }).Text(1),
 			})
 		}
 	}
-	ratios := tables.Table{Header: []string{"", "of", "against", "figure", "ratio", "goal", "met"}}
+	ratios := table.Table{Header: []string{"", "of", "against", "figure", "ratio", "goal", "met"}}
 	for _, c := range r.Comparisons {
 		ratios.Rows = append(ratios.Rows, []string{c.Title, c.Of, c.Against, string(c.Figure), c.ratioText(r.notes()), c.Goal, c.metText()})
 	}
-	return []tables.Table{systems, figures, ratios}
+	return []table.Table{systems, figures, ratios}
 }
 
 // ratioText returns the ratio. If the guarantees differ, it adds the number of the note that lists the differences.
@@ -110,7 +91,7 @@ func (c *Comparison) note() string {
 }
 
 // notes returns the notes of all comparisons, each one once.
-func (r *Report) notes() (all []string) {
+func (r *Compare) notes() (all []string) {
 	seen := map[string]bool{}
 	for i := range r.Comparisons {
 		if note := r.Comparisons[i].note(); note != "" && !seen[note] {
@@ -121,5 +102,5 @@ func (r *Report) notes() (all []string) {
 	return all
 }
 
-// Place is the place for the tables in a page.
-const Place tables.Place = "kring bench compare"
+// ComparePlace is the place for the tables in a page.
+const ComparePlace Place = "kring bench compare"

@@ -1,4 +1,4 @@
-package compare
+package experiment
 
 import (
 	"context"
@@ -8,59 +8,40 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/kringdb/kring/bench"
 )
 
-// Config describes a comparison.
-type Config struct {
-	Systems   []System
-	Rounds    int
-	Duration  time.Duration // of the measured part of a step
-	WarmUp    time.Duration
-	Keys      uint64
-	ValueSize int
-	Seed      uint64
-	Dir       string // for the servers' data, on a disk
-	Binaries  string // directory with the servers of the peers
+// CompareConfig describes a comparison.
+type CompareConfig struct {
+	Data
+	Systems  []System
+	Rounds   int
+	Dir      string // for the servers' data, on a disk
+	Binaries string // directory with the servers of the peers
 	// Start starts the turn of a system.
 	Start func(System) (Turn, error)
-	// Progress, if not nil, is called with each progress message.
-	Progress func(line string)
+	Progress
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
-func (c *Config) Validate() error {
+func (c *CompareConfig) Validate() error {
 	switch {
 	case len(c.Systems) == 0 || c.Start == nil:
 		return errors.New("a comparison needs systems")
-	case c.Rounds < 1 || c.Keys < 1 || c.ValueSize < bench.MinValueSize:
-		return fmt.Errorf("a comparison needs 1 round or more, 1 key or more, and values of %d bytes or more", bench.MinValueSize)
-	case c.Duration <= 0 || c.WarmUp < 0:
-		return errors.New("the duration must be above 0, and the warm-up not negative")
+	case c.Rounds < 1:
+		return errors.New("a comparison needs 1 round or more")
 	}
-	return nil
+	return c.Data.Validate()
 }
 
-func (c *Config) say(format string, args ...any) {
-	if c.Progress != nil {
-		c.Progress(fmt.Sprintf(format, args...))
-	}
-}
-
-// Run measures all systems in every round: odd rounds in the given order, even rounds in the reverse. It ends at the
+// RunCompare measures all systems in every round: odd rounds in the given order, even rounds in the reverse. It ends at the
 // first failure, because a system must be measured in every round to be compared.
-func Run(ctx context.Context, c Config) (*Report, error) {
+func RunCompare(ctx context.Context, c CompareConfig) (*Compare, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	r := newReport(&c)
+	r := newCompare(&c)
 	for round := 1; round <= c.Rounds; round++ {
-		order := slices.Clone(c.Systems)
-		if round%2 == 0 {
-			slices.Reverse(order)
-		}
-		for _, s := range order {
+		for _, s := range inRound(round, c.Systems) {
 			if err := c.turn(ctx, r, round, s); err != nil {
 				return nil, fmt.Errorf("round %d, %s: %w", round, s.Name, err)
 			}
@@ -71,7 +52,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 }
 
 // turn starts, loads, measures and stops one system.
-func (c *Config) turn(ctx context.Context, r *Report, round int, s System) (err error) {
+func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s System) (err error) {
 	if err := ctx.Err(); err != nil {
 		return context.Cause(ctx)
 	}
@@ -116,9 +97,9 @@ func (c *Config) turn(ctx context.Context, r *Report, round int, s System) (err 
 		if err != nil {
 			return fmt.Errorf("%s: %w", step.Name, err)
 		}
-		f := newFigures(round, result)
+		f := newTurnFigures(round, result)
 		r.add(s, step, f, result)
-		c.say("%-16s %-8s %s", s.Name, step.Name, f)
+		c.say("%-16s %-8s %s", s.Name, step.Name, f.line(f.CPU))
 	}
 	return nil
 }

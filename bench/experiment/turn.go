@@ -1,4 +1,4 @@
-package compare
+package experiment
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"runtime"
-	"time"
 
 	"github.com/kringdb/kring/bench"
 )
@@ -60,8 +59,6 @@ type Running struct {
 
 // Open starts a system, and returns once it accepts requests.
 type Open func(ctx context.Context, s Setup) (*Running, error)
-
-const loadWorkers = 256
 
 // processors returns the number of processors for a generator that shares the machine with the servers. It is half of
 // them, unless GOMAXPROCS is set. With all processors, Redis reached the same throughput, and Kring a lower one.
@@ -124,7 +121,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, open Open) (err err
 	return nil
 }
 
-func (s Setup) keys() bench.Keys { return bench.Keys{Prefix: bench.DefaultKeyPrefix, Count: s.Keys} }
+func (s Setup) data() *Data { return &Data{Keys: s.Keys, ValueSize: s.ValueSize, Seed: s.Seed} }
 
 // load writes every key once, unless the system is not a store.
 func (r *Running) load(ctx context.Context, s Setup) (*Opened, error) {
@@ -132,33 +129,15 @@ func (r *Running) load(ctx context.Context, s Setup) (*Opened, error) {
 	if r.Info.Guarantee.Reads == NoStore {
 		return o, nil
 	}
-	loaded, err := bench.Load(ctx, bench.LoadConfig{
-		Target: r.Target, Keys: s.keys(), Sizes: bench.FixedSize(s.ValueSize), Seed: s.Seed, Workers: loadWorkers,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("load: %w", err)
-	}
-	o.LoadedPerSecond = float64(loaded.Keys) / max(loaded.Elapsed.Seconds(), time.Microsecond.Seconds())
-	return o, nil
+	var err error
+	o.LoadedPerSecond, err = s.data().load(ctx, r.Target, loadWorkers, nil)
+	return o, err
 }
 
 func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Result, error) {
-	workload, err := bench.NewMix(bench.MixConfig{
-		Workload: s.Workload, Keys: setup.keys(), Sizes: bench.FixedSize(setup.ValueSize), Seed: setup.Seed,
+	d := setup.data()
+	d.WarmUp, d.Duration = s.WarmUp, s.Duration
+	return d.run(ctx, s.Workload, r.Processes, bench.Config{
+		Target: r.Target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}, Unverified: r.Unverified,
 	})
-	if err != nil {
-		return nil, err
-	}
-	runner, err := bench.NewRunner(bench.Config{
-		Target: r.Target, Workload: workload, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}, WarmUp: s.WarmUp, Duration: s.Duration,
-		Unverified: r.Unverified, Processes: func() map[string]bench.ProcessRef { return r.Processes },
-	})
-	if err != nil {
-		return nil, err
-	}
-	result, err := runner.Run(ctx)
-	if err == nil && result.Interrupted {
-		err = errors.New("interrupted")
-	}
-	return result, err
 }

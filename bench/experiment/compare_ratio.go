@@ -1,9 +1,7 @@
-package compare
+package experiment
 
 import (
 	"fmt"
-
-	"github.com/kringdb/kring/bench/tables"
 )
 
 // Comparison is the ratio of two systems in the same step, computed for each round.
@@ -15,15 +13,15 @@ type Comparison struct {
 	Figure  Figure `json:"figure"`
 	Goal    string `json:"goal"`
 	// Ratio is the figure of Of divided by the figure of Against. If it is null, Refused gives the reason.
-	Ratio   *tables.Spread `json:"ratio"`
-	Refused string         `json:"refused,omitempty"`
-	Met     bool           `json:"met"` // the median ratio reaches the goal
+	Ratio   *Spread `json:"ratio"`
+	Refused string  `json:"refused,omitempty"`
+	Met     bool    `json:"met"` // the median ratio reaches the goal
 	// Unequal lists the differences between the guarantees of the two systems; null if there are none.
 	Unequal []string `json:"unequal_guarantees"`
 }
 
 // compare computes the ratio of every goal for which both systems were measured.
-func (r *Report) compare() error {
+func (r *Compare) compare() error {
 	for _, g := range goals {
 		of, against := r.system(g.Of), r.system(g.Against)
 		if of == nil || against == nil {
@@ -46,7 +44,7 @@ func (r *Report) compare() error {
 			if err != nil {
 				return fmt.Errorf("%s, %s against %s: %w", g.Title, g.Of, g.Against, err)
 			}
-			s := tables.SpreadOf(ratios)
+			s := spreadOf(ratios)
 			c.Ratio, c.Met = &s, g.Met(s.Median)
 		}
 		r.Comparisons = append(r.Comparisons, c)

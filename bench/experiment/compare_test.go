@@ -1,4 +1,4 @@
-package compare
+package experiment
 
 import (
 	"bytes"
@@ -52,7 +52,7 @@ func (t *fakeTurn) Close() error {
 
 var stated = Guarantee{Copies: 3, Acknowledged: 3, Synced: 3, Sync: "all", Reads: Linearizable}
 
-func config(t *testing.T, start func(System) (Turn, error), steps ...string) Config {
+func config(t *testing.T, start func(System) (Turn, error), steps ...string) CompareConfig {
 	systems, err := Select([]string{Etcd}, steps)
 	require.NoError(t, err)
 	chosen := systems[:0]
@@ -61,7 +61,7 @@ func config(t *testing.T, start func(System) (Turn, error), steps ...string) Con
 			chosen = append(chosen, s)
 		}
 	}
-	return Config{Systems: chosen, Rounds: 3, Duration: time.Second, Keys: 10, ValueSize: 128, Dir: t.TempDir(), Start: start}
+	return CompareConfig{Systems: chosen, Rounds: 3, Data: Data{Duration: time.Second, Keys: 10, ValueSize: 128}, Dir: t.TempDir(), Start: start}
 }
 
 func TestRoundsAlternateAndEtcdsPeakDecidesTheRates(t *testing.T) {
@@ -76,7 +76,7 @@ func TestRoundsAlternateAndEtcdsPeakDecidesTheRates(t *testing.T) {
 		}
 		return f, nil
 	}, Put64, Put256, PutHalf)
-	r, err := Run(t.Context(), c)
+	r, err := RunCompare(t.Context(), c)
 	require.NoError(t, err)
 	assert.Equal(t, []string{
 		"etcd", "etcd put-64 0", "etcd put-256 0", "etcd put-half 500", "etcd ends",
@@ -104,7 +104,7 @@ func TestNoRateWithoutEtcd(t *testing.T) {
 	var log []string
 	c := config(t, func(s System) (Turn, error) { return &fakeTurn{system: s.Name, log: &log, guarantee: stated}, nil }, Put64, PutHalf)
 	c.Systems = c.Systems[1:]
-	_, err := Run(t.Context(), c)
+	_, err := RunCompare(t.Context(), c)
 	require.NoError(t, err)
 	assert.NotContains(t, strings.Join(log, ","), PutHalf)
 }
@@ -114,7 +114,7 @@ func TestAFailureEndsTheRunAndTheTurn(t *testing.T) {
 	c := config(t, func(s System) (Turn, error) {
 		return &fakeTurn{system: s.Name, log: &log, guarantee: stated, fail: Put256}, nil
 	})
-	_, err := Run(t.Context(), c)
+	_, err := RunCompare(t.Context(), c)
 	require.ErrorContains(t, err, "round 1, etcd: put-256: broken")
 	assert.Equal(t, "etcd ends", log[len(log)-1])
 	left, err := os.ReadDir(c.Dir)
@@ -124,9 +124,9 @@ func TestAFailureEndsTheRunAndTheTurn(t *testing.T) {
 
 // TestRatiosSayInWhatTheGuaranteesDiffer checks every format of the output.
 func TestRatiosSayInWhatTheGuaranteesDiffer(t *testing.T) {
-	run := func(etcd Guarantee, failed uint64) (*Report, string) {
+	run := func(etcd Guarantee, failed uint64) (*Compare, string) {
 		var log []string
-		r, err := Run(t.Context(), config(t, func(s System) (Turn, error) {
+		r, err := RunCompare(t.Context(), config(t, func(s System) (Turn, error) {
 			f := &fakeTurn{system: s.Name, log: &log, guarantee: stated, perSecond: map[string]float64{Put64: 5000}}
 			if s.Name == Etcd {
 				f.guarantee, f.failed = etcd, failed
@@ -163,7 +163,7 @@ func TestRatiosAreOfTheSameRound(t *testing.T) {
 	side := func(rounds ...int) *MeasuredStep {
 		s := &MeasuredStep{}
 		for _, n := range rounds {
-			s.Figures = append(s.Figures, Figures{Round: n, Throughput: float64(100 * n)})
+			s.Figures = append(s.Figures, TurnFigures{Round: n, Speed: Speed{Throughput: float64(100 * n)}})
 		}
 		return s
 	}
@@ -178,11 +178,11 @@ func TestRatiosAreOfTheSameRound(t *testing.T) {
 
 func TestARateThatWasNotHeldIsNotCompared(t *testing.T) {
 	g := Goal{Of: Kring, Against: Etcd, Figure: P99}
-	held := &MeasuredStep{Figures: []Figures{{Round: 1, P99: 5}}}
-	late := &MeasuredStep{Figures: []Figures{{Round: 1, P99: 5}, {Round: 2, P99: 5, Unserved: 3}}}
+	held := &MeasuredStep{Figures: []TurnFigures{{Round: 1, Speed: Speed{P99: 5}}}}
+	late := &MeasuredStep{Figures: []TurnFigures{{Round: 1, Speed: Speed{P99: 5}}, {Round: 2, Speed: Speed{P99: 5, Unserved: 3}}}}
 	assert.Empty(t, unusable(held, held, g))
 	assert.Equal(t, "etcd did not hold the rate in round 2", unusable(held, late, g))
-	assert.Equal(t, "kring has no such figure in round 1", unusable(&MeasuredStep{Figures: []Figures{{Round: 1}}}, held, g))
+	assert.Equal(t, "kring has no such figure in round 1", unusable(&MeasuredStep{Figures: []TurnFigures{{Round: 1}}}, held, g))
 }
 
 func TestSelect(t *testing.T) {

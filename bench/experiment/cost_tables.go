@@ -1,19 +1,19 @@
-package suite
+package experiment
 
 import (
 	"fmt"
 	"io"
 
-	"github.com/kringdb/kring/bench/tables"
+	"github.com/kringdb/kring/internal/table"
 )
 
 // CostPlace is the place for the cost tables in a page.
-const CostPlace tables.Place = "kring bench cost"
+const CostPlace Place = "kring bench cost"
 
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
 func (r *Cost) WriteMarkdown(w io.Writer, command string) error {
 	heading := fmt.Sprintf("%s Each row is a cluster of its own with a coordinator and a gateway, and three synced copies; the Go client, one for all "+
-		"callers; %g s a step.", tables.Taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Duration.Seconds())
+		"callers; %g s a step.", taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Duration.Seconds())
 	for _, warning := range r.warnings() {
 		heading += " " + warning
 	}
@@ -21,11 +21,11 @@ func (r *Cost) WriteMarkdown(w io.Writer, command string) error {
 }
 
 // WriteText writes the same tables for a terminal.
-func (r *Cost) WriteText(w io.Writer) error { return tables.WriteText(w, r.tables()...) }
+func (r *Cost) WriteText(w io.Writer) error { return writeText(w, r.tables()) }
 
-func (r *Cost) tables() (all []tables.Table) {
+func (r *Cost) tables() (all []table.Table) {
 	for _, axis := range costAxes() {
-		t := tables.Table{Title: "Cost against " + axis.against, Header: []string{
+		t := table.Table{Title: "Cost against " + axis.against, Header: []string{
 			"nodes", "value, bytes", "keys", "", "loop", "operations/s", "p99 ms", "nodes' CPU µs an operation", "all servers' CPU µs", "generator's CPU µs",
 			"nodes' memory, MiB", "disk bytes a user byte", "failed or not served",
 		}}

@@ -1,46 +1,23 @@
-package suite
+package experiment
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/tables"
+	"github.com/kringdb/kring/internal/table"
 )
 
 // StandardPlace is the place for the tables of the standard set in a page.
-const StandardPlace tables.Place = "kring bench standard"
-
-func writeJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	if err := e.Encode(v); err != nil {
-		return fmt.Errorf("write the figures: %w", err)
-	}
-	return nil
-}
-
-// writeMarkdown writes a heading, the command that measured the figures, and the tables.
-func writeMarkdown(w io.Writer, heading, command string, all []tables.Table) error {
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\n\n```\n%s\n```\n", heading, command)
-	for _, t := range all {
-		b.WriteByte('\n')
-		t.Markdown(&b)
-	}
-	_, err := w.Write(b.Bytes())
-	return err
-}
+const StandardPlace Place = "kring bench standard"
 
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
 func (r *Standard) WriteMarkdown(w io.Writer, command string) error {
 	heading := fmt.Sprintf("%s Three nodes, a coordinator, a gateway and the load generator, all on this machine; three synced copies. %d keys, values of "+
 		"%d bytes, %d rounds, %g s a step. Medians over the rounds, and the lowest and highest.",
-		tables.Taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Rounds, r.Duration.Seconds())
+		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Rounds, r.Duration.Seconds())
 	var limited []string
 	for _, s := range r.Steps {
 		if slices.ContainsFunc(s.Figures, func(f Figures) bool { return f.Bottleneck }) {
@@ -54,16 +31,16 @@ func (r *Standard) WriteMarkdown(w io.Writer, command string) error {
 }
 
 // WriteText writes the same tables for a terminal.
-func (r *Standard) WriteText(w io.Writer) error { return tables.WriteText(w, r.tables()...) }
+func (r *Standard) WriteText(w io.Writer) error { return writeText(w, r.tables()) }
 
-func (r *Standard) tables() []tables.Table {
-	speed := tables.Table{Title: "Speed", Header: []string{
+func (r *Standard) tables() []table.Table {
+	speed := table.Table{Title: "Speed", Header: []string{
 		"", "client", "callers", "operations/s", "p50 ms", "p99 ms", "p99.9 ms", "failed", "not served in time",
 	}}
-	cost := tables.Table{Title: "CPU seconds for a million operations, and bytes written to disk for each byte of keys and values", Header: []string{
+	cost := table.Table{Title: "CPU seconds for a million operations, and bytes written to disk for each byte of keys and values", Header: []string{
 		"", "client", "callers", "nodes", "coordinator", "gateway", "all servers", "generator", "disk",
 	}}
-	memory := tables.Table{Title: "Peak memory, MiB: all nodes, coordinator, gateway", Header: []string{
+	memory := table.Table{Title: "Peak memory, MiB: all nodes, coordinator, gateway", Header: []string{
 		"", "client", "callers", "nodes", "coordinator", "gateway",
 	}}
 	for _, s := range r.Steps {
@@ -83,30 +60,26 @@ func (r *Standard) tables() []tables.Table {
 		}
 		memory.Rows = append(memory.Rows, append(s.name(), resident(Node), resident(Coordinator), resident(Gateway)))
 	}
-	return []tables.Table{speed, r.ratio(), cost, memory}
+	return []table.Table{speed, r.ratio(), cost, memory}
 }
 
 // ratio returns the table that compares the gateway with the bare handler.
-func (r *Standard) ratio() tables.Table {
-	spread := func(digits int, of func(bench.Round) float64) string {
-		all := make([]float64, len(r.REST.Rounds))
-		for i, round := range r.REST.Rounds {
-			all[i] = of(round)
-		}
-		return tables.SpreadOf(all).Text(digits)
+func (r *Standard) ratio() table.Table {
+	spread := func(digits int, of func(*bench.Round) float64) string {
+		return spreadBy(r.REST.Rounds, of).Text(digits)
 	}
-	return tables.Table{
+	return table.Table{
 		Title:  "REST GET beside a bare net/http and chi handler, 64 connections each, in turns",
 		Header: []string{"gateway, operations/s", "bare handler, operations/s", "ratio"},
 		Rows: [][]string{{
-			spread(0, func(n bench.Round) float64 { return n.A }), spread(0, func(n bench.Round) float64 { return n.B }),
-			spread(2, func(n bench.Round) float64 { return n.Ratio }),
+			spread(0, func(n *bench.Round) float64 { return n.A }), spread(0, func(n *bench.Round) float64 { return n.B }),
+			spread(2, func(n *bench.Round) float64 { return n.Ratio }),
 		}},
 	}
 }
 
 // name returns the first cells of a step's row.
-func (s *StandardStep) name() []string {
+func (s *StandardFigures) name() []string {
 	client, loop := "Go", fmt.Sprint(s.Workers)
 	if s.REST {
 		client = "REST"
@@ -117,16 +90,12 @@ func (s *StandardStep) name() []string {
 	return []string{s.Title, client, loop}
 }
 
-func (s *StandardStep) text(digits int, of func(*Figures) float64) string {
-	all := make([]float64, len(s.Figures))
-	for i := range s.Figures {
-		all[i] = of(&s.Figures[i])
-	}
-	return tables.SpreadOf(all).Text(digits)
+func (s *StandardFigures) text(digits int, of func(*Figures) float64) string {
+	return spreadBy(s.Figures, of).Text(digits)
 }
 
 // sum adds up a count over all rounds, so that a failure in any round counts.
-func (s *StandardStep) sum(of func(*Figures) uint64) string {
+func (s *StandardFigures) sum(of func(*Figures) uint64) string {
 	n := uint64(0)
 	for i := range s.Figures {
 		n += of(&s.Figures[i])
