@@ -32,13 +32,17 @@ func (f *fabric) listen(_ testing.TB, host string) net.Listener {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hosts++
-	l := newMemoryListener(&net.TCPAddr{IP: net.IPv4(10, 0, byte(f.hosts>>8), byte(f.hosts)), Port: 7000})
+	l := newMemoryListener(&net.TCPAddr{IP: net.IPv4(127, 99, byte(f.hosts>>8), byte(f.hosts)), Port: 7000})
 	f.listeners[l.address.String()], f.names[l.address.String()] = l, host
 	return l
 }
 
 func (f *fabric) dialOptions(host string) []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+	return []grpc.DialOption{grpc.WithContextDialer(f.dialer(host))}
+}
+
+func (f *fabric) dialer(host string) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, address string) (net.Conn, error) {
 		f.mu.Lock()
 		l, to := f.listeners[address], f.names[address]
 		f.mu.Unlock()
@@ -52,7 +56,7 @@ func (f *fabric) dialOptions(host string) []grpc.DialOption {
 		var err error
 		c.Conn, err = l.dial(ctx)
 		return c, err
-	})}
+	}
 }
 
 // setCut cuts or restores the traffic from one host to another.

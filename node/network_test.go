@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"net"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 type network interface {
 	listen(t testing.TB, host string) net.Listener
 	dialOptions(host string) []grpc.DialOption // for connections from host
+	dialer(host string) func(context.Context, string) (net.Conn, error)
 }
 
 // loopback is the loopback network of this machine.
@@ -24,6 +26,8 @@ func (loopback) listen(t testing.TB, _ string) net.Listener {
 }
 
 func (loopback) dialOptions(string) []grpc.DialOption { return nil }
+
+func (loopback) dialer(string) func(context.Context, string) (net.Conn, error) { return dialTCP }
 
 // clientHost is the host of all clients.
 const clientHost = "client"

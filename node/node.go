@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,7 @@ type Node struct {
 	engine  *engine
 
 	coordinators *client.Coordinators
+	dialRelayed  func(ctx context.Context, address string) (net.Conn, error) // tests put their own network here
 
 	inFlight      atomic.Int64
 	inFlightBytes atomic.Int64
@@ -106,7 +108,7 @@ func New(cfg Config) (*Node, error) {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), pacer: newPacer(), refusals: rate.Sometimes{Interval: time.Second},
 		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
-		closing: make(chan struct{}), parting: make(chan struct{}),
+		closing: make(chan struct{}), parting: make(chan struct{}), dialRelayed: dialTCP,
 	}
 	n.pins.log = n.log
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)

@@ -67,12 +67,17 @@ func (n *Node) dialMember(ctx context.Context, id ring.NodeID) (net.Conn, error)
 	if m == nil || id == n.cfg.ID {
 		return nil, kverr.Newf(kverr.BadRequest, "%q is no other node of this cluster", id)
 	}
-	dialer := net.Dialer{Timeout: relayTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", m.Address)
+	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+	defer cancel()
+	conn, err := n.dialRelayed(ctx, m.Address)
 	if err != nil {
 		return nil, kverr.Newf(kverr.Unavailable, "node %s cannot be reached from here: %v", id, err)
 	}
 	return conn, nil
+}
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
 // relayOut sends what the client sends to the other node. It returns nil when the client has closed the connection.
