@@ -9,7 +9,7 @@
 #   make soak     hours of faults under load: DURATION=1h SEED=7; reports go to reports/
 #   make figures  what docs/benchmarks.md says of times, gaps and moves, measured: RUN=Kill for one of them
 #   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient on a busy machine,
-#                 SCALE=masters for the failover of coordinators alone
+#                 SCALE=coordinators for the failover of coordinators alone
 #   make bench-peers    etcd, NATS and what measures them, into bin/peers, for `kring bench compare`; Redis is looked for in PATH
 #   make bench-compare  Kring beside them, into docs/benchmarks.md's table: ROUNDS=3    make bench-peers-test  its tests with all servers
 #   make bench    the standard set, in about 5 minutes, into docs/benchmarks.md's tables: ROUNDS=3    make bench-micro  the micro-benchmarks
@@ -94,7 +94,7 @@ pictures:
 	KRING_E2E_PICTURES=$(REPORTS)/pictures $(GO) test $(TEST_FLAGS) -count=1 -v -run '^TestPictures$$' ./cmd/e2e
 
 # Plans and costs first, each in one process, then the whole cluster. SCALE=patient waits longer for nodes and elections, for a machine
-# that is busy with other things; SCALE=masters is only the deaths of leaders and of a node, at the default times, SCALE=masters-patient with
+# that is busy with other things; SCALE=coordinators is only the deaths of leaders and of a node, at the default times, SCALE=coordinators-patient with
 # more patience; NODES for fewer than 1,000.
 SCALE ?= 1
 NODES ?=

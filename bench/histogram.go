@@ -64,8 +64,8 @@ func (h histogram) summarize() Summary {
 	}
 }
 
-// summarizeWhole returns a summary with HDR.
-func (h histogram) summarizeWhole() (Summary, error) {
+// summarizeWithHDR returns a summary with HDR.
+func (h histogram) summarizeWithHDR() (Summary, error) {
 	s := h.summarize()
 	if s.Count == 0 {
 		return s, nil
@@ -79,7 +79,7 @@ func (h histogram) summarizeWhole() (Summary, error) {
 	return s, nil
 }
 
-// decodeSummary returns the histogram that summarizeWhole stored in HDR.
+// decodeSummary returns the histogram that summarizeWithHDR stored in HDR.
 func decodeSummary(s Summary) (histogram, error) {
 	if _, err := base64.StdEncoding.DecodeString(s.HDR); err != nil {
 		return histogram{}, fmt.Errorf("decode histogram: %w", err)

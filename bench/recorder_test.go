@@ -76,7 +76,7 @@ func TestHistogramTravels(t *testing.T) {
 		a.record(time.Duration(i) * time.Microsecond)
 		b.record(time.Duration(i) * time.Millisecond)
 	}
-	whole, err := a.summarizeWhole()
+	whole, err := a.summarizeWithHDR()
 	require.NoError(t, err)
 	decoded, err := decodeSummary(whole)
 	require.NoError(t, err)

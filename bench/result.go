@@ -119,19 +119,19 @@ func (r *Runner) result(ctx context.Context, stopped time.Time, u usage) (*Resul
 		res.Throughput = float64(total.inWindow) / s
 	}
 	var err error
-	if res.Latency, err = total.all().summarizeWhole(); err != nil {
+	if res.Latency, err = total.all().summarizeWithHDR(); err != nil {
 		return nil, err
 	}
 	res.Operations, res.UserBytes = res.Latency.Count, total.userBytes
-	if res.FailedAfter, err = total.failed.summarizeWhole(); err != nil {
+	if res.FailedAfter, err = total.failed.summarizeWithHDR(); err != nil {
 		return nil, err
 	}
 	for k := range kindCount {
 		var b ByKind
-		if b.Latency, err = total.latency[k].summarizeWhole(); err != nil {
+		if b.Latency, err = total.latency[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
-		if b.Service, err = total.service[k].summarizeWhole(); err != nil {
+		if b.Service, err = total.service[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
 		if b.Errors = byName(total.errorsByKind[k]); b.Latency.Count > 0 || len(b.Errors) > 0 {

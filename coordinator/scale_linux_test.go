@@ -54,7 +54,7 @@ func TestScale(t *testing.T) {
 		c.swarm.settled() // after the layout, primaries move to their preferred nodes
 	}
 	c.rest("at rest")
-	if size.masters {
+	if size.failoverOnly {
 		c.killLeaders()
 		c.killNodes("one node dies", "n0003")
 		return

@@ -36,9 +36,9 @@ const (
 	patientBeat   = 2 * time.Second
 )
 
-// scaleMasters, in the value of scaleVariable, limits the campaign to a cluster at rest and the deaths of leaders and
+// scaleCoordinators, in the value of scaleVariable, limits the campaign to a cluster at rest and the deaths of leaders and
 // of one node.
-const scaleMasters = "masters"
+const scaleCoordinators = "coordinators"
 
 // scaleGoal is how long one plan may take at full size, in processor time.
 const scaleGoal = time.Second
@@ -48,7 +48,7 @@ type scaleSize struct {
 	nodes, partitions, zones int
 	full                     bool // the campaign: its goals apply, and all times are the defaults
 	patient                  bool // like full, but with longer times
-	masters                  bool // only the parts about coordinators
+	failoverOnly             bool // only the parts about coordinators
 	runs                     int  // number of runs, of which the fastest counts
 	rest, beat               time.Duration
 }
@@ -57,7 +57,8 @@ func sizeOfScale() scaleSize {
 	if v := os.Getenv(scaleVariable); v != "" {
 		s := scaleSize{
 			nodes: 1000, partitions: 16384, zones: 10, full: true, patient: strings.Contains(v, scalePatience),
-			masters: strings.Contains(v, scaleMasters), runs: 5, rest: 20 * time.Second,
+			failoverOnly: strings.Contains(v, scaleCoordinators) || strings.Contains(v, "masters"), // its earlier name
+			runs:         5, rest: 20 * time.Second,
 			beat: DefaultHeartbeatEvery,
 		}
 		if s.patient {

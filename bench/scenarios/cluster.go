@@ -33,9 +33,9 @@ type Cluster interface {
 
 // Look is the state of a cluster at one moment.
 type Look struct {
-	// Whole is true if every partition serves requests and has all its copies, and no node is missing. Also, no copy is
+	// Healthy is true if every partition serves requests and has all its copies, and no node is missing. Also, no copy is
 	// in transfer or planned to move, and the coordinators have a leader. Missing names a condition that does not hold.
-	Whole          bool
+	Healthy        bool
 	Missing        string
 	MovesLeft      uint64
 	BytesLeft      uint64

@@ -19,9 +19,9 @@ type file struct {
 	Name    string `yaml:"name"`
 	About   string `yaml:"about"`
 	Cluster struct {
-		Coordinators whole `yaml:"coordinators"`
-		Nodes        whole `yaml:"nodes"`
-		Gateways     whole `yaml:"gateways"`
+		Coordinators integer `yaml:"coordinators"`
+		Nodes        integer `yaml:"nodes"`
+		Gateways     integer `yaml:"gateways"`
 	} `yaml:"cluster"`
 	Load struct {
 		Workload     string             `yaml:"workload"`
@@ -37,14 +37,14 @@ type file struct {
 }
 
 type (
-	whole    int
+	integer  int
 	natural  uint64
 	fraction float64
 	span     time.Duration
 )
 
-func (v *whole) UnmarshalYAML(node *yaml.Node) error {
-	return read(node, v, func(s string) (whole, error) { n, err := parse.Int(s, 32); return whole(n), err })
+func (v *integer) UnmarshalYAML(node *yaml.Node) error {
+	return read(node, v, func(s string) (integer, error) { n, err := parse.Int(s, 32); return integer(n), err })
 }
 
 func (v *natural) UnmarshalYAML(node *yaml.Node) error {

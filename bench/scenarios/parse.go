@@ -26,7 +26,7 @@ type Scenario struct {
 	Cluster  Size          `yaml:"cluster" json:"cluster"`
 	Load     Load          `yaml:"load" json:"load"`
 	Duration time.Duration `yaml:"duration" json:"duration_ns"`
-	// Settle is the time that the cluster has after the load to become whole. Default 2 minutes.
+	// Settle is the time that the cluster has after the load to become healthy. Default 2 minutes.
 	Settle time.Duration `yaml:"settle" json:"settle_ns"`
 	Events Events        `yaml:"events" json:"events"`
 }
@@ -69,7 +69,7 @@ const (
 	Restart Verb = "restart"         // stop and start
 	Pause   Verb = "pause"           // SIGSTOP
 	Resume  Verb = "resume"          // SIGCONT
-	Rolling Verb = "rolling restart" // restart all nodes in turn, each once the cluster is whole
+	Rolling Verb = "rolling restart" // restart all nodes in turn, each once the cluster is healthy
 )
 
 // AllCoordinators is a target of kill -9, stop and start.
@@ -224,6 +224,9 @@ func Open(name string) (*Scenario, error) {
 
 // Text returns the text of the built-in scenario with that name, or otherwise of the file.
 func Text(name string) ([]byte, error) {
+	if name == "master-away" { // its name in earlier releases
+		name = "no-coordinators"
+	}
 	if slices.Contains(Names(), name) {
 		return ready.ReadFile(name + ending)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestReadyScenariosCanBeRead(t *testing.T) {
-	assert.ElementsMatch(t, []string{"grow", "shrink", "failover", "rolling-restart", "master-away"}, Names())
+	assert.ElementsMatch(t, []string{"grow", "shrink", "failover", "rolling-restart", "no-coordinators"}, Names())
 	for _, name := range Names() {
 		s, err := Open(name)
 		require.NoError(t, err, name)
@@ -62,4 +62,10 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 	}
 	_, err := Open("/does/not/exist")
 	assert.ErrorContains(t, err, "failover")
+}
+
+func TestReleasedNameOpens(t *testing.T) {
+	s, err := Open("master-away")
+	require.NoError(t, err)
+	assert.Equal(t, "no-coordinators", s.Name)
 }

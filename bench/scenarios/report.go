@@ -31,7 +31,7 @@ type Report struct {
 	Verdicts     []faults.Verdict `json:"verdicts"` // on the sampled keys
 	WorstP99     float64          `json:"worst_p99_us"`
 	WorstAt      float64          `json:"worst_p99_at_seconds"`
-	// Missing says why the cluster was not whole at the end. It is empty if the cluster was whole.
+	// Missing says why the cluster was not healthy at the end. It is empty if the cluster was healthy.
 	Missing string `json:"missing,omitempty"`
 }
 
@@ -42,8 +42,8 @@ type Step struct {
 	Took   float64  `json:"took_seconds"`
 	Do     string   `json:"do"`
 	Errors []string `json:"errors,omitempty"`
-	// Noticed is the time until the cluster reported that it was not whole. It is also null if the cluster was not
-	// whole when the step began.
+	// Noticed is the time until the cluster reported that it was not healthy. It is also null if the cluster was not
+	// healthy when the step began.
 	Noticed *float64 `json:"noticed_after_seconds"`
 	// Writable is the time until every sampled key had an acknowledged write that was sent after the step began. Gap is
 	// the longest time until then during which a sampled key had no acknowledged write.
@@ -140,7 +140,7 @@ func (r *run) step(s *step, until time.Duration, after map[uint32][]string, resu
 	if s.gaps.First > 0 {
 		t.Writable = since(s.begun + s.gaps.First)
 	}
-	if look, ok := r.watch.settled(s.done, until); ok {
+	if look, ok := r.watch.firstSteady(s.done, until); ok {
 		t.Replicated = since(look.at)
 	}
 	if s.before != nil && after != nil {
@@ -188,7 +188,7 @@ func changes(before, after map[uint32][]string) (moved, least int) {
 }
 
 // Err returns an error if a write was lost, a check found a violation, or an event failed. It also returns an error if
-// the cluster was not whole at the end, or if Result has one.
+// the cluster was not healthy at the end, or if Result has one.
 func (p *Report) Err() error {
 	var wrong []string
 	if p.Lost > 0 {

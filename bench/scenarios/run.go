@@ -16,7 +16,7 @@ import (
 // Config describes one run of a scenario.
 type Config struct {
 	Scenario *Scenario
-	Cluster  Cluster // whole when the run begins
+	Cluster  Cluster // healthy when the run begins
 	Target   bench.Target
 	Store    faults.Store // the same cluster, for the sampled keys
 	// Sampled is the load on the sampled keys, in addition to the scenario's own load. The zero value means 6 hot
@@ -77,7 +77,7 @@ func (s *step) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// Run writes the keys, loads the cluster and carries out the events. Then it waits until the cluster is whole, and
+// Run writes the keys, loads the cluster and carries out the events. Then it waits until the cluster is healthy, and
 // checks the acknowledged writes. The error reports what prevented the run. Report.Err reports what the run found.
 func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := c.setDefaults(); err != nil {
@@ -111,7 +111,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		return nil, errors.Join(err, ctx.Err())
 	}
 	r.OnText("the load has ended; waiting until everything is in its place")
-	missing := r.settle(ctx)
+	missing := r.awaitHealthy(ctx)
 	after, err := r.Cluster.Copies(ctx)
 	if err != nil {
 		after = nil
@@ -196,9 +196,9 @@ func (r *run) do(ctx context.Context, s *step, ended <-chan struct{}) {
 	s.gaps = mark.End()
 }
 
-// settle waits until the cluster is whole after the last step. If that takes longer than Scenario.Settle, it returns
+// awaitHealthy waits until the cluster is healthy after the last step. If that takes longer than Scenario.Settle, it returns
 // what is missing.
-func (r *run) settle(ctx context.Context) (missing string) {
+func (r *run) awaitHealthy(ctx context.Context) (missing string) {
 	ctx, cancel := context.WithTimeout(ctx, r.Scenario.Settle)
 	defer cancel()
 	from := time.Duration(0)
@@ -244,7 +244,7 @@ func (r *run) act(ctx context.Context, e Event) error {
 	return errors.Join(failures...)
 }
 
-// rolling restarts every node in turn. It continues with the next node once the cluster is whole again.
+// rolling restarts every node in turn. It continues with the next node once the cluster is healthy again.
 func (r *run) rolling(ctx context.Context) error {
 	for _, id := range slices.Clone(r.Cluster.Nodes()) {
 		r.OnText("restarting " + id)

@@ -123,8 +123,8 @@ func (f *fake) Operate(_ context.Context, kind, node string) error {
 func (f *fake) Look(context.Context) (Look, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l := Look{Whole: time.Now().After(f.healTo) && time.Now().After(f.downTo), Received: map[string]uint64{"n1": 100 + f.moved}}
-	if !l.Whole {
+	l := Look{Healthy: time.Now().After(f.healTo) && time.Now().After(f.downTo), Received: map[string]uint64{"n1": 100 + f.moved}}
+	if !l.Healthy {
 		l.Missing, l.MovesLeft, l.BytesLeft = "copies", 1, 1000
 	}
 	return l, nil
@@ -297,14 +297,14 @@ func TestReceivedSurvivesRestarts(t *testing.T) {
 	assert.True(t, ok)
 	assert.Equal(t, time.Second, at)
 	_, ok = w.noticed(1500*time.Millisecond, time.Hour)
-	assert.False(t, ok, "it was not whole before")
+	assert.False(t, ok, "it was not healthy before")
 }
 
 func TestNoticedIsWhatChanged(t *testing.T) {
 	now := time.Duration(0)
 	w := newWatch(func() time.Duration { now += time.Second; return now }, nil)
-	for _, whole := range []bool{true, true, false, false, true, true} {
-		w.take(Look{Whole: whole}, nil)
+	for _, healthy := range []bool{true, true, false, false, true, true} {
+		w.take(Look{Healthy: healthy}, nil)
 	}
 	at, ok := w.noticed(1500*time.Millisecond, time.Hour)
 	assert.True(t, ok)

@@ -11,13 +11,13 @@ import (
 // lookPause is the time between two looks.
 const lookPause = 500 * time.Millisecond
 
-// lookTimeout bounds one look. If a look takes longer, the cluster counts as not whole.
+// lookTimeout bounds one look. If a look takes longer, the cluster counts as not healthy.
 const lookTimeout = 3 * time.Second
 
 // seen is the result of one look. at counts from the start of the load.
 type seen struct {
 	at       time.Duration
-	whole    bool
+	healthy  bool
 	missing  string
 	received uint64 // by all nodes, since the watch began
 }
@@ -62,7 +62,7 @@ func (w *watch) run(ctx context.Context) {
 func (w *watch) take(l Look, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := seen{at: w.now(), whole: err == nil && l.Whole, missing: l.Missing}
+	s := seen{at: w.now(), healthy: err == nil && l.Healthy, missing: l.Missing}
 	if err != nil {
 		s.missing = err.Error()
 	} else {
@@ -85,13 +85,13 @@ func (w *watch) take(l Look, err error) {
 	w.changed = make(chan struct{})
 }
 
-// steadyLooks is the number of successive looks that must be whole. Just after a change, the cluster may not have
+// steadyLooks is the number of successive looks that must be healthy. Just after a change, the cluster may not have
 // noticed it yet.
 const steadyLooks = 4
 
-// settled returns the first of steadyLooks successive whole looks between from and until. It returns false if there are
+// firstSteady returns the first of steadyLooks successive healthy looks between from and until. It returns false if there are
 // none.
-func (w *watch) settled(from, until time.Duration) (seen, bool) {
+func (w *watch) firstSteady(from, until time.Duration) (seen, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	run := 0
@@ -99,7 +99,7 @@ func (w *watch) settled(from, until time.Duration) (seen, bool) {
 		switch {
 		case s.at < from || s.at >= until:
 			continue
-		case !s.whole:
+		case !s.healthy:
 			run = 0
 		default:
 			run++
@@ -111,8 +111,8 @@ func (w *watch) settled(from, until time.Duration) (seen, bool) {
 	return seen{}, false
 }
 
-// noticed returns the time of the first look between from and until that was not whole. It returns false if there is
-// none. It also returns false if the cluster was not whole before: then nothing shows which change the cluster noticed.
+// noticed returns the time of the first look between from and until that was not healthy. It returns false if there is
+// none. It also returns false if the cluster was not healthy before: then nothing shows which change the cluster noticed.
 func (w *watch) noticed(from, until time.Duration) (time.Duration, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,9 +120,9 @@ func (w *watch) noticed(from, until time.Duration) (time.Duration, bool) {
 		switch {
 		case s.at >= until:
 			return 0, false
-		case s.at >= from && !s.whole:
+		case s.at >= from && !s.healthy:
 			return s.at, true
-		case s.at < from && !s.whole && (i+1 == len(w.all) || w.all[i+1].at >= from):
+		case s.at < from && !s.healthy && (i+1 == len(w.all) || w.all[i+1].at >= from):
 			return 0, false
 		}
 	}
@@ -143,7 +143,7 @@ func (w *watch) receivedAt(at time.Duration) uint64 {
 	return n
 }
 
-// await waits until the cluster is settled after from. If ctx ends first, it returns what is missing.
+// await waits until the cluster stays healthy after from. If ctx ends first, it returns what is missing.
 func (w *watch) await(ctx context.Context, from time.Duration) (missing string) {
 	for {
 		w.mu.Lock()
@@ -153,7 +153,7 @@ func (w *watch) await(ctx context.Context, from time.Duration) (missing string) 
 			missing = w.all[n-1].missing
 		}
 		w.mu.Unlock()
-		if _, ok := w.settled(from, 1<<62); ok {
+		if _, ok := w.firstSteady(from, 1<<62); ok {
 			return ""
 		}
 		select {

@@ -65,9 +65,9 @@ func (c *changing) member(t *testing.T, id string) local.Member {
 	return m
 }
 
-// masters runs a command that contacts the coordinators directly. It returns the exit code, standard output and
+// direct runs a command that contacts the coordinators directly. It returns the exit code, standard output and
 // standard error.
-func (c *changing) masters(t *testing.T, args ...string) (code int, out, errs string) {
+func (c *changing) direct(t *testing.T, args ...string) (code int, out, errs string) {
 	t.Helper()
 	var addresses []string
 	for _, m := range c.Topology().Of(local.Coordinator) {
@@ -93,9 +93,9 @@ func (c *changing) offline(t *testing.T, args ...string) (code int, out, errs st
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
 
-func (c *changing) mastersOK(t *testing.T, args ...string) string {
+func (c *changing) directOK(t *testing.T, args ...string) string {
 	t.Helper()
-	code, out, errs := c.masters(t, args...)
+	code, out, errs := c.direct(t, args...)
 	require.Equal(t, exit.OK, code, errs)
 	return out
 }
@@ -110,14 +110,14 @@ func TestCoordinatorsComeAndGo(t *testing.T) {
 	stop := c.lightLoad(t, n)
 
 	require.NoError(t, c.Start("c4"))
-	require.Contains(t, c.mastersOK(t, "coordinator", "add", "c4"), "coordinators: c1, c2, c3, c4; 3 of 4 decide")
+	require.Contains(t, c.directOK(t, "coordinator", "add", "c4"), "coordinators: c1, c2, c3, c4; 3 of 4 decide")
 	leader := c.leader(t)
 	require.NoError(t, c.Start("c5"))
-	require.Contains(t, c.mastersOK(t, "coordinator", "replace", leader, "c5"), "c5 votes; "+leader+" is removed: delete its directory")
+	require.Contains(t, c.directOK(t, "coordinator", "replace", leader, "c5"), "c5 votes; "+leader+" is removed: delete its directory")
 	c.ends(t, leader)
 	second := c.leader(t)
 	require.NotEqual(t, leader, second)
-	require.Contains(t, c.mastersOK(t, "coordinator", "remove", second), second+" is removed: delete its directory")
+	require.Contains(t, c.directOK(t, "coordinator", "remove", second), second+" is removed: delete its directory")
 	c.ends(t, second)
 	require.NoError(t, c.Start(second))
 	c.ends(t, second)
@@ -128,7 +128,7 @@ func TestCoordinatorsComeAndGo(t *testing.T) {
 	requests := stop()
 	t.Logf("%d requests meanwhile, none failed", requests)
 	require.Greater(t, requests, int64(200))
-	list := c.mastersOK(t, "coordinators")
+	list := c.directOK(t, "coordinators")
 	require.NotContains(t, list, leader+" ")
 	require.NotContains(t, list, second+" ")
 	c.readAll(t, 0, n, 0)
@@ -163,8 +163,8 @@ func TestAllCoordinatorsLost(t *testing.T) {
 
 func (c *changing) testRestore(t *testing.T, n int) {
 	backup := filepath.Join(c.dir, "backup")
-	require.Contains(t, c.mastersOK(t, "coordinator", "backup", backup), "3 nodes, 32 partitions")
-	code, _, errs := c.masters(t, "coordinator", "backup", backup)
+	require.Contains(t, c.directOK(t, "coordinator", "backup", backup), "3 nodes, 32 partitions")
+	code, _, errs := c.direct(t, "coordinator", "backup", backup)
 	require.Equal(t, exit.Failed, code)
 	require.Contains(t, errs, "is there already")
 
@@ -193,7 +193,7 @@ func (c *changing) testRestore(t *testing.T, n int) {
 	require.NoError(t, c.Start("c1"))
 	c.addOthers(t)
 	w.until(t, "writes after the restore", func(since outcomes) bool { return since.acknowledged > 200 })
-	c.isWhole(t, w, n, 1)
+	c.requireIntact(t, w, n, 1)
 }
 
 // testBadBackups checks that a restore from a damaged backup fails and creates nothing.
@@ -230,13 +230,13 @@ func (c *changing) addOthers(t *testing.T) {
 	t.Helper()
 	for _, id := range []string{"c2", "c3"} {
 		require.NoError(t, c.Start(id))
-		code, _, errs := c.masters(t, "coordinator", "add", id)
+		code, _, errs := c.direct(t, "coordinator", "add", id)
 		require.Equal(t, exit.OK, code, errs)
 	}
 }
 
-// isWhole requires that no member, no key and no write of w is lost. The epochs must show the number of restores.
-func (c *changing) isWhole(t *testing.T, w *working, n int, restores int) {
+// requireIntact requires that no member, no key and no write of w is lost. The epochs must show the number of restores.
+func (c *changing) requireIntact(t *testing.T, w *working, n int, restores int) {
 	t.Helper()
 	c.waitHealthy(t)
 	t.Logf("of writes meanwhile: %+v", w.end(t))
@@ -319,5 +319,5 @@ func (c *changing) testRebuild(t *testing.T, n int) {
 
 	require.NoError(t, c.Start("c1"))
 	c.addOthers(t)
-	c.isWhole(t, w, n, 2)
+	c.requireIntact(t, w, n, 2)
 }

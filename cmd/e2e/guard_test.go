@@ -35,7 +35,7 @@ func figureGuard(t *testing.T) {
 			}
 			r.limit(func(l *api.Limits) { l.Guard.Off = !guarded })
 			stop := r.tr.start(t, rate)
-			o := r.carryOut(r.sixth())
+			o := r.apply(r.sixth())
 			out.column(name, slices.Concat(o.latencies(), o.pace())...)
 			require.Empty(t, o.tally.early)
 			r.conclude(stop())
@@ -46,7 +46,7 @@ func figureGuard(t *testing.T) {
 		r := startRebalancing(t, out, 6)
 		r.calm = 0
 		r.limit(func(l *api.Limits) { l.Guard.Off, l.NodeBytesPerSecond = true, unlimited })
-		o := r.carryOut(r.sixth())
+		o := r.apply(r.sixth())
 		none := slices.Repeat([]measure{{value: "–"}}, len(o.latencies()))
 		out.column("no load, guard off, no limit", slices.Concat(none, o.pace())...)
 	})

@@ -201,7 +201,7 @@ func testNoCoordinators(t *testing.T, f *fixture, n int) {
 		}
 		require.NoError(t, end(m.ID))
 	}
-	before := f.masterRequests(t)
+	before := f.coordinatorWaits(t)
 	ctx, cancel := context.WithTimeout(t.Context(), loadTime(t))
 	defer cancel()
 	var requests atomic.Int64
@@ -218,9 +218,9 @@ func testNoCoordinators(t *testing.T, f *fixture, n int) {
 		})
 	}
 	require.NoError(t, group.Wait(), "after %d requests", requests.Load())
-	masters := f.masterRequests(t) - before
-	t.Logf("%d requests without a coordinator, %.0f of them had to wait for one", requests.Load(), masters)
-	require.Less(t, masters, max(1, 0.001*float64(requests.Load())))
+	waited := f.coordinatorWaits(t) - before
+	t.Logf("%d requests without a coordinator, %.0f of them had to wait for one", requests.Load(), waited)
+	require.Less(t, waited, max(1, 0.001*float64(requests.Load())))
 
 	cluster, err := f.rest[0].Cluster(t.Context())
 	require.NoError(t, err, "people still get an answer")
@@ -241,8 +241,8 @@ func (f *fixture) mixed(ctx context.Context, i, n int) error {
 	return err
 }
 
-// masterRequests returns the number of requests that had to wait for a coordinator, over all gateways.
-func (f *fixture) masterRequests(t *testing.T) float64 {
+// coordinatorWaits returns the number of requests that had to wait for a coordinator, over all gateways.
+func (f *fixture) coordinatorWaits(t *testing.T) float64 {
 	t.Helper()
 	sum := 0.0
 	for _, base := range f.bases {

@@ -115,8 +115,8 @@ type outcome struct {
 	failovers   float64 // nodes that were declared failed, although none has failed
 }
 
-// carryOut measures for a while, makes a change, and measures until the copies are even.
-func (r *rebalancing) carryOut(c change) outcome {
+// apply measures for a while, makes a change, and measures until the copies are even.
+func (r *rebalancing) apply(c change) outcome {
 	r.t.Helper()
 	var o outcome
 	before := r.tr.load.Counts()
@@ -239,7 +239,7 @@ func figureRebalance(t *testing.T) {
 func (r *rebalancing) step(c change) {
 	t := r.t
 	t.Helper()
-	o := r.carryOut(c)
+	o := r.apply(c)
 	// Leadership may still change for a while after the last copy has arrived.
 	r.until(t, c.name+": leads are even", func(context.Context) bool {
 		_, primaries := evenness(r.watch.newest())

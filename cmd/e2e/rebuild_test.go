@@ -221,7 +221,7 @@ func (b *breakable) waitSpread(t *testing.T, watch *moveWatch, what string, so f
 	b.until(t, what, func(ctx context.Context) bool {
 		now, err := b.rest[0].Rebalance(ctx)
 		table := watch.newest()
-		return err == nil && now.MovesLeft == 0 && so(table) && whole(table)
+		return err == nil && now.MovesLeft == 0 && so(table) && allInSync(table)
 	})
 	table := watch.newest()
 	tally := watch.take()
@@ -242,11 +242,11 @@ func (b *breakable) untilEqual(t *testing.T) {
 // untilSeen waits until the watch also shows that no copy is in transfer.
 func (f *fixture) untilSeen(t *testing.T, watch *moveWatch) {
 	t.Helper()
-	f.until(t, "the watch sees that nothing is on its way", func(context.Context) bool { return whole(watch.newest()) })
+	f.until(t, "the watch sees that nothing is on its way", func(context.Context) bool { return allInSync(watch.newest()) })
 }
 
-// whole reports whether every partition has all its copies in sync and none in transfer.
-func whole(t *ring.Table) bool {
+// allInSync reports whether every partition has all its copies in sync and none in transfer.
+func allInSync(t *ring.Table) bool {
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; len(p.InSync) != int(t.Settings.Replicas) || len(p.Joining) > 0 {
 			return false

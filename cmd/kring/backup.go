@@ -55,7 +55,7 @@ func newBackup() *cobra.Command {
 // storeBackup writes a backup to a new file, or to standard output if path is "-", and prints its description.
 func storeBackup(cmd *cobra.Command, path string, b []byte, description string) error {
 	if path != "-" {
-		if err := writeWhole(path, b); err != nil {
+		if err := writeNewFile(path, b); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, %d bytes\n", path, description, len(b))
@@ -73,9 +73,9 @@ func describeBackup(h *kringv1.BackupHeader) string {
 		h.GetPartitions(), h.GetTableVersion(), time.UnixMilli(h.GetUnixMillis()).UTC().Format(time.RFC3339), h.GetCoordinatorId(), h.GetRelease())
 }
 
-// writeWhole creates a file that must not exist. It writes the content to another file beside it, syncs that file and
+// writeNewFile creates a file that must not exist. It writes the content to another file beside it, syncs that file and
 // renames it. So after a crash, the file at path is complete or empty.
-func writeWhole(path string, b []byte) (err error) {
+func writeNewFile(path string, b []byte) (err error) {
 	taken, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("backup: %s is there already: name a file that is not", path)

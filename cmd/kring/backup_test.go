@@ -20,19 +20,19 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// TestWriteWhole checks that a backup is complete, that only its owner can read it, and that it overwrites no file.
-func TestWriteWhole(t *testing.T) {
+// TestWriteNewFile checks that a backup is complete, that only its owner can read it, and that it overwrites no file.
+func TestWriteNewFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
-	require.NoError(t, writeWhole(path, []byte("first")))
-	require.ErrorContains(t, writeWhole(path, []byte("second")), "is there already")
+	require.NoError(t, writeNewFile(path, []byte("first")))
+	require.ErrorContains(t, writeNewFile(path, []byte("second")), "is there already")
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, "first", string(b))
 	info, err := os.Stat(path)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode())
-	require.Error(t, writeWhole(filepath.Join(dir, "none", "backup"), nil))
+	require.Error(t, writeNewFile(filepath.Join(dir, "none", "backup"), nil))
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, entries, 1, "nothing is left behind")

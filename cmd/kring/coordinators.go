@@ -328,7 +328,7 @@ func whenHeard[R any](ctx context.Context, ask func() (R, error)) (R, error) {
 func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, in, out string, warnings []string) error {
 	for {
 		list, err := listCoordinators(ctx, c)
-		if err == nil && settled(list, in, out) {
+		if err == nil && votersChanged(list, in, out) {
 			return sayVoters(cmd, list, in, out, warnings)
 		}
 		timer := time.NewTimer(votersPoll)
@@ -344,7 +344,7 @@ func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Clie
 	}
 }
 
-func settled(list []*kringv1.CoordinatorStatus, in, out string) bool {
+func votersChanged(list []*kringv1.CoordinatorStatus, in, out string) bool {
 	led, voted := false, in == ""
 	for _, s := range list {
 		led = led || s.GetLeader()

@@ -104,7 +104,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := settleHTTP(t, flags.insecure); err != nil {
+	if err := checkHTTP(t, flags.insecure); err != nil {
 		return err
 	}
 	if flags.secure && created {
@@ -122,9 +122,9 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	return d.run(ctx, logger)
 }
 
-// settleHTTP checks that the first gateway's address, which users know, is free before any member starts. It replaces
+// checkHTTP checks that the first gateway's address, which users know, is free before any member starts. It replaces
 // port 0 with a free port.
-func settleHTTP(t *local.Topology, insecure bool) error {
+func checkHTTP(t *local.Topology, insecure bool) error {
 	gateway := t.First(local.Gateway)
 	l, err := service.Listen(gateway.HTTP, insecure)
 	if err != nil {

@@ -57,7 +57,7 @@ func TestDevNeedsOnlyTheAddressThatItUses(t *testing.T) {
 			}
 			layout, _, err := devTopology(cmd, flags, dir)
 			require.NoError(t, err)
-			err = settleHTTP(layout, false)
+			err = checkHTTP(layout, false)
 			if !test.ok {
 				require.ErrorContains(t, err, busy)
 				return

@@ -61,14 +61,14 @@ var readers = map[string]func(string) (string, error){
 	"bool":        plain(parse.Bool, strconv.FormatBool),
 	"duration":    plain(parse.Duration, time.Duration.String),
 	"float64":     plain(parse.Float, func(f float64) string { return strconv.FormatFloat(f, 'g', -1, 64) }),
-	"int":         plain(whole, formatInt),
-	"int64":       plain(whole, formatInt),
+	"int":         plain(integer, formatInt),
+	"int64":       plain(integer, formatInt),
 	"uint":        plain(natural(64), formatUint),
 	"uint32":      plain(natural(32), formatUint),
 	"uint64":      plain(natural(64), formatUint),
 	"stringSlice": func(s string) (string, error) { return joined(parse.List(s)) },
 	"uintSlice":   each(plain(natural(64), formatUint)),
-	"intSlice":    each(plain(whole, formatInt)),
+	"intSlice":    each(plain(integer, formatInt)),
 }
 
 var size = plain(parse.Bytes, formatUint)
@@ -80,7 +80,7 @@ func plain[T any](read func(string) (T, error), format func(T) string) func(stri
 	}
 }
 
-func whole(s string) (int64, error) { return parse.Int(s, 64) }
+func integer(s string) (int64, error) { return parse.Int(s, 64) }
 
 func natural(bits int) func(string) (uint64, error) {
 	return func(s string) (uint64, error) { return parse.Uint(s, bits) }

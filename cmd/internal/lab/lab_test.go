@@ -68,7 +68,7 @@ func TestBenchRunWritesItsFiles(t *testing.T) {
 func TestBenchScenarioShowsItsFiles(t *testing.T) {
 	code, out, _ := kring("bench", "scenario", "--list")
 	require.Equal(t, exit.OK, code)
-	for _, name := range []string{"failover", "grow", "master-away", "rolling-restart", "shrink"} {
+	for _, name := range []string{"failover", "grow", "no-coordinators", "rolling-restart", "shrink"} {
 		assert.Contains(t, out, name)
 	}
 	code, out, _ = kring("bench", "scenario", "grow", "--print")
@@ -94,26 +94,26 @@ kring_node_transfer_bytes_total{cause="repair",direction="out",via="log"} 9000
 
 func TestOutOfPlace(t *testing.T) {
 	none, one := 0, 1
-	whole := func() (*api.Cluster, *api.Rebalance) {
+	healthy := func() (*api.Cluster, *api.Rebalance) {
 		c := &api.Cluster{}
 		c.Partitions.UnderReplicated, c.Partitions.Leaderless, c.Partitions.Offline, c.Partitions.JoiningCopies = &none, &none, &none, &none
 		return c, &api.Rebalance{}
 	}
-	c, moves := whole()
+	c, moves := healthy()
 	assert.Empty(t, outOfPlace(c, moves))
 	c.NodeProblems = []api.NodeProblem{{Node: "n4", Kind: "down"}}
 	assert.Empty(t, outOfPlace(c, moves), "it has no copy: they were made anew elsewhere")
 	c.NodeProblems[0].Copies = 3
 	assert.Contains(t, outOfPlace(c, moves), "n4 is down")
-	c, moves = whole()
+	c, moves = healthy()
 	c.Partitions.JoiningCopies = &one
 	assert.Contains(t, outOfPlace(c, moves), "brought up to date")
-	c, moves = whole()
+	c, moves = healthy()
 	c.Partitions.Leaderless = &one
 	assert.Contains(t, outOfPlace(c, moves), "without a leader")
 	c.Partitions.Leaderless = nil
 	assert.Contains(t, outOfPlace(c, moves), "not told")
-	c, moves = whole()
+	c, moves = healthy()
 	moves.MovesLeft = 5
 	assert.Contains(t, outOfPlace(c, moves), "5 copies are still to move")
 }

@@ -24,7 +24,7 @@ bytes that moved against the least possible, the slowest second, failed requests
 whether the histories of the sampled keys are linearizable (by Porcupine). It ends with 1 if a write was lost, a check was
 violated, or not everything was in its place in the end.
 
-Ready: grow, shrink, failover, rolling-restart and master-away; --print shows one, to begin a file of your own with:
+Ready: grow, shrink, failover, rolling-restart and no-coordinators; --print shows one, to begin a file of your own with:
 
   name: mine
   cluster: {coordinators: 3, nodes: 3, gateways: 2}

@@ -152,7 +152,7 @@ func (c *scenarioCluster) Look(ctx context.Context) (scenarios.Look, error) {
 		return l, nil
 	default:
 		l.Missing = outOfPlace(info, moves)
-		l.Whole = l.Missing == ""
+		l.Healthy = l.Missing == ""
 	}
 	return l, nil
 }

@@ -83,15 +83,15 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	if diskFault != nil { // a build with the tag faults
 		config.DiskFault = diskFault
 	}
-	master, err := coordinator.New(config)
+	opened, err := coordinator.New(config)
 	if err != nil {
 		return nil, err
 	}
-	m.ready = master.Ready
+	m.ready = opened.Ready
 	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
 		return nil, err
 	}
 	m.serveGossip()
-	m.serve("coordinator", master.Run)
+	m.serve("coordinator", opened.Run)
 	return m, nil
 }

@@ -89,8 +89,8 @@ func newTestCluster(t *testing.T, fs map[string]vfs.FS) *testCluster {
 	})
 	require.NoError(t, err)
 	c.join = coordinator.Gossip()
-	master := c.run(coordinator)
-	t.Cleanup(func() { master.cancel(); require.NoError(t, <-master.ended) })
+	leader := c.run(coordinator)
+	t.Cleanup(func() { leader.cancel(); require.NoError(t, <-leader.ended) })
 	t.Cleanup(func() { // stop all nodes at once: none is left to take over partitions
 		for _, n := range c.nodes {
 			n.cancel()

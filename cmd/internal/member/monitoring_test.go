@@ -34,13 +34,13 @@ func exported(t *testing.T) map[string]bool {
 	})
 	require.NoError(t, err)
 	defaults := coordinator.DefaultConfig()
-	master, err := NewCoordinator(CoordinatorConfig{
+	coordinator, err := NewCoordinator(CoordinatorConfig{
 		Common: common, Data: t.TempDir(), Listen: "127.0.0.1:0", Raft: "127.0.0.1:0", BootstrapCoordinators: 1, BootstrapNodes: 1,
 		Partitions: defaults.Partitions, Replicas: 1, MinInSync: 1,
 	})
 	require.NoError(t, err)
 	names := map[string]bool{"kring_identity_expiry_timestamp_seconds": true} // only with an identity
-	for _, m := range []*Member{node, master} {
+	for _, m := range []*Member{node, coordinator} {
 		all := make(chan *prometheus.Desc)
 		go func() { defer close(all); m.registry.Describe(all) }()
 		for d := range all {

@@ -19,8 +19,8 @@ type sample struct {
 	failed error // of from
 }
 
-// whole returns a reader of the whole table.
-func (s *sample) whole() io.Reader { return io.MultiReader(bytes.NewReader(s.text), s.from) }
+// all returns a reader of the whole table.
+func (s *sample) all() io.Reader { return io.MultiReader(bytes.NewReader(s.text), s.from) }
 
 // pass reads the sample once. It ends after a row, so that the last one is complete.
 type pass struct {

@@ -30,7 +30,7 @@ func (f *File) openTable(from io.Reader, o *Options, returns bool) error {
 	if err != nil {
 		return err
 	}
-	t := &table{Options: o, rows: cells.NewReader(s.whole(), l.separator, l.quotes), value: -1}
+	t := &table{Options: o, rows: cells.NewReader(s.all(), l.separator, l.quotes), value: -1}
 	t.rows.Returns, t.rows.Careful = returns, l.careful
 	if err := t.readHeader(l); err != nil {
 		return err

@@ -74,7 +74,7 @@ func title(s *Snapshot, o *Options) []line {
 
 func membersLine(s *Snapshot, o *Options) line {
 	c := s.Cluster.Value
-	all := []line{append(field("nodes"), span{text: countText(c.Nodes)}), say(normal, leadText(s))}
+	all := []line{append(field("nodes"), span{text: countText(c.Nodes)}), say(normal, coordinatorsText(s))}
 	if c.Gateways != nil {
 		all = append(all, say(normal, fmt.Sprintf("gateways %d", *c.Gateways)))
 	}
@@ -126,8 +126,8 @@ func silentMembers(s *Snapshot) line {
 	return say(bad, "not responding: "+strings.Join(silent, ", "))
 }
 
-// leadText returns the number of coordinators and the name of their leader.
-func leadText(s *Snapshot) string {
+// coordinatorsText returns the number of coordinators and the name of their leader.
+func coordinatorsText(s *Snapshot) string {
 	c := s.Cluster.Value.Coordinators
 	if c == nil {
 		return "no coordinator answers"
@@ -210,11 +210,11 @@ func balanceLine(s *Snapshot, o *Options) line {
 	if s.Members.Value == nil {
 		return append(name, unknown(s.Members.Error)...)
 	}
-	copies, leads := balance(s)
+	copies, primaries := balance(s)
 	if copies == 0 {
 		return append(name, span{"nothing placed yet", faint})
 	}
-	all := []line{append(name, ratio("copies", copies)...), ratio("leads", leads), say(faint, "(most over mean, by share)")}
+	all := []line{append(name, ratio("copies", copies)...), ratio("leads", primaries), say(faint, "(most over mean, by share)")}
 	return parts(o.Width, "   ", append(all, stale(&s.Members, s.Now))...)
 }
 
@@ -238,7 +238,7 @@ func ratio(name string, r float64) line {
 
 // balance returns the highest number of copies, and of primaries, that a node has relative to its share, over the mean.
 // 0 means that there are none. Nodes with a share of 0 do not count.
-func balance(s *Snapshot) (copies, leads float64) {
+func balance(s *Snapshot) (copies, primaries float64) {
 	shares := map[string]float64{}
 	if r := s.Rebalance.Value; r != nil {
 		for i := range r.Nodes {

@@ -92,7 +92,7 @@ func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
 	zone := &column{title: "ZONE", most: max(6, o.Width/8)}
 	weight := &column{title: "WEIGHT", right: true}
 	copies, copyBar := &column{title: "COPIES", right: true}, &column{bars: []gauge{}}
-	leads, leadBar := &column{title: "LEADS", right: true}, &column{bars: []gauge{}}
+	primaries, primaryBar := &column{title: "LEADS", right: true}, &column{bars: []gauge{}}
 	moves := &column{title: "MOVES", right: true}
 	disk := &column{title: "DISK", right: true}
 	reads, writes := &column{title: "READS/S", right: true}, &column{title: "WRITES/S", right: true}
@@ -110,8 +110,8 @@ func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
 		zones = zones || n.Zone != ""
 		add(weight, normal, strconv.FormatUint(uint64(n.Weight), 10))
 		add(copies, normal, copiesText(n))
-		add(leads, normal, strconv.Itoa(n.Primaries))
-		copyBar.bars, leadBar.bars = append(copyBar.bars, bars.copies(n)), append(leadBar.bars, bars.leads(n))
+		add(primaries, normal, strconv.Itoa(n.Primaries))
+		copyBar.bars, primaryBar.bars = append(copyBar.bars, bars.copies(n)), append(primaryBar.bars, bars.primaries(n))
 		add(moves, accent, movesText(to[n.Node], from[n.Node]))
 		if n.Report == nil || n.Report.Load == nil || n.State == "down" {
 			for _, c := range []*column{disk, free, reads, writes, requests, latency, failed} {
@@ -130,15 +130,15 @@ func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
 		timed, failing = timed || l.P99Micros > 0, failing || l.ErrorsPerSecond > 0
 	}
 	sets := [][]*column{
-		{node, state, zone, weight, copies, copyBar, leads, leadBar, moves, disk, free, reads, writes, latency, failed},
-		{node, state, zone, weight, copies, copyBar, leads, moves, disk, free, reads, writes, latency, failed},
-		{node, state, zone, weight, copies, copyBar, leads, moves, disk, free, requests, latency, failed},
-		{node, state, zone, copies, copyBar, leads, moves, free, requests, latency, failed},
-		{node, state, zone, copies, copyBar, leads, moves, requests, latency, failed},
-		{node, state, copies, copyBar, leads, moves, requests, latency, failed},
-		{node, state, copies, copyBar, leads, moves, requests, failed},
-		{node, state, copies, copyBar, leads, requests, failed},
-		{node, state, copies, leads, failed},
+		{node, state, zone, weight, copies, copyBar, primaries, primaryBar, moves, disk, free, reads, writes, latency, failed},
+		{node, state, zone, weight, copies, copyBar, primaries, moves, disk, free, reads, writes, latency, failed},
+		{node, state, zone, weight, copies, copyBar, primaries, moves, disk, free, requests, latency, failed},
+		{node, state, zone, copies, copyBar, primaries, moves, free, requests, latency, failed},
+		{node, state, zone, copies, copyBar, primaries, moves, requests, latency, failed},
+		{node, state, copies, copyBar, primaries, moves, requests, latency, failed},
+		{node, state, copies, copyBar, primaries, moves, requests, failed},
+		{node, state, copies, copyBar, primaries, requests, failed},
+		{node, state, copies, primaries, failed},
 		{node, state, copies},
 		{node, state},
 	}
@@ -188,9 +188,9 @@ func movesText(to, from int) string {
 // nodeBars draws the copies and primaries of all nodes to one scale. It ends at the highest number that a node has or
 // should have.
 type nodeBars struct {
-	share                map[string]float64 // of copies
-	perWeight            float64            // primaries
-	copyScale, leadScale float64
+	share                   map[string]float64 // of copies
+	perWeight               float64            // primaries
+	copyScale, primaryScale float64
 }
 
 func newNodeBars(s *Snapshot, nodes []api.Node) *nodeBars {
@@ -200,25 +200,25 @@ func newNodeBars(s *Snapshot, nodes []api.Node) *nodeBars {
 			b.share[r.Nodes[i].Node] = r.Nodes[i].Share
 		}
 	}
-	leads, weight := 0.0, 0.0
+	primaries, weight := 0.0, 0.0
 	for i := range nodes {
-		leads += float64(nodes[i].Primaries)
+		primaries += float64(nodes[i].Primaries)
 		if nodes[i].State == "up" {
 			weight += float64(nodes[i].Weight)
 		}
 	}
 	if weight > 0 {
-		b.perWeight = leads / weight
+		b.perWeight = primaries / weight
 	}
 	for i := range nodes {
 		n := &nodes[i]
 		b.copyScale = max(b.copyScale, float64(n.Copies), b.share[n.Node])
-		b.leadScale = max(b.leadScale, float64(n.Primaries), b.leadShare(n))
+		b.primaryScale = max(b.primaryScale, float64(n.Primaries), b.primaryShare(n))
 	}
 	return b
 }
 
-func (b *nodeBars) leadShare(n *api.Node) float64 {
+func (b *nodeBars) primaryShare(n *api.Node) float64 {
 	if n.State != "up" {
 		return 0
 	}
@@ -228,8 +228,8 @@ func (b *nodeBars) leadShare(n *api.Node) float64 {
 func (b *nodeBars) copies(n *api.Node) gauge {
 	return scaled(float64(n.Copies), b.share[n.Node], b.copyScale)
 }
-func (b *nodeBars) leads(n *api.Node) gauge {
-	return scaled(float64(n.Primaries), b.leadShare(n), b.leadScale)
+func (b *nodeBars) primaries(n *api.Node) gauge {
+	return scaled(float64(n.Primaries), b.primaryShare(n), b.primaryScale)
 }
 
 // scaled extends the scale by a tenth, so that the mark of a full node is visible too.

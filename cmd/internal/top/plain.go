@@ -56,8 +56,8 @@ func Plain(s *Snapshot, after uint64) string {
 			}
 			add("%s", text)
 		}
-		if copies, leads := balance(s); copies > 0 {
-			add("balance copies %.2f leads %.2f", copies, leads)
+		if copies, primaries := balance(s); copies > 0 {
+			add("balance copies %.2f leads %.2f", copies, primaries)
 		}
 	}
 	if r := s.Rebalance.Value; r == nil || s.Rebalance.Error != "" {

@@ -129,8 +129,8 @@ func form(ctx context.Context, g *process.Group, clients []string) (version stri
 		return "", fmt.Errorf("%s --cluster create: %w: %s", Interpreter, err, output)
 	}
 	for i, c := range direct {
-		err := g.Until(ctx, "the cluster of Redis is not whole", func(ctx context.Context) error {
-			version, err = whole(ctx, c)
+		err := g.Until(ctx, "the cluster of Redis is not complete", func(ctx context.Context) error {
+			version, err = checkComplete(ctx, c)
 			if err != nil {
 				return fmt.Errorf("%s: %w", clients[i], err)
 			}
@@ -143,8 +143,8 @@ func form(ctx context.Context, g *process.Group, clients []string) (version stri
 	return version, nil
 }
 
-// whole returns the version of the server. It returns an error if the server does not see a complete cluster.
-func whole(ctx context.Context, c rueidis.Client) (version string, err error) {
+// checkComplete returns the version of the server. It returns an error if the server does not see a complete cluster.
+func checkComplete(ctx context.Context, c rueidis.Client) (version string, err error) {
 	state, err := c.Do(ctx, c.B().ClusterInfo().Build()).ToString()
 	if err != nil {
 		return "", err
