@@ -7,12 +7,12 @@
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date
 #   make proto    generate the protocol's Go code anew
 #   make soak     hours of faults under load: DURATION=1h SEED=7; reports go to reports/
-#   make figures  what docs/benchmarks.md says of times, gaps and moves, measured: RUN=Kill for one of them
+#   make figures  what bench/results/operations.md says of times, gaps and moves, measured: RUN=Kill for one of them
 #   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient on a busy machine,
 #                 SCALE=coordinators for the failover of coordinators alone
 #   make bench-peers    etcd, NATS and what measures them, into bin/peers, for `kring bench compare`; Redis is looked for in PATH
-#   make bench-compare  Kring beside them, into docs/benchmarks.md's table: ROUNDS=3    make bench-peers-test  its tests with all servers
-#   make bench    the standard set, in about 5 minutes, into docs/benchmarks.md's tables: ROUNDS=3    make bench-micro  the micro-benchmarks
+#   make bench-compare  Kring beside them, into bench/results/compare.md: ROUNDS=3    make bench-peers-test  its tests with all servers
+#   make bench    the standard set, in about 5 minutes, into bench/results/standard.md: ROUNDS=3    make bench-micro  the micro-benchmarks
 #   make pictures the dashboard's pictures, into reports/: the README shows one of them
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
@@ -106,7 +106,7 @@ scale:
 ROUNDS ?= 3
 
 bench: build
-	$(BIN)/kring bench standard --rounds $(ROUNDS) --json $(BIN)/standard.json --markdown docs/benchmarks.md
+	$(BIN)/kring bench standard --rounds $(ROUNDS) --json $(BIN)/standard.json --markdown bench/results/standard.md
 
 bench-micro:
 	$(GO) test -run '^$$' -bench '$(BENCH)' $(BENCH_FLAGS) -timeout 30m ./...
@@ -125,7 +125,7 @@ bench-peers-test: build bench-peers
 	cd $(PEERS) && KRINGTEST_BINARIES=$(BIN) $(GO) test -count=1 -timeout 20m $(TEST_FLAGS) ./...
 
 bench-compare: build bench-peers
-	$(BIN)/kring bench compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json --markdown docs/benchmarks.md
+	$(BIN)/kring bench compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json --markdown bench/results/compare.md
 
 # --- Packages -------------------------------------------------------------------------------------------------------
 

@@ -18,7 +18,7 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// scaleVariable is the environment variable that enables the campaign behind "Scale" in docs/benchmarks.md: `make
+// scaleVariable is the environment variable that enables the campaign behind "Scale" in bench/results/scale.md: `make
 // scale`. Without it, the same tests run on a cluster so small that they take seconds.
 const scaleVariable = "KRING_TEST_SCALE"
 

@@ -69,7 +69,7 @@ type limit struct {
 	copies, join, leave float64
 }
 
-// TestPlacementTable measures the placement and prints the table that docs/benchmarks.md summarizes:
+// TestPlacementTable measures the placement and prints the table that bench/results/scale.md summarizes:
 //
 //	go test ./ring -run TestPlacementTable -v
 //

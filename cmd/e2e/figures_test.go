@@ -19,7 +19,7 @@ import (
 	"github.com/kringdb/kring/coordinator"
 )
 
-// TestFigures takes the measurements for docs/benchmarks.md, on 5 nodes with the default settings. Run it with
+// TestFigures takes the measurements for bench/results/operations.md, on 5 nodes with the default settings. Run it with
 // `make figures`, or a single measurement with RUN=Kill. It takes long and needs an otherwise idle machine.
 //
 // Environment variables change the measurements:

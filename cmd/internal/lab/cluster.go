@@ -84,10 +84,10 @@ func startBareHandler(ctx context.Context, dir string, valueSize int) (p *local.
 	return p, url, nil
 }
 
-// measuredCopies is the number of copies of each key in the suite's clusters.
+// measuredCopies is the number of copies of each key in clusters of experiments.
 const measuredCopies = 3
 
-// measuredClusters returns a function that starts the suite's clusters. Each cluster has a directory of its own below dir,
+// measuredClusters returns a function that starts clusters of experiments. Each cluster has a directory of its own below dir,
 // which is removed when the cluster has stopped.
 func measuredClusters(dir string) experiment.Start {
 	return func(ctx context.Context, s experiment.Spec) (c *experiment.Cluster, err error) {

@@ -36,7 +36,7 @@ bin/peers, and says what to install for Redis.`
 const compareExamples = `  make bench-peers
   kring bench compare --peers etcd,redis,nats
   kring bench compare --peers etcd --steps put-64 --rounds 5 --json c.json
-  kring bench compare --peers etcd,redis,nats --markdown docs/benchmarks.md`
+  kring bench compare --markdown bench/results/compare.md`
 
 // peerBinary is the program that measures the peers. It contains their clients.
 const peerBinary = "kring-bench-peer"

@@ -74,12 +74,11 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 	assert.Contains(t, string(figures), `"rounds": 7`)
 }
 
-// TestDocumentHasTheMarkers checks that docs/benchmarks.md has the lines between which the tables go.
-func TestDocumentHasTheMarkers(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "benchmarks.md"))
-	require.NoError(t, err)
-	for _, place := range []experiment.Place{experiment.ComparePlace, experiment.StandardPlace, experiment.CostPlace} {
-		_, err = place.Update(string(text), "")
-		require.NoError(t, err, place)
+// TestResultsHaveTheMarkers checks that the pages in bench/results have the lines between which the tables go.
+func TestResultsHaveTheMarkers(t *testing.T) {
+	for name, place := range map[string]experiment.Place{
+		"compare.md": experiment.ComparePlace, "standard.md": experiment.StandardPlace, "cost.md": experiment.CostPlace,
+	} {
+		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", "bench", "results", name), place: place}.check())
 	}
 }

@@ -35,7 +35,7 @@ func newCost() *cobra.Command {
 	values := experiment.DefaultCostAxes()
 	cmd := &cobra.Command{
 		Use: "cost", Short: "Measure cost against nodes, value size and keys", Long: costHelp,
-		Example: `  kring bench cost --html c.html --json c.json --markdown docs/benchmarks.md
+		Example: `  kring bench cost --html c.html --markdown bench/results/cost.md
   kring bench cost --axes nodes --nodes 3,6 --rate 1000
   kring bench cost --axes keys --many-keys --duration 10s
   kring bench report c.json --html c.html`,
