@@ -182,7 +182,7 @@ func (c *Coordinator) mint(time.Time) error {
 	}
 	settings := c.cfg.settings(hex.EncodeToString(id))
 	if c.cfg.Secure {
-		settings.Level = ring.NewestLevel // older members know no identities, so there are none
+		settings.Level = ring.TokenLevel // members below this level know no identities, so there are none
 	}
 	_, err := c.propose("mint", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Mint{
 		Mint: &kringv1.MintClusterCommand{Settings: ringpb.FromSettings(settings), Secure: c.cfg.Secure},
