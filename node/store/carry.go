@@ -117,7 +117,7 @@ func (d *disk) repeat(m moving, payloads [][]byte) {
 func (l *log) crowded(bytes int64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes <= bytes {
+	if _, recent := l.recent(); recent <= bytes {
 		return 0
 	}
 	kept := int64(0)

@@ -174,7 +174,7 @@ func (w *wreck) check() (err error) {
 func crashOptions(fs vfs.FS) store.Options {
 	return store.Options{
 		FS: fs, Node: "n1", SegmentBytes: 8 << 10, FlushBytes: 4 << 10, FlushEvery: time.Hour, RetainFor: 1,
-		RetainBytes: 24 << 10, CacheBytes: 64 << 10, MemTableBytes: 64 << 10,
+		RetainBytes: 24 << 10, HistoryBytes: 96 << 10, CacheBytes: 64 << 10, MemTableBytes: 64 << 10,
 	}
 }
 

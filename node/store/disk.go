@@ -75,6 +75,7 @@ type disk struct {
 	mu         sync.Mutex
 	onSynced   func(Position, error)
 	partitions partitions
+	unindexed  []*segment         // of the past, oldest first; changed with flushing held, too
 	dirty      []ring.PartitionID // their M records must be written
 	isDirty    [ring.MaxPartitions / 64]uint64
 	dirtyBytes int64            // applied since the last flush

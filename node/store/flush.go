@@ -15,13 +15,13 @@ import (
 //
 //  0. If a few waiting entries make the log too large, they are repeated at its end (carry.go).
 //  1. The log is needed from the first entry on that is not applied, of any partition. Older segments can be dropped
-//     if retention allows it. The index forgets their entries.
+//     if retention allows it.
 //  2. An M record is made of every partition that has changed. An L record names the first segment to keep.
 //  3. The log is synced up to its present end, so that no M record is ahead of the log.
 //  4. The staged data is flushed to Pebble (staged.go). M and L records follow, with the deletion of old generations.
 //     Then Pebble flushes its memtables, in the order of the writes. So if an M record is durable, all data that it
 //     counts as applied is, too.
-//  5. The old segments are dropped.
+//  5. The old segments become the past, and are dropped once the history no longer needs them (history.go).
 //
 // One timer starts the flushes. It is set by the first change after a flush, by generations to delete, and while the
 // disk is full. So an idle store does nothing. Every flush leaves files that are compacted with all data that they
@@ -65,8 +65,15 @@ func (d *disk) flushLoop() {
 	timer := time.NewTimer(time.Hour)
 	timer.Stop()
 	defer timer.Stop()
+	indexing := time.NewTimer(indexPastEvery)
+	defer indexing.Stop()
 	for {
 		select {
+		case <-indexing.C:
+			if d.indexPast() {
+				indexing.Reset(indexPastEvery)
+			}
+			continue
 		case <-d.flusher.stop:
 			return
 		case <-d.log.failed:
@@ -142,7 +149,7 @@ func (d *disk) flush(always bool) error {
 		return firstError(err, batch.Close())
 	}
 	if keep == nil {
-		return batch.Close()
+		return firstError(batch.Close(), d.dropPast()) // the disk may have become full
 	}
 	if err := d.log.waitDurable(tail); err != nil {
 		return firstError(err, batch.Close())
@@ -165,7 +172,8 @@ func (d *disk) flush(always bool) error {
 	}
 	d.judgeUrgency()
 	d.reclaimDeleted()
-	return d.log.drop(keep)
+	d.log.beginRecent(keep)
+	return d.dropPast()
 }
 
 // planFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also
@@ -213,13 +221,14 @@ func (d *disk) neededFrom() uint64 {
 	return from
 }
 
-// trimTo removes the entries below address from the index. All of them are applied. mu must be held.
+// trimTo moves the entries below address to the past. All of them are applied. mu must be held.
 func (d *disk) trimTo(address uint64) {
 	for id, p := range d.partitions {
 		if p == nil || len(p.run.items) == 0 || p.run.items[0].address() >= address {
 			continue
 		}
 		n := sort.Search(len(p.run.items), func(i int) bool { return p.run.items[i].address() >= address })
+		p.run.past = append(p.run.past, p.run.items[:n]...)
 		p.run.trimTo(p.run.trim + uint64(n))
 		d.markDirty(ring.PartitionID(id))
 	}

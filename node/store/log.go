@@ -61,23 +61,25 @@ type log struct {
 	done     sync.WaitGroup
 	failOnce sync.Once
 
-	mu       sync.Mutex
-	syncing  sync.Cond // broadcast when durable rises or err is set
-	err      error
-	closing  bool
-	waiting  []*frame // the last one receives records
-	writing  []*frame // taken by the log goroutine and not yet known to be durable
-	free     []*frame
-	end      uint64 // address of the next byte
-	durable  uint64 // everything below this address is durable
-	appended Position
-	synced   Position
-	syncs    uint64
-	unsynced uint64     // bytes in waiting and writing
-	segments []*segment // oldest first; the last is being written
-	bytes    int64      // total size of segments
-	spare    []*segment // files to recycle
-	number   uint64     // highest segment number used
+	mu         sync.Mutex
+	syncing    sync.Cond // broadcast when durable rises or err is set
+	err        error
+	closing    bool
+	waiting    []*frame // the last one receives records
+	writing    []*frame // taken by the log goroutine and not yet known to be durable
+	free       []*frame
+	end        uint64 // address of the next byte
+	durable    uint64 // everything below this address is durable
+	appended   Position
+	synced     Position
+	syncs      uint64
+	unsynced   uint64     // bytes in waiting and writing
+	segments   []*segment // oldest first; the last is being written
+	bytes      int64      // total size of segments
+	recentFrom uint64     // segments with lower numbers are the past (history.go)
+	keepsPast  bool       // recover keeps the past
+	spare      []*segment // files to recycle
+	number     uint64     // highest segment number used
 
 	// Only the log goroutine uses these.
 	offset     int64 // in the last segment: where the next frame goes

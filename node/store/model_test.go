@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -156,6 +157,9 @@ func (m model) check(s *found) error {
 		if err := checkEpochs(r, p); err != nil {
 			return err
 		}
+		if err := checkPast(s.Store, r, p); err != nil {
+			return err
+		}
 		left, err := checkEntries(s, r, p)
 		if err != nil {
 			return err
@@ -185,6 +189,23 @@ func checkEpochs(r entry.Recovered, p *modelPartition) error {
 	}
 	if !slices.Equal(want, r.Epochs) {
 		return fmt.Errorf("partition %d: epochs %v, want %v", r.Partition, r.Epochs, want)
+	}
+	return nil
+}
+
+// checkPast compares the entries that only the history has.
+func checkPast(s store.Store, r entry.Recovered, p *modelPartition) error {
+	store.IndexPast(s)
+	for seq := r.Trim; seq > 0; seq-- {
+		got, err := s.(store.Historian).History(r.Partition, seq-1, seq, 1)
+		switch {
+		case errors.Is(err, store.ErrTrimmed):
+			return nil
+		case err != nil:
+			return err
+		case seq <= p.base.seq || len(got) != 1 || !bytes.Equal(got[0], p.at(seq).payload):
+			return fmt.Errorf("partition %d: entry %d of the history is another", r.Partition, seq)
+		}
 	}
 	return nil
 }

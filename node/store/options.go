@@ -19,6 +19,7 @@ const (
 	DefaultRetainFor       = 10 * time.Second
 	DefaultRetainBytes     = 64 << 20
 	DefaultRetainMoreBytes = 256 << 20
+	DefaultHistoryFor      = 10 * time.Minute
 	DefaultCacheBytes      = 32 << 20
 	DefaultValueCacheBytes = 32 << 20
 	DefaultMemTableBytes   = 32 << 20
@@ -51,6 +52,11 @@ type Options struct {
 	RetainBytes int64
 	// RetainMoreBytes replaces RetainBytes and RetainFor while Store.RetainMore is on.
 	RetainMoreBytes int64
+	// HistoryBytes is the log size up to which Historian can read older entries, too. The index takes 12 bytes of memory
+	// for each entry. The store keeps less if disk space is short. Default: none.
+	HistoryBytes int64
+	// HistoryFor is how long these entries stay, if HistoryBytes allows.
+	HistoryFor time.Duration
 	// CacheBytes is the size of Pebble's block cache.
 	CacheBytes int64
 	// ValueCacheBytes is the size of the cache of read values, which exists beside the block cache; negative: none. A
@@ -94,6 +100,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.RetainFor, DefaultRetainFor)
 	setDefault(&o.RetainBytes, DefaultRetainBytes)
 	setDefault(&o.RetainMoreBytes, max(o.RetainBytes, DefaultRetainMoreBytes))
+	setDefault(&o.HistoryFor, DefaultHistoryFor)
 	setDefault(&o.CacheBytes, DefaultCacheBytes)
 	setDefault(&o.ValueCacheBytes, DefaultValueCacheBytes)
 	setDefault(&o.MemTableBytes, DefaultMemTableBytes)
@@ -116,7 +123,7 @@ func (o Options) Validate() error {
 	case o.SegmentBytes < minSegmentBytes || o.SegmentBytes > 1<<30:
 		return fmt.Errorf("store: SegmentBytes %d, must be %d to 1 GiB", o.SegmentBytes, minSegmentBytes)
 	case o.ReserveBytes < 0 || o.FlushBytes < 0 || o.FlushEvery < 0 || o.RetainFor < 0 || o.ReclaimAfter < 0 ||
-		o.RetainBytes < 0 || o.CacheBytes < 0:
+		o.RetainBytes < 0 || o.CacheBytes < 0 || o.HistoryBytes < 0 || o.HistoryFor < 0:
 		return errors.New("store: sizes and times must not be negative")
 	case o.RetainMoreBytes < o.RetainBytes:
 		return fmt.Errorf("store: RetainMoreBytes %d, must be at least RetainBytes, %d", o.RetainMoreBytes, o.RetainBytes)

@@ -64,6 +64,7 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 	if err != nil {
 		return nil, nil, err
 	}
+	var older []link
 	for _, number := range numbers {
 		l.number = max(l.number, number)
 		seg, err := l.files.open(number)
@@ -76,12 +77,17 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 			return nil, nil, fmt.Errorf("store: read %s: %w", seg.name, err)
 		}
 		h, body, ok := openFrame(start, 0, number, l.salt)
-		if number < first || !ok || h.kind != frameStart {
+		if !ok || h.kind != frameStart {
 			others = append(others, seg)
 			continue
 		}
 		le := binary.LittleEndian
-		chain = append(chain, link{segment: seg, previous: le.Uint64(body), previousEnd: int64(le.Uint32(body[8:]))})
+		found := link{segment: seg, previous: le.Uint64(body), previousEnd: int64(le.Uint32(body[8:]))}
+		if number < first {
+			older = append(older, found)
+		} else {
+			chain = append(chain, found)
+		}
 	}
 	if len(chain) == 0 || chain[0].segment.number != first {
 		return nil, nil, corruptLog(l.files.dir, 0, fmt.Sprintf("segment %d is missing or does not begin as it should", first))
@@ -96,7 +102,8 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 	for i := range chain {
 		l.segments = append(l.segments, chain[i].segment)
 	}
-	return chain, others, nil
+	l.recentFrom = first
+	return chain, append(l.adoptPast(chain[0], older), others...), nil
 }
 
 func (s *segmentFiles) open(number uint64) (*segment, error) {
@@ -175,7 +182,7 @@ func (l *log) replayFrame(seg *segment, offset int64, h frameHeader, body []byte
 		r, after, err := nextRecord(rest)
 		if err == nil {
 			payload := len(body) - len(after) - len(r.Payload)
-			err = replay(&r, newLocation(l.end+frameHeaderBytes+uint64(payload), len(r.Payload)))
+			err = replay(&r, newLocation(seg.first+uint64(offset-startFrameBytes)+frameHeaderBytes+uint64(payload), len(r.Payload)))
 		}
 		if err != nil {
 			return corruptLog(seg.name, offset, fmt.Sprintf("partition %d: %v", r.Partition, err))

@@ -36,8 +36,14 @@ func (d *disk) recover() error {
 		}
 	}
 	r := replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
+	d.log.keepsPast = d.options.HistoryBytes > 0
 	if err := d.log.recover(meta.first, meta.synced, r.replay); err != nil {
 		return err
+	}
+	for _, seg := range d.log.segments {
+		if seg.number < meta.first {
+			d.unindexed = append(d.unindexed, seg)
+		}
 	}
 	if err := d.reapply(r.jumped); err != nil {
 		return err
@@ -66,6 +72,10 @@ func (d *disk) recover() error {
 		d.recovered = append(d.recovered, p.recovered(id))
 	}
 	if err := d.sweepGenerations(); err != nil {
+		return err
+	}
+	d.space.ask()
+	if err := d.dropPast(); err != nil { // on a full disk, the next segment needs the space
 		return err
 	}
 	return d.log.begin()

@@ -112,13 +112,13 @@ type retention struct {
 	bytes int64
 }
 
-// plan returns the first segment to keep. Entries below floor are not needed for recovery.
+// plan returns the first segment of the recent part. Entries below floor are not needed for recovery.
 func (l *log) plan(floor uint64, keep retention) *segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	bytes := l.bytes
-	for i, seg := range l.segments {
-		last := i == len(l.segments)-1
+	segments, bytes := l.recent()
+	for i, seg := range segments {
+		last := i == len(segments)-1
 		if last || seg.end > floor || (bytes <= keep.bytes && time.Since(seg.sealed) < keep.age) {
 			return seg
 		}
@@ -158,12 +158,13 @@ func (l *log) head() syncPoint {
 	defer l.mu.Unlock()
 	// Return a segment only if frames after its start frame are durable. The start frame of the newest may not be
 	// durable yet.
-	for i := len(l.segments) - 1; i > 0; i-- {
-		if seg := l.segments[i]; l.durable > seg.first {
+	segments, _ := l.recent()
+	for i := len(segments) - 1; i > 0; i-- {
+		if seg := segments[i]; l.durable > seg.first {
 			return syncPoint{segment: seg.number, offset: startFrameBytes + int64(l.durable-seg.first)}
 		}
 	}
-	oldest := l.segments[0]
+	oldest := segments[0]
 	return syncPoint{segment: oldest.number, offset: startFrameBytes + int64(l.durable-oldest.first)}
 }
 

@@ -14,6 +14,7 @@ type run struct {
 	trimEpoch ring.Epoch         // of entry trim
 	epochs    []entry.EpochStart // covers trim+1 to last: the first starts at trim+1
 	items     []location         // items[i] is entry trim+1+i
+	past      []location         // the entries up to trim that only History reads (history.go)
 }
 
 func (r *run) last() uint64 { return r.trim + uint64(len(r.items)) }

@@ -1,0 +1,254 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// The log has two parts. Restarts and other replicas need only the recent part, which the L and M records describe. The
+// segments before it are the past: only History reads them. So a long history makes no restart slower, and no replica
+// catches up through more log than without it. After a restart, the flusher indexes the past in the background. Older
+// releases delete it.
+
+// Historian is a Store that can tell what has changed. New and NewMemory return Historians.
+type Historian interface {
+	// LastApplied returns the sequence number of a partition's last applied entry.
+	LastApplied(p ring.PartitionID) uint64
+	// History returns a partition's encoded entries from after+1 on: as many as fit maxBytes, but at least one. It returns
+	// no entry above limit, and none that is not applied. It returns ErrTrimmed if the log does not continue at after.
+	// Shortly after a start, it returns nothing for entries that the store may still find.
+	History(p ring.PartitionID, after, limit uint64, maxBytes int) ([][]byte, error)
+}
+
+const (
+	historyDiskShare = 10                    // the log takes at most a tenth of the space that is free without it
+	indexPastEvery   = 50 * time.Millisecond // one segment, so that a node that has just started can catch up
+)
+
+func (d *disk) LastApplied(id ring.PartitionID) uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p := d.partitions.get(id); p != nil {
+		return p.applied
+	}
+	return 0
+}
+
+func (d *disk) History(id ring.PartitionID, after, limit uint64, maxBytes int) ([][]byte, error) {
+	if err := d.enter(); err != nil {
+		return nil, err
+	}
+	defer d.open.RUnlock()
+	readings, err := d.pinHistory(id, after, limit, maxBytes)
+	if len(readings) == 0 {
+		return nil, err
+	}
+	out, err := d.log.load(readings)
+	return out, d.distrust(err)
+}
+
+// historyAtOnce bounds the entries of one call of History, because writes wait while they are looked up.
+const historyAtOnce = 512
+
+func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int) ([]reading, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.partitions.get(id)
+	if p == nil {
+		p = newPartition()
+	}
+	held := entry.History{Trim: p.run.beforePast(), Applied: p.applied, Last: p.run.last()}
+	through, ok := held.After(after)
+	if !ok && (after > held.Last || len(d.unindexed) == 0) {
+		return nil, fmt.Errorf("%w: partition %d: entries after %d, held are %d to %d", ErrTrimmed, id, after, held.Trim+1, held.Last)
+	}
+	var locations []location
+	for seq := after + 1; seq <= min(through, limit, after+historyAtOnce); seq++ {
+		at := p.run.find(seq)
+		if maxBytes -= int(at.bytes); maxBytes < 0 && len(locations) > 0 {
+			break
+		}
+		locations = append(locations, at)
+	}
+	if len(locations) == 0 {
+		return nil, nil
+	}
+	return d.log.pin(locations), nil
+}
+
+// beforePast returns the newest entry that is neither in the run nor in its past.
+func (r *run) beforePast() uint64 { return r.trim - uint64(len(r.past)) }
+
+// find returns the location of seq, which must be in the run or in its past.
+func (r *run) find(seq uint64) location {
+	if seq > r.trim {
+		return *r.at(seq)
+	}
+	return r.past[seq-r.beforePast()-1]
+}
+
+// dropPast drops the segments of the past that are too old or take too much space. The L record that has made them the
+// past must be durable. flushing must be held.
+func (d *disk) dropPast() error {
+	keep := retention{age: d.options.HistoryFor, bytes: d.options.HistoryBytes}
+	if free := d.space.free.Load(); d.space.full.Load() || free > 0 && d.scarce() {
+		keep.bytes = 0
+	} else if free > 0 {
+		keep.bytes = min(keep.bytes, (int64(free)+d.log.size())/historyDiskShare)
+	}
+	first := d.log.planPast(keep)
+	d.mu.Lock()
+	d.unindexed = slices.DeleteFunc(d.unindexed, func(s *segment) bool { return s.number < first.number })
+	for _, p := range d.partitions {
+		if p == nil {
+			continue
+		}
+		past := p.run.past
+		n := sort.Search(len(past), func(i int) bool { return past[i].address() >= first.first })
+		if p.run.past = past[n:]; 2*n > len(past) {
+			p.run.past = append([]location(nil), past[n:]...) // frees the memory of the dropped part
+		}
+	}
+	d.mu.Unlock()
+	return d.log.drop(first)
+}
+
+// size returns the bytes of all segments.
+func (l *log) size() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bytes
+}
+
+// recent returns the segments of the recent part and their size. mu must be held.
+func (l *log) recent() (segments []*segment, bytes int64) {
+	segments, bytes = l.segments, l.bytes
+	for segments[0].number < l.recentFrom {
+		segments, bytes = segments[1:], bytes-segments[0].size
+	}
+	return segments, bytes
+}
+
+// beginRecent makes the segments before first the past.
+func (l *log) beginRecent(first *segment) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recentFrom = first.number
+}
+
+// planPast returns the first segment to keep.
+func (l *log) planPast(keep retention) *segment {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	segments, bytes := l.segments, l.bytes
+	for segments[0].number < l.recentFrom && (bytes > keep.bytes || time.Since(segments[0].sealed) >= keep.age) {
+		segments, bytes = segments[1:], bytes-segments[0].size
+	}
+	return segments[0]
+}
+
+// adoptPast puts the segments that lead up to first without a gap in front of the log, and returns the other files. It
+// reads nothing. older is in the order of the segments' numbers.
+func (l *log) adoptPast(first link, older []link) (others []*segment) {
+	var past []*segment
+	for _, s := range slices.Backward(older) {
+		if !l.keepsPast || s.segment.number != first.previous {
+			others = append(others, s.segment)
+			continue
+		}
+		s.segment.length, first = first.previousEnd, s
+		past = append(past, s.segment)
+	}
+	slices.Reverse(past)
+	for _, seg := range past {
+		seg.first = l.end
+		l.end += uint64(seg.length - startFrameBytes)
+		seg.end = l.end
+		l.bytes += seg.size
+	}
+	l.segments = append(past, l.segments...)
+	return others
+}
+
+// indexPast indexes the newest segment of the past that is not indexed yet. It reports whether there are more. If a
+// segment cannot be read, the history begins after it: no data depends on the past.
+func (d *disk) indexPast() (more bool) {
+	d.flusher.flushing.Lock()
+	defer d.flusher.flushing.Unlock()
+	left := len(d.unindexed) - 1
+	if left < 0 {
+		return false
+	}
+	found, err := d.log.entriesIn(d.unindexed[left])
+	if err != nil {
+		d.options.Logger.Warn("an old log file cannot be read, so the history is shorter", "file", d.unindexed[left].name, "error", err)
+		left = 0
+	}
+	for id, entries := range found {
+		d.extendPast(id, entries)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unindexed = d.unindexed[:left]
+	return left > 0
+}
+
+// logged is an entry as a segment has it.
+type logged struct {
+	seq        uint64
+	epoch      ring.Epoch
+	generation uint32
+	at         location
+}
+
+// entriesIn returns the entries of a sealed segment, for each partition in the order of the log.
+func (l *log) entriesIn(seg *segment) (map[ring.PartitionID][]logged, error) {
+	file := make([]byte, seg.length)
+	if _, err := seg.file.ReadAt(file, 0); err != nil {
+		return nil, err
+	}
+	found := make(map[ring.PartitionID][]logged)
+	note := func(r *entry.Record, at location) error {
+		if r.Kind == entry.RecordEntry || r.Kind == recordMoved {
+			found[r.Partition] = append(found[r.Partition], logged{r.Seq, r.Epoch, r.Generation, at})
+		}
+		return nil
+	}
+	for offset := int64(startFrameBytes); offset < seg.length; {
+		h, body, ok := openFrame(file, offset, seg.number, l.salt)
+		if !ok || h.kind != frameBatch {
+			return nil, fmt.Errorf("broken frame at offset %d", offset)
+		}
+		if err := l.replayFrame(seg, offset, h, body, note); err != nil {
+			return nil, err
+		}
+		offset += frameHeaderBytes + int64(len(body))
+	}
+	return found, nil
+}
+
+// extendPast puts entries in front of a partition's past, as far as they continue it. If a truncation has replaced an
+// entry, the log has both, and the later one is committed.
+func (d *disk) extendPast(id ring.PartitionID, entries []logged) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.partitions.get(id)
+	if p == nil {
+		return
+	}
+	var older []location
+	next := p.run.beforePast()
+	for _, e := range slices.Backward(entries) {
+		// After a jump, no entry has the number trim, unless it is a truncated one of an earlier epoch.
+		if e.generation == p.generation && e.seq == next && (e.seq != p.run.trim || e.epoch == p.run.trimEpoch) {
+			older, next = append(older, e.at), next-1
+		}
+	}
+	slices.Reverse(older)
+	p.run.past = slices.Concat(older, p.run.past)
+}
