@@ -36,6 +36,8 @@ type engine struct {
 	expiring     sync.Mutex // held during a round of expiry; locked before mu
 	expiryRounds int        // rounds that found expired keys; guarded by expiring
 
+	feeds feeds
+
 	applies chan struct{} // capacity 1: committed entries wait to be applied
 	failed  chan error    // capacity 1: the first error that stops the node
 }
@@ -232,6 +234,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 				return
 			}
 			e.step(&replica.Applied{Batch: batch})
+			e.feeds.mark(forStore)
 		}
 		clear(batch)
 		clear(forStore)

@@ -25,6 +25,7 @@ import (
 // Node is one storage node. New only creates it; Run starts it.
 type Node struct {
 	kringv1.UnimplementedDataServiceServer
+	kringv1.UnimplementedFeedServiceServer
 	kringv1.UnimplementedPeerServiceServer
 	kringv1.UnimplementedRecordsServiceServer
 	kringv1.UnimplementedRelayServiceServer
@@ -194,6 +195,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.cfg.Services(server)
 	}
 	kringv1.RegisterDataServiceServer(server, n)
+	kringv1.RegisterFeedServiceServer(server, n)
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)
 	kringv1.RegisterRelayServiceServer(server, n)

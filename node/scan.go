@@ -49,6 +49,9 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if err != nil {
 		return nil, kverr.ToGRPC(err)
 	}
+	if req.GetPositions() {
+		return n.positions(ctx, req)
+	}
 	if n.scans.Add(1) > maxScans {
 		n.scans.Add(-1)
 		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node is reading as many listings as it can"))
@@ -74,6 +77,24 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		resp.Committed = committed
 	}
 	return resp, nil
+}
+
+// positions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
+func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
+	history, ok := n.cfg.Store.(store.Historian)
+	if !ok {
+		return nil, kverr.ToGRPC(errNoHistory)
+	}
+	at := n.cfg.Clock()
+	applied := make([]uint64, len(req.GetPartitions()))
+	for i, p := range req.GetPartitions() {
+		applied[i] = history.LastApplied(ring.PartitionID(p.GetId()))
+	}
+	refused, _, err := n.mayAnswer(ctx, req, at)
+	if err != nil || len(refused) > 0 {
+		return &kringv1.ScanResponse{Refused: refused}, kverr.ToGRPC(err)
+	}
+	return &kringv1.ScanResponse{Applied: applied}, nil
 }
 
 func rangeOf(req *kringv1.ScanRequest) store.ScanRange {

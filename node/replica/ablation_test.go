@@ -23,6 +23,7 @@ type ablation struct {
 	onAfter   func(*simNode, Event)
 	onFrame   func(*simNode, *Frame)
 	onReceive func(*link, *Frame)
+	history   func(h *entry.History, position uint64)
 
 	keepsEpochs   bool // a restarted primary gets no new epoch
 	asksFirst     bool // reads check the lease before they read
@@ -516,6 +517,13 @@ var ablations = []ablation{
 		}
 	}},
 	{rule: "27", what: "a restarted primary trusts its log", seeds: 4000, profile: settingBack, trusts: true},
+	{rule: "29", what: "a watch gets entries that are not applied", seeds: 500, history: func(h *entry.History, _ uint64) { h.Applied = h.Last }},
+	{rule: "29", what: "a watch resumes one entry before the history", seeds: 4000, history: func(h *entry.History, _ uint64) { h.Trim -= min(h.Trim, 1) }},
+	{rule: "29", what: "a watch continues across an override", seeds: 500, profile: overriding, history: func(h *entry.History, at uint64) {
+		if h.Trim >= at+overrideGap {
+			h.Trim = at
+		}
+	}},
 	{rule: "28", what: "a transaction becomes visible part by part", seeds: 500, profile: transacting, splits: true},
 	{rule: "28", what: "a transaction is judged without the log's tail", seeds: 500, profile: transacting, onBefore: func(n *simNode, ev Event) func() {
 		propose, ok := ev.(*Propose)

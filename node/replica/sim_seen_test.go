@@ -36,13 +36,15 @@ const (
 	sawSetBack // a disk was replaced by an older copy
 	sawPoison  // the hybrid time of a log jumped hours ahead
 	sawTransaction
+	sawWatched
+	sawReset
 	sightings
 )
 
 var sightingNames = [sightings]string{
 	"crashes", "lost disks", "promotions", "handovers", "additions", "replacements", "demotions", "continued epochs",
 	"snapshots", "broken snapshots", "flips", "dropped generations", "dropped copies", "restored coordinators", "clean stops", "repeats", "requests too old", "forgotten requests", "expiries", "disks got out of the way",
-	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions",
+	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets",
 }
 
 func (w *world) saw(s sighting) { w.seen[s]++ }

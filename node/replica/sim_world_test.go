@@ -33,6 +33,7 @@ type world struct {
 	ops       []*op
 	attempts  []*attempt
 	ghost     *ghost
+	watch     simWatch
 	stamp     int64 // counter that orders calls and returns
 	healed    bool
 	// wasSetBack is true once a disk was replaced by an older copy.
@@ -217,6 +218,7 @@ func (w *world) runUntil(end int64, done func() bool) bool {
 			}
 		}
 		e.run()
+		w.watch.step(w)
 		if done != nil && done() {
 			return true
 		}
@@ -243,6 +245,7 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 		w.profile.keys = w.profile.partitions * keysOfPartition
 	}
 	w.ghost = newGhost(w)
+	w.watch = simWatch{rand.New(rand.NewPCG(seed, 2)), make(map[ring.PartitionID]uint64)}
 	w.byReplica = make(map[ring.Replica]*simNode)
 	w.stores = 1000
 	for i := range w.profile.nodes {

@@ -76,6 +76,8 @@ var rules = map[string]rule{
 	kringv1.DataService_CountCopies_FullMethodName: {Node | Gateway | Admin, AdminToken},
 	kringv1.DataService_GetBusy_FullMethodName:     {Gateway | Admin, AdminToken}, // it names keys
 
+	kringv1.FeedService_Feed_FullMethodName: {Node | Gateway, KeyToken},
+
 	kringv1.OperationsService_StartOperation_FullMethodName:  {Admin, AdminToken},
 	kringv1.OperationsService_ChangeOperation_FullMethodName: {Admin, AdminToken},
 	kringv1.OperationsService_ListOperations_FullMethodName:  {everybody, AnyToken},

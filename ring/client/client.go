@@ -29,6 +29,7 @@ type Client struct {
 	preferred    preferredCache
 	committed    committed // by partition; made by Open
 	waiting      *waiting
+	feeds        *feeds
 
 	random   [8]byte // first half of every request ID of this client
 	mutation atomic.Uint64
@@ -85,6 +86,7 @@ func newClient(cfg Config) (*Client, error) {
 	}
 	l := limits{requests: int64(cfg.MaxInFlight), bytes: int64(cfg.MaxInFlightBytes), largeValue: cfg.LargeValue, silent: silentAfter}
 	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.frames)
+	c.feeds = newFeeds(c)
 
 	running, cancel := context.WithCancel(context.Background())
 	c.cancel, c.closed = cancel, running.Done()
@@ -94,6 +96,7 @@ func newClient(cfg Config) (*Client, error) {
 		}
 	})
 	c.running.Go(func() { c.refresher.run(running) })
+	c.running.Go(func() { c.feeds.run(running) })
 	c.running.Go(func() { c.withdrawMoved(running) })
 	return c, nil
 }

@@ -79,7 +79,7 @@ func TestTableOfLeaderlessCoordinators(t *testing.T) {
 	a, b := startCoordinator(t, table), startCoordinator(t, table)
 	a.leaderless.Store(true)
 	b.leaderless.Store(true)
-	w, tables := watch(t, "", StaticSeeds(a.address, b.address))
+	w, tables := followMap(t, "", StaticSeeds(a.address, b.address))
 	require.Equal(t, table, <-tables)
 	started := time.Now()
 	await.Until(t, "they are asked again", func() bool { return a.watches.Load() >= 7 && b.watches.Load() >= 7 })

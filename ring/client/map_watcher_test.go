@@ -19,8 +19,8 @@ import (
 // fakeMembers are two nodes that no test connects to.
 var fakeMembers = []*fakeNode{{id: "n1", address: "127.0.0.1:1"}, {id: "n2", address: "127.0.0.1:2"}}
 
-// watch runs a watcher until the test ends.
-func watch(t *testing.T, clusterID string, seeds func() []string) (*Watcher, <-chan *ring.Table) {
+// followMap runs a watcher until the test ends.
+func followMap(t *testing.T, clusterID string, seeds func() []string) (*Watcher, <-chan *ring.Table) {
 	t.Helper()
 	return watchWith(t, WatcherConfig{ClusterID: clusterID}, seeds)
 }
@@ -53,7 +53,7 @@ func watchWith(t *testing.T, cfg WatcherConfig, seeds func() []string) (*Watcher
 func TestWatcherFollowsChanges(t *testing.T) {
 	first := tableOf(1, fakeMembers...)
 	co := startCoordinator(t, first)
-	w, tables := watch(t, "test", StaticSeeds(co.address))
+	w, tables := followMap(t, "test", StaticSeeds(co.address))
 	require.Equal(t, first, <-tables)
 	second := led(first, first.Member("n2"))
 	co.set(second)
@@ -70,7 +70,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 	a, b := startCoordinator(t, first), startCoordinator(t, first)
 	var mu sync.Mutex
 	seeds := []string{a.address}
-	w, tables := watch(t, "", func() []string {
+	w, tables := followMap(t, "", func() []string {
 		mu.Lock()
 		defer mu.Unlock()
 		return seeds
@@ -101,7 +101,7 @@ func TestWatcherNeverGoesBack(t *testing.T) {
 	ahead, behind := startCoordinator(t, second), startCoordinator(t, first)
 	var mu sync.Mutex
 	seeds := []string{ahead.address}
-	w, tables := watch(t, "", func() []string {
+	w, tables := followMap(t, "", func() []string {
 		mu.Lock()
 		defer mu.Unlock()
 		return seeds
@@ -126,14 +126,14 @@ func TestWatcherRefusesStrangers(t *testing.T) {
 	other := tableOf(9, fakeMembers...)
 	other.Settings.ClusterID = "other"
 	stranger := startCoordinator(t, other)
-	w, _ := watch(t, "test", StaticSeeds(stranger.address))
+	w, _ := followMap(t, "test", StaticSeeds(stranger.address))
 	await.Until(t, "it says so", func() bool { return kverr.CodeOf(w.Err()) == kverr.WrongCluster })
 	require.Nil(t, w.Table())
 
 	// The watcher skips a seed from another cluster. Once it has a map, it also refuses a cluster that has not formed
 	// yet.
 	home := startCoordinator(t, mine)
-	w, tables := watch(t, "test", StaticSeeds(stranger.address, home.address))
+	w, tables := followMap(t, "test", StaticSeeds(stranger.address, home.address))
 	require.Equal(t, mine, <-tables)
 	for _, table := range []*ring.Table{other, {Version: 99}, {Version: 99, Partitions: mine.Partitions}} {
 		_, err := w.snapshot(ringpb.FromTable(table))
@@ -143,7 +143,7 @@ func TestWatcherRefusesStrangers(t *testing.T) {
 }
 
 func TestWatcherAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
-	w, tables := watch(t, "", StaticSeeds())
+	w, tables := followMap(t, "", StaticSeeds())
 	at, err := w.snapshot(ringpb.FromTable(tableOf(5, fakeMembers...)))
 	require.NoError(t, err)
 	w.take(at)
@@ -162,7 +162,7 @@ func TestWatcherAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
 }
 
 func TestOverlayLastsUntilTheCoordinatorsKnow(t *testing.T) {
-	w, _ := watch(t, "", StaticSeeds())
+	w, _ := followMap(t, "", StaticSeeds())
 	base := tableOf(1, fakeMembers...)
 	require.False(t, w.Overlay(base.Partitions[0]), "without a table there is nothing to lay it over")
 	w.take(base)
@@ -189,7 +189,7 @@ func TestOverlayLastsUntilTheCoordinatorsKnow(t *testing.T) {
 }
 
 func TestChangedIsClosedAtEveryPublication(t *testing.T) {
-	w, _ := watch(t, "", StaticSeeds())
+	w, _ := followMap(t, "", StaticSeeds())
 	for v := uint64(1); v < 4; v++ {
 		changed := w.Changed()
 		w.take(tableOf(v, fakeMembers...))
@@ -201,7 +201,7 @@ func TestChangedIsClosedAtEveryPublication(t *testing.T) {
 func TestWatcherConfig(t *testing.T) {
 	_, err := NewWatcher(WatcherConfig{})
 	require.ErrorContains(t, err, "NewCoordinators")
-	w, _ := watch(t, "", StaticSeeds())
+	w, _ := followMap(t, "", StaticSeeds())
 	await.Until(t, "an empty list of seeds is said to be one", func() bool { return w.Err() != nil })
 	require.Equal(t, kverr.Name(kverr.Unavailable), kverr.Name(kverr.CodeOf(w.Err())), fmt.Sprint(w.Err()))
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Range selects keys for Scan. The zero value selects all keys.
+// Range selects keys for Scan and Watch. The zero value selects all keys.
 type Range struct {
 	Prefix  []byte // keys that begin with it
 	Start   []byte // the first key, or where it would be
@@ -93,6 +93,7 @@ type scan struct {
 	limit    uint32
 	counts   bool          // only count keys
 	count    atomic.Uint64 // of the partitions that have answered
+	applied  []uint64      // not nil: only read the last applied entry of each partition, or of the only one
 	sources  []*scanSource
 	loose    []ring.PartitionID // without a source
 	// began has, by partition, the commit point in the first answer for it; nil: not needed. It has no lock, so such
@@ -141,8 +142,8 @@ func newScan(c *Client, r *Range) *scan {
 		s.to = end
 	}
 	partitions := len(c.watcher.Table().Partitions)
-	if part := ring.HashedPart(r.Prefix); len(part) < len(r.Prefix) { // a whole hash tag: all keys share its partition
-		s.loose = []ring.PartitionID{ring.PartitionOf(r.Prefix, uint32(partitions))}
+	if id, ok := r.onePartition(partitions); ok {
+		s.loose = []ring.PartitionID{id}
 	} else {
 		for id := range partitions {
 			s.loose = append(s.loose, ring.PartitionID(id))
@@ -153,6 +154,11 @@ func newScan(c *Client, r *Range) *scan {
 		s.limit = uint32(min(r.Limit, scanKeys))
 	}
 	return s
+}
+
+// onePartition returns the partition of all keys of r, if r is one key or its prefix has a whole hash tag.
+func (r *Range) onePartition(partitions int) (ring.PartitionID, bool) {
+	return ring.PartitionOf(r.Prefix, uint32(partitions)), r.isOneKey() || len(ring.HashedPart(r.Prefix)) < len(r.Prefix)
 }
 
 // afterPrefix returns the first key after all keys that begin with prefix; nil: there is none.
@@ -362,7 +368,7 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 	defer cancel()
 	req := &kringv1.ScanRequest{
 		Partitions: src.partitions, From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: s.limit, Count: s.counts,
-		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil,
+		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
 	}
 	resp, err := src.node.client.Scan(ctx, req)
 	if err != nil {
@@ -386,6 +392,14 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 		}
 		for i, p := range src.partitions {
 			s.began[p.GetId()] = min(s.began[p.GetId()], resp.GetCommitted()[i])
+		}
+	}
+	if s.applied != nil {
+		if len(resp.GetApplied()) != len(src.partitions) {
+			return scanPart{err: kverr.Newf(kverr.UpgradeFirst, "node %s runs an older build, which has no watches: upgrade it", src.node.id)}
+		}
+		for i, p := range src.partitions {
+			s.applied[int(p.GetId())%len(s.applied)] = resp.GetApplied()[i]
 		}
 	}
 	s.count.Add(resp.GetCount())

@@ -776,6 +776,7 @@ type ScanRequest struct {
 	FirstHash     uint64 `protobuf:"varint,9,opt,name=first_hash,json=firstHash,proto3" json:"first_hash,omitempty"`
 	LastHash      uint64 `protobuf:"varint,10,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
 	WantCommitted bool   `protobuf:"varint,11,opt,name=want_committed,json=wantCommitted,proto3" json:"want_committed,omitempty"` // return ScanResponse.committed; only from cluster level 4 on
+	Positions     bool   `protobuf:"varint,12,opt,name=positions,proto3" json:"positions,omitempty"`                              // return only ScanResponse.applied; from cluster level 4 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -887,6 +888,13 @@ func (x *ScanRequest) GetWantCommitted() bool {
 	return false
 }
 
+func (x *ScanRequest) GetPositions() bool {
+	if x != nil {
+		return x.Positions
+	}
+	return false
+}
+
 type ScanResponse struct {
 	state         protoimpl.MessageState  `protogen:"open.v1"`
 	Items         []*ScanResponse_Item    `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -894,6 +902,7 @@ type ScanResponse struct {
 	Count         uint64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`                // with ScanRequest.count
 	Refused       []*ScanResponse_Refusal `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`             // if not empty, nothing else is set
 	Committed     []uint64                `protobuf:"varint,5,rep,packed,name=committed,proto3" json:"committed,omitempty"` // the commit point of each of ScanRequest.partitions, in their order
+	Applied       []uint64                `protobuf:"varint,6,rep,packed,name=applied,proto3" json:"applied,omitempty"`     // with ScanRequest.positions: the seq of the last applied entry of each partition
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -959,6 +968,13 @@ func (x *ScanResponse) GetRefused() []*ScanResponse_Refusal {
 func (x *ScanResponse) GetCommitted() []uint64 {
 	if x != nil {
 		return x.Committed
+	}
+	return nil
+}
+
+func (x *ScanResponse) GetApplied() []uint64 {
+	if x != nil {
+		return x.Applied
 	}
 	return nil
 }
@@ -1683,7 +1699,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\x8d\x03\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xab\x03\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -1699,16 +1715,18 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"first_hash\x18\t \x01(\x04R\tfirstHash\x12\x1b\n" +
 	"\tlast_hash\x18\n" +
 	" \x01(\x04R\blastHash\x12%\n" +
-	"\x0ewant_committed\x18\v \x01(\bR\rwantCommitted\x1a1\n" +
+	"\x0ewant_committed\x18\v \x01(\bR\rwantCommitted\x12\x1c\n" +
+	"\tpositions\x18\f \x01(\bR\tpositions\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xba\x03\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xd4\x03\n" +
 	"\fScanResponse\x121\n" +
 	"\x05items\x18\x01 \x03(\v2\x1b.kring.v1.ScanResponse.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x128\n" +
 	"\arefused\x18\x04 \x03(\v2\x1e.kring.v1.ScanResponse.RefusalR\arefused\x12\x1c\n" +
-	"\tcommitted\x18\x05 \x03(\x04R\tcommitted\x1a\x9f\x01\n" +
+	"\tcommitted\x18\x05 \x03(\x04R\tcommitted\x12\x18\n" +
+	"\aapplied\x18\x06 \x03(\x04R\aapplied\x1a\x9f\x01\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1f\n" +

@@ -1,0 +1,418 @@
+package node
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/internal/keyfilter"
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
+)
+
+// A feed sends one client the changes that its watches select. The applier only marks the partitions that have changed.
+// The feed's own goroutine reads them from the log. So a slow client falls behind in the log: it costs one response of
+// memory, and delays no write.
+const (
+	maxFeeds        = 1024
+	feedBytes       = 256 << 10 // of entries that are read for one response
+	feedFilterBytes = 16 << 20  // of all filters of a feed
+	filterOverhead  = 64        // bytes that a filter takes besides its key
+	feedEvery       = time.Second
+	// feedRest is the time between two reads of new entries. Under load, many changes then share a response.
+	feedRest = 2 * time.Millisecond
+)
+
+var errNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell what has changed")
+
+// feeds is the set of open feeds.
+type feeds struct {
+	count atomic.Int64 // len(all): without feeds, the applier takes no lock
+
+	mu  sync.Mutex
+	all []*feed
+}
+
+func (fs *feeds) add(f *feed) bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if len(fs.all) == maxFeeds {
+		return false
+	}
+	fs.all = append(fs.all, f)
+	fs.count.Add(1)
+	return true
+}
+
+func (fs *feeds) remove(f *feed) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	fs.all = slices.DeleteFunc(fs.all, func(other *feed) bool { return other == f })
+	fs.count.Add(-1)
+}
+
+// mark wakes the feeds that follow a partition of the batch.
+func (fs *feeds) mark(batch []store.Applied) {
+	if fs.count.Load() == 0 {
+		return
+	}
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for _, f := range fs.all {
+		f.mu.Lock()
+		for i := range batch {
+			f.mark(f.followed[batch[i].Partition])
+		}
+		f.mu.Unlock()
+	}
+}
+
+type feedStream = grpc.BidiStreamingServer[kringv1.FeedRequest, kringv1.FeedResponse]
+
+type feed struct {
+	node    *Node
+	history store.Historian
+	stream  feedStream
+	caller  *caller
+	rights  *access.Holder // by which the filters were judged last
+
+	number      uint64
+	filters     keyfilter.Index[bool] // true: with values
+	filterBytes int
+	refused     []*kringv1.FeedResponse_Refusal // for the next response
+
+	changed  chan struct{} // capacity 1: marked is not empty
+	mu       sync.Mutex
+	followed map[ring.PartitionID]*cursor // only the feed's goroutine changes it
+	marked   []*cursor
+}
+
+// cursor is where a feed is in a followed partition. No filter selects an entry between sent and read.
+type cursor struct {
+	partition  ring.PartitionID
+	sent, read uint64
+	marked     bool // guarded by feed.mu
+}
+
+// Feed serves the watches of a client.
+func (n *Node) Feed(stream feedStream) error {
+	if err := n.checkCluster(stream.Context()); err != nil {
+		return err
+	}
+	history, ok := n.cfg.Store.(store.Historian)
+	if !ok {
+		return kverr.ToGRPC(errNoHistory)
+	}
+	if !n.formed() {
+		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet"))
+	}
+	f := &feed{
+		node: n, history: history, stream: stream, caller: callerOf(stream.Context()),
+		changed: make(chan struct{}, 1), followed: make(map[ring.PartitionID]*cursor),
+	}
+	if !n.engine.feeds.add(f) {
+		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "this node serves as many watching clients as it can: watch through gateways"))
+	}
+	defer n.engine.feeds.remove(f)
+	if err := f.serve(); !errors.Is(err, io.EOF) {
+		return kverr.ToGRPC(err)
+	}
+	return nil
+}
+
+func (f *feed) serve() (err error) {
+	requests, ended := make(chan *kringv1.FeedRequest), make(chan error, 1)
+	f.node.receiving.Go(func() { ended <- f.receive(requests) })
+	ticker, rested := time.NewTicker(feedEvery), time.NewTimer(0)
+	defer ticker.Stop()
+	defer rested.Stop()
+	changed := f.changed
+	for err == nil {
+		select {
+		case req := <-requests:
+			err = f.handle(req)
+		case <-changed:
+			changed = nil
+			rested.Reset(feedRest)
+			err = f.sendNew()
+		case <-rested.C:
+			changed = f.changed
+		case <-ticker.C:
+			err = f.sendProgress(slices.Collect(maps.Values(f.followed)))
+		case err = <-ended:
+		case <-f.node.closing:
+			err = kverr.New(kverr.Unavailable, "this node is stopping")
+		}
+	}
+	return err
+}
+
+func (f *feed) receive(requests chan<- *kringv1.FeedRequest) error {
+	for {
+		req, err := f.stream.Recv()
+		if err != nil {
+			return err
+		}
+		select {
+		case requests <- req:
+		case <-f.stream.Context().Done():
+			return f.stream.Context().Err()
+		}
+	}
+}
+
+func (f *feed) handle(req *kringv1.FeedRequest) error {
+	for _, at := range slices.Concat(req.GetFollow(), req.GetRead()) {
+		if at.GetPartition() >= f.node.partitionCount() {
+			return kverr.Newf(kverr.BadRequest, "partition %d does not exist", at.GetPartition())
+		}
+	}
+	if err := f.checkRights(); err != nil {
+		return err
+	}
+	if len(req.GetAdd()) > 0 { // the entries that were read so far were not judged by the new filters
+		if err := f.send(&kringv1.FeedResponse{Runs: progress(slices.Collect(maps.Values(f.followed)))}); err != nil {
+			return err
+		}
+	}
+	f.number = req.GetNumber()
+	for _, m := range req.GetAdd() {
+		f.addFilter(filterOf(m))
+	}
+	for _, m := range req.GetRemove() {
+		f.removeFilter(filterOf(m))
+	}
+	f.mu.Lock()
+	for _, id := range req.GetUnfollow() {
+		delete(f.followed, ring.PartitionID(id))
+	}
+	for _, at := range req.GetFollow() {
+		c := &cursor{partition: ring.PartitionID(at.GetPartition()), sent: at.GetSeq(), read: at.GetSeq()}
+		f.followed[c.partition] = c
+		f.mark(c)
+	}
+	f.mu.Unlock()
+	if len(req.GetRead()) == 0 {
+		return nil
+	}
+	return f.sendOld(req.GetRead())
+}
+
+// mark makes sendNew read a partition. c may be nil. mu must be held.
+func (f *feed) mark(c *cursor) {
+	if c != nil && !c.marked {
+		c.marked, f.marked = true, append(f.marked, c)
+		wake(f.changed)
+	}
+}
+
+func (f *feed) markAgain(cursors ...*cursor) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range cursors {
+		f.mark(c)
+	}
+}
+
+func (f *feed) takeMarked() (marked []*cursor) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	marked, f.marked = f.marked, nil
+	for _, c := range marked {
+		c.marked = false
+	}
+	return slices.DeleteFunc(marked, func(c *cursor) bool { return f.followed[c.partition] != c })
+}
+
+// sendNew reads each marked partition once, and sends the selected changes.
+func (f *feed) sendNew() error {
+	for marked := f.takeMarked(); len(marked) > 0; {
+		if err := f.checkRights(); err != nil {
+			return err
+		}
+		resp := &kringv1.FeedResponse{}
+		for room := feedBytes; room > 0 && len(marked) > 0; marked = marked[1:] {
+			c := marked[0]
+			run, err := f.read(c.partition, c.read, math.MaxUint64, &room)
+			if err != nil {
+				return err
+			}
+			applied := f.history.LastApplied(c.partition)
+			if run.Missing {
+				c.sent, run.Through = applied, applied
+			} else if run.Through > c.read && run.Through < applied {
+				f.markAgain(c)
+			}
+			if c.read = run.Through; run.Missing || len(run.Changes) > 0 {
+				run.After, run.Missing, c.sent = c.sent, false, c.read
+				resp.Runs = append(resp.Runs, run)
+			}
+		}
+		if len(resp.Runs) > 0 {
+			if err := f.send(resp); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// sendProgress tells the client how far the feed has read. It also marks the partitions, because a snapshot or a jump
+// changes a log without the applier.
+func (f *feed) sendProgress(cursors []*cursor) error {
+	if err := f.checkRights(); err != nil {
+		return err
+	}
+	f.markAgain(cursors...)
+	return f.send(&kringv1.FeedResponse{Runs: progress(cursors)})
+}
+
+// progress returns empty runs for the entries that were read and not sent.
+func progress(cursors []*cursor) (runs []*kringv1.FeedRun) {
+	for _, c := range cursors {
+		if c.sent != c.read {
+			runs = append(runs, &kringv1.FeedRun{Partition: uint32(c.partition), After: c.sent, Through: c.read})
+			c.sent = c.read
+		}
+	}
+	return runs
+}
+
+// sendOld answers a read. The client must know where the feed is, so that it sees which watches have caught up.
+func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
+	if err := f.sendNew(); err != nil {
+		return err
+	}
+	resp := &kringv1.FeedResponse{Read: true}
+	var cursors []*cursor
+	for room := feedBytes; room > 0 && len(positions) > 0; positions = positions[1:] {
+		id, limit := ring.PartitionID(positions[0].GetPartition()), uint64(math.MaxUint64)
+		if c := f.followed[id]; c != nil {
+			limit, cursors = c.read, append(cursors, c)
+		}
+		run, err := f.read(id, positions[0].GetSeq(), limit, &room)
+		if err != nil {
+			return err
+		}
+		resp.Runs = append(resp.Runs, run)
+	}
+	if err := f.sendProgress(cursors); err != nil {
+		return err
+	}
+	return f.send(resp)
+}
+
+func (f *feed) send(resp *kringv1.FeedResponse) error {
+	resp.Number, resp.Refused, f.refused = f.number, f.refused, nil
+	return f.stream.Send(resp)
+}
+
+// read returns the selected changes of some entries from after+1 up to limit. It subtracts their size from room.
+func (f *feed) read(id ring.PartitionID, after, limit uint64, room *int) (*kringv1.FeedRun, error) {
+	run := &kringv1.FeedRun{Partition: uint32(id), After: after, Through: after}
+	encoded, err := f.history.History(id, after, limit, *room)
+	if run.Missing = errors.Is(err, store.ErrTrimmed); err != nil && !run.Missing {
+		return nil, err
+	}
+	for _, b := range encoded {
+		var e entry.Entry
+		if err := entry.Decode(b, &e); err != nil {
+			return nil, err
+		}
+		run.Through, *room = e.Seq, *room-len(b)
+		f.appendChange(run, &e)
+		for i := range e.Parts {
+			f.appendChange(run, &e.Parts[i])
+		}
+	}
+	return run, nil
+}
+
+// appendChange adds e to run if it changes a key that a filter selects.
+func (f *feed) appendChange(run *kringv1.FeedRun, e *entry.Entry) {
+	if e.Op != entry.OpPut && e.Op != entry.OpDelete && e.Op != entry.OpExpire {
+		return
+	}
+	selected, values := false, false
+	f.filters.Match(e.Key, func(withValues bool) { selected, values = true, values || withValues })
+	if !selected {
+		return
+	}
+	item := &kringv1.ScanResponse_Item{Key: e.Key, Version: e.Seq, ValueBytes: uint64(len(e.Value))}
+	if values {
+		item.Value = e.Value
+	}
+	if e.Op == entry.OpPut && (values || e.Attributes.ExpiresMillis != 0) {
+		item.Attributes = fromAttributes(&e.Attributes)
+	}
+	run.Changes = append(run.Changes, &kringv1.FeedChange{Item: item, Deleted: e.Op != entry.OpPut, Expired: e.Op == entry.OpExpire})
+}
+
+func filterOf(m *kringv1.FeedFilter) keyfilter.Filter {
+	return keyfilter.Filter{Key: string(m.GetKey()), Prefix: m.GetPrefix(), Values: m.GetValues()}
+}
+
+func (f *feed) addFilter(filter keyfilter.Filter) {
+	if _, known := f.filters.Get(filter); known {
+		return
+	}
+	f.filters.Set(filter, filter.Values)
+	if f.filterBytes += len(filter.Key) + filterOverhead; f.filterBytes > feedFilterBytes {
+		f.refuse(filter, kverr.New(kverr.Busy, "this client watches as many different keys as a node allows: watch prefixes instead"))
+	} else {
+		f.judge(filter)
+	}
+}
+
+func (f *feed) removeFilter(filter keyfilter.Filter) {
+	if _, known := f.filters.Get(filter); known {
+		f.filters.Delete(filter)
+		f.filterBytes -= len(filter.Key) + filterOverhead
+	}
+}
+
+// checkRights returns an error if the caller's token has ended. If its rights have changed, it judges all filters again.
+func (f *feed) checkRights() error {
+	if f.caller == nil {
+		return nil
+	}
+	rights, err := f.caller.holder()
+	if err != nil || rights == f.rights {
+		return err
+	}
+	f.rights = rights
+	for filter := range f.filters.All() {
+		f.judge(filter)
+	}
+	return nil
+}
+
+// judge refuses a filter unless the caller may read all keys that it selects.
+func (f *feed) judge(filter keyfilter.Filter) {
+	err := f.rights.Read([]byte(filter.Key))
+	if filter.Prefix {
+		err = f.rights.List([]byte(filter.Key), nil, nil)
+	}
+	if err != nil {
+		f.refuse(filter, kverr.As(err))
+	}
+}
+
+func (f *feed) refuse(filter keyfilter.Filter, why *kverr.Error) {
+	f.removeFilter(filter)
+	f.refused = append(f.refused, &kringv1.FeedResponse_Refusal{
+		Filter: &kringv1.FeedFilter{Key: []byte(filter.Key), Prefix: filter.Prefix, Values: filter.Values},
+		Error:  &kringv1.ErrorDetail{Code: why.Code, Message: why.Message},
+	})
+}

@@ -1,0 +1,249 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	maxLags       = 128 << 10       // of wide watches, about 8 MB; further watches wait to enter
+	maxWatchScans = 4               // of all partitions, at a time
+	feedSilence   = 3 * time.Second // a node sends something every second
+	// After it has woken some watches, the client rests this long for each. Their next changes then share a batch. Without
+	// the rest, a gateway with many watchers of one key would spend all its time on writes of single changes.
+	wakeRest = 20 * time.Microsecond
+)
+
+// feeds runs a hub: it has the lock, the streams and the clock.
+type feeds struct {
+	client      *Client
+	lags, scans *semaphore.Weighted
+	work        chan struct{} // capacity 1: watches are due, or the hub has new feeds
+
+	mu      sync.Mutex
+	hub     *hub // nil until the first watch
+	running map[*feed]context.CancelFunc
+}
+
+func newFeeds(c *Client) *feeds {
+	return &feeds{
+		client: c, lags: semaphore.NewWeighted(maxLags), scans: semaphore.NewWeighted(maxWatchScans),
+		work: make(chan struct{}, 1), running: map[*feed]context.CancelFunc{},
+	}
+}
+
+// do calls step with the lock held, and then starts what the hub needs.
+func (fs *feeds) do(step func(h *hub)) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if fs.hub == nil {
+		fs.hub = newHub(fs.client.watcher.Table())
+	}
+	h := fs.hub
+	step(h)
+	if h.freed > 0 {
+		fs.lags.Release(h.freed)
+		h.freed = 0
+	}
+	if len(h.due) > 0 || len(h.feeds) != len(fs.running) {
+		signal(fs.work)
+	}
+}
+
+// enter adds a watch to the hub, once there is room for its lags.
+func (fs *feeds) enter(ctx context.Context, w *watch) (err error) {
+	lags := int64(0)
+	if w.scope.count > 1 {
+		lags = int64(w.scope.count)
+		if err := fs.lags.Acquire(ctx, lags); err != nil {
+			return contextError(ctx)
+		}
+	}
+	fs.do(func(h *hub) {
+		if h.route(fs.client.watcher.Table()); !h.enter(w) {
+			h.freed, err = h.freed+lags, errReset
+		}
+	})
+	return err
+}
+
+// take returns the queue of a watch, and why it has left the hub, if it has. If end is not nil, the watch leaves.
+func (fs *feeds) take(w *watch, end error) (batch []*Change, left error) {
+	fs.do(func(h *hub) {
+		if end != nil {
+			h.leave(w, end)
+			w.left = end
+		}
+		batch, left = h.take(w), w.left
+	})
+	if left != nil && w.until == "" {
+		batch = append(batch, &Change{Kind: ChangePosition, Position: w.at})
+	}
+	return batch, left
+}
+
+// done releases the changes that take has returned.
+func (fs *feeds) done(w *watch) { fs.do(func(h *hub) { h.release(w) }) }
+
+// close releases all that a watch holds.
+func (fs *feeds) close(w *watch) {
+	fs.do(func(h *hub) {
+		h.leave(w, errLeft)
+		h.take(w)
+		h.release(w)
+	})
+}
+
+// run drives the hub from the first watch on, until ctx ends.
+func (fs *feeds) run(ctx context.Context) {
+	select {
+	case <-fs.work:
+	case <-ctx.Done():
+		return
+	}
+	var streams sync.WaitGroup
+	defer streams.Wait()
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for {
+		changed, woken := fs.client.watcher.Changed(), 0
+		fs.do(func(h *hub) {
+			h.route(fs.client.watcher.Table())
+			fs.reconcile(ctx, &streams)
+			woken = h.wake()
+		})
+		if rest := time.Duration(woken) * wakeRest; rest >= time.Millisecond && !backoff.Pause(ctx, rest) {
+			return
+		}
+		select {
+		case <-fs.work:
+		case <-changed:
+		case <-ticker.C:
+			fs.do((*hub).tick)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// reconcile keeps one goroutine for each feed of the hub. mu must be held.
+func (fs *feeds) reconcile(ctx context.Context, streams *sync.WaitGroup) {
+	for f, stop := range fs.running {
+		if fs.hub.feeds[f.node] != f {
+			stop()
+			delete(fs.running, f)
+		}
+	}
+	for _, f := range fs.hub.feeds {
+		if fs.running[f] == nil {
+			ctx, stop := context.WithCancel(ctx)
+			fs.running[f] = stop
+			streams.Go(func() { fs.keepOpen(ctx, f) })
+		}
+	}
+}
+
+// keepOpen opens a stream of f whenever the last one has ended. Only a refused token ends the watches.
+func (fs *feeds) keepOpen(ctx context.Context, f *feed) {
+	for wait := (backoff.Backoff{Base: retryBase, Max: time.Second}); ; {
+		err := fs.stream(ctx, f)
+		fs.client.cfg.Logger.Debug("a feed of changes has ended", "node", f.node, "error", err)
+		fs.do(func(h *hub) {
+			if f.heard {
+				wait.Reset()
+			}
+			if f.closed(); err.Code == kverr.Unauthenticated || err.Code == kverr.Forbidden {
+				h.endAll(err)
+			}
+		})
+		if !backoff.Pause(ctx, wait.AtLeast(err.RetryAfter)) {
+			return
+		}
+	}
+}
+
+// stream runs one stream of f, and returns why it has ended.
+func (fs *feeds) stream(ctx context.Context, f *feed) *kverr.Error {
+	m := fs.client.watcher.Table().Member(f.node)
+	if m == nil {
+		return errMoved
+	}
+	n, failure := fs.client.pool.node(m)
+	if failure != nil {
+		return failure
+	}
+	err := fs.exchange(ctx, n, f)
+	if ctx.Err() == nil && m.State != ring.MemberDown && n.ctx.Err() == nil {
+		fs.client.pool.detours.look(n) // a client that only watches has no other stream that notices a broken path
+	}
+	return nodeError(err)
+}
+
+func (fs *feeds) exchange(ctx context.Context, n *node, f *feed) error {
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(feedSilence, cancel)
+	defer silence.Stop()
+	stream, err := kringv1.NewFeedServiceClient(n.conn).Feed(ctx)
+	if err != nil {
+		return err
+	}
+	fs.do(func(h *hub) { h.opened(f) })
+	sender.Go(func() { fs.sendRequests(ctx, stream, f) })
+	for {
+		resp, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		fs.do(func(h *hub) { h.receive(f, resp) })
+		silence.Reset(feedSilence)
+	}
+}
+
+func (fs *feeds) sendRequests(ctx context.Context, stream kringv1.FeedService_FeedClient, f *feed) {
+	for {
+		var req *kringv1.FeedRequest
+		if fs.do(func(h *hub) { req = h.request(f) }); req != nil {
+			if stream.Send(req) != nil {
+				return // Recv returns the reason
+			}
+			continue
+		}
+		select {
+		case <-f.due:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// WatchStats describes the watches of a client.
+type WatchStats struct {
+	QueuedBytes int    // of changes that wait for their callers
+	Resets      uint64 // watches whose position was no longer in the history
+	// Stalled has the watched partitions whose primary does not answer. Only their own changes are delayed.
+	Stalled []ring.PartitionID
+}
+
+// WatchStats returns the counters since Open, and current values.
+func (c *Client) WatchStats() (s WatchStats) {
+	c.feeds.do(func(h *hub) {
+		s.QueuedBytes, s.Resets = h.bytes, h.resets
+		for id := range h.partitions {
+			if f := h.partitions[id].feed; f != nil && !f.heard {
+				s.Stalled = append(s.Stalled, ring.PartitionID(id))
+			}
+		}
+	})
+	return s
+}
