@@ -92,6 +92,8 @@ func TestAccessByRoute(t *testing.T) {
 			keys = []string{"c2hvcC8x", "b3RoZXI"} // shop/1, other
 		case strings.HasPrefix(route, keyPrefix):
 			keys = []string{"shop/1", "other"}
+		case route == "/v1/watch":
+			keys = []string{"?prefix=shop/", "?key=shop/1", "?key=shop", ""}
 		case route == "/v1/kv":
 			keys = []string{"?prefix=shop/", "?prefix=sho", ""}
 		}

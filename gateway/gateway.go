@@ -42,6 +42,7 @@ type Gateway struct {
 	keepAlive    time.Duration // between two comments in an event stream
 	watched      watchSource
 	history      history
+	watchers     watchers
 
 	ring      ringCache
 	counting  sync.Mutex // held by an audit of copies: only one may run
@@ -112,6 +113,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	}
 	defer beats.Wait()
 	defer stopBeating()
+	defer g.watchers.close(g.config.StopTimeout)
 
 	select {
 	case err := <-served:
@@ -128,6 +130,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	}
 	stopBeating()
 	close(g.ending)
+	g.watchers.stop()
 	// ctx has ended, so requests in flight get a new time limit.
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.config.StopTimeout)
 	defer cancel()

@@ -81,6 +81,7 @@ func (g *Gateway) getIndex(x *exchange, r *http.Request) error {
 			"GET, HEAD, PUT, POST, PATCH, DELETE /v1/kv-base64/{base64url of the key}",
 			"GET, HEAD, DELETE /v1/kv?prefix={first part of the keys}",
 			"POST /v1/batch",
+			"GET, HEAD, POST /v1/watch?prefix={first part of the keys}",
 			"GET, HEAD /v1/cluster",
 			"GET, HEAD /v1/cluster/members",
 			"GET, HEAD /v1/cluster/ring",

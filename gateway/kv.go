@@ -51,7 +51,7 @@ func (g *Gateway) read(x *exchange, r *http.Request, call readCall) (v client.Va
 	if err != nil {
 		return v, false, err
 	}
-	q, err := parseQuery(r.URL.RawQuery, "timeout", "consistency")
+	q, err := parseQuery(r.URL.RawQuery, "timeout", "consistency", "wait")
 	if err != nil {
 		return v, false, err
 	}
@@ -65,6 +65,11 @@ func (g *Gateway) read(x *exchange, r *http.Request, call readCall) (v client.Va
 	timeout, err := g.timeoutOf(r, &q)
 	if err != nil {
 		return v, false, err
+	}
+	if wait, ok := q.get("wait"); ok {
+		if err := g.awaitChange(x, r, key, &conditions, wait); err != nil {
+			return v, false, err
+		}
 	}
 	ctx, cancel := g.limit(r, timeout)
 	defer cancel()

@@ -102,21 +102,9 @@ func parseListing(q *query, stream bool) (*listing, error) {
 		name string
 		into *[]byte
 	}{{"prefix", &l.Prefix}, {"start", &l.Start}, {"end", &l.End}} {
-		text, plain := q.get(bound.name)
-		encoded, other := q.get(bound.name + "_base64")
-		if plain && other {
-			return nil, kverr.Newf(kverr.BadRequest, "give %s= or %[1]s_base64=, not both", bound.name)
-		}
-		*bound.into = []byte(text)
-		if other {
-			b, err := decodeBase64(encoded)
-			if err != nil {
-				return nil, err
-			}
-			*bound.into = b
-		}
-		if len(*bound.into) > MaxKeyBytes {
-			return nil, kverr.Newf(kverr.KeyTooLong, "%s= is longer than a key can be: %d bytes", bound.name, MaxKeyBytes)
+		var err error
+		if *bound.into, _, err = keyParameter(q, bound.name); err != nil {
+			return nil, err
 		}
 		// The length keeps "a", "b" apart from "ab", "".
 		_, _ = hash.WriteString(strconv.Itoa(len(*bound.into)) + " ") // a hash never fails
@@ -148,6 +136,22 @@ func parseListing(q *query, stream bool) (*listing, error) {
 		return l, l.resume(text)
 	}
 	return l, nil
+}
+
+// keyParameter returns the bytes of name= or of name_base64=.
+func keyParameter(q *query, name string) (key []byte, given bool, err error) {
+	text, plain := q.get(name)
+	encoded, other := q.get(name + "_base64")
+	if plain && other {
+		return nil, false, kverr.Newf(kverr.BadRequest, "give %s= or %[1]s_base64=, not both", name)
+	}
+	if key = []byte(text); other {
+		key, err = decodeBase64(encoded)
+	}
+	if len(key) > MaxKeyBytes {
+		err = kverr.Newf(kverr.KeyTooLong, "%s= is longer than a key can be: %d bytes", name, MaxKeyBytes)
+	}
+	return key, plain || other, err
 }
 
 // A cursor holds the last key of a page, and what it was a page of. It names no node and no partition, so it stays valid

@@ -69,7 +69,7 @@ func newMetrics(g *Gateway) (*metrics, error) {
 	var errs []error
 	for _, c := range []prometheus.Collector{
 		m.requests, durations, m.sent, m.unsent, m.panics, m.heartbeats, m.anonymous, inFlight, bodyBytes, answerBytes,
-		newStatsCollector(g.config.Client),
+		newStatsCollector(g.config.Client), watchCollector{g},
 	} {
 		errs = append(errs, g.registry.Register(c))
 	}
@@ -199,4 +199,35 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge(s.partitions, float64(partitions))
 	gauge(s.membersNow, float64(members))
+}
+
+// watchCollector reports on the watches of keys.
+type watchCollector struct{ gateway *Gateway }
+
+var (
+	watchersDesc = prometheus.NewDesc("kring_gateway_watchers", "Open watches of keys.", nil, nil)
+	queuedDesc   = prometheus.NewDesc("kring_gateway_watch_queued_bytes", "Changes that wait to be sent to watchers.", nil, nil)
+	resetsDesc   = prometheus.NewDesc("kring_gateway_watch_resets_total", "Watches whose position was no longer in the history.", nil, nil)
+	stalledDesc  = prometheus.NewDesc("kring_gateway_watch_stalled",
+		"1 for each watched partition whose primary does not answer; the first 32.", []string{"partition"}, nil)
+)
+
+func (watchCollector) Describe(to chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{watchersDesc, queuedDesc, resetsDesc, stalledDesc} {
+		to <- desc
+	}
+}
+
+func (c watchCollector) Collect(to chan<- prometheus.Metric) {
+	source, ok := c.gateway.config.Client.(KeyWatcher)
+	if !ok {
+		return
+	}
+	s := source.WatchStats()
+	to <- prometheus.MustNewConstMetric(watchersDesc, prometheus.GaugeValue, float64(c.gateway.watchers.count()))
+	to <- prometheus.MustNewConstMetric(queuedDesc, prometheus.GaugeValue, float64(s.QueuedBytes))
+	to <- prometheus.MustNewConstMetric(resetsDesc, prometheus.CounterValue, float64(s.Resets))
+	for _, id := range s.Stalled[:min(len(s.Stalled), 32)] {
+		to <- prometheus.MustNewConstMetric(stalledDesc, prometheus.GaugeValue, 1, strconv.Itoa(int(id)))
+	}
 }

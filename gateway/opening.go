@@ -242,3 +242,24 @@ func (o *Opening) lister(ctx context.Context) (Lister, error) {
 	}
 	return nil, errNoLister
 }
+
+// WatchBatches implements KeyWatcher.
+func (o *Opening) WatchBatches(ctx context.Context, r client.Range, options client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+	b, err := o.get(ctx)
+	if w, ok := b.(KeyWatcher); ok {
+		return w.WatchBatches(ctx, r, options)
+	} else if err == nil {
+		err = errNoWatcher
+	}
+	return func(yield func([]*client.Change, error) bool) { yield(nil, err) }
+}
+
+// WatchStats returns zeros until there is a Backend.
+func (o *Opening) WatchStats() client.WatchStats {
+	if b := o.backend.Load(); b != nil {
+		if w, ok := (*b).(KeyWatcher); ok {
+			return w.WatchStats()
+		}
+	}
+	return client.WatchStats{}
+}

@@ -99,6 +99,9 @@ func (x *exchange) fail(r *http.Request, err error) {
 	if unmet := (*unmetError)(nil); errors.As(err, &unmet) {
 		p.Keys = unmet.keys
 	}
+	if x.watchLater(r, &p) {
+		return
+	}
 	p.Type = problemTypes + p.Code
 	p.RequestID = x.id()
 	x.writeProblem(&p)

@@ -95,7 +95,7 @@ type query struct{ values url.Values }
 
 // later lists reserved parameters that are not supported yet. The gateway refuses them, so that clients notice.
 var later = map[string]bool{
-	"wait": true, "max_staleness": true,
+	"max_staleness": true,
 }
 
 // parseQuery refuses a malformed query, a repeated parameter, and a parameter that is not in allowed. If the gateway

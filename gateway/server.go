@@ -32,6 +32,8 @@ func (g *Gateway) routes() *chi.Mux {
 	}
 	get(api.KeysPath, g.handle(g.listKeys))
 	mux.Delete(api.KeysPath, g.handle(g.deleteKeys))
+	get(api.WatchKeysPath, g.handle(g.watchKeys))
+	mux.Post(api.WatchKeysPath, g.handle(g.watchKeys))
 	mux.Post(api.BatchPath, g.handle(g.postBatch))
 	get(tokensPath, g.handle(g.listTokens))
 	mux.Put(tokensPath+"/{name}", g.handle(g.putToken))

@@ -161,6 +161,22 @@ export function start(listener) {
   if (!document.hidden) open()
 }
 
+// watch calls news when a watch of keys has begun, and whenever a key changes. It returns when the stream ends.
+export async function watch(query, signal, news) {
+  try {
+    const answer = await request(`v1/watch?${query}`, { headers: { Accept: 'application/x-ndjson' }, signal })
+    if (!answer.ok) return answer.status < 500 ? 'refused' : 'ended'
+    const pieces = answer.body.pipeThrough(new TextDecoderStream()).getReader()
+    let text = ''
+    for (let piece = await pieces.read(); !piece.done; piece = await pieces.read()) {
+      const lines = (text + piece.value).split('\n')
+      text = lines.pop()
+      if (lines.some(line => line && JSON.parse(line).event !== 'position')) news()
+    }
+  } catch { /* the connection broke, or the caller ended it */ }
+  return 'ended'
+}
+
 // call sends a request. An error has the gateway's own words.
 export async function call(method, path, body, headers) {
   let answer

@@ -1,23 +1,28 @@
 // The Keys view: keys in byte order, by how they begin, and the value of the one that is open. A value that is text can be changed.
+// A watch keeps both current.
 
 import { h } from './dom.js'
-import { call } from './feed.js'
+import { call, state, watch } from './feed.js'
 import { button } from './parts.js'
 import { bytes, clock, count, number } from './text.js'
 
 const PAGE = 50
 const LARGE = 100_000 // bytes: a larger value is not loaded into the page
+const CALM = 300      // ms between two readings of keys that change
+const WATCH_LEVEL = 4 // of the cluster
 const HEX = 512       // bytes of a value that is not text
 
 const list = { prefix: '', keys: null, next: '', error: '', open: '', value: null, draft: null }
 const nameOf = k => k.key ?? `base64 ${k.key_base64}`
 const idOf = k => (k.key === undefined ? `bytes ${k.key_base64}` : `text ${k.key}`) // a text key may look like the name of another one
 const from = k => (k.key === undefined ? `start_base64=${k.key_base64}` : `start=${encodeURIComponent(k.key)}`)
+const binary = text => atob(text.replaceAll('-', '+').replaceAll('_', '/'))
 const keysPath = query => `v1/kv?prefix=${encodeURIComponent(list.prefix)}&${query}`
 
-let newest = 0, timer // answers to older requests are dropped
+let newest = 0, reading = 0, timer // answers to older requests are dropped
 async function read(path, take, changed) {
   const number = ++newest
+  reading++
   try {
     const answer = await call('GET', path)
     if (number !== newest) return
@@ -27,6 +32,8 @@ async function read(path, take, changed) {
     if (number !== newest) return
     list.keys ??= []
     list.error = e.message
+  } finally {
+    reading--
   }
   changed()
 }
@@ -37,16 +44,59 @@ const more = changed => read(keysPath(`limit=${PAGE}&cursor=${list.next}`),
 
 function open(k, changed) {
   Object.assign(list, { open: idOf(k), value: null, draft: null })
-  if (k.bytes <= LARGE) {
-    read(`v1/kv?values=true&limit=1&${from(k)}`, ({ keys: [found] }) => {
-      list.value = found && idOf(found) === idOf(k) ? found : { gone: true }
-    }, changed)
+  if (k.bytes <= LARGE) read(valuePath(k), answer => { list.value = valueIn(answer, k) }, changed)
+}
+
+const valuePath = k => keysPath(`values=true&limit=1&${from(k)}`)
+const valueIn = ({ keys: [found] }, k) => (found && idOf(found) === idOf(k) ? found : { gone: true })
+
+// shownRange returns the query of the keys that the list covers, so that changes of other keys do not reach the page.
+function shownRange() {
+  const last = list.next && list.keys.at(-1)
+  return `prefix=${encodeURIComponent(list.prefix)}` + (last?.key?.length < 1024 ? `&end=${encodeURIComponent(last.key)}%00` : '')
+}
+
+// follow watches the shown keys while the view is visible. A change makes it read them again, but not under a draft.
+let following = false
+async function follow(changed) {
+  following = true
+  let range = '', stream, old = false
+  do {
+    if (range !== shownRange()) {
+      stream?.abort()
+      const mine = stream = new AbortController()
+      watch(range = shownRange(), mine.signal, () => { old = true })
+        .then(end => { if (end === 'ended') setTimeout(() => { if (stream === mine) range = '' }, 1000) })
+    }
+    if (old && !list.draft && !reading) {
+      old = false
+      if (!await refresh(changed)) old = true
+    }
+    await new Promise(resolve => setTimeout(resolve, CALM))
+  } while (!document.hidden && document.querySelector('.card.keys'))
+  stream.abort()
+  following = false
+}
+
+// refresh reads the shown keys and the open value again. It returns false if that failed, or if the user has acted meanwhile.
+async function refresh(changed) {
+  const { prefix, open } = list, number = newest
+  try {
+    const { keys, next = '' } = await call('GET', keysPath(`limit=${Math.min(Math.ceil(list.keys.length / PAGE) * PAGE || PAGE, 10_000)}`))
+    const k = keys.find(k => idOf(k) === open)
+    const value = k && k.bytes <= LARGE && k.version !== list.value?.version ? valueIn(await call('GET', valuePath(k)), k) : list.value
+    if (number !== newest || prefix !== list.prefix || open !== list.open || list.draft) return false
+    Object.assign(list, { keys, next, value })
+  } catch {
+    return false // the page says elsewhere that the gateway or the cluster is in trouble
   }
+  changed()
+  return true
 }
 
 function hex(text) {
-  const binary = atob(text.replaceAll('-', '+').replaceAll('_', '/')), shown = binary.slice(0, HEX)
-  return Array.from(shown, c => c.charCodeAt(0).toString(16).padStart(2, '0')).join(' ') + (binary.length > HEX ? ' …' : '')
+  const all = binary(text), shown = all.slice(0, HEX)
+  return Array.from(shown, c => c.charCodeAt(0).toString(16).padStart(2, '0')).join(' ') + (all.length > HEX ? ' …' : '')
 }
 
 // lineEnd returns the line end that all lines of a text have, or '' if they differ. A text area turns each into a line feed.
@@ -101,6 +151,7 @@ function value(k, changed) {
 // keys shows the list. changed is called when an answer has come, and point with the key that is open, or with ''.
 export function keys({ changed, point }) {
   if (!list.keys && !newest) first(changed)
+  if (list.keys && !following && !document.hidden && state.cluster?.level?.level >= WATCH_LEVEL) follow(changed)
   const toggle = k => {
     if (list.open === idOf(k)) Object.assign(list, { open: '', value: null, draft: null })
     else open(k, changed)

@@ -1,0 +1,30 @@
+package api
+
+// WatchKeysPath streams the changes of keys.
+const WatchKeysPath = "/v1/watch"
+
+// The events of a watch.
+const (
+	ChangePut      = "put"
+	ChangeDelete   = "delete"
+	ChangeSynced   = "synced"
+	ChangeReset    = "reset"
+	ChangePosition = "position"
+	ChangeError    = "error" // the last line
+)
+
+// NoPosition is the position of a watch that has only a part of the present state. It resumes with ChangeReset.
+const NoPosition = "none"
+
+// Change is one line of a watch in NDJSON. Readers skip empty lines, and events that they do not know.
+type Change struct {
+	Event   string `json:"event"`
+	*Key           // of a put or a delete
+	Expired bool   `json:"expired,omitempty"`
+
+	Position string `json:"position,omitempty"` // since= of a watch that continues after this line
+
+	Error     string `json:"error,omitempty"`
+	Code      string `json:"code,omitempty"`
+	Retryable bool   `json:"retryable,omitempty"`
+}

@@ -1,0 +1,404 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// KeyWatcher is what a KV has as well if it can watch keys. *client.Client implements it.
+type KeyWatcher interface {
+	WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error]
+	WatchStats() client.WatchStats
+}
+
+var errNoWatcher = kverr.New(kverr.BadRequest, "this gateway cannot watch keys")
+
+const (
+	defaultMaxWatchers = 65536
+	maxWatchBody       = 1 << 20   // of a POST: the position of the largest cluster fits
+	watchSocketBytes   = 128 << 10 // that the kernel holds for a watcher that does not read
+)
+
+// watchers has all watchers of a gateway.
+type watchers struct {
+	encoder changeEncoder
+	waiting atomic.Int64 // requests with wait=
+
+	mu      sync.Mutex
+	all     map[*watcher]struct{}
+	ended   bool
+	running sync.WaitGroup
+}
+
+// watcher is one request of /v1/watch. A connection of net/http takes about 35 KB for its buffers and goroutines. So after
+// the header, the watcher takes the connection over. It then counts as neither a request nor a connection.
+type watcher struct {
+	gateway *Gateway
+	keys    client.Range
+	lines   bool // NDJSON; otherwise server-sent events
+	token   access.Finder
+	stop    context.CancelFunc
+	out     watchOutput // nil until the header is sent; set with watchers.mu held
+}
+
+// watchOutput is a connection, or an answer where the server cannot give its connection away.
+type watchOutput interface {
+	io.WriteCloser
+	SetWriteDeadline(time.Time) error
+}
+
+// watchKeys serves /v1/watch. It sends the header with the first batch, so that every change after the header arrives.
+func (g *Gateway) watchKeys(x *exchange, r *http.Request) error {
+	source, ok := g.config.Client.(KeyWatcher)
+	if !ok {
+		return errNoWatcher
+	}
+	keys, options, err := x.parseWatch(r)
+	if err != nil {
+		return err
+	}
+	w := &watcher{gateway: g, keys: keys, lines: accepts(r.Header, ndjson), token: access.Finder{Secret: tokenOf(r)}}
+	if err := w.allowed(); err != nil {
+		return err
+	}
+	if r.Method == http.MethodHead {
+		w.sendHeader(x)
+		return nil
+	}
+	var ctx context.Context
+	ctx, w.stop = context.WithCancel(context.Background()) // it outlives the request, and must not keep it in memory
+	if err := g.watchers.add(w, cmp.Or(g.config.MaxWatchers, defaultMaxWatchers)); err != nil {
+		w.stop()
+		return err
+	}
+	defer context.AfterFunc(r.Context(), w.stop)()
+	began, opened := make(chan error), make(chan struct{})
+	go w.run(source.WatchBatches(ctx, keys, options), began, opened)
+	if err := <-began; err != nil {
+		return err
+	}
+	out, ended := w.open(x)
+	g.watchers.mu.Lock()
+	w.out = out
+	g.watchers.mu.Unlock()
+	close(opened)
+	if ended != nil {
+		<-ended
+	}
+	return nil
+}
+
+// parseWatch reads the parameters. A POST may have them in its body, as a form.
+func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.WatchOptions, err error) {
+	raw := r.URL.RawQuery
+	if r.Method == http.MethodPost {
+		form, release, err := x.gateway.readBodyUpTo(x, r, maxWatchBody,
+			kverr.Newf(kverr.BadRequest, "this call takes a form of at most %d bytes", maxWatchBody))
+		defer release()
+		if err != nil {
+			return keys, o, err
+		}
+		raw += "&" + strings.TrimSpace(string(form))
+	}
+	q, err := parseQuery(raw, "key", "key_base64", "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
+		"initial", "values", "since")
+	if err != nil {
+		return keys, o, err
+	}
+	l, err := parseListing(&q, true)
+	if err != nil {
+		return keys, o, err
+	}
+	key, oneKey, err := keyParameter(&q, "key")
+	switch keys = l.Range; {
+	case err != nil:
+		return keys, o, err
+	case oneKey && (len(l.Prefix)+len(l.Start)+len(l.End) > 0 || len(key) == 0):
+		return keys, o, kverr.New(kverr.BadRequest, "give key= with a key, or prefix=; without both, the watch has all keys")
+	case oneKey:
+		keys = client.OneKey(key)
+		keys.Values = l.Values
+	}
+	since, _ := q.get("since")
+	o.Since = client.Position(cmp.Or(r.Header.Get("Last-Event-Id"), since)) // a browser that reconnects repeats the first URL
+	o.Initial, err = boolOf(&q, "initial")
+	return keys, o, err
+}
+
+// allowed returns an error unless the watcher's token may read its keys now.
+func (w *watcher) allowed() error {
+	list := w.gateway.tokens()
+	if list == nil && w.gateway.config.Heartbeat != nil {
+		return kverr.Retry(kverr.Unavailable, time.Second, unknownAccess)
+	}
+	if list.Version() == 0 {
+		return nil
+	}
+	h, err := w.token.Find(list, time.Now())
+	if err != nil {
+		return err
+	}
+	return h.List(w.keys.Prefix, w.keys.Start, w.keys.End)
+}
+
+func (w *watcher) sendHeader(x *exchange) {
+	if w.lines {
+		x.sendStreamHeader()
+	} else {
+		newEventStream(x).begin()
+	}
+}
+
+// watchLater answers a browser whose watch has met a temporary problem, and reports whether it did. An EventSource never
+// reconnects after a status other than 200, so it gets a stream that ends at once.
+func (x *exchange) watchLater(r *http.Request, p *api.Problem) bool {
+	if !p.Retryable || r.URL.Path != api.WatchKeysPath || !isEventSource(r.Header) {
+		return false
+	}
+	newEventStream(x).begin()
+	x.send(appendRetry([]byte(": " + strconv.Quote(p.Detail) + "\n")))
+	return true
+}
+
+// open sends the header. If ended is not nil, the handler must wait for it.
+func (w *watcher) open(x *exchange) (out watchOutput, ended <-chan struct{}) {
+	control := http.NewResponseController(x.ResponseWriter)
+	own := x.served && x.request.ProtoMajor == 1
+	if own {
+		x.Header()["Transfer-Encoding"] = []string{"identity"} // no chunks: the body ends with the connection
+	}
+	w.sendHeader(x)
+	if own && control.Flush() == nil {
+		if c, _, err := control.Hijack(); err == nil {
+			w.gateway.watchers.running.Go(func() { w.awaitClose(c) })
+			return c, nil
+		}
+	}
+	answer := &flushedAnswer{ResponseController: control, to: x.ResponseWriter, closed: make(chan struct{})}
+	return answer, answer.closed
+}
+
+// awaitClose stops the watcher when its client closes the connection.
+func (w *watcher) awaitClose(c net.Conn) {
+	defer w.stop()
+	if own, ok := c.(*conn); ok {
+		c = own.Conn
+	}
+	if tcp, ok := c.(*net.TCPConn); ok && tcp.SetWriteBuffer(watchSocketBytes) != nil {
+		return
+	}
+	for ignored := make([]byte, 16); ; {
+		if _, err := c.Read(ignored); err != nil {
+			return
+		}
+	}
+}
+
+// flushedAnswer is an answer that sends each write at once.
+type flushedAnswer struct {
+	*http.ResponseController
+	to     io.Writer
+	closed chan struct{}
+}
+
+func (a *flushedAnswer) Write(p []byte) (int, error) {
+	n, err := a.to.Write(p)
+	return n, errors.Join(err, a.Flush())
+}
+
+func (a *flushedAnswer) Close() error {
+	close(a.closed)
+	return nil
+}
+
+// run sends the batches. It reports to began whether there is a first one, and then waits until the header is sent. It
+// checks the rights before each batch, and even an idle watch has one every 15 s.
+func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- error, opened <-chan struct{}) {
+	defer w.gateway.watchers.remove(w)
+	first := true
+	for batch, err := range batches {
+		if first {
+			if began <- err; err != nil {
+				return
+			}
+			<-opened
+		}
+		if err == nil {
+			err = w.allowed()
+		}
+		if kverr.CodeOf(err) == kverr.Canceled { // the client has left, or resumes at another gateway
+			break
+		}
+		if w.send(first, batch, err) != nil {
+			w.gateway.metrics.unsent.Inc()
+			break
+		}
+		if first = false; err != nil {
+			break
+		}
+	}
+	_ = w.out.Close() // everything is sent, or cannot be
+}
+
+// watchBuffers are shared, so that an idle watcher has none.
+var watchBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// send writes a batch, or the error that ends the watch.
+func (w *watcher) send(first bool, batch []*client.Change, failure error) error {
+	buffer := watchBuffers.Get().(*[]byte)
+	text := (*buffer)[:0]
+	defer func() {
+		if *buffer = text; cap(text) <= 4*streamWrites {
+			watchBuffers.Put(buffer)
+		}
+	}()
+	if first && !w.lines {
+		text = appendRetry(text)
+	}
+	switch {
+	case failure != nil:
+		return w.write(appendWatchError(text, kverr.As(failure), w.lines))
+	case len(batch) == 0:
+		text = append(text, '\n') // keeps proxies from closing the connection
+	}
+	for _, change := range batch {
+		if len(text) >= streamWrites {
+			if err := w.write(text); err != nil {
+				return err
+			}
+			text = text[:0]
+		}
+		text = w.gateway.watchers.encoder.append(text, change, w.lines)
+	}
+	return w.write(text)
+}
+
+// write fails if the client takes longer than streamPatient for any piece.
+func (w *watcher) write(text []byte) error {
+	for len(text) > 0 {
+		if err := w.out.SetWriteDeadline(time.Now().Add(streamPatient)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return err
+		}
+		n, err := w.out.Write(text[:min(len(text), 2*streamWrites)])
+		if w.gateway.metrics.sent.Add(float64(n)); err != nil {
+			return err
+		}
+		text = text[n:]
+	}
+	return nil
+}
+
+func (ws *watchers) add(w *watcher, most int) error {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	switch {
+	case ws.ended:
+		return kverr.Retry(kverr.Unavailable, time.Second, "this gateway is stopping")
+	case len(ws.all) >= most:
+		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of watchers: use another gateway, or give it more memory")
+	case ws.all == nil:
+		ws.all = make(map[*watcher]struct{})
+	}
+	ws.all[w] = struct{}{}
+	ws.running.Add(1)
+	return nil
+}
+
+func (ws *watchers) remove(w *watcher) {
+	w.stop()
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	delete(ws.all, w)
+	ws.running.Done()
+}
+
+func (ws *watchers) count() int {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.all)
+}
+
+// stop refuses new watchers. The others send their exact position and end.
+func (ws *watchers) stop() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.ended = true
+	for w := range ws.all {
+		w.stop()
+	}
+}
+
+// close stops all watchers and waits for them. After grace, it closes the connections of those that do not read.
+func (ws *watchers) close(grace time.Duration) {
+	ws.stop()
+	cut := time.AfterFunc(grace, func() {
+		ws.mu.Lock()
+		defer ws.mu.Unlock()
+		for w := range ws.all {
+			if c, ok := w.out.(net.Conn); ok {
+				_ = c.Close() // its client resumes from an earlier position
+			}
+		}
+	})
+	defer cut.Stop()
+	ws.running.Wait()
+}
+
+// awaitChange holds a read with wait= while the answer would tell the client nothing new. With If-None-Match, that is
+// 304. Without it, that is 404.
+func (g *Gateway) awaitChange(x *exchange, r *http.Request, key []byte, c *conditions, text string) error {
+	source, ok := g.config.Client.(KeyWatcher)
+	if !ok {
+		return errNoWatcher
+	}
+	wait, err := parseTimeout("wait=", text, g.config.MaxTimeout)
+	if err != nil {
+		return err
+	}
+	defer g.watchers.waiting.Add(-1)
+	if g.watchers.waiting.Add(1) > int64(min(g.config.MaxInFlight, g.config.MaxConnections)/2) {
+		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of requests with wait=: use /v1/watch")
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), wait)
+	defer cancel()
+	go func() {
+		select {
+		case <-g.ending:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	for _, err := range source.WatchBatches(ctx, client.OneKey(key), client.WatchOptions{}) {
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		v, err := g.config.Client.Head(ctx, key)
+		same := err == nil && c.forRead(v.Version) == http.StatusNotModified ||
+			kverr.CodeOf(err) == kverr.NotFound && !c.ifNoneMatch.present
+		if ctx.Err() != nil || !same && !kverr.Retryable(kverr.CodeOf(err)) {
+			break
+		}
+	}
+	x.started = time.Now() // the wait is no latency
+	x.waits = x.started
+	h, err := g.holder(r) // the token may have ended meanwhile
+	if err != nil {
+		return err
+	}
+	return h.Read(key)
+}
