@@ -228,8 +228,8 @@ func (d *dev) tellReady(ctx context.Context) {
 	}
 	for patience := readyWithin; ctx.Err() == nil; patience = reminder {
 		if d.readyWithin(ctx, patience) {
-			d.ready()
 			d.raiseLevel(ctx)
+			d.ready()
 			return
 		}
 	}
@@ -247,7 +247,7 @@ func (d *dev) raiseLevel(ctx context.Context) {
 		_, err = c.RaiseLevel(ctx, 0)
 	}
 	if err != nil && ctx.Err() == nil {
-		d.printf("Transactions do not work yet (%v). Try: %s level raise\n", err, program())
+		d.printf("Transactions, watches and backups do not work yet (%v). Try: %s level raise\n", err, program())
 	}
 }
 

@@ -147,14 +147,11 @@ func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 		_, err = fmt.Fprintf(w, "%s\n", line)
 		return err
 	}
-	key := k.Key
-	if k.KeyBase64 != "" {
-		b, err := rest.FromBase64(k.KeyBase64)
-		if err != nil {
-			return fmt.Errorf("the gateway sent the key %q: %w", k.KeyBase64, err)
-		}
-		key = string(b)
+	b, _, err := rest.BytesOf(k)
+	if err != nil {
+		return err
 	}
+	key := string(b)
 	if terminal || f.long {
 		key = output.Printable(key)
 	}
@@ -166,6 +163,6 @@ func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 	if k.Expires != nil {
 		expires = k.Expires.Local().Format(time.DateTime)
 	}
-	_, err := fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
+	_, err = fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
 	return err
 }

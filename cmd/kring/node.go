@@ -75,6 +75,8 @@ func newNode() *cobra.Command {
 	f.StringVar(&config.Metrics, "metrics", nodeMetrics, "IP:PORT for /metrics, /livez and /readyz; empty: none")
 	f.StringVar(&config.Zone, "zone", "", "rack or data centre: copies of a partition are spread over zones; empty: a zone of its own")
 	f.StringVar(&cache, "cache", "", "memory for the read cache, such as 4G; empty: an eighth of the process's memory")
+	f.DurationVar(&config.History, "history", store.DefaultHistoryFor,
+		"how long changes stay on disk for watches to resume; at most 1 GiB, half the memory and a tenth of the free disk")
 	settings.MayBeEmpty(f, "metrics")
 	flags.pprofFlag(f, "--metrics")
 	f.Uint32Var(&config.Weight, "weight", ring.DefaultWeight, "share of the data; 100 is the normal share")

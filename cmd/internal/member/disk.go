@@ -38,6 +38,7 @@ func (n *nodeRunner) storeOptions() store.Options {
 		}
 	}
 	sizeStore(&o, n.config.MemoryBytes)
+	o.HistoryFor = n.config.History
 	return o
 }
 

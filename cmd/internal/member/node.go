@@ -21,15 +21,16 @@ import (
 // NodeConfig configures a node. Addresses are "IP:PORT".
 type NodeConfig struct {
 	Common
-	Data            string // data directory
-	Listen          string // gRPC
-	AdvertiseListen string // empty: Listen
-	Metrics         string // empty: none
-	Zone            string // empty: a zone of its own
-	Weight          uint32 // 0: the default weight
-	CacheBytes      int64  // memory for the read caches, at least the store's defaults
-	HTTP            *HTTP  // a gateway in the same process; nil: none
-	FS              vfs.FS // nil: the system's
+	Data            string        // data directory
+	Listen          string        // gRPC
+	AdvertiseListen string        // empty: Listen
+	Metrics         string        // empty: none
+	Zone            string        // empty: a zone of its own
+	Weight          uint32        // 0: the default weight
+	CacheBytes      int64         // memory for the read caches, at least the store's defaults
+	History         time.Duration // how long changes stay readable for watches; 0: the default
+	HTTP            *HTTP         // a gateway in the same process; nil: none
+	FS              vfs.FS        // nil: the system's
 }
 
 // NewNode opens a node and its disk. If the data directory is damaged, there is no node yet: Run first replaces the

@@ -23,9 +23,11 @@ func share(memory, part, least, most int64) int64 {
 func sizeGateway(c *gateway.Config, memory int64) {
 	// Memory for one connection: its buffers, a request in progress, and a share for everything else.
 	const connection = 128 << 10
+	const watcher = 22 << 10
 	c.MaxBodyBytes = max(share(memory, 12, 4<<20, c.MaxBodyBytes), c.MaxValueBytes)
 	c.MaxAnswerBytes = max(share(memory, 12, 4<<20, c.MaxAnswerBytes), c.MaxValueBytes)
 	c.MaxConnections = int(share(memory, connection, 256, int64(c.MaxConnections)))
+	c.MaxWatchers = int(share(memory, watcher, 256, int64(c.MaxWatchers)))
 	c.MaxInFlight = int(share(memory, connection, 256, int64(c.MaxInFlight)))
 }
 
@@ -53,5 +55,6 @@ func (c *NodeConfig) OutsideHeap() int64 {
 // sizeStore limits the data that waits in memory to be written to tables. At times, four write buffers exist.
 func sizeStore(o *store.Options, memory int64) {
 	o.FlushBytes = share(memory, 32, 4<<20, store.DefaultFlushBytes)
+	o.HistoryBytes = share(memory, 2, 64<<20, 1<<30) // with small values, its index takes a tenth of that in memory
 	o.MemTableBytes = share(memory, 64, 4<<20, store.DefaultMemTableBytes)
 }

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
 )
 
@@ -163,7 +164,9 @@ func (r *Request) once() bool {
 }
 
 // changes reports whether the request may change something.
-func (r *Request) changes() bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
+func (r *Request) changes() bool {
+	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Path != api.WatchKeysPath
+}
 
 // Do sends r to the gateways in order until one answers. If a connection breaks before the answer, Do tries the next
 // gateway only if r may be sent twice. Do returns responses with status 2xx or 304, and the caller must close their

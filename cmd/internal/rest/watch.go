@@ -1,0 +1,136 @@
+package rest
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/backoff"
+)
+
+const (
+	watchSilence   = 45 * time.Second // a gateway sends something every 15 s
+	maxChangeBytes = 64 << 20         // of a line with the largest value
+	maxRemembered  = 1 << 20          // keys whose versions a watch keeps to drop repeats
+)
+
+// Watch calls take for every event of the watch that query describes. When a stream ends, Watch resumes it, at another
+// gateway if necessary, and drops the changes that arrive again. It stops when ctx ends, take returns an error, a gateway
+// returns an error that is not retryable, or the first request fails.
+func (c *Client) Watch(ctx context.Context, query url.Values, take func(*api.Change) error) error {
+	w := &watch{query: maps.Clone(query), take: take, seen: map[[2]string]uint64{}}
+	for wait := (backoff.Backoff{Base: eventsPause, Max: eventsPause}); ; {
+		err := c.watchOnce(ctx, w)
+		var p *Problem
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case w.failed != nil:
+			return w.failed
+		case !w.begun, errors.As(err, &p) && !p.Retryable && p.Status < http.StatusInternalServerError:
+			return err
+		}
+		backoff.Pause(ctx, wait.Next())
+	}
+}
+
+// watch is the state of Watch between its streams.
+type watch struct {
+	query  url.Values
+	take   func(*api.Change) error
+	failed error // that take returned
+	begun  bool  // a gateway has accepted the watch
+
+	synced bool // this stream has caught up
+	whole  bool // the position is one from which a stream resumes without a reset
+	// The versions of the keys that changed since the last position, and in the interval before.
+	seen, older map[[2]string]uint64
+}
+
+func (c *Client) watchOnce(ctx context.Context, w *watch) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(watchSilence, cancel)
+	defer silence.Stop()
+	response, err := c.Do(ctx, Request{ // a position may be too long for a URL
+		Method: http.MethodPost, Path: api.WatchKeysPath, Body: []byte(w.query.Encode()),
+		Header: http.Header{"Accept": {"application/x-ndjson"}, "Content-Type": {"application/x-www-form-urlencoded"}},
+	})
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	w.begun, w.synced = true, false
+	lines := bufio.NewScanner(response.Body)
+	lines.Buffer(nil, maxChangeBytes)
+	for lines.Scan() {
+		silence.Stop()
+		if err := w.line(bytes.TrimSpace(lines.Bytes())); err != nil {
+			return err
+		}
+		silence.Reset(watchSilence)
+	}
+	return lines.Err()
+}
+
+func (w *watch) line(text []byte) error {
+	if len(text) == 0 {
+		return nil
+	}
+	var change api.Change
+	if err := json.Unmarshal(text, &change); err != nil {
+		return fmt.Errorf("a line of the watch is cut off: %w", err)
+	}
+	switch {
+	case change.Event == api.ChangeError: // if it lasts, the next request gets it with its status
+		return errors.New(change.Error)
+	case change.Position != "":
+		w.advance(&change)
+	case change.Key != nil:
+		key := [2]string{change.Key.Key, change.KeyBase64}
+		if change.Version <= max(w.seen[key], w.older[key]) {
+			return nil
+		}
+		if w.whole && len(w.seen) < maxRemembered {
+			w.seen[key] = change.Version
+		}
+	}
+	w.failed = w.take(&change)
+	return w.failed
+}
+
+// advance notes a position. Until a stream has caught up, its positions may lie before changes of an earlier stream.
+func (w *watch) advance(change *api.Change) {
+	w.query.Set("since", change.Position)
+	w.whole = change.Position != api.NoPosition
+	switch {
+	case change.Event == api.ChangeReset:
+		w.older, w.seen, w.synced = nil, map[[2]string]uint64{}, false
+	case change.Event == api.ChangeSynced:
+		w.synced = true
+	case w.synced:
+		w.older, w.seen = w.seen, map[[2]string]uint64{}
+	}
+}
+
+// BytesOf returns the key and the value of a line.
+func BytesOf(k *api.Key) (key, value []byte, err error) {
+	if key = []byte(k.Key); k.KeyBase64 != "" {
+		if key, err = FromBase64(k.KeyBase64); err != nil {
+			return nil, nil, fmt.Errorf("the gateway sent the key %q: %w", k.KeyBase64, err)
+		}
+	}
+	if k.Value != nil {
+		return key, []byte(*k.Value), nil
+	}
+	value, err = FromBase64(k.ValueBase64)
+	return key, value, err
+}

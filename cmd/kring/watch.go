@@ -1,0 +1,149 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+const watchHelp = `Print a line for each change of the keys that begin with PREFIX, or of all keys: the event, the version and the key.
+The watch continues through failovers and restarts, until Ctrl-C. The changes of one key come in order.
+
+The line "reset" says that changes were missed, because the nodes' history no longer has them. The present keys follow.
+
+--exec runs a shell command for each of these lines instead, one after the other. The command gets the variables
+WATCH_EVENT, WATCH_KEY, WATCH_KEY_BASE64 and WATCH_VERSION, and the value on its standard input. If it fails, the watch ends.
+
+-o json also prints positions. --since resumes after one.`
+
+type watchFlags struct {
+	clientFlags
+	exact, initial, values bool
+	since, command, format string
+	limit                  uint64
+}
+
+var errWatchedEnough = errors.New("the limit of changes is reached")
+
+func newWatch() *cobra.Command {
+	var f watchFlags
+	cmd := &cobra.Command{
+		Use: "watch [PREFIX]", Short: "Print the changes of keys", Long: watchHelp,
+		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --exec 'cat > app.conf'",
+		Args:    arguments(0, 1, "at most one PREFIX"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := output.Check(f.format, output.Table, output.JSON); err != nil {
+				return exit.With(exit.Usage, err)
+			}
+			name, prefix := "prefix_base64", strings.Join(args, "")
+			switch {
+			case f.exact && prefix == "":
+				return exit.Usagef("--exact needs a key")
+			case f.exact:
+				name = "key_base64"
+			case strings.HasSuffix(prefix, "*"):
+				fmt.Fprintln(cmd.ErrOrStderr(), "watch takes the beginning of the keys, not a pattern: the * counts as a character")
+			}
+			query := url.Values{
+				name: {rest.Base64([]byte(prefix))}, "since": {f.since}, "initial": {strconv.FormatBool(f.initial)},
+				"values": {strconv.FormatBool(f.values || f.command != "")},
+			}
+			return f.session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
+		},
+	}
+	f.register(cmd)
+	flags := cmd.Flags()
+	flags.Lookup("timeout").Usage = "how long to wait for the watch to begin"
+	flags.BoolVar(&f.exact, "exact", false, "watch only the key PREFIX itself")
+	flags.BoolVar(&f.initial, "initial", false, "begin with the present keys")
+	flags.BoolVar(&f.values, "values", false, "print the values, too")
+	flags.StringVar(&f.since, "since", "", "resume after this position")
+	flags.StringVar(&f.command, "exec", "", "shell command to run for each change")
+	flags.Uint64VarP(&f.limit, "limit", "n", 0, "end after so many changes")
+	outputFlag(cmd, &f.format)
+	return cmd
+}
+
+func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, query url.Values) error {
+	watching, cancel := context.WithCancel(ctx)
+	defer cancel()
+	late := time.AfterFunc(f.timeout, cancel)
+	defer late.Stop()
+	_, err := untilDone(watching, func() (changes uint64, err error) {
+		err = c.Watch(watching, query, func(change *api.Change) error {
+			late.Stop()
+			if err := f.report(watching, cmd, change); err != nil || change.Key == nil {
+				return err
+			}
+			if changes++; changes == f.limit {
+				return errWatchedEnough
+			}
+			return nil
+		})
+		return changes, err
+	})
+	switch {
+	case ctx.Err() != nil || errors.Is(err, errWatchedEnough):
+		return nil
+	case watching.Err() != nil:
+		return fmt.Errorf("the watch did not begin within %s; 'kring status' shows whether partitions are offline: %w", f.timeout, context.DeadlineExceeded)
+	}
+	return err
+}
+
+func (f *watchFlags) report(ctx context.Context, cmd *cobra.Command, c *api.Change) error {
+	out := cmd.OutOrStdout()
+	switch {
+	case f.format == output.JSON && f.command == "":
+		return json.NewEncoder(out).Encode(c)
+	case c.Event == api.ChangeSynced && isTerminal(cmd.ErrOrStderr()):
+		fmt.Fprintln(cmd.ErrOrStderr(), "Waiting for changes. Ctrl-C ends the watch.")
+		return nil
+	case c.Key == nil && c.Event != api.ChangeReset:
+		return nil
+	}
+	k := cmp.Or(c.Key, &api.Key{})
+	key, value, err := rest.BytesOf(k)
+	if err != nil {
+		return err
+	}
+	line := c.Event
+	if c.Expired {
+		line = "expire"
+	}
+	if f.command != "" {
+		shell := exec.CommandContext(ctx, "sh", "-c", f.command)
+		shell.Stdin, shell.Stdout, shell.Stderr = bytes.NewReader(value), out, cmd.ErrOrStderr()
+		// Names that begin with KRING_ would be settings for a kring in the command. No variable can hold a zero byte.
+		shell.Env = append(os.Environ(), "WATCH_EVENT="+line, "WATCH_KEY="+strings.ReplaceAll(string(key), "\x00", `\x00`),
+			"WATCH_KEY_BASE64="+rest.Base64(key), "WATCH_VERSION="+strconv.FormatUint(k.Version, 10))
+		if err := shell.Run(); err != nil {
+			return fmt.Errorf("--exec failed for the %s of %q: %w", line, key, err)
+		}
+		return nil
+	}
+	if c.Key != nil {
+		line = fmt.Sprintf("%-6s  %10d  %s", line, k.Version, output.Printable(string(key)))
+	}
+	if f.values && c.Event == api.ChangePut {
+		line += "  " + output.Printable(string(value))
+	}
+	_, err = fmt.Fprintln(out, line)
+	return err
+}
