@@ -54,6 +54,9 @@ type REST struct {
 	next   atomic.Uint64
 }
 
+// Config returns the configuration, with its defaults filled in.
+func (r *REST) Config() RESTConfig { return r.config }
+
 // NewREST returns a REST for c, or an error if c is not valid. It opens each connection at its first use.
 func NewREST(c RESTConfig) (*REST, error) {
 	if c.Connections == 0 {

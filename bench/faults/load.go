@@ -22,6 +22,8 @@ type LoadConfig struct {
 	Listings int
 	// Transfers is the number of clients that change several keys at once. Default none.
 	Transfers int
+	// Watchers is the number of clients that watch the keys that they change. Default none.
+	Watchers int
 	// Pause is the average time that a client waits between two operations. Default 20 ms.
 	Pause time.Duration
 	// Increments is the number of acknowledged increments after which counting ends. 0: no limit.
@@ -115,6 +117,9 @@ func NewLoad(store Store, clock Clock, seed uint64, c LoadConfig) *Load {
 	}
 	if transactor, ok := store.(Transactor); ok && c.Transfers > 0 {
 		l.workloads = append(l.workloads, newTransfers(s, transactor))
+	}
+	if watcher, ok := store.(Watcher); ok && c.Watchers > 0 {
+		l.workloads = append(l.workloads, newWatchers(s, watcher))
 	}
 	return l
 }

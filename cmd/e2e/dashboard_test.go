@@ -110,11 +110,24 @@ func (d *dashboard) testKeys(t *testing.T) {
 	d.UntilText("#panel", markup)
 	d.UntilText("#answer", "primary")
 	require.Empty(t, d.Audit())
+	d.testLiveKeys(t)
 	d.testChangeValue(t)
 	d.testSimilarKeys(t)
 	d.Keys(browser.Escape)
 	d.Click("Nodes")
 	d.UntilText("#panel", "Fullest node")
+}
+
+// testLiveKeys changes the open key and adds another. The page follows, and so does an EventSource.
+func (d *dashboard) testLiveKeys(t *testing.T) {
+	d.Eval(`window.source = new EventSource('v1/watch?key=list/07&values=true&initial=true'),
+		source.addEventListener('put', e => { window.watched = JSON.parse(e.data).value })`, nil)
+	d.dev.ok(t, "put", "list/07", "changed elsewhere")
+	d.UntilText("#panel", "changed elsewhere")
+	d.dev.ok(t, "put", "list/07b", "new")
+	d.UntilText("#panel", "list/07b")
+	d.Until("window.watched === 'changed elsewhere'")
+	d.Eval("source.close()", nil)
 }
 
 // testChangeValue changes the open value of list/07, and then one that another client has changed meanwhile.

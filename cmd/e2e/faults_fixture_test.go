@@ -2,6 +2,9 @@ package e2e
 
 import (
 	"context"
+	"errors"
+	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +21,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/await"
 )
 
@@ -155,15 +159,20 @@ func (b *breakable) moveTo(namespace string, c *local.Command) {
 
 // raiseLevel raises the cluster level, so that the load can use every feature. The coordinators refuse that until they
 // have heard from every member.
-func (b *breakable) raiseLevel(t *testing.T) {
+func (f *fixture) raiseLevel(t *testing.T) {
 	t.Helper()
-	c, err := rest.New(b.bases)
+	c, err := rest.New(f.bases)
 	require.NoError(t, err)
 	defer c.Close()
 	await.Until(t, "the cluster level rises", func() bool {
 		_, err := c.RaiseLevel(t.Context(), 0)
 		return err == nil
 	})
+	for _, gateway := range f.rest {
+		await.Until(t, "each gateway knows the level", func() bool {
+			return errors.Is(gateway.Watch(t.Context(), url.Values{}, func(*api.Change) error { return io.EOF }), io.EOF)
+		})
+	}
 }
 
 // keepLogs copies the members' logs to the directory for reports if the test failed.
@@ -200,7 +209,7 @@ func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
 		Strangers: b.strangers,
-		Load:      faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2},
+		Load:      faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2},
 	}
 	if b.syncs != nil {
 		c.Syncs, c.Errors, c.Clocks = b.syncs, b.syncs, b.syncs

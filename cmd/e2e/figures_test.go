@@ -49,6 +49,7 @@ func TestFigures(t *testing.T) {
 		{"Guard", figureGuard},
 		{"Absence", figureAbsence},
 		{"Zones", figureZones},
+		{"Watch", figureWatch},
 	} {
 		t.Run(f.name, f.run)
 	}

@@ -24,6 +24,7 @@ import (
 func TestRecover(t *testing.T) {
 	skipIfShort(t)
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
+	f.raiseLevel(t)
 	const n = 300
 	put := func(i, round int) error { return f.putInTheEnd(t.Context(), i, round) }
 	require.NoError(t, each(t, n, func(_ context.Context, i int) error { return put(i, 0) }))
@@ -40,6 +41,7 @@ func TestRecover(t *testing.T) {
 		return true
 	})
 	require.NoError(t, each(t, n/2, func(_ context.Context, i int) error { return put(i, 1) }), "what only n1 and n2 have")
+	_, position := f.watchUntilSynced(t, "")
 	require.NoError(t, f.Kill("n1"))
 	require.NoError(t, f.Kill("n2"))
 	require.NoError(t, f.Start("n3"))
@@ -63,6 +65,8 @@ func TestRecover(t *testing.T) {
 	require.Contains(t, out, "64 partitions back")
 
 	f.readAll(t, 0, n, 0)
+	events, _ := f.watchUntilSynced(t, position)
+	require.Equal(t, []int{1, n}, []int{events[api.ChangeReset], events[api.ChangePut]}, "a watch that has seen lost writes begins again")
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error {
 		if i%3 != 0 {
 			return nil

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -60,10 +61,10 @@ func TestSecureDev(t *testing.T) {
 	_, code = shop.kring(t, nil, "drain", "n1", "--dry-run")
 	require.Equal(t, exit.Failed, code, "not an administrator")
 
-	testGoClient(t, d, strings.TrimSpace(created))
+	watched, _ := shop.kring(t, nil, "watch", "shop/", "--initial", "-n", "1")
+	require.Contains(t, watched, "shop/1")
 
-	_, code = root.kring(t, nil, "token", "revoke", "shop")
-	require.Equal(t, exit.OK, code)
+	testGoClient(t, d, strings.TrimSpace(created), func() { root.ok(t, "token", "revoke", "shop") })
 	_, code = shop.kring(t, nil, "get", "shop/1")
 	require.Equal(t, exit.Failed, code, "at once")
 	status, code := root.kring(t, nil, "status", "-o", "json")
@@ -75,7 +76,7 @@ func TestSecureDev(t *testing.T) {
 }
 
 // testGoClient uses the Go client, which sends requests to the nodes themselves, with a token for keys below shop/.
-func testGoClient(t *testing.T, d *devRun, token string) {
+func testGoClient(t *testing.T, d *devRun, token string, revoke func()) {
 	t.Helper()
 	for _, set := range exported.FindAllStringSubmatch(d.text.String(), -1) {
 		t.Setenv(set[1], set[2])
@@ -108,6 +109,25 @@ func testGoClient(t *testing.T, d *devRun, token string) {
 	forbidden(err)
 	_, err = c.Get(t.Context(), []byte("shop/{1}"))
 	require.ErrorIs(t, err, client.ErrNotFound, "nothing was applied")
+
+	ctx, cancel := context.WithTimeout(t.Context(), healthyWithin)
+	defer cancel()
+	ends := func(prefix string, o client.WatchOptions, synced func(client.Position)) (err error) {
+		var change client.Change
+		for change, err = range c.Watch(ctx, client.Range{Prefix: []byte(prefix)}, o) {
+			if change.Kind == client.ChangeSynced {
+				synced(change.Position)
+			}
+		}
+		return err
+	}
+	err = ends("shop/", client.WatchOptions{Initial: true}, func(at client.Position) {
+		for _, o := range []client.WatchOptions{{}, {Since: at}} {
+			forbidden(ends("sh", o, func(client.Position) { t.Error("a watch beyond the token's prefix has begun") }))
+		}
+		revoke()
+	})
+	require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(err), "%v", err)
 }
 
 // TestDashboardAsksForToken enters a wrong token in the page, then the right one, and adds a node.

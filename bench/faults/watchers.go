@@ -1,0 +1,264 @@
+package faults
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// Watcher is a Store that can watch keys.
+type Watcher interface {
+	Lister
+	// Watch calls take for the events of one stream, until it or ctx ends. If since is empty, it begins with the present
+	// state.
+	Watch(ctx context.Context, prefix, since string, take func(Change)) error
+}
+
+// Change is one event of a watch.
+type Change struct {
+	Event    string `json:"event"`
+	Key      string `json:"key"`
+	Value    string `json:"value"`
+	Version  uint64 `json:"version"`
+	Position string `json:"position"`
+}
+
+// Watch implements Watcher. It uses any of the gateways.
+func (r *REST) Watch(ctx context.Context, prefix, since string, take func(Change)) error {
+	c := r.target.Config()
+	query := url.Values{"prefix": {prefix}, "since": {since}, "initial": {"true"}, "values": {"true"}}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Addresses[rand.IntN(len(c.Addresses))]+"/v1/watch?"+query.Encode(), nil)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Accept", "application/x-ndjson")
+	if c.Token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+	answer, err := (&http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("the watch returned %s", answer.Status)
+	}
+	for lines := json.NewDecoder(bufio.NewReader(answer.Body)); ; {
+		var change Change
+		if err := lines.Decode(&change); err != nil {
+			return err
+		}
+		take(change)
+	}
+}
+
+// watchers put and delete keys, and watch them. Each must see every acknowledged change in order, and end with the state
+// of a listing. No fault loses the history of all replicas, so a reset is a violation, too.
+type watchers struct {
+	*shared
+	watcher      Watcher
+	all          []*watchClient
+	every, final *findings
+	running      sync.WaitGroup
+}
+
+// watchClient owns the keys PREFIXwatched/NUMBER/0, 1, …
+type watchClient struct {
+	w      *watchers
+	number int
+	writes int
+	stop   context.CancelFunc
+
+	mu       sync.Mutex
+	keys     map[string]*watchedKey
+	position string
+	synced   bool  // it has been
+	broken   error // why the last stream ended
+}
+
+// watchedKey has the changes of a key. A change is the value of a put, or empty for a delete.
+type watchedKey struct {
+	acknowledged, seen []string
+	version            uint64 // of the last that was seen
+}
+
+const (
+	watchedKeys = 50
+	// The streams of every second watcher end after watchBriefly, so that it resumes in the middle of faults.
+	watchBriefly  = 3 * time.Second
+	watchAttempts = 4 * readBackAttempts // of the audit
+	watchLong     = 10 * time.Minute
+)
+
+func newWatchers(s *shared, watcher Watcher) *watchers {
+	w := &watchers{
+		shared: s, watcher: watcher, every: newFindings("a watch has every acknowledged change, in order", "changes"),
+		final: newFindings("a watch ends with the state of a listing", "watches"),
+	}
+	for n := range s.config.Watchers {
+		w.all = append(w.all, &watchClient{w: w, number: n, keys: make(map[string]*watchedKey)})
+	}
+	return w
+}
+
+func (w *watchers) clients() []client {
+	all := make([]client, len(w.all))
+	for i, c := range w.all {
+		all[i] = c
+	}
+	return all
+}
+
+func (c *watchClient) prefix() string {
+	return fmt.Sprintf("%swatched/%d/", c.w.config.Prefix, c.number)
+}
+
+// key returns the changes of a key. mu must be held.
+func (c *watchClient) key(name string) *watchedKey {
+	if c.keys[name] == nil {
+		c.keys[name] = &watchedKey{}
+	}
+	return c.keys[name]
+}
+
+func (c *watchClient) step(ctx context.Context) {
+	if c.stop == nil {
+		var watching context.Context
+		watching, c.stop = context.WithCancel(ctx)
+		c.w.running.Go(func() { c.watch(watching) })
+	}
+	name := c.prefix() + strconv.Itoa(c.writes%watchedKeys)
+	c.mu.Lock()
+	synced, k := c.synced, c.key(name)
+	c.mu.Unlock()
+	if !synced {
+		return
+	}
+	c.writes++
+	var err error
+	call, value := c.w.clock.Now(), ""
+	if n := len(k.acknowledged); c.writes%7 == 0 && n > 0 && k.acknowledged[n-1] != "" {
+		_, err = c.w.store.Delete(ctx, name)
+	} else {
+		value = strconv.Itoa(c.writes)
+		_, err = c.w.store.Put(ctx, name, []byte(value), PutOptions{})
+	}
+	if c.w.tally.count(kindPut, err, call); err == nil {
+		k.acknowledged = append(k.acknowledged, value)
+	}
+}
+
+// watch resumes one stream after the other.
+func (c *watchClient) watch(ctx context.Context) {
+	for pause(ctx, askPause) {
+		stream, cancel := context.WithTimeout(ctx, [...]time.Duration{watchLong, watchBriefly}[c.number%2])
+		versions := make(map[string]uint64)
+		err := c.w.watcher.Watch(stream, c.prefix(), c.position, func(change Change) { c.take(change, versions) })
+		cancel()
+		c.mu.Lock()
+		c.broken = err
+		c.mu.Unlock()
+	}
+}
+
+// take records an event. Only a new stream may repeat changes, so versions has those of this stream.
+func (c *watchClient) take(change Change, versions map[string]uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if change.Position != "" {
+		c.position = change.Position
+	}
+	switch change.Event {
+	case "synced":
+		c.synced = true
+	case "reset":
+		if c.synced {
+			c.w.every.violation("the watch of %q was reset at %v", c.prefix(), c.w.clock.Now())
+		}
+	case "put", "delete":
+		if change.Version <= versions[change.Key] {
+			c.w.every.violation("key %q: version %d follows %d in one stream", change.Key, change.Version, versions[change.Key])
+		}
+		versions[change.Key] = change.Version
+		if k := c.key(change.Key); change.Version > k.version {
+			k.seen, k.version = append(k.seen, change.Value), change.Version
+		}
+	}
+}
+
+// audit waits until each watch has caught up, and ends it.
+func (w *watchers) audit(ctx context.Context) {
+	defer w.running.Wait()
+	for _, c := range w.all {
+		missing, differs := c.missing(), c.differs(ctx)
+		for n := 0; (missing != nil || differs != nil) && n < watchAttempts && pause(ctx, readBackPause); n++ {
+			missing, differs = c.missing(), c.differs(ctx)
+		}
+		if c.stop != nil {
+			c.stop()
+		}
+		if w.every.checked(uint64(c.writes)); missing != nil {
+			w.every.violation("%v", missing)
+		}
+		if w.final.checked(1); differs != nil {
+			w.final.violation("%q: %v", c.prefix(), differs)
+		}
+	}
+}
+
+// missing returns an error unless the acknowledged changes were seen in their order. Others had an unknown outcome.
+func (c *watchClient) missing() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, k := range c.keys {
+		left := k.acknowledged
+		for _, value := range k.seen {
+			if len(left) > 0 && left[0] == value {
+				left = left[1:]
+			}
+		}
+		if len(left) > 0 {
+			return fmt.Errorf("key %q: change %d of %d, to %q, was not seen in its place (last end of a stream: %s)",
+				name, len(k.acknowledged)-len(left)+1, len(k.acknowledged), left[0], fmt.Sprint(c.broken))
+		}
+	}
+	return nil
+}
+
+// differs returns an error unless the watch has the keys of a listing, with their values.
+func (c *watchClient) differs(ctx context.Context) error {
+	listed, watched := make(map[string]string), make(map[string]string)
+	for cursor, again := "", true; again; again = cursor != "" {
+		names, next, err := c.w.watcher.List(ctx, c.prefix(), cursor)
+		if cursor = next; err != nil {
+			return err
+		}
+		for _, name := range names {
+			a, err := c.w.store.Get(ctx, name)
+			if listed[name] = string(a.Value); err != nil {
+				return err
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, k := range c.keys {
+		if n := len(k.seen); n > 0 && k.seen[n-1] != "" {
+			watched[name] = k.seen[n-1]
+		}
+	}
+	if !maps.Equal(listed, watched) {
+		return fmt.Errorf("the listing has %v, the watch %v", listed, watched)
+	}
+	return nil
+}
+
+func (w *watchers) verdicts() []Verdict { return []Verdict{w.every.result(), w.final.result()} }

@@ -1,0 +1,92 @@
+package e2e
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// testRecipes runs the code of docs/recipes.md.
+func testRecipes(t *testing.T, f *fixture) {
+	functions := strings.ReplaceAll(strings.Join(blocks(t, "docs/recipes.md", "sh"), "\n"), documented, f.bases[0])
+	run := func(code string) []string {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", functions+code)
+		cmd.Dir = t.TempDir()
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return strings.Fields(string(out))
+	}
+	// Each holder prints its token before and after some work.
+	printed := run(`for who in a b c d; do (lock l $who; echo $token; curl -sfo /dev/null $KV/l; echo $token; unlock l) & done; wait`)
+	require.Len(t, printed, 8)
+	var tokens []int
+	for _, text := range slices.Compact(printed) {
+		token, err := strconv.Atoi(strings.Trim(text, `"`))
+		require.NoError(t, err)
+		tokens = append(tokens, token)
+	}
+	require.Len(t, tokens, 4)
+	require.IsIncreasing(t, tokens)
+
+	require.Contains(t, []string{"aa aa aa bb bb bb", "bb bb bb aa aa aa"}, strings.Join(run(`
+step() { echo $who$(curl -sf $KV/leader); n=$((n+1)); [ $n -lt 3 ]; }
+for who in a b; do lead leader $who step & done; wait`), " "))
+	require.Equal(t, []string{"once"}, run(`step() { echo once; curl -sf -X PUT -d b $KV/deposed; }; lead deposed a step`))
+
+	require.Equal(t, []string{"yes", "yes", "no", "1"},
+		run(`for i in 1 2 3; do allowed u 2 && echo yes || echo no; done; curl -sI $KV/rate/u | grep -ci kring-ttl`))
+	testCacheRecipe(t, f)
+}
+
+func testCacheRecipe(t *testing.T, f *fixture) {
+	source, err := os.ReadFile("recipes_test.go")
+	require.NoError(t, err)
+	require.Contains(t, string(source), blocks(t, "docs/recipes.md", "go")[0])
+	c, err := client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.bases[0])})
+	require.NoError(t, err)
+	var cache sync.Map
+	has := func(want string) {
+		await.Until(t, "the cache has "+want, func() bool {
+			value, _ := cache.Load("users/1")
+			text, _ := value.([]byte)
+			return string(text) == want
+		})
+	}
+	f.kring(t, "put", "users/1", "old")
+	ended := make(chan error)
+	go func() { ended <- keepFresh(t.Context(), c, &cache) }()
+	has("old")
+	f.kring(t, "put", "users/1", "new")
+	has("new")
+	f.kring(t, "del", "users/1")
+	has("")
+	require.NoError(t, c.Close())
+	require.Error(t, <-ended)
+}
+
+func keepFresh(ctx context.Context, c *client.Client, cache *sync.Map) error {
+	users := client.Range{Prefix: []byte("users/"), Values: true}
+	for change, err := range c.Watch(ctx, users, client.WatchOptions{Initial: true}) {
+		switch {
+		case err != nil:
+			return err
+		case change.Kind == client.ChangePut:
+			cache.Store(string(change.Key), change.Value)
+		case change.Kind == client.ChangeDelete:
+			cache.Delete(string(change.Key))
+		case change.Kind == client.ChangeReset:
+			cache.Clear()
+		}
+	}
+	return nil
+}
