@@ -202,7 +202,7 @@ func (d *disk) load() error {
 	if id.Boot == 0 {
 		err = d.create()
 	} else {
-		err = d.recover()
+		err = d.replay()
 	}
 	if err != nil {
 		return err

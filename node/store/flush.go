@@ -13,7 +13,7 @@ import (
 
 // flusher starts the flushes of a store. A flush has these steps:
 //
-//  0. If a few waiting entries make the log too large, they are repeated at its end (carry.go).
+//  0. If a few waiting entries make the log too large, they are repeated at its end (relocate.go).
 //  1. The log is needed from the first entry on that is not applied, of any partition. Older segments can be dropped
 //     if retention allows it.
 //  2. An M record is made of every partition that has changed. An L record names the first segment to keep.
@@ -140,11 +140,11 @@ func (d *disk) flush(always bool) error {
 	if err := d.log.failure(); err != nil {
 		return err
 	}
-	if err := d.carryForward(); err != nil {
+	if err := d.relocateWaiting(); err != nil {
 		return err
 	}
 	batch := d.db.NewBatch()
-	keep, tail, err := d.planFlush(batch, always)
+	keep, tail, err := d.prepareFlush(batch, always)
 	if err != nil {
 		return firstError(err, batch.Close())
 	}
@@ -176,15 +176,15 @@ func (d *disk) flush(always bool) error {
 	return d.dropPast()
 }
 
-// planFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also
+// prepareFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also
 // returns the address below which the log must be durable before batch is.
-func (d *disk) planFlush(batch *pebble.Batch, always bool) (*segment, uint64, error) {
+func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (*segment, uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.dirty) == 0 && len(d.left) == 0 && !always {
 		return nil, 0, nil
 	}
-	keep := d.log.plan(d.neededFrom(), d.retention())
+	keep := d.log.firstKept(d.neededFrom(), d.retention())
 	d.trimTo(keep.first)
 	for _, id := range d.dirty {
 		key := appendMetaKey(nil, id)

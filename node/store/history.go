@@ -101,7 +101,7 @@ func (d *disk) dropPast() error {
 	} else if free > 0 {
 		keep.bytes = min(keep.bytes, (int64(free)+d.log.size())/historyDiskShare)
 	}
-	first := d.log.planPast(keep)
+	first := d.log.firstKeptPast(keep)
 	d.mu.Lock()
 	d.unindexed = slices.DeleteFunc(d.unindexed, func(s *segment) bool { return s.number < first.number })
 	for _, p := range d.partitions {
@@ -141,8 +141,8 @@ func (l *log) beginRecent(first *segment) {
 	l.recentFrom = first.number
 }
 
-// planPast returns the first segment to keep.
-func (l *log) planPast(keep retention) *segment {
+// firstKeptPast returns the first segment to keep.
+func (l *log) firstKeptPast(keep retention) *segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	segments, bytes := l.segments, l.bytes

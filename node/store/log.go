@@ -77,7 +77,7 @@ type log struct {
 	segments   []*segment // oldest first; the last is being written
 	bytes      int64      // total size of segments
 	recentFrom uint64     // segments with lower numbers are the past (history.go)
-	keepsPast  bool       // recover keeps the past
+	keepsPast  bool       // replay keeps the past
 	spare      []*segment // files to recycle
 	number     uint64     // highest segment number used
 

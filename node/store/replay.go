@@ -11,15 +11,15 @@ import (
 type replayer struct {
 	partitions *partitions
 	// orphans are entries that were found without the ones before them. Those were repeated later in the log
-	// (carry.go), so the orphans must be, too. The value is the highest sequence number in a partition, unless a
+	// (relocate.go), so the orphans must be, too. The value is the highest sequence number in a partition, unless a
 	// truncation has lowered it.
 	orphans map[ring.PartitionID]uint64
 	flushed []partition // as in the M records, by id
 	jumped  []jumped
 }
 
-// recover reads the M and L records, and replays the log from there on.
-func (d *disk) recover() error {
+// replay reads the M and L records, and replays the log from there on.
+func (d *disk) replay() error {
 	meta, err := readLogMeta(d.db)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (d *disk) recover() error {
 	}
 	r := replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
 	d.log.keepsPast = d.options.HistoryBytes > 0
-	if err := d.log.recover(meta.first, meta.synced, r.replay); err != nil {
+	if err := d.log.replay(meta.first, meta.synced, r.replay); err != nil {
 		return err
 	}
 	for _, seg := range d.log.segments {
@@ -61,7 +61,7 @@ func (d *disk) recover() error {
 				id, known, p.run.last()))
 		}
 		p.next = 0 // an install without a flip must begin again
-		if err := d.recoverTime(p); err != nil {
+		if err := d.loadTime(p); err != nil {
 			return err
 		}
 		d.publishGeneration(id, p)
@@ -154,9 +154,9 @@ func (rp *replayer) replayEntry(p *partition, r *entry.Record, at location) erro
 	return p.run.append(r.Seq, r.Epoch, at)
 }
 
-// recoverTime reads the highest applied hybrid time from the last applied entry, if the M record of p does not contain
+// loadTime reads the highest applied hybrid time from the last applied entry, if the M record of p does not contain
 // it.
-func (d *disk) recoverTime(p *partition) error {
+func (d *disk) loadTime(p *partition) error {
 	if p.hybrid != 0 || !p.run.holds(p.applied) {
 		return nil
 	}

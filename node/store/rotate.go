@@ -112,8 +112,8 @@ type retention struct {
 	bytes int64
 }
 
-// plan returns the first segment of the recent part. Entries below floor are not needed for recovery.
-func (l *log) plan(floor uint64, keep retention) *segment {
+// firstKept returns the first segment of the recent part. Entries below floor are not needed for recovery.
+func (l *log) firstKept(floor uint64, keep retention) *segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	segments, bytes := l.recent()

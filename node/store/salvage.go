@@ -188,7 +188,7 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 	if d.db, d.dataOptions, err = openData(d.dataDir(), d.options, &d.urgent, ignore, false); err != nil {
 		return nil, nil, err
 	}
-	damage, err = d.recoverDamaged()
+	damage, err = d.replayDamaged()
 	return d, damage, err
 }
 
@@ -206,9 +206,9 @@ func identityOfDamaged(o Options, dir string) (Identity, error) {
 	return q.old, err
 }
 
-// recoverDamaged is recover for as much of the log as can be read. It returns the first damage, and does not change the
+// replayDamaged is replay for as much of the log as can be read. It returns the first damage, and does not change the
 // log.
-func (d *disk) recoverDamaged() (damage, err error) {
+func (d *disk) replayDamaged() (damage, err error) {
 	if d.partitions, err = readMeta(d.db); err != nil {
 		return nil, err
 	}

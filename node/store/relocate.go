@@ -21,7 +21,7 @@ type moving struct {
 	bytes      int64 // total length
 }
 
-// carryForward repeats entries at the end of the log if they still wait to be applied and only they keep old segments.
+// relocateWaiting repeats entries at the end of the log if they still wait to be applied and only they keep old segments.
 // Otherwise a partition that cannot commit for a while would make the log of all partitions grow without limit. The
 // waiting entries of a partition are repeated together, which keeps their addresses in the order of their sequence
 // numbers.
@@ -29,7 +29,7 @@ type moving struct {
 // Entries are repeated once the log since the oldest one exceeds twice their total size plus half of RetainBytes. So
 // repeating adds at most as much to the log as everything else does, however many entries wait. The log stays within a
 // few times the size of the waiting entries and RetainBytes.
-func (d *disk) carryForward() error {
+func (d *disk) relocateWaiting() error {
 	d.mu.Lock()
 	held := d.waiting(d.log.crowded(d.retention().bytes))
 	var readings []reading

@@ -14,10 +14,10 @@ import (
 // replayFunc replays one record of the log. An error means that the record cannot follow those before it.
 type replayFunc func(r *entry.Record, at location) error
 
-// recover replays the log in order, from segment first on, and makes all of it durable. The log was synced at least up
+// replay replays the log in order, from segment first on, and makes all of it durable. The log was synced at least up
 // to known. Frames after the last good one are a torn tail and ignored, unless something shows that they were synced.
 // In that case, they are corruption.
-func (l *log) recover(first uint64, known syncPoint, replay replayFunc) error {
+func (l *log) replay(first uint64, known syncPoint, replay replayFunc) error {
 	chain, others, err := l.findChain(first)
 	if err != nil {
 		return err
@@ -157,14 +157,14 @@ func (l *log) replaySegment(seg *segment, synced, exact int64, replay replayFunc
 	if exact >= 0 {
 		return nil
 	}
-	return seg.settle(file[:offset], synced)
+	return seg.resync(file[:offset], synced)
 }
 
-// settle makes the frames of the newest segment durable. They were synced at least up to synced. The rest may be only
+// resync makes the frames of the newest segment durable. They were synced at least up to synced. The rest may be only
 // in the operating system's memory. If the process died before a sync, a sync is enough. But after a failed sync, the
-// operating system may treat the rest as written, and the next sync succeeds without writing it. So settle writes the
+// operating system may treat the rest as written, and the next sync succeeds without writing it. So resync writes the
 // rest again.
-func (s *segment) settle(frames []byte, synced int64) error {
+func (s *segment) resync(frames []byte, synced int64) error {
 	if rest := frames[synced:]; len(rest) > 0 {
 		if _, err := s.file.WriteAt(rest, synced); err != nil {
 			return fmt.Errorf("store: write %s at %d: %w", s.name, synced, err)
