@@ -76,6 +76,9 @@ func describeCall(t *testing.T, method, path string, item *openapi3.PathItem) *d
 	}
 	if c.RequestBody != nil {
 		for _, content := range c.RequestBody.Value.Content {
+			if content.Example == nil {
+				continue
+			}
 			var err error
 			c.body, err = json.Marshal(content.Example)
 			require.NoError(t, err)
@@ -166,7 +169,7 @@ func TestOpenAPISchemas(t *testing.T) {
 	schemas := start(t).description().Components.Schemas
 	seen := map[*openapi3.Schema]bool{}
 	for _, v := range []any{
-		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{},
+		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{}, api.Change{},
 		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Events{},
 		api.Offline{}, api.Overrides{}, api.Overridden{}, api.Tokens{}, api.TokenRequest{},
 		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{},
