@@ -81,6 +81,7 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 	}
 	if leader != "" {
 		resp.Level = c.level(s.Table, now)
+		resp.Backups = publicNotes(c.machine.backups())
 	}
 	if s.Restored != nil { // the partition map may be old
 		resp.Formed, resp.Problems = false, nil

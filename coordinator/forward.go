@@ -46,6 +46,7 @@ type peer struct {
 	kringv1.OperationsServiceClient
 	kringv1.CoordinatorsServiceClient
 	kringv1.AccessServiceClient
+	kringv1.BackupControlServiceClient
 }
 
 func (c *connections) client(address string) (peer, error) {
@@ -63,7 +64,8 @@ func (c *connections) client(address string) (peer, error) {
 		c.conns[address] = conn
 	}
 	return peer{kringv1.NewCoordinatorServiceClient(conn), kringv1.NewOperationsServiceClient(conn),
-		kringv1.NewCoordinatorsServiceClient(conn), kringv1.NewAccessServiceClient(conn)}, nil
+		kringv1.NewCoordinatorsServiceClient(conn), kringv1.NewAccessServiceClient(conn),
+		kringv1.NewBackupControlServiceClient(conn)}, nil
 }
 
 func (c *connections) close() error {

@@ -86,6 +86,7 @@ func newMetrics(c *Coordinator) *metrics {
 	gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
 		func() float64 { return c.beats.oldest(c.feed.table(), time.Now()).Seconds() })
 	m.sampled = append(m.sampled, movesMetrics(c.moves)...)
+	m.sampled = append(m.sampled, backupMetrics(c)...)
 	m.sampled = append(m.sampled, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
 		o := opts("members", "Storage nodes by state.")

@@ -29,6 +29,7 @@ type server struct {
 	kringv1.UnimplementedOperationsServiceServer
 	kringv1.UnimplementedCoordinatorsServiceServer
 	kringv1.UnimplementedAccessServiceServer
+	kringv1.UnimplementedBackupControlServiceServer
 	*Coordinator
 }
 
@@ -41,6 +42,7 @@ func (c *Coordinator) newServer() *grpc.Server {
 	kringv1.RegisterOperationsServiceServer(s, server{Coordinator: c})
 	kringv1.RegisterCoordinatorsServiceServer(s, server{Coordinator: c})
 	kringv1.RegisterAccessServiceServer(s, server{Coordinator: c})
+	kringv1.RegisterBackupControlServiceServer(s, server{Coordinator: c})
 	if c.cfg.Services != nil {
 		c.cfg.Services(s)
 	}

@@ -135,6 +135,7 @@ func viewCluster(c *kringv1.GetClusterResponse) api.Cluster {
 			OutAfterMillis: c.GetOutAfterMillis(),
 		},
 		Level:        viewLevel(c.GetLevel()),
+		Backups:      viewBackups(c.GetBackups()),
 		Coordinators: &api.Count{Total: len(c.GetCoordinators())}, Nodes: api.Count{Total: len(c.GetNodes())},
 		Gateways: &gateways, Problems: []api.Problematic{}, NodeProblems: []api.NodeProblem{},
 	}

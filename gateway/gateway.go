@@ -32,6 +32,7 @@ type Gateway struct {
 
 	numbers     atomic.Uint64 // number of the last request
 	inFlight    atomic.Int64  // requests under /v1, at most config.MaxInFlight
+	backupCalls atomic.Int64  // in progress
 	bodyBytes   atomic.Int64  // held for PUT bodies, at most config.MaxBodyBytes
 	pages       pageBytes
 	answerBytes atomic.Int64  // of values being sent, at most config.MaxAnswerBytes; small ones are not counted

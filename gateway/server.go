@@ -46,6 +46,7 @@ func (g *Gateway) routes() *chi.Mux {
 	get("/v1/cluster/recover", g.handle(g.getRecover))
 	mux.Post("/v1/cluster/recover", g.handle(g.postRecover))
 	g.operationRoutes(mux, get)
+	g.backupRoutes(mux)
 	get("/livez", g.handle(g.getLive))
 	get("/readyz", g.handle(g.getReady))
 	get("/metrics", promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{

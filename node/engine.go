@@ -31,7 +31,8 @@ type engine struct {
 	setBack func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
 	left    chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
 
-	retained bool // guarded by mu; the last argument of store.RetainMore
+	retained bool        // guarded by mu; the last argument of store.RetainMore
+	backup   backupState // guarded by mu
 
 	expiring     sync.Mutex // held during a round of expiry; locked before mu
 	expiryRounds int        // rounds that found expired keys; guarded by expiring
@@ -214,7 +215,9 @@ func (e *engine) applyLoop(ctx context.Context) {
 		for {
 			var err error
 			e.mu.Lock()
-			batch, err = e.core.TakeApplies(batch[:0], applyBytes)
+			if batch = batch[:0]; e.backup.hold == 0 {
+				batch, err = e.core.TakeApplies(batch, applyBytes)
+			}
 			millis := e.clock.millis(e.now())
 			e.mu.Unlock()
 			if err == nil && len(batch) == 0 {
@@ -275,9 +278,9 @@ func (e *engine) tick(every time.Duration) time.Duration {
 	return every
 }
 
-// retain makes the store keep more of the log while a replica may need it to catch up. mu must be held.
+// retain makes the store keep more of the log while a replica or a backup may need it. mu must be held.
 func (e *engine) retain() {
-	if more := e.core.NeedsLog(); more != e.retained {
+	if more := e.core.NeedsLog() || e.now() < e.backup.retainUntil; more != e.retained {
 		e.retained = more
 		e.store.RetainMore(more)
 	}

@@ -71,6 +71,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		TransferBytesSent:     n.transferSent.Load(),
 		TransferBytesReceived: n.transferReceived.Load(),
 		NewestLevel:           ring.NewestLevel,
+		BackingUp:             n.backups.active.Swap(false),
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {

@@ -65,6 +65,7 @@ type Node struct {
 	arrivals  arrivals
 	recovery  recovery
 	pins      pins
+	backups   backupLoad
 	transfers sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
 	transferSent, transferReceived atomic.Uint64
@@ -198,6 +199,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterFeedServiceServer(server, n)
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)
+	kringv1.RegisterBackupServiceServer(server, backupServer{node: n})
 	kringv1.RegisterRelayServiceServer(server, n)
 
 	var tasks sync.WaitGroup

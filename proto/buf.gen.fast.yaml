@@ -3,7 +3,7 @@
 version: v2
 inputs:
   - directory: .
-    paths: [kring/v1/data.proto, kring/v1/feed.proto, kring/v1/peer.proto, kring/v1/relay.proto, kring/v1/ring.proto, kring/v1/error.proto]
+    paths: [kring/v1/backup.proto, kring/v1/data.proto, kring/v1/feed.proto, kring/v1/peer.proto, kring/v1/relay.proto, kring/v1/ring.proto, kring/v1/error.proto]
 plugins:
   - local: ../bin/tools/protoc-gen-go-vtproto
     out: .

@@ -88,7 +88,7 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	n.sent.add(now, req.GetTransferBytesSent())
 	n.received.add(now, req.GetTransferBytesReceived())
 	told := req.GetTransfers()
-	if len(told) > 0 {
+	if len(told) > 0 || req.GetBackingUp() {
 		m.moved = now
 	}
 	n.take(told[:min(len(told), MaxTransfersTold)], now)

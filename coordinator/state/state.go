@@ -34,8 +34,9 @@ type State struct {
 	// Restored is set after a restore: Table may be outdated, so it is not published. Nil: Table is current. Never
 	// modified.
 	Restored *kringv1.CoordinatorSnapshot_Restored
-	Access   *kringv1.AccessList // nil: no token was ever made; never modified
-	Events   []*kringv1.Event    // the newest events, by rising ID; never modified
+	Access   *kringv1.AccessList  // nil: no token was ever made; never modified
+	Backups  *kringv1.BackupNotes // nil: there are none; never modified
+	Events   []*kringv1.Event     // the newest events, by rising ID; never modified
 	noting   noting
 }
 
@@ -96,6 +97,10 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.raiseLevel(index, c.RaiseLevel)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
+	case *kringv1.CoordinatorCommand_NoteBackup:
+		r.Err = s.noteBackup(now, c.NoteBackup)
+	case *kringv1.CoordinatorCommand_RaiseVersions:
+		r.Err = s.raiseVersions(index, now, c.RaiseVersions)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:
 		r.Err = s.changeCoordinator(c.ChangeCoordinator)
 	default:
@@ -244,7 +249,7 @@ func (s *State) Clone() *State {
 		PartitionShort: slices.Clone(s.PartitionShort), Retired: maps.Clone(s.Retired),
 		Operations: operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
 		rebalance:  s.rebalance, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
-		Access: s.Access,
+		Access: s.Access, Backups: s.Backups,
 		Events: s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
 	}
 }

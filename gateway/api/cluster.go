@@ -34,6 +34,7 @@ type Cluster struct {
 	NodeProblems          []NodeProblem   `json:"node_problems"`
 	Detours               []Detour        `json:"detours,omitempty"`
 	Clashes               []Clash         `json:"clashes,omitempty"`
+	Backups               *Backups        `json:"backups,omitempty"`
 }
 
 // Detour is a node that the coordinators reach and the gateway that answers does not reach directly.

@@ -100,6 +100,14 @@ var rules = map[string]rule{
 	kringv1.AccessService_PutToken_FullMethodName:    {Admin, AdminToken},
 	kringv1.AccessService_RevokeToken_FullMethodName: {Admin, AdminToken},
 	kringv1.AccessService_ListTokens_FullMethodName:  {Admin, AdminToken},
+
+	// Gateways check the tokens of backups and restores. A node may contain a gateway.
+	kringv1.BackupService_HoldWrites_FullMethodName:           {Node | Gateway, NoToken},
+	kringv1.BackupService_GetPositions_FullMethodName:         {Node | Gateway, NoToken},
+	kringv1.BackupService_ReadPage_FullMethodName:             {Node | Gateway, NoToken},
+	kringv1.BackupService_ReserveBytes_FullMethodName:         {Node | Gateway, NoToken},
+	kringv1.BackupControlService_NoteBackup_FullMethodName:    {Node | Gateway, NoToken},
+	kringv1.BackupControlService_RaiseVersions_FullMethodName: {Admin, AdminToken},
 }
 
 // Methods returns all methods, sorted.

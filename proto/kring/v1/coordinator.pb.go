@@ -274,13 +274,14 @@ type HeartbeatRequest struct {
 	PartitionsAhead       uint32              `protobuf:"varint,14,opt,name=partitions_ahead,json=partitionsAhead,proto3" json:"partitions_ahead,omitempty"`                     // nodes: copies whose promised epoch is above the table's that table_version names; lasting, it means that the coordinators were set back
 	Transfers             []*TransferProgress `protobuf:"bytes,20,rep,name=transfers,proto3" json:"transfers,omitempty"`                                                         // nodes: what they take in now, at most 256
 	Latency               *LatencyCounts      `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`                                                             // gateways: of requests for values answered since the last heartbeat that was answered
-	TransferBytesSent     uint64              `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, since the node's start
+	TransferBytesSent     uint64              `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
 	TransferBytesReceived uint64              `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
 	NewestLevel           uint32              `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
 	// Nodes: the time by which keys expire on this node, see Clocks. 0: no coordinator has sent this node the time since
 	// its start.
 	KeptUnixNanos int64  `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
 	AccessVersion uint64 `protobuf:"varint,50,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"` // version of the AccessList that the sender uses
+	BackingUp     bool   `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup or a restore since the last heartbeat
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -460,6 +461,13 @@ func (x *HeartbeatRequest) GetAccessVersion() uint64 {
 		return x.AccessVersion
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetBackingUp() bool {
+	if x != nil {
+		return x.BackingUp
+	}
+	return false
 }
 
 // Load contains rates since the previous heartbeat, and the current values of everything else.
@@ -1178,6 +1186,7 @@ type GetClusterResponse struct {
 	OutAfterMillis       uint64                               `protobuf:"varint,50,opt,name=out_after_millis,json=outAfterMillis,proto3" json:"out_after_millis,omitempty"`                // a node that is down for so long is out, and its copies are re-replicated; 0: not known
 	Identities           []*GetClusterResponse_MemberIdentity `protobuf:"bytes,60,rep,name=identities,proto3" json:"identities,omitempty"`                                                 // of the live members
 	Clashes              []*GetClusterResponse_Clash          `protobuf:"bytes,70,rep,name=clashes,proto3" json:"clashes,omitempty"`                                                       // seen in the last minute
+	Backups              *BackupNotes                         `protobuf:"bytes,80,opt,name=backups,proto3" json:"backups,omitempty"`                                                       // without prefixes and options
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1306,6 +1315,13 @@ func (x *GetClusterResponse) GetIdentities() []*GetClusterResponse_MemberIdentit
 func (x *GetClusterResponse) GetClashes() []*GetClusterResponse_Clash {
 	if x != nil {
 		return x.Clashes
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetBackups() *BackupNotes {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -2552,7 +2568,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x14kring/v1/error.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc5\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x14kring/v1/error.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc5\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -2563,7 +2579,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xa1\x06\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xc0\x06\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2589,7 +2605,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12&\n" +
 	"\x0fkept_unix_nanos\x18( \x01(\x03R\rkeptUnixNanos\x12%\n" +
-	"\x0eaccess_version\x182 \x01(\x04R\raccessVersion\"\xe9\x03\n" +
+	"\x0eaccess_version\x182 \x01(\x04R\raccessVersion\x12\x1d\n" +
+	"\n" +
+	"backing_up\x18< \x01(\bR\tbackingUp\"\xe9\x03\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2646,7 +2664,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ffrom_version\x18\x01 \x01(\x04R\vfromVersion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\x13\n" +
-	"\x11GetClusterRequest\"\xc3\x06\n" +
+	"\x11GetClusterRequest\"\xf4\x06\n" +
 	"\x12GetClusterResponse\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12#\n" +
 	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\x12\x16\n" +
@@ -2665,7 +2683,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"identities\x18< \x03(\v2+.kring.v1.GetClusterResponse.MemberIdentityR\n" +
 	"identities\x12<\n" +
-	"\aclashes\x18F \x03(\v2\".kring.v1.GetClusterResponse.ClashR\aclashes\x1a@\n" +
+	"\aclashes\x18F \x03(\v2\".kring.v1.GetClusterResponse.ClashR\aclashes\x12/\n" +
+	"\abackups\x18P \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x1a@\n" +
 	"\x0eMemberIdentity\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x1aQ\n" +
@@ -2837,8 +2856,9 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*Replica)(nil),                           // 38: kring.v1.Replica
 	(*Partition)(nil),                         // 39: kring.v1.Partition
 	(*Settings)(nil),                          // 40: kring.v1.Settings
-	(ErrorCode)(0),                            // 41: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 42: kring.v1.WatchRingResponse
+	(*BackupNotes)(nil),                       // 41: kring.v1.BackupNotes
+	(ErrorCode)(0),                            // 42: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 43: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	34, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -2861,47 +2881,48 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	15, // 17: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
 	28, // 18: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
 	29, // 19: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	15, // 20: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	34, // 21: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	5,  // 22: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 23: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	39, // 24: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	38, // 25: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	39, // 26: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	38, // 27: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	30, // 28: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	31, // 29: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	32, // 30: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	33, // 31: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	39, // 32: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	39, // 33: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	41, // 34: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	38, // 35: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	39, // 36: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	41, // 37: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 38: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 39: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	10, // 40: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	12, // 41: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	13, // 42: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	22, // 43: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	24, // 44: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	26, // 45: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	16, // 46: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 47: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	6,  // 48: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	11, // 49: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	42, // 50: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	14, // 51: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	23, // 52: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	25, // 53: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	27, // 54: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	17, // 55: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	47, // [47:56] is the sub-list for method output_type
-	38, // [38:47] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	41, // 20: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	15, // 21: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	34, // 22: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	5,  // 23: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 24: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	39, // 25: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	38, // 26: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	39, // 27: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	38, // 28: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	30, // 29: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	31, // 30: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	32, // 31: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	33, // 32: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	39, // 33: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	39, // 34: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	42, // 35: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	38, // 36: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	39, // 37: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	42, // 38: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 39: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 40: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	10, // 41: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	12, // 42: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	13, // 43: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	22, // 44: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	24, // 45: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	26, // 46: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	16, // 47: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 48: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	6,  // 49: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	11, // 50: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	43, // 51: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	14, // 52: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	23, // 53: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	25, // 54: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	27, // 55: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	17, // 56: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	48, // [48:57] is the sub-list for method output_type
+	39, // [39:48] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -2910,6 +2931,7 @@ func file_kring_v1_coordinator_proto_init() {
 		return
 	}
 	file_kring_v1_access_proto_init()
+	file_kring_v1_backup_proto_init()
 	file_kring_v1_error_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()

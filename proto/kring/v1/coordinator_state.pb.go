@@ -96,6 +96,8 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_AcceptMissing
 	//	*CoordinatorCommand_RaiseLevel
 	//	*CoordinatorCommand_SetToken
+	//	*CoordinatorCommand_NoteBackup
+	//	*CoordinatorCommand_RaiseVersions
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -296,6 +298,24 @@ func (x *CoordinatorCommand) GetSetToken() *SetTokenCommand {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetNoteBackup() *NoteBackupRequest {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_NoteBackup); ok {
+			return x.NoteBackup
+		}
+	}
+	return nil
+}
+
+func (x *CoordinatorCommand) GetRaiseVersions() *RaiseVersionsRequest {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_RaiseVersions); ok {
+			return x.RaiseVersions
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -364,6 +384,14 @@ type CoordinatorCommand_SetToken struct {
 	SetToken *SetTokenCommand `protobuf:"bytes,50,opt,name=set_token,json=setToken,proto3,oneof"` // from cluster level 3 on
 }
 
+type CoordinatorCommand_NoteBackup struct {
+	NoteBackup *NoteBackupRequest `protobuf:"bytes,60,opt,name=note_backup,json=noteBackup,proto3,oneof"` // from cluster level 4 on
+}
+
+type CoordinatorCommand_RaiseVersions struct {
+	RaiseVersions *RaiseVersionsRequest `protobuf:"bytes,61,opt,name=raise_versions,json=raiseVersions,proto3,oneof"` // likewise
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -395,6 +423,10 @@ func (*CoordinatorCommand_AcceptMissing) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_RaiseLevel) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_SetToken) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_NoteBackup) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_RaiseVersions) isCoordinatorCommand_Command() {}
 
 // MintClusterCommand gives the cluster its id and settings, once.
 type MintClusterCommand struct {
@@ -1297,6 +1329,7 @@ type CoordinatorSnapshot struct {
 	LeavingCoordinators      []*CoordinatorSnapshot_LeavingCoordinator `protobuf:"bytes,30,rep,name=leaving_coordinators,json=leavingCoordinators,proto3" json:"leaving_coordinators,omitempty"` // sorted by id
 	Restored                 *CoordinatorSnapshot_Restored             `protobuf:"bytes,31,opt,name=restored,proto3" json:"restored,omitempty"`                                                  // absent: these coordinators know all that they decided
 	Access                   *AccessList                               `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                      // absent: no token was ever made
+	Backups                  *BackupNotes                              `protobuf:"bytes,60,opt,name=backups,proto3" json:"backups,omitempty"`                                                    // from cluster level 4 on
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
@@ -1432,6 +1465,13 @@ func (x *CoordinatorSnapshot) GetRestored() *CoordinatorSnapshot_Restored {
 func (x *CoordinatorSnapshot) GetAccess() *AccessList {
 	if x != nil {
 		return x.Access
+	}
+	return nil
+}
+
+func (x *CoordinatorSnapshot) GetBackups() *BackupNotes {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -1848,7 +1888,8 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xbf\t\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc8\n" +
+	"\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -1869,7 +1910,10 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x0eaccept_missing\x18  \x01(\v2\x1e.kring.v1.AcceptMissingCommandH\x00R\racceptMissing\x12>\n" +
 	"\vraise_level\x18( \x01(\v2\x1b.kring.v1.RaiseLevelCommandH\x00R\n" +
 	"raiseLevel\x128\n" +
-	"\tset_token\x182 \x01(\v2\x19.kring.v1.SetTokenCommandH\x00R\bsetTokenB\t\n" +
+	"\tset_token\x182 \x01(\v2\x19.kring.v1.SetTokenCommandH\x00R\bsetToken\x12>\n" +
+	"\vnote_backup\x18< \x01(\v2\x1b.kring.v1.NoteBackupRequestH\x00R\n" +
+	"noteBackup\x12G\n" +
+	"\x0eraise_versions\x18= \x01(\v2\x1e.kring.v1.RaiseVersionsRequestH\x00R\rraiseVersionsB\t\n" +
 	"\acommand\"\\\n" +
 	"\x12MintClusterCommand\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12\x16\n" +
@@ -1944,7 +1988,7 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x11RaiseLevelCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xb8\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xe9\n" +
 	"\n" +
 	"\x13CoordinatorSnapshot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12%\n" +
@@ -1963,7 +2007,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x12operations_version\x18\x19 \x01(\x04R\x11operationsVersion\x12c\n" +
 	"\x14leaving_coordinators\x18\x1e \x03(\v20.kring.v1.CoordinatorSnapshot.LeavingCoordinatorR\x13leavingCoordinators\x12B\n" +
 	"\brestored\x18\x1f \x01(\v2&.kring.v1.CoordinatorSnapshot.RestoredR\brestored\x12,\n" +
-	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x1aQ\n" +
+	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x12/\n" +
+	"\abackups\x18< \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x1aQ\n" +
 	"\bRestored\x12\x1a\n" +
 	"\brestores\x18\x01 \x01(\rR\brestores\x12)\n" +
 	"\x10accepted_missing\x18\x02 \x03(\tR\x0facceptedMissing\x1a:\n" +
@@ -2022,19 +2067,22 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*CoordinatorSnapshot_OperationToken)(nil),       // 23: kring.v1.CoordinatorSnapshot.OperationToken
 	(*CoordinatorSnapshot_RetiredStore)(nil),         // 24: kring.v1.CoordinatorSnapshot.RetiredStore
 	(*CoordinatorSnapshot_MemberSince)(nil),          // 25: kring.v1.CoordinatorSnapshot.MemberSince
-	(*Settings)(nil),                                 // 26: kring.v1.Settings
-	(*Token)(nil),                                    // 27: kring.v1.Token
-	(*Member)(nil),                                   // 28: kring.v1.Member
-	(*Partition)(nil),                                // 29: kring.v1.Partition
-	(*Replica)(nil),                                  // 30: kring.v1.Replica
-	(*Operation)(nil),                                // 31: kring.v1.Operation
-	(OperationState)(0),                              // 32: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 33: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 34: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 35: kring.v1.Table
-	(*Event)(nil),                                    // 36: kring.v1.Event
-	(*AccessList)(nil),                               // 37: kring.v1.AccessList
-	(MemberState)(0),                                 // 38: kring.v1.MemberState
+	(*NoteBackupRequest)(nil),                        // 26: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),                     // 27: kring.v1.RaiseVersionsRequest
+	(*Settings)(nil),                                 // 28: kring.v1.Settings
+	(*Token)(nil),                                    // 29: kring.v1.Token
+	(*Member)(nil),                                   // 30: kring.v1.Member
+	(*Partition)(nil),                                // 31: kring.v1.Partition
+	(*Replica)(nil),                                  // 32: kring.v1.Replica
+	(*Operation)(nil),                                // 33: kring.v1.Operation
+	(OperationState)(0),                              // 34: kring.v1.OperationState
+	(*Rebalance)(nil),                                // 35: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 36: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 37: kring.v1.Table
+	(*Event)(nil),                                    // 38: kring.v1.Event
+	(*AccessList)(nil),                               // 39: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 40: kring.v1.BackupNotes
+	(MemberState)(0),                                 // 41: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	2,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2053,41 +2101,44 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	17, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
 	16, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
 	3,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
-	26, // 16: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	27, // 17: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	28, // 18: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	29, // 19: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	29, // 20: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	30, // 21: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	6,  // 22: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	19, // 23: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	20, // 24: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	31, // 25: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	32, // 26: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	33, // 27: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 28: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	26, // 29: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	28, // 30: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	29, // 31: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	34, // 32: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	35, // 33: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	25, // 34: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	24, // 35: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	31, // 36: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	23, // 37: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	33, // 38: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	34, // 39: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	36, // 40: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	22, // 41: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	21, // 42: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	37, // 43: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	30, // 44: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	38, // 45: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	26, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
+	27, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
+	28, // 18: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	29, // 19: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	30, // 20: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	31, // 21: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	31, // 22: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	32, // 23: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	6,  // 24: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	19, // 25: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	20, // 26: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	33, // 27: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	34, // 28: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	35, // 29: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	0,  // 30: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	28, // 31: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	30, // 32: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	31, // 33: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	36, // 34: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	37, // 35: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	25, // 36: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	24, // 37: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	33, // 38: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	23, // 39: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	35, // 40: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	36, // 41: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	38, // 42: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	22, // 43: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	21, // 44: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	39, // 45: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	40, // 46: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	32, // 47: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	41, // 48: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2096,6 +2147,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		return
 	}
 	file_kring_v1_access_proto_init()
+	file_kring_v1_backup_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_coordinator_state_proto_msgTypes[0].OneofWrappers = []any{
@@ -2115,6 +2167,8 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_AcceptMissing)(nil),
 		(*CoordinatorCommand_RaiseLevel)(nil),
 		(*CoordinatorCommand_SetToken)(nil),
+		(*CoordinatorCommand_NoteBackup)(nil),
+		(*CoordinatorCommand_RaiseVersions)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

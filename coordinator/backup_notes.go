@@ -1,0 +1,99 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/sha256"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// The coordinators keep notes of the backups and restores of keys. So monitoring needs no access to the backups, and a
+// restore can resume on any machine. backup.go is about the coordinators' own state.
+
+func (s server) NoteBackup(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+	return onLeader(ctx, s.Coordinator, "NoteBackup", req, s.noteBackup, peer.NoteBackup)
+}
+
+func (s server) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
+	return onLeader(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersions, peer.RaiseVersions)
+}
+
+// noteBackup also proposes an empty request, so that the answer has everything that was decided before.
+func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+	if r := req.GetRestore(); len(r.GetToPrefix()) > ring.MaxKeyBytes || len(r.GetOptions()) > sha256.Size {
+		return nil, kverr.New(kverr.BadRequest, "the prefix or the options of the restore are too long")
+	}
+	if at := req.GetRestore().GetMomentUnixMillis(); at < 0 || at > time.Now().AddDate(100, 0, 0).UnixMilli() {
+		return nil, kverr.New(kverr.BadRequest, "the moment of the restore is out of range")
+	}
+	err := c.proposeForBackup("note_backup", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
+	if err != nil {
+		return nil, err
+	}
+	return c.machine.backups(), nil
+}
+
+func (c *Coordinator) raiseVersions(_ context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
+	if own := c.machine.clusterID(); req.GetClusterId() != own {
+		return nil, kverr.Newf(kverr.WrongCluster, "the request is for cluster %q, this is cluster %s", req.GetClusterId(), own)
+	}
+	if len(req.GetPartitions()) > ring.MaxPartitions {
+		return nil, kverr.Newf(kverr.BadRequest, "%d partitions, at most %d at once", len(req.GetPartitions()), ring.MaxPartitions)
+	}
+	return &kringv1.RaiseVersionsResponse{}, c.proposeForBackup("raise_versions",
+		&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RaiseVersions{RaiseVersions: req}})
+}
+
+// proposeForBackup proposes a command only if every coordinator knows it and all its fields.
+func (c *Coordinator) proposeForBackup(name string, cmd *kringv1.CoordinatorCommand) error {
+	if err := c.checkDeciding(); err != nil {
+		return err
+	}
+	if level := c.feed.table().Settings.Level; level < ring.BackupLevel {
+		return kverr.Newf(kverr.UpgradeFirst, "backups need cluster level %d, and the level is %d", ring.BackupLevel, level)
+	}
+	state.DiscardUnknown(cmd.ProtoReflect())
+	_, err := c.proposeRepeatable(name, cmd)
+	return err
+}
+
+// backups returns the notes, which must not be modified; nil: there are none.
+func (m *machine) backups() *kringv1.BackupNotes {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.Backups
+}
+
+// publicNotes returns the notes without prefixes, which may be confidential.
+func publicNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
+	notes = proto.CloneOf(notes)
+	for _, r := range notes.GetRestores() {
+		r.ToPrefix, r.Options = nil, nil
+	}
+	return notes
+}
+
+func backupMetrics(c *Coordinator) []prometheus.Collector {
+	gauge := func(name, help string, read func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "kring", Subsystem: "coordinator", Name: name, Help: help}, read)
+	}
+	return []prometheus.Collector{
+		gauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
+			return float64(c.machine.backups().GetNewestUnixMillis()) / 1000
+		}),
+		gauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {
+			idle := 0.0
+			for _, r := range c.machine.backups().GetRestores() {
+				idle = max(idle, time.Since(time.UnixMilli(r.GetNotedUnixMillis())).Seconds())
+			}
+			return idle
+		}),
+	}
+}

@@ -1,0 +1,64 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const maxRestoreNotes = 64
+
+// noteBackup applies the command. The notes are replaced and never modified, because others read them.
+func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
+	next := &kringv1.BackupNotes{
+		// A moment in the future would silence the alert for old backups.
+		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
+		Restores:         slices.Clone(s.Backups.GetRestores()),
+	}
+	if r := proto.CloneOf(c.GetRestore()); r != nil {
+		next.Restores = slices.DeleteFunc(next.Restores, func(old *kringv1.RestoreNote) bool {
+			return bytes.Equal(old.GetToPrefix(), r.GetToPrefix())
+		})
+		if !c.GetForget() {
+			r.NotedUnixMillis = now
+			next.Restores = append(next.Restores, r)
+		}
+	}
+	if len(next.Restores) > maxRestoreNotes {
+		return kverr.Newf(kverr.BadRequest, "%d restores are not finished: complete some, or run 'kring restore --abandon'", maxRestoreNotes)
+	}
+	s.Backups = next
+	return nil
+}
+
+// raiseVersions gives partitions a floor. Only a primary that is alone in its in-sync set can jump to one, so this is an
+// override (ring.Override) that chooses the present primary. That loses nothing: the primary has every committed entry.
+func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsRequest) error {
+	var decided []ring.Partition
+	for i, at := range c.GetPartitions() {
+		p := s.Table.Partition(ring.PartitionID(at.GetPartition()))
+		if p == nil || i > 0 && c.GetPartitions()[i-1].GetPartition() >= at.GetPartition() {
+			return kverr.Newf(kverr.BadRequest, "partition %d does not exist, or is out of order", at.GetPartition())
+		}
+		if p.Epoch != ring.Epoch(at.GetEpoch()) || len(p.Joining) > 0 {
+			continue
+		}
+		next, err := ring.Override(*p, p.Epoch, p.Primary, max(c.GetAbove(), at.GetSeq()))
+		if err != nil {
+			return ChangeError(err)
+		}
+		decided = append(decided, next)
+	}
+	if len(decided) > 0 {
+		s.setPartitions(index, now, decided)
+		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Count: uint32(len(decided)), Text: fmt.Sprintf(
+			"a restore has raised the versions of %s; their copies are re-replicated", plural(len(decided), "partition"))})
+	}
+	return nil
+}

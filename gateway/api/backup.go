@@ -1,0 +1,31 @@
+package api
+
+import "time"
+
+// Paths that kring backup and kring restore send POST requests to. The bodies are messages of backup.proto.
+const (
+	BackupPositionsPath = "/v1/backup/positions"
+	BackupPagePath      = "/v1/backup/page"
+	BackupNotesPath     = "/v1/backup/notes"
+	RestoreKeysPath     = "/v1/restore/keys"
+	RestoreVersionsPath = "/v1/restore/versions"
+)
+
+// ProtobufType is the media type of these bodies.
+const ProtobufType = "application/x-protobuf"
+
+// MaxRestoreKeys is the most keys in a request to RestoreKeysPath.
+const MaxRestoreKeys = 16384
+
+// Backups is what the coordinators know of backups and restores of the keys.
+type Backups struct {
+	Newest   time.Time `json:"newest,omitzero"`    // the moment of the newest complete backup
+	Restores []Restore `json:"restores,omitempty"` // that are not finished
+}
+
+// Restore is a restore that is running or was interrupted.
+type Restore struct {
+	Moment   time.Time `json:"moment"`   // of its backup
+	Progress float64   `json:"progress"` // 0 to 1
+	Reported time.Time `json:"reported"` // a running restore reports every few seconds
+}

@@ -1,0 +1,196 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/go-chi/chi/v5"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// BackupCalls is implemented by a Backend that can also serve backups and restores, such as *client.Client.
+type BackupCalls interface {
+	Backups() (client.Backups, error)
+}
+
+const (
+	maxBackupCalls = 32 // at a time; each holds a page or a batch of keys
+	backupTimeout  = 30 * time.Second
+	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
+	maxMessageFields = api.MaxRestoreKeys + 16
+)
+
+var errNoBackups = kverr.New(kverr.Unavailable, "this gateway cannot serve backups and restores now")
+
+func (g *Gateway) backupRoutes(mux *chi.Mux) {
+	mux.Post(api.BackupPositionsPath, backupRoute(g, mayBackUp, client.Backups.Positions))
+	mux.Post(api.BackupPagePath, backupRoute(g, mayBackUp, client.Backups.ReadPage))
+	mux.Post(api.BackupNotesPath, backupRoute(g, mayNote, client.Backups.Note))
+	mux.Post(api.RestoreKeysPath, backupRoute(g, mayRestore, client.Backups.RestoreKeys))
+	mux.Post(api.RestoreVersionsPath, backupRoute(g, mayRaise, client.Backups.RaiseVersions))
+}
+
+// judgedByBody reports whether path is that of a backup call whose handler checks the rights.
+func judgedByBody(path string) bool {
+	return path == api.BackupPositionsPath || path == api.BackupPagePath || path == api.BackupNotesPath || path == api.RestoreKeysPath
+}
+
+// mayBackUp requires the right to read every key.
+func mayBackUp[Request any](h *access.Holder, _ Request) error {
+	if h.List(nil, nil, nil) != nil {
+		return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys: create one with --read ''", h.Name())
+	}
+	return nil
+}
+
+func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
+	if r := req.GetRestore(); r != nil && h.Write(r.GetToPrefix()) != nil {
+		return kverr.Newf(kverr.Forbidden, "the token %s may not restore these keys: create one with --write %.100q", h.Name(), r.GetToPrefix())
+	}
+	if req.GetBackupUnixMillis() != 0 {
+		return mayBackUp(h, req)
+	}
+	return nil
+}
+
+func mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
+	for _, r := range req.GetRecords() {
+		if err := h.Write(r.GetKey()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func mayRaise(h *access.Holder, _ *kringv1.RaiseVersionsRequest) error { return h.Admin() }
+
+// message is a message of backup.proto.
+type message interface {
+	MarshalVT() ([]byte, error)
+	UnmarshalVTUnsafe([]byte) error
+}
+
+// backupRoute returns a handler that decodes a message, checks the rights, makes one call and encodes the answer.
+func backupRoute[T any, Request interface {
+	*T
+	message
+}, Response message](
+	g *Gateway, may func(*access.Holder, Request) error, call func(client.Backups, context.Context, Request) (Response, error),
+) http.HandlerFunc {
+	return g.handle(func(x *exchange, r *http.Request) error {
+		x.streams = true // waits for the limit for transfers are no client latency
+		defer g.backupCalls.Add(-1)
+		if g.backupCalls.Add(1) > maxBackupCalls {
+			return kverr.Retry(kverr.Busy, time.Second, "this gateway serves as many calls of backups and restores as it can")
+		}
+		body, release, err := g.readBodyUpTo(x, r, codec.MaxMessageBytes, errTooLarge(client.MaxValueBytes))
+		defer release()
+		if err != nil {
+			return err
+		}
+		req := Request(new(T))
+		if err := decodeMessage(body, req); err != nil {
+			return err
+		}
+		h, err := g.holder(r)
+		if err != nil {
+			return err
+		}
+		if err := may(h, req); err != nil {
+			return err
+		}
+		resp, err := g.callBackups(r, func(ctx context.Context, b client.Backups) (message, error) { return call(b, ctx, req) })
+		if err != nil {
+			return err
+		}
+		if notes, ok := resp.(*kringv1.BackupNotes); ok { // prefixes may be confidential
+			notes.Restores = slices.DeleteFunc(notes.Restores, func(n *kringv1.RestoreNote) bool { return h.Read(n.GetToPrefix()) != nil })
+		}
+		return x.sendMessage(resp)
+	})
+}
+
+func (g *Gateway) callBackups(r *http.Request, call func(context.Context, client.Backups) (message, error)) (message, error) {
+	q, err := parseQuery(r.URL.RawQuery, "timeout")
+	if err != nil {
+		return nil, err
+	}
+	timeout, err := g.timeoutOf(r, &q)
+	if err != nil {
+		return nil, err
+	}
+	calls, ok := g.config.Client.(BackupCalls)
+	if !ok {
+		return nil, errNoBackups
+	}
+	b, err := calls.Backups()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(g.forwarding(r), cmp.Or(timeout, backupTimeout))
+	defer cancel()
+	return call(ctx, b)
+}
+
+func decodeMessage(body []byte, into message) error {
+	for rest, fields := body, 0; len(rest) > 0; fields++ {
+		_, _, n := protowire.ConsumeField(rest)
+		if n < 0 || fields == maxMessageFields {
+			return kverr.Newf(kverr.BadRequest, "the body is no message of backup.proto with at most %d items", api.MaxRestoreKeys)
+		}
+		rest = rest[n:]
+	}
+	if err := into.UnmarshalVTUnsafe(body); err != nil {
+		return kverr.Newf(kverr.BadRequest, "the body is not the message that this call takes: %v", err)
+	}
+	return nil
+}
+
+func (x *exchange) sendMessage(m message) error {
+	body, err := m.MarshalVT()
+	if err != nil {
+		return err
+	}
+	x.Header().Set("Content-Type", api.ProtobufType)
+	x.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	x.send(body)
+	return nil
+}
+
+// Backups returns an error until there is a Backend, and if it does not implement BackupCalls.
+func (o *Opening) Backups() (client.Backups, error) {
+	if b := o.backend.Load(); b != nil {
+		if calls, ok := (*b).(BackupCalls); ok {
+			return calls.Backups()
+		}
+	}
+	return client.Backups{}, errNoBackups
+}
+
+func viewBackups(notes *kringv1.BackupNotes) *api.Backups {
+	if notes == nil {
+		return nil
+	}
+	v := new(api.Backups)
+	if millis := notes.GetNewestUnixMillis(); millis != 0 {
+		v.Newest = time.UnixMilli(millis).UTC()
+	}
+	for _, r := range notes.GetRestores() {
+		v.Restores = append(v.Restores, api.Restore{
+			Moment: time.UnixMilli(r.GetMomentUnixMillis()).UTC(), Reported: time.UnixMilli(r.GetNotedUnixMillis()).UTC(),
+			Progress: float64(r.GetDone()) / float64(max(r.GetPartitions(), 1)),
+		})
+	}
+	return v
+}

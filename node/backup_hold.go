@@ -1,0 +1,101 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// The moment of a backup. A gateway makes every primary hold. When all have answered, at a time T, it ends the holds and
+// gets the positions. A node returns a position only if its hold has lasted until then, and if it has the lease.
+//
+//   - The position covers nothing that was committed after T, because the node has taken no entry since before T.
+//   - It covers everything that a client has seen before T, because the lease rules out a later primary.
+//
+// So if a write is in the backup, then so is every write that was acknowledged or read before it was sent.
+
+const (
+	maxHold = time.Second
+	// After a hold, a node refuses the next one for holdRest times as long. So callers cannot stop the writes.
+	holdRest = 4
+	// backupRetains is how long a node keeps more of its log after a backup has asked for positions.
+	backupRetains = 2 * time.Minute
+)
+
+// backupState is what the engine knows of backups. engine.mu guards it.
+type backupState struct {
+	hold        uint64 // while it is not 0, applyLoop takes no entries
+	heldSince   replica.Time
+	timer       *time.Timer // ends the hold
+	restsUntil  replica.Time
+	retainUntil replica.Time
+}
+
+// HoldWrites stops applying entries until GetPositions ends the hold, or until its time is over.
+func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesRequest) (*kringv1.HoldWritesResponse, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	id, limit := req.GetHold(), time.Duration(req.GetMillis())*time.Millisecond
+	if id == 0 || limit > maxHold {
+		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "a hold has a number, and lasts at most %v", maxHold))
+	}
+	e := s.node.engine
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	b, now := &e.backup, e.now()
+	if b.hold != 0 || now < b.restsUntil {
+		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Duration(max(b.restsUntil-now, 0)), "this node has just held writes for a backup"))
+	}
+	b.hold, b.heldSince = id, now
+	b.timer = time.AfterFunc(limit, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.endHold(id)
+	})
+	return &kringv1.HoldWritesResponse{}, nil
+}
+
+// endHold ends a hold and returns how long it has lasted, or false if it has ended before. mu must be held.
+func (e *engine) endHold(id uint64) (time.Duration, bool) {
+	b, now := &e.backup, e.now()
+	if b.hold != id {
+		return 0, false
+	}
+	held := time.Duration(now - b.heldSince)
+	b.timer.Stop()
+	b.hold, b.restsUntil = 0, now+replica.Time(holdRest*min(held, maxHold))
+	wake(e.applies)
+	return held, true
+}
+
+// GetPositions returns the positions of the partitions for which this node has the lease.
+func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	e := s.node.engine
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	now := e.now()
+	resp := &kringv1.BackupPositions{UnixMillis: int64(e.clock.millis(now))}
+	if req.GetHold() != 0 {
+		held, ok := e.endHold(req.GetHold())
+		if !ok {
+			return nil, kverr.ToGRPC(kverr.New(kverr.Unavailable, "its hold of writes ended before all nodes had answered"))
+		}
+		resp.HeldMicros = uint64(held.Microseconds())
+	}
+	e.backup.retainUntil = now + replica.Time(backupRetains)
+	for _, p := range e.core.LeasedPositions(now) {
+		resp.Partitions = append(resp.Partitions, fromPosition(p, p.Taken))
+	}
+	return resp, nil
+}
+
+func fromPosition(p replica.Position, seq uint64) *kringv1.BackupPosition {
+	return &kringv1.BackupPosition{Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners}
+}

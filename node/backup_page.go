@@ -1,0 +1,181 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	pageBytes = 256 << 10 // that are read for a page; the last key may exceed it
+	// pageCost counts against the limit for transfers before a page is read. So waiting calls begin one after the other.
+	pageCost = 8 << 10
+	maxPages = 16 // being read at a time
+)
+
+// ReadPage reads keys or log entries for a backup. It needs no lease: a page may be old, as long as it has everything up
+// to the position that it names.
+func (s backupServer) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	if req.GetLog() && req.GetSince() >= req.GetUntil() {
+		return nil, kverr.ToGRPC(kverr.New(kverr.BadRequest, "a page of the log has at least one entry"))
+	}
+	paced := !req.GetLog() || !req.GetUrgent()
+	defer s.node.backups.pages.Add(-1)
+	if s.node.backups.pages.Add(1) > maxPages {
+		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node reads as many pages for backups as it can"))
+	}
+	if paced && !s.reserve(ctx, pageCost) {
+		return &kringv1.ReadPageResponse{Postponed: true}, nil
+	}
+	p, err := s.readPage(req)
+	if err != nil {
+		return nil, kverr.ToGRPC(err)
+	}
+	if paced {
+		s.charge(p.read)
+	}
+	return &p.ReadPageResponse, nil
+}
+
+func (s backupServer) readPage(req *kringv1.ReadPageRequest) (*page, error) {
+	id := ring.PartitionID(req.GetPartition())
+	before, ok := s.position(id)
+	if !ok || before.Applied < req.GetUntil() {
+		return nil, kverr.Newf(kverr.Unavailable, "it is not the open primary of partition %d with entry %d", id, req.GetUntil())
+	}
+	p := new(page)
+	p.Position = fromPosition(before, before.Applied)
+	read := p.readKeys
+	if req.GetLog() {
+		read = p.readLog
+	}
+	if err := read(s.node.cfg.Store, req); err != nil {
+		var failure kringv1.Response
+		fillError(&failure, err)
+		return nil, kverr.New(failure.Code, failure.Message)
+	}
+	// In another epoch, this copy may have been dropped or replaced while it was read.
+	if after, ok := s.position(id); !ok || after.Epoch != before.Epoch {
+		return nil, kverr.Newf(kverr.Unavailable, "partition %d has changed its epoch", id)
+	}
+	return p, nil
+}
+
+func (s backupServer) position(id ring.PartitionID) (replica.Position, bool) {
+	e := s.node.engine
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.core.PositionOf(id)
+}
+
+// page is an answer while it is built.
+type page struct {
+	kringv1.ReadPageResponse
+	read int // bytes from the store
+}
+
+// add appends a record as field 1 of BackupRecords.
+func (p *page) add(r *kringv1.BackupRecord) error {
+	if p.Count++; p.Count == 1 {
+		p.FirstKey = bytes.Clone(r.Key)
+	}
+	p.LastKey = append(p.LastKey[:0], r.Key...)
+	size := r.SizeVT()
+	b := protowire.AppendVarint(protowire.AppendTag(p.Records, 1, protowire.BytesType), uint64(size))
+	if cap(b)-len(b) < size {
+		b = slices.Grow(b, size+2*len(b)) // append would grow in many small steps
+	}
+	p.Records = b[:len(b)+size]
+	_, err := r.MarshalToSizedBufferVT(p.Records[len(b):])
+	return err
+}
+
+func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
+	walker, ok := disk.(store.Walker)
+	if !ok {
+		return errors.New("this node's store cannot list keys")
+	}
+	var failure error
+	err := walker.Walk(ring.PartitionID(req.GetPartition()), req.GetFrom(), func(key []byte, v *store.Value) bool {
+		if p.More = p.read >= pageBytes; p.More {
+			return false
+		}
+		r := kringv1.BackupRecord{Key: key, Kind: kringv1.BackupRecord_KIND_UNCHANGED}
+		if v.Version > req.GetSince() {
+			r = kringv1.BackupRecord{Key: key, Value: v.Value, Attributes: fromAttributes(&v.Attributes)}
+		}
+		p.read += len(key) + len(v.Value) + v.Attributes.EncodedBytes()
+		failure = p.add(&r)
+		return failure == nil
+	})
+	return errors.Join(err, failure)
+}
+
+// readLog adds the last change of each key in some entries.
+func (p *page) readLog(disk store.Store, req *kringv1.ReadPageRequest) error {
+	historian, ok := disk.(store.Historian)
+	if !ok {
+		return errors.New("this node's store has no history")
+	}
+	encoded, err := historian.History(ring.PartitionID(req.GetPartition()), req.GetSince(), req.GetUntil(), pageBytes)
+	// Shortly after a start, the store has not found old entries yet. The backup then scans instead of waiting.
+	if p.Trimmed = errors.Is(err, store.ErrTrimmed) || err == nil && len(encoded) == 0; p.Trimmed {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	changes := make(map[string]*kringv1.BackupRecord)
+	for _, b := range encoded {
+		var e entry.Entry
+		if err := entry.Decode(b, &e); err != nil {
+			return err
+		}
+		if err := noteRecords(changes, &e); err != nil {
+			return err
+		}
+		p.Position.Seq, p.read = e.Seq, p.read+len(b)
+	}
+	for _, key := range slices.Sorted(maps.Keys(changes)) {
+		if err := p.add(changes[key]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteRecords adds the changes of an entry. A record is the whole state of its key, so a restore may apply it to a state
+// that has the change already.
+func noteRecords(changes map[string]*kringv1.BackupRecord, e *entry.Entry) error {
+	switch e.Op {
+	case entry.OpNoop:
+	case entry.OpPut:
+		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Value: e.Value, Attributes: fromAttributes(&e.Attributes)}
+	case entry.OpDelete, entry.OpExpire:
+		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Kind: kringv1.BackupRecord_KIND_DELETED}
+	case entry.OpTransaction:
+		for i := range e.Parts {
+			if err := noteRecords(changes, &e.Parts[i]); err != nil {
+				return err
+			}
+		}
+	default:
+		return fmt.Errorf("backups do not know operation %d of entry %d", e.Op, e.Seq)
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// Walker is a Store that can show the keys of one partition without copying them. New and NewMemory return Walkers.
+type Walker interface {
+	// Walk calls visit for the applied keys from from on, in byte order, until it returns false. All keys are of one
+	// moment after the call began. visit must not block, and must not keep its arguments.
+	Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error
+}
+
+func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *Value) bool) error {
+	if err := d.enter(); err != nil {
+		return err
+	}
+	defer d.open.RUnlock()
+	view, prefixes, err := d.view([]ring.PartitionID{p})
+	if err != nil {
+		return err
+	}
+	if err := firstError(walkView(view, prefixes[0], from, visit), dataError(view.Close())); err != nil {
+		return d.distrust(fmt.Errorf("partition %d: %w", p, err))
+	}
+	return nil
+}
+
+func walkView(view *pebble.Snapshot, prefix, from []byte, visit func(key []byte, v *Value) bool) (err error) {
+	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: slices.Concat(prefix, from), UpperBound: prefixEnd(prefix)})
+	if err != nil {
+		return dataError(err)
+	}
+	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	var v Value
+	for valid := iter.First(); valid; valid = iter.Next() {
+		b, err := iter.ValueAndErr()
+		if err != nil {
+			return dataError(err)
+		}
+		v = Value{}
+		if err := decodeValue(iter.Key(), b, &v); err != nil {
+			return err
+		}
+		if !visit(iter.Key()[len(prefix):], &v) {
+			break
+		}
+	}
+	return dataError(iter.Error())
+}

@@ -1,0 +1,176 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// Backups has the calls with which gateways serve kring backup and kring restore. In a secure cluster, they need the
+// identity of a gateway or a node. They retry until their context ends, so it must have a deadline.
+type Backups struct{ client *Client }
+
+const (
+	backupCallTimeout = 5 * time.Second // of one call to a node, so that one that hangs leaves time for its successor
+	// A hold usually ends after one round trip. Its limit matters if a node fails just then, and doubles with each attempt.
+	firstHold, longestHold = 50 * time.Millisecond, time.Second
+)
+
+// Backups returns the calls for backups and restores. They need cluster level 4.
+func (c *Client) Backups() (Backups, error) {
+	if level := c.Table().Settings.Level; level < ring.BackupLevel {
+		return Backups{}, kverr.Newf(kverr.UpgradeFirst, "backups and restores need cluster level %d, and this cluster has level %d: once "+
+			"all members run this release, run 'kring level raise'", ring.BackupLevel, level)
+	}
+	return Backups{c}, nil
+}
+
+// Note changes the coordinators' notes of backups and restores, and returns them.
+func (b Backups) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+	notes, err := failover(ctx, b.client.coordinators, api.NoteBackup, req, nil)
+	if err == nil {
+		notes.ClusterId = b.client.Table().Settings.ClusterID
+	}
+	return notes, err
+}
+
+// RaiseVersions makes partitions continue at higher versions. Their copies are then re-replicated from the primary.
+func (b Backups) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
+	return failover(ctx, b.client.coordinators, api.RaiseVersions, req, nil)
+}
+
+// ReadPage reads keys or log entries from a partition's primary.
+func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (resp *kringv1.ReadPageResponse, err error) {
+	if err := b.checkCluster(req.GetClusterId()); err != nil {
+		return nil, err
+	}
+	err = b.onPrimary(ctx, ring.PartitionID(req.GetPartition()), func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+		resp, err = n.ReadPage(ctx, req)
+		return err
+	})
+	return resp, err
+}
+
+// Positions returns the position of every partition. For exact ones, all primaries hold writes for one round trip.
+func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequest) (resp *kringv1.BackupPositions, err error) {
+	limit := firstHold
+	err = b.retry(ctx, func(t *ring.Table) (failure *kverr.Error) {
+		// No write waits for a node that is known not to answer.
+		if resp, failure = b.positions(ctx, t, 0); failure != nil || !req.GetExact() {
+			return failure
+		}
+		hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
+		limit = min(2*limit, longestHold)
+		refused := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+			_, err := n.HoldWrites(ctx, hold)
+			return err
+		})
+		resp, failure = b.positions(ctx, t, hold.Hold) // also after a refusal, to end the other holds
+		return cmp.Or(refused, failure)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+func (b Backups) positions(ctx context.Context, t *ring.Table, hold uint64) (*kringv1.BackupPositions, *kverr.Error) {
+	all := &kringv1.BackupPositions{ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions))}
+	var mu sync.Mutex
+	failure := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+		resp, err := n.GetPositions(ctx, &kringv1.GetPositionsRequest{Hold: hold})
+		mu.Lock()
+		defer mu.Unlock()
+		all.UnixMillis, all.HeldMicros = max(all.UnixMillis, resp.GetUnixMillis()), max(all.HeldMicros, resp.GetHeldMicros())
+		for _, p := range resp.GetPartitions() {
+			// The epoch rules out a primary that an operator has overridden, which may still have its lease.
+			if known := t.Partition(ring.PartitionID(p.GetPartition())); known != nil && p.GetEpoch() >= uint64(known.Epoch) {
+				all.Partitions[known.ID] = p
+			}
+		}
+		return err
+	})
+	for id, p := range all.Partitions {
+		if p == nil {
+			return nil, cmp.Or(failure, kverr.Newf(kverr.Unavailable, "partition %d does not serve: see kring status", id))
+		}
+	}
+	return all, failure
+}
+
+func (b Backups) checkCluster(id string) error {
+	if own := b.client.Table().Settings.ClusterID; id != own {
+		return kverr.Newf(kverr.BadRequest, "the request is for cluster %q, and this is cluster %s", id, own)
+	}
+	return nil
+}
+
+// backupCall is one call to a node. It returns a gRPC error.
+type backupCall func(ctx context.Context, n kringv1.BackupServiceClient) error
+
+// onPrimaries calls all nodes that are primaries, at the same time. It returns when all have answered or failed.
+func (b Backups) onPrimaries(ctx context.Context, t *ring.Table, call backupCall) *kverr.Error {
+	leads := make(map[ring.NodeID]bool)
+	for i := range t.Partitions {
+		leads[t.Partitions[i].Primary.Node] = true
+	}
+	failures := make(chan *kverr.Error, len(leads))
+	for id := range leads {
+		go func() { failures <- b.onNode(ctx, t, id, call) }()
+	}
+	var first *kverr.Error
+	for range leads {
+		first = cmp.Or(first, <-failures)
+	}
+	return first
+}
+
+func (b Backups) onPrimary(ctx context.Context, id ring.PartitionID, call backupCall) error {
+	return b.retry(ctx, func(t *ring.Table) *kverr.Error {
+		p := t.Partition(id)
+		if p == nil {
+			return kverr.Newf(kverr.BadRequest, "partition %d does not exist", id)
+		}
+		return b.onNode(ctx, t, p.Primary.Node, call)
+	})
+}
+
+func (b Backups) onNode(ctx context.Context, t *ring.Table, id ring.NodeID, call backupCall) *kverr.Error {
+	m := t.Member(id)
+	if m == nil {
+		return kverr.Newf(kverr.Unavailable, "the address of node %s is not known yet", id)
+	}
+	n, failure := b.client.pool.node(m)
+	if failure != nil {
+		return failure
+	}
+	ctx, cancel := context.WithTimeout(ctx, backupCallTimeout)
+	defer cancel()
+	if err := call(ctx, kringv1.NewBackupServiceClient(n.conn)); err != nil {
+		e := nodeError(err)
+		return kverr.Retry(e.Code, e.RetryAfter, "node "+string(id)+": "+e.Message)
+	}
+	return nil
+}
+
+// retry repeats an attempt with the newest partition map. When ctx ends, it returns why the attempts have failed.
+func (b Backups) retry(ctx context.Context, attempt func(t *ring.Table) *kverr.Error) error {
+	for wait := (backoff.Backoff{Base: retryBase, Max: retryMax}); ; {
+		failure := attempt(b.client.Table())
+		switch {
+		case failure == nil:
+			return nil
+		case !kverr.Retryable(failure.Code):
+			return failure
+		case !backoff.Pause(ctx, wait.AtLeast(failure.RetryAfter)):
+			return kverr.New(kverr.Unavailable, failure.Message)
+		}
+	}
+}

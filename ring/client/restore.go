@@ -1,0 +1,163 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	restoreAtOnce = 64       // partitions that one call writes at a time
+	restoreStep   = 64 << 10 // bytes that are reserved at a node at a time, and that a transaction has at most
+)
+
+// RestoreKeys writes keys with their attributes, within the limit for transfers. It is not atomic, and may be repeated.
+func (b Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	if err := b.checkCluster(req.GetClusterId()); err != nil {
+		return nil, err
+	}
+	t := b.client.Table()
+	places := make(map[ring.PartitionID][]uint32)
+	credits := make(map[ring.NodeID]*credit)
+	for i, record := range req.GetRecords() {
+		if record.GetKind() != kringv1.BackupRecord_KIND_UNSPECIFIED {
+			return nil, kverr.Newf(kverr.BadRequest, "record %d has no value", i)
+		}
+		p := &t.Partitions[ring.PartitionOf(record.GetKey(), t.Settings.Partitions)]
+		places[p.ID] = append(places[p.ID], uint32(i))
+		if credits[p.Primary.Node] == nil {
+			credits[p.Primary.Node] = new(credit)
+		}
+		credits[p.Primary.Node].wanted += record.SizeVT()
+	}
+	r := &restoring{Backups: b, req: req}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(restoreAtOnce)
+	for id, places := range places {
+		group.Go(func() error { return r.partition(ctx, id, places, credits[t.Partitions[id].Primary.Node]) })
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	slices.Sort(r.resp.Postponed)
+	return &r.resp, nil
+}
+
+// restoring is one call of RestoreKeys.
+type restoring struct {
+	Backups
+	req *kringv1.RestoreKeysRequest
+
+	mu   sync.Mutex
+	resp kringv1.RestoreKeysResponse
+}
+
+// credit is what one call may write to one node.
+type credit struct {
+	mu        sync.Mutex
+	wanted    int // bytes that are not reserved yet
+	left      int // bytes that are reserved and not used
+	postponed bool
+}
+
+// take uses bytes of a credit, or returns false if the node postpones them.
+func (r *restoring) take(ctx context.Context, id ring.PartitionID, c *credit, bytes int) (ok bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.left < bytes && !c.postponed {
+		step := max(bytes-c.left, min(c.wanted, restoreStep))
+		err = r.onPrimary(ctx, id, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+			resp, err := n.ReserveBytes(ctx, &kringv1.ReserveBytesRequest{Bytes: uint32(step)})
+			c.postponed = resp.GetPostponed()
+			return err
+		})
+		c.wanted, c.left = c.wanted-step, c.left+step
+	}
+	c.left -= bytes
+	return !c.postponed, err
+}
+
+// partition writes the records at some places, one transaction after the other. The primary can then check the
+// conditions outside its lock.
+func (r *restoring) partition(ctx context.Context, id ring.PartitionID, places []uint32, c *credit) error {
+	existed := 0
+	for len(places) > 0 {
+		parts, bytes := r.nextParts(places)
+		ok, err := r.take(ctx, id, c, bytes)
+		if err != nil {
+			return err
+		}
+		if !ok {
+			break
+		}
+		places = places[len(parts):]
+		n, err := r.write(ctx, parts)
+		if err != nil {
+			return err
+		}
+		existed += n
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.resp.Existed += uint32(existed)
+	r.resp.Postponed = append(r.resp.Postponed, places...)
+	return nil
+}
+
+// nextParts returns one transaction with the records at the first places.
+func (r *restoring) nextParts(places []uint32) (parts []*kringv1.Request_Part, bytes int) {
+	var condition *kringv1.Condition
+	if r.req.GetDryRun() || !r.req.GetOverwrite() {
+		condition = &kringv1.Condition{IfAbsent: true}
+	}
+	all := make([]kringv1.Request_Part, min(len(places), MaxAtomicOps))
+	for i := range all {
+		record, part := r.req.Records[places[i]], &all[i]
+		size := record.SizeVT()
+		if i > 0 && bytes+size > restoreStep {
+			break
+		}
+		part.Key, part.Condition = record.Key, condition
+		if !r.req.GetDryRun() {
+			part.Op, part.Value, part.Attributes = kringv1.Op_OP_PUT, record.Value, record.Attributes
+		}
+		parts, bytes = append(parts, part), bytes+size
+	}
+	return parts, bytes
+}
+
+// write runs a transaction. If some keys exist, it repeats the transaction without them.
+func (r *restoring) write(ctx context.Context, parts []*kringv1.Request_Part) (existed int, err error) {
+	for len(parts) > 0 {
+		first := parts[0]
+		q := call{op: kringv1.Op_OP_TRANSACT, key: first.Key, parts: parts, mutation: !r.req.GetDryRun()}
+		if len(parts) == 1 && q.mutation { // the largest values do not fit into a transaction
+			q = call{op: first.Op, key: first.Key, value: first.Value, attributes: first.Attributes, condition: first.Condition, mutation: true}
+		}
+		resp, err := r.client.do(ctx, &q)
+		if kverr.CodeOf(err) != kverr.PreconditionFailed {
+			return existed, err
+		}
+		if len(parts) == 1 {
+			return existed + 1, nil
+		}
+		states := resp.GetStates()
+		if len(states) != len(parts) || !slices.ContainsFunc(states, (*kringv1.Response_State).GetFailed) {
+			return existed, kverr.New(kverr.Internal, "a node refused a transaction without naming the keys that exist")
+		}
+		var absent []*kringv1.Request_Part
+		for i, s := range states {
+			if !s.GetFailed() {
+				absent = append(absent, parts[i])
+			}
+		}
+		existed, parts = existed+len(parts)-len(absent), absent
+	}
+	return existed, nil
+}
