@@ -146,7 +146,7 @@ package: $(TOOLS)/nfpm
 	$(FILES)/bin/kring completion zsh > $(SHARE)/zsh/site-functions/_kring
 	$(FILES)/bin/kring completion fish > $(SHARE)/fish/vendor_completions.d/kring.fish
 	cp LICENSE README.md CHANGELOG.md deploy/kring.yaml $(SHARE)/doc/kring
-	for unit in deploy/systemd/*.service; do sed 's|/usr/local/bin/|/usr/bin/|' $$unit > $(FILES)/lib/systemd/system/$$(basename $$unit); done
+	for unit in deploy/systemd/*; do sed 's|/usr/local/bin/|/usr/bin/|' $$unit > $(FILES)/lib/systemd/system/$$(basename $$unit); done
 	tar -czf $(PACKAGE)/kring_$(PACKAGE_VERSION)_linux_$(PACKAGE_ARCH).tar.gz --owner=0 --group=0 --transform 's|^\.|kring|' -C $(FILES) .
 	for packager in deb rpm; do $(TOOLS)/nfpm package -f deploy/package/nfpm.yaml -p $$packager -t $(PACKAGE) || exit 1; done
 	@ls -l $(PACKAGE)

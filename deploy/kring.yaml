@@ -23,3 +23,8 @@ gateway:
   id: g1
   http: 10.0.0.1:8080
   gossip: 10.0.0.1:7302
+
+backup: # for kring-backup.timer
+  addr: [http://10.0.0.1:8080, http://10.0.0.2:8080]
+  backup-target: /var/lib/kring-backup # mount another machine's disk here, or write s3://BUCKET/PREFIX
+  keep: 48

@@ -50,6 +50,10 @@ func TestFigures(t *testing.T) {
 		{"Absence", figureAbsence},
 		{"Zones", figureZones},
 		{"Watch", figureWatch},
+		{"BackupLive", figureBackupLive},
+		{"BackupFaults", figureBackupFaults},
+		{"BackupTargets", figureBackupTargets},
+		{"BackupPeers", figureBackupPeers},
 	} {
 		t.Run(f.name, f.run)
 	}

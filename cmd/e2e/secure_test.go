@@ -63,6 +63,7 @@ func TestSecureDev(t *testing.T) {
 
 	watched, _ := shop.kring(t, nil, "watch", "shop/", "--initial", "-n", "1")
 	require.Contains(t, watched, "shop/1")
+	testBackupRights(t, root, shop)
 
 	testGoClient(t, d, strings.TrimSpace(created), func() { root.ok(t, "token", "revoke", "shop") })
 	_, code = shop.kring(t, nil, "get", "shop/1")

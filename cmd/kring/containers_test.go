@@ -90,3 +90,17 @@ func TestSettingsOfTheImage(t *testing.T) {
 		require.Equal(t, want, http, command)
 	}
 }
+
+func TestCronJobOfDeploy(t *testing.T) {
+	text, err := os.ReadFile("../../deploy/kubernetes/backup.yaml")
+	require.NoError(t, err)
+	var job container
+	require.NoError(t, yaml.Unmarshal(regexp.MustCompile(`args: .*`).Find(text), &job))
+	cmd, flags, err := newRoot().Find(job.Args)
+	require.NoError(t, err)
+	require.NoError(t, cmd.ParseFlags(flags))
+	for _, name := range []string{"backup-target", "addr", "ca"} {
+		require.NotNil(t, cmd.Flags().Lookup(name), name)
+		require.Contains(t, string(text), config.Environment(name))
+	}
+}

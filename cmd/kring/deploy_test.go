@@ -29,6 +29,10 @@ func TestUnitsOfDeploy(t *testing.T) {
 		started[command.Name()] = true
 		require.NoError(t, command.ParseFlags(args), unit)
 		require.NoError(t, config.Apply(command, func(string) (string, bool) { return "", false }), unit)
+		if target := command.Flags().Lookup("backup-target"); target != nil {
+			require.Contains(t, string(b), "\nStateDirectory="+strings.TrimPrefix(target.Value.String(), "/var/lib/")+"\n")
+			continue
+		}
 		join, err := command.Flags().GetStringSlice("join")
 		require.NoError(t, err)
 		require.Len(t, join, 3, "%s: the settings for all services do not reach it", unit)
@@ -36,5 +40,5 @@ func TestUnitsOfDeploy(t *testing.T) {
 		require.NoError(t, err)
 		require.Regexp(t, "^[cng]1$", id, "%s: the settings for this service do not reach it", unit)
 	}
-	require.Equal(t, map[string]bool{"coordinator": true, "node": true, "gateway": true}, started)
+	require.Equal(t, map[string]bool{"coordinator": true, "node": true, "gateway": true, "backup": true}, started)
 }

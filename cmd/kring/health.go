@@ -66,6 +66,7 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 		add("table", "version %d", c.TableVersion)
 	}
 	now := time.Now()
+	rows = append(rows, backupRows(c.Backups, now)...)
 	for i := range c.NodeProblems {
 		n := &c.NodeProblems[i]
 		add(n.Node, "%s", nodeProblemText(n, now))

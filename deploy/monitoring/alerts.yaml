@@ -107,3 +107,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot change in-sync sets, and writes wait for unreachable replicas"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
+      - alert: KringBackupOld
+        expr: 'time() - max(kring_coordinator_backup_timestamp_seconds) > 26 * 3600'
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The keys have no complete backup of the last 26 hours"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#schedule
+      - alert: KringRestoreUnfinished
+        expr: 'max(kring_coordinator_restore_idle_seconds) > 300'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore stopped {{ $value | humanizeDuration }} ago, and some of its keys are missing"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#restore

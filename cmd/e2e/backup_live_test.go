@@ -1,0 +1,74 @@
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+func backupKeys(t *testing.T) int { return setting(t, "KRING_FIGURES_KEYS", 1_000_000, strconv.Atoi) }
+
+// figureBackupLive measures the client latency during backups and a restore, in turns with calm periods. Then it kills a
+// node during a backup, and another during its restore into a cluster of another shape.
+func figureBackupLive(t *testing.T) {
+	keys, rate := backupKeys(t), setting(t, "KRING_FIGURES_RATE", 1000, strconv.Atoi)
+	out := newFigures("backup-live", fmt.Sprintf("Backups of %d keys on 4 nodes, beside %d requests a second", keys, rate))
+	defer out.show(t)
+	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, OutAfter: time.Hour}, isolation{})
+	from, dir := operate(t, b.fixture), t.TempDir()
+	from.fill(t, keys)
+	tr := newTraffic(t, b, 5000)
+	stop, writers := tr.start(t, float64(rate)), startChains(t, from.rest[0], 300*time.Millisecond)
+	during := func(name string, do func()) time.Duration {
+		tr.next()
+		do()
+		p := tr.next()
+		failed, _ := tr.failures(p, tr.load.Counts())
+		out.column(name, measured("time", "%v", rounded(p.ended.Sub(p.began))), measured("p50", "%v", rounded10(p.quantile(50))),
+			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed), measured("load", "%s", loadAverage()))
+		return p.ended.Sub(p.began)
+	}
+	calm := func() { letPass(t, setting(t, "KRING_FIGURES_CALM", 20*time.Second, time.ParseDuration)) }
+	calm() // the guard learns the usual latency
+	for range setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi) {
+		during("calm", calm)
+		during("backup", func() {
+			taken := decoded[backup.Taken](t, from.ok(t, "backup", dir, "--full", "--keep", "1", "-o", "json"))
+			t.Logf("%d bytes; writes were held for %d µs", taken.Bytes, taken.HeldMicros)
+		})
+	}
+	during("calm", calm)
+	during("restore of a tenth", func() { from.ok(t, "restore", dir, "--prefix", "users/000", "--to-prefix", "old/") })
+	before := writers.lengths()
+	took := during("backup and kill", func() {
+		_, err := from.disturb(t, from.bases[0], nth(api.BackupPagePath, 500), func(*exec.Cmd) { require.NoError(t, from.Kill("n2")) },
+			"backup", dir, "--full", "--addr")
+		require.NoError(t, err)
+	})
+	require.NoError(t, from.Start("n2"))
+	from.waitHealthy(t)
+	during("kill alone", func() { require.NoError(t, from.Kill("n3")); letPass(t, took) })
+	stop()
+	writers.stop()
+
+	into := startOperated(t, 5, 300)
+	_, err := into.disturb(t, into.bases[0], nth(api.RestoreKeysPath, 5), func(*exec.Cmd) { require.NoError(t, into.Kill("n1")) }, "restore", dir, "--addr")
+	require.NoError(t, err)
+	require.Equal(t, from.digest(t, "users/"), into.digest(t, "users/"))
+	t.Logf("restored into 5 nodes with 300 partitions: %d dependent writes without a gap", into.requireChains(t, "", before))
+	// Without load, the keys of the clients can be compared too.
+	t.Log(from.ok(t, "backup", dir))
+	into.ok(t, "del", "--prefix", "checked/")
+	into.ok(t, "restore", dir, "--overwrite")
+	all := from.digest(t, "")
+	require.Equal(t, all, into.digest(t, ""))
+	t.Logf("equal exports: %s", all)
+}

@@ -1,0 +1,188 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// roundTime is how long a backup scans before it follows the logs. It is halved when a log was too short for that.
+	roundTime   = 30 * time.Second
+	maxSetbacks = 8 // of one partition
+)
+
+// copier reads the pages of one backup; see the package comment.
+type copier struct {
+	cluster    Cluster
+	id         string
+	options    *TakeOptions
+	steps      chan<- *step
+	partitions []copying // one goroutine at a time uses each
+}
+
+// copying is the progress of one partition.
+type copying struct {
+	position
+	current  bool // only the log of this run is missing
+	setbacks int  // how often it has stopped being current
+}
+
+// run works in rounds. In the last one, the positions are exact, and every partition reaches its own through the log.
+func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
+	round, total := cmp.Or(c.options.round, roundTime), len(c.partitions)
+	for {
+		before := c.current()
+		at, err := c.cluster.Positions(ctx, before == total)
+		if err != nil {
+			return nil, err
+		}
+		if at.GetClusterId() != c.id || len(at.GetPartitions()) != total {
+			return nil, fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", c.id, at.GetClusterId())
+		}
+		err = each(ctx, c.options.Parallel, total, func(ctx context.Context, i int) error { return c.follow(ctx, at.Partitions[i]) })
+		after := c.current()
+		if err != nil || after == total {
+			return at, err
+		}
+		if after < before {
+			round = max(round/2, min(round, time.Second))
+		}
+		if err := c.advanceAll(ctx, at, time.Now().Add(round)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (c *copier) current() (n int) {
+	for i := range c.partitions {
+		if c.partitions[i].current {
+			n++
+		}
+	}
+	return n
+}
+
+// follow reads the log of a partition that is current or being scanned, up to at.
+func (c *copier) follow(ctx context.Context, at *kringv1.BackupPosition) (err error) {
+	p := &c.partitions[at.GetPartition()]
+	ok := p.leadsTo(at)
+	if !ok {
+		p.position = position{Floor: at.GetSeqFloor(), Restores: ring.Epoch(at.GetEpoch()).Restores()}
+	}
+	for ok && (p.current || p.ScanFrom != nil) && p.Seq < at.GetSeq() {
+		if ok, err = c.readLog(ctx, p, at, true); err != nil {
+			return err
+		}
+	}
+	if ok || !p.current {
+		return nil
+	}
+	if p.current, p.setbacks = false, p.setbacks+1; p.setbacks == maxSetbacks {
+		return fmt.Errorf("nodes drop the log of partition %d before the backup has read it: check that their disks have space, and "+
+			"that the target is faster than the clients' writes", at.GetPartition())
+	}
+	return nil
+}
+
+// advanceAll works on the partitions that are not current, until end.
+func (c *copier) advanceAll(ctx context.Context, all *kringv1.BackupPositions, end time.Time) error {
+	var done atomic.Int64
+	var begun atomic.Bool // every round reads at least one page
+	done.Store(int64(c.current()))
+	return each(ctx, c.options.Parallel, len(c.partitions), func(ctx context.Context, i int) error {
+		for p := &c.partitions[i]; !p.current && (!begun.Swap(true) || time.Now().Before(end)); {
+			if ok, err := c.advance(ctx, p, all.Partitions[i]); err != nil || !ok {
+				return err
+			}
+			if p.current {
+				done.Add(1)
+			}
+			c.options.Progress("copying", done.Load(), int64(len(c.partitions)))
+		}
+		return nil
+	})
+}
+
+// advance reads one page: of the log if that reaches back, otherwise of a scan. It returns false if at is outdated.
+func (c *copier) advance(ctx context.Context, p *copying, at *kringv1.BackupPosition) (ok bool, err error) {
+	if p.Seq > 0 && p.ScanFrom == nil {
+		if ok = p.Seq == at.GetSeq(); !ok {
+			ok, err = c.readLog(ctx, p, at, false)
+		}
+		if p.current = p.Seq == at.GetSeq(); ok || err != nil {
+			return ok, err
+		}
+	}
+	return c.readKeys(ctx, p, at)
+}
+
+// readLog reads one page of the log. It returns false if the log does not continue at p.
+func (c *copier) readLog(ctx context.Context, p *copying, at *kringv1.BackupPosition, urgent bool) (bool, error) {
+	resp, err := c.cluster.ReadPage(ctx, &kringv1.ReadPageRequest{
+		ClusterId: c.id, Partition: at.GetPartition(), Log: true, Since: p.Seq, Until: at.GetSeq(), Urgent: urgent,
+	})
+	if err != nil || resp.GetPostponed() {
+		return true, err
+	}
+	if resp.GetTrimmed() || !p.leadsTo(resp.GetPosition()) {
+		return false, nil
+	}
+	p.Seq = resp.GetPosition().GetSeq()
+	return true, c.emit(ctx, at.GetPartition(), kindLog, resp)
+}
+
+// readKeys reads one page of a scan. at is later than all pages of earlier scans. So those have the value of a key that
+// is unchanged now, even if a replaced primary answers.
+func (c *copier) readKeys(ctx context.Context, p *copying, at *kringv1.BackupPosition) (bool, error) {
+	kind, since := kindNext, p.ScanSince
+	switch {
+	case p.ScanFrom != nil:
+	case p.Seq == 0:
+		kind, since = kindFull, 0
+	default:
+		kind, since = kindDelta, p.Seq
+	}
+	resp, err := c.cluster.ReadPage(ctx, &kringv1.ReadPageRequest{
+		ClusterId: c.id, Partition: at.GetPartition(), From: p.ScanFrom, Since: since, Until: max(p.Seq, at.GetSeq()),
+	})
+	if err != nil || resp.GetPostponed() {
+		return true, err
+	}
+	if !p.leadsTo(resp.GetPosition()) {
+		return false, nil
+	}
+	if kind != kindNext {
+		p.Seq = resp.GetPosition().GetSeq()
+	}
+	p.ScanFrom, p.ScanSince, p.current = nil, 0, !resp.GetMore()
+	if resp.GetMore() {
+		p.ScanFrom, p.ScanSince = append(slices.Clone(resp.GetLastKey()), 0), since
+	}
+	return true, c.emit(ctx, at.GetPartition(), kind, resp)
+}
+
+// emit passes a page to the writer.
+func (c *copier) emit(ctx context.Context, partition uint32, kind string, resp *kringv1.ReadPageResponse) error {
+	data, err := compress(resp.GetRecords())
+	if err != nil {
+		return err
+	}
+	s := &step{data: data, position: c.partitions[partition].position, page: page{
+		Partition: partition, Kind: kind, Bytes: int64(len(data)), CRC: crc32.Checksum(data, castagnoli), Records: resp.GetCount(),
+		First: slices.Clone(resp.GetFirstKey()), Last: slices.Clone(resp.GetLastKey()),
+	}}
+	select {
+	case c.steps <- s:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,277 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+var errCut = errors.New("cut off")
+
+// fuse makes every call fail after some have passed, like a killed process. The zero value lets all pass.
+type fuse struct {
+	mu    sync.Mutex
+	armed bool
+	left  int
+}
+
+func (f *fuse) arm(calls int) { f.armed, f.left = true, calls }
+
+func (f *fuse) pass() error {
+	if f.left--; f.armed && f.left < 0 {
+		return errCut
+	}
+	return nil
+}
+
+// memory is a Target.
+type memory struct {
+	fuse
+	files map[string][]byte
+}
+
+func newMemory() *memory { return &memory{files: map[string][]byte{}} }
+
+func (m *memory) String() string { return "memory" }
+
+func (m *memory) Put(_ context.Context, name string, data []byte) (err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err = m.pass(); err == nil {
+		m.files[name] = data
+	}
+	return err
+}
+
+func (m *memory) Get(_ context.Context, name string, offset, length int64) ([]byte, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	b, ok := m.files[name]
+	if !ok {
+		return nil, fs.ErrNotExist
+	}
+	return b[min(offset, int64(len(b))):min(offset+length, int64(len(b)))], m.pass()
+}
+
+func (m *memory) List(context.Context) (map[string]int64, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sizes := map[string]int64{}
+	for name, b := range m.files {
+		sizes[name] = int64(len(b))
+	}
+	return sizes, m.pass()
+}
+
+func (m *memory) Delete(_ context.Context, name string) (err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err = m.pass(); err == nil {
+		delete(m.files, name)
+	}
+	return err
+}
+
+// model is a Cluster with pages of three records. Keys are read from any state that a replaced primary might have.
+type model struct {
+	fuse
+	id       string
+	random   *rand.Rand
+	logs     []modelLog
+	millis   int64
+	moments  map[int64]map[string]string // the state at each exact position
+	notes    map[string]*kringv1.RestoreNote
+	between  func() // runs before each call of a backup
+	pages    int    // of keys
+	restored int    // records
+}
+
+type modelLog struct {
+	entries     []modelEntry
+	trim, floor uint64
+}
+
+type modelEntry struct {
+	seq uint64
+	*record
+}
+
+func newModel(id string, partitions int, seed uint64) *model {
+	return &model{
+		id: id, random: rand.New(rand.NewPCG(seed, 1)), logs: make([]modelLog, partitions), millis: 1_700_000_000_000,
+		moments: map[int64]map[string]string{}, notes: map[string]*kringv1.RestoreNote{}, between: func() {},
+	}
+}
+
+func (l *modelLog) last() uint64 {
+	if n := len(l.entries); n > 0 {
+		return max(l.entries[n-1].seq, l.floor+1)
+	}
+	return l.floor + 1
+}
+
+// changes returns the last entry of each key after since, up to until.
+func (l *modelLog) changes(since, until uint64) map[string]modelEntry {
+	last := map[string]modelEntry{}
+	for _, e := range l.entries {
+		if e.seq > since && e.seq <= until {
+			last[string(e.Key)] = e
+		}
+	}
+	return last
+}
+
+func (l *modelLog) state(seq uint64) map[string]modelEntry {
+	state := l.changes(0, seq)
+	maps.DeleteFunc(state, func(_ string, e modelEntry) bool { return e.Kind == kringv1.BackupRecord_KIND_DELETED })
+	return state
+}
+
+func (m *model) logOf(key []byte) *modelLog {
+	return &m.logs[ring.PartitionOf(key, uint32(len(m.logs)))]
+}
+
+func (m *model) write(r *record) {
+	l := m.logOf(r.Key)
+	l.entries = append(l.entries, modelEntry{l.last() + 1, r})
+}
+
+func (m *model) put(key, value string) { m.write(&record{Key: []byte(key), Value: []byte(value)}) }
+
+func (m *model) delete(key string) {
+	m.write(&record{Key: []byte(key), Kind: kringv1.BackupRecord_KIND_DELETED})
+}
+
+func (m *model) churn(writes int) {
+	for range writes {
+		if key := fmt.Sprintf("%c/%d", 'a'+m.random.IntN(3), m.random.IntN(15)); m.random.IntN(4) == 0 {
+			m.delete(key)
+		} else {
+			m.put(key, fmt.Sprint(m.random.Uint32()))
+		}
+	}
+}
+
+func (m *model) values() map[string]string {
+	all := map[string]string{}
+	for _, l := range m.logs {
+		for key, e := range l.state(l.last()) {
+			all[key] = string(e.Value)
+		}
+	}
+	return all
+}
+
+func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositions, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.between()
+	if m.millis += 1000; exact {
+		m.moments[m.millis] = m.values()
+	}
+	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
+	for id, l := range m.logs {
+		at.Partitions = append(at.Partitions, &kringv1.BackupPosition{Partition: uint32(id), Seq: l.last(), SeqFloor: l.floor})
+	}
+	return at, m.pass()
+}
+
+func (m *model) ReadPage(_ context.Context, req *kringv1.ReadPageRequest) (resp *kringv1.ReadPageResponse, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.between()
+	if m.random.IntN(10) == 0 {
+		return &kringv1.ReadPageResponse{Postponed: true}, m.pass()
+	}
+	l := &m.logs[req.Partition]
+	seq := max(req.Until, l.floor+1)
+	seq += m.random.Uint64N(l.last() - seq + 1)
+	found := l.state(seq)
+	if req.Log {
+		seq = min(req.Since+3, req.Until)
+		found = l.changes(req.Since, seq)
+	} else {
+		m.pages++
+	}
+	resp = &kringv1.ReadPageResponse{Position: &kringv1.BackupPosition{Seq: seq, SeqFloor: l.floor}, Trimmed: req.Log && req.Since < l.trim}
+	var page kringv1.BackupRecords
+	for _, key := range slices.Sorted(maps.Keys(found)) {
+		if key < string(req.From) || resp.Trimmed {
+			continue
+		}
+		if resp.More = resp.Count == 3; resp.More {
+			break
+		}
+		e := found[key]
+		if e.seq <= req.Since {
+			e.record = &record{Key: e.Key, Kind: kringv1.BackupRecord_KIND_UNCHANGED}
+		}
+		page.Records = append(page.Records, e.record)
+		resp.Count, resp.FirstKey, resp.LastKey = resp.Count+1, page.Records[0].Key, e.Key
+	}
+	resp.Records, err = page.MarshalVT()
+	return resp, errors.Join(err, m.pass())
+}
+
+func (m *model) Note(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch err := m.pass(); {
+	case err != nil:
+		return nil, err
+	case req.Forget:
+		delete(m.notes, string(req.Restore.ToPrefix))
+	case req.Restore != nil:
+		m.notes[string(req.Restore.ToPrefix)] = req.Restore
+	}
+	return &kringv1.BackupNotes{ClusterId: m.id, Restores: slices.Collect(maps.Values(m.notes))}, nil
+}
+
+func (m *model) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	resp, present := new(kringv1.RestoreKeysResponse), m.values()
+	for i, r := range req.Records {
+		if m.random.IntN(10) == 0 {
+			resp.Postponed = append(resp.Postponed, uint32(i))
+			continue
+		}
+		_, exists := present[string(r.Key)]
+		if m.restored++; exists && (req.DryRun || !req.Overwrite) {
+			resp.Existed++
+		} else if !req.DryRun {
+			m.write(r)
+		}
+	}
+	return resp, m.pass()
+}
+
+func (m *model) RaiseVersions(_ context.Context, req *kringv1.RaiseVersionsRequest) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range req.Partitions {
+		m.logs[p.Partition].floor = max(req.Above, p.Seq) + ring.OverrideGap
+	}
+	return m.pass()
+}
+
+func (m *model) HasKeys(_ context.Context, prefix []byte) (bool, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(below(m.values(), string(prefix))) > 0, m.pass()
+}
+
+func below(all map[string]string, prefix string) map[string]string {
+	all = maps.Clone(all)
+	maps.DeleteFunc(all, func(key, _ string) bool { return !strings.HasPrefix(key, prefix) })
+	return all
+}

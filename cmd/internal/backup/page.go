@@ -1,0 +1,122 @@
+package backup
+
+import (
+	"bytes"
+	"encoding/json"
+	"hash/crc32"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// Kinds of pages. A scan lists every key of its partition, in order. Pages of the log may stand between those of a scan,
+// and apply after the whole scan.
+const (
+	kindFull  = "full"  // begins a scan with all values: earlier pages no longer count
+	kindDelta = "delta" // begins a scan without the values that earlier pages have
+	kindNext  = "next"  // continues the last scan
+	kindLog   = "log"
+)
+
+const maxPageRecords = 1 << 20
+
+type record = kringv1.BackupRecord
+
+// page is an item of a data file's index.
+type page struct {
+	Partition uint32 `json:"partition"`
+	Kind      string `json:"kind"`
+	Bytes     int64  `json:"bytes"`
+	CRC       uint32 `json:"crc32c"`
+	Records   uint32 `json:"records"`
+	First     []byte `json:"first,omitempty"` // key
+	Last      []byte `json:"last,omitempty"`
+
+	file   string
+	offset int64
+}
+
+// mayHave reports whether the page may have keys with a prefix.
+func (p *page) mayHave(prefix []byte) bool {
+	return p.Records > 0 && bytes.Compare(p.Last, prefix) >= 0 && (bytes.Compare(p.First, prefix) < 0 || bytes.HasPrefix(p.First, prefix))
+}
+
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	encoder    = sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20), zstd.WithEncoderConcurrency(4))
+	})
+	decoder = sync.OnceValues(func() (*zstd.Decoder, error) { return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFileBytes)) })
+)
+
+func compress(b []byte) ([]byte, error) {
+	e, err := encoder()
+	if err != nil {
+		return nil, err
+	}
+	return e.EncodeAll(b, nil), nil
+}
+
+func decompress(name string, b []byte) ([]byte, error) {
+	d, err := decoder()
+	if err != nil {
+		return nil, err
+	}
+	if b, err = d.DecodeAll(b, nil); err != nil {
+		return nil, damaged(name, "%v", err)
+	}
+	return b, nil
+}
+
+// decodeIndex checks and decodes the last IndexBytes of a data file.
+func decodeIndex(f file, b []byte, partitions int) ([]page, error) {
+	if checksum(b) != f.IndexSHA256 {
+		return nil, damaged(f.Name, "the checksum of its index is wrong")
+	}
+	b, err := decompress(f.Name, b)
+	if err != nil {
+		return nil, err
+	}
+	var pages []page
+	if err := json.Unmarshal(b, &pages); err != nil {
+		return nil, damaged(f.Name, "%v", err)
+	}
+	offset := int64(0)
+	for i := range pages {
+		p := &pages[i]
+		if p.Bytes < 0 || p.Bytes > f.Bytes-f.IndexBytes-offset || p.Partition >= uint32(partitions) || p.Records > maxPageRecords {
+			return nil, damaged(f.Name, "page %d is out of range", i)
+		}
+		p.file, p.offset, offset = f.Name, offset, offset+p.Bytes
+	}
+	return pages, nil
+}
+
+// decode checks and decodes the bytes of p. The records share one buffer.
+func (p *page) decode(b []byte) ([]record, error) {
+	if crc32.Checksum(b, castagnoli) != p.CRC {
+		return nil, damaged(p.file, "the checksum of the page at byte %d is wrong", p.offset)
+	}
+	b, err := decompress(p.file, b)
+	if err != nil {
+		return nil, err
+	}
+	records := make([]record, p.Records)
+	var last []byte
+	for i := range records {
+		number, kind, tag := protowire.ConsumeTag(b)
+		encoded, n := protowire.ConsumeBytes(b[max(tag, 0):])
+		r := &records[i]
+		if number != 1 || kind != protowire.BytesType || n < 0 || r.UnmarshalVTUnsafe(encoded) != nil || bytes.Compare(r.Key, last) <= 0 {
+			return nil, damaged(p.file, "record %d of the page at byte %d is malformed", i, p.offset)
+		}
+		b, last = b[tag+n:], r.Key
+	}
+	if len(b) > 0 {
+		return nil, damaged(p.file, "the page at byte %d has too many records", p.offset)
+	}
+	return records, nil
+}

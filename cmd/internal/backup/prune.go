@@ -1,0 +1,60 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// prune deletes the backups before the newest keep complete ones, and then the data files that no backup needs. It
+// returns the number of deleted backups. A keep of 0 deletes nothing.
+func (w *writer) prune(ctx context.Context, keep int) (deleted int, err error) {
+	if keep == 0 {
+		return 0, nil
+	}
+	sizes, err := w.target.List(ctx)
+	if err != nil {
+		return 0, err
+	}
+	// The claim has lasted until after the listing, so that has no file of a newer run.
+	if err := w.checkClaim(ctx); err != nil {
+		return 0, err
+	}
+	needed, unknown := make(map[string]bool), false
+	need := func(m *manifest) {
+		for _, f := range m.Files {
+			needed[f.Name] = true
+		}
+	}
+	need(w.m)
+	for _, moment := range slices.Backward(moments(sizes)) {
+		if keep == 0 {
+			if err := w.target.Delete(ctx, manifestName(moment)); err != nil {
+				return deleted, err
+			}
+			deleted++
+			continue
+		}
+		switch m, err := readManifest(ctx, w.target, manifestName(moment)); {
+		case errors.Is(err, ErrDamaged):
+			unknown = true // an operator may have a good copy of the manifest
+		case err != nil:
+			return deleted, err
+		default:
+			if need(m); m.checkSizes(sizes) == nil {
+				keep--
+			}
+		}
+	}
+	for name := range sizes {
+		if dataName.MatchString(name) && !needed[name] && !unknown || strings.HasPrefix(name, target.Partial) {
+			if err := w.target.Delete(ctx, name); err != nil {
+				return deleted, err
+			}
+		}
+	}
+	return deleted, nil
+}

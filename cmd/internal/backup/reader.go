@@ -1,0 +1,123 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/maypok86/otter/v2"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// Small pages of neighbouring partitions lie side by side. They are read in blocks, which saves most requests to S3.
+const (
+	smallPage    = 16 << 10
+	blockBytes   = 128 << 10
+	cachedBlocks = 256
+)
+
+// reader reads the keys with one prefix from one backup. It is safe for concurrent use.
+type reader struct {
+	target target.Target
+	m      *manifest
+	prefix []byte
+	layers [][]layer // of each partition, oldest first
+	blocks *otter.Cache[block, []byte]
+}
+
+// layer is one scan, and the log from its beginning up to the next scan.
+type layer struct{ scan, log []*page }
+
+type block struct {
+	file   string
+	offset int64
+}
+
+// choose returns the newest moment in a listing that is not after at. A zero at means the newest of all.
+func choose(t target.Target, sizes map[string]int64, at time.Time) (time.Time, error) {
+	all := moments(sizes)
+	if len(all) == 0 {
+		return at, fmt.Errorf("%s has no complete backup", t)
+	}
+	for i := len(all) - 1; i >= 0; i-- {
+		if at.IsZero() || !all[i].After(at) {
+			return all[i], nil
+		}
+	}
+	return at, fmt.Errorf("%s has no backup of %s or earlier: the oldest is of %s", t, Stamp(at), Stamp(all[0]))
+}
+
+// newReader reads the indexes of a backup.
+func newReader(ctx context.Context, t target.Target, m *manifest, prefix []byte, parallel int) (*reader, error) {
+	indexes := make([][]page, len(m.Files))
+	err := each(ctx, parallel, len(m.Files), func(ctx context.Context, i int) error {
+		f := m.Files[i]
+		b, err := t.Get(ctx, f.Name, f.Bytes-f.IndexBytes, f.IndexBytes)
+		if err == nil {
+			indexes[i], err = decodeIndex(f, b, len(m.Partitions))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	r := &reader{target: t, m: m, prefix: prefix, layers: make([][]layer, len(m.Partitions))}
+	for _, index := range indexes {
+		for i := range index {
+			if err := r.add(&index[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for id, layers := range r.layers {
+		if len(layers) == 0 || m.Partitions[id].ScanFrom != nil {
+			return nil, damaged(manifestName(m.Moment), "it lacks partition %d", id)
+		}
+	}
+	r.blocks, err = otter.New(&otter.Options[block, []byte]{MaximumSize: cachedBlocks})
+	return r, err
+}
+
+func (r *reader) add(p *page) error {
+	layers := r.layers[p.Partition]
+	switch {
+	case p.Kind == kindFull:
+		layers = make([]layer, 1)
+	case len(layers) == 0, p.Kind != kindDelta && p.Kind != kindNext && p.Kind != kindLog:
+		return damaged(p.file, "a page of kind %.20q is not expected at byte %d", p.Kind, p.offset)
+	case p.Kind == kindDelta:
+		layers = append(layers, layer{})
+	}
+	switch last := &layers[len(layers)-1]; {
+	case !p.mayHave(r.prefix):
+	case p.Kind == kindLog:
+		last.log = append(last.log, p)
+	default:
+		last.scan = append(last.scan, p)
+	}
+	r.layers[p.Partition] = layers
+	return nil
+}
+
+func (r *reader) read(ctx context.Context, p *page) ([]record, error) {
+	if p.Bytes > smallPage {
+		b, err := r.target.Get(ctx, p.file, p.offset, p.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		return p.decode(b)
+	}
+	within := p.offset % blockBytes
+	b, err := r.blocks.Get(ctx, block{p.file, p.offset - within}, otter.LoaderFunc[block, []byte](
+		func(ctx context.Context, b block) ([]byte, error) {
+			return r.target.Get(ctx, b.file, b.offset, blockBytes+smallPage)
+		}))
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(b)) < within+p.Bytes {
+		return nil, damaged(p.file, "it is too short")
+	}
+	return p.decode(b[within : within+p.Bytes])
+}

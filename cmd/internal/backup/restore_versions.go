@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// What a restore does if the cluster could use a version again that clients know from the backup's cluster.
+const (
+	VersionsAuto  = "auto" // raise the versions of an empty cluster, and refuse any other
+	VersionsRaise = "raise"
+	VersionsKeep  = "keep"
+)
+
+const (
+	raisePoll = 100 * time.Millisecond
+	raisePart = 16 // in a cluster with keys, one in so many partitions is raised at a time
+)
+
+// tooLow returns the partitions whose next version the backup's cluster may have used, before or after the backup.
+func tooLow(at *kringv1.BackupPositions, highest uint64) (low []*kringv1.BackupPosition) {
+	for _, p := range at.GetPartitions() {
+		if p.GetSeq() < highest+ring.OverrideGap/2 { // half, so that one raise is enough for later backups too
+			low = append(low, p)
+		}
+	}
+	return low
+}
+
+// mustRaise reports whether the versions must be raised first. In the backup's own cluster, they only rise.
+func (r *restoring) mustRaise(ctx context.Context, m *manifest) (bool, error) {
+	if m.Cluster == r.id || r.Versions == VersionsKeep {
+		return false, nil
+	}
+	at, err := r.cluster.Positions(ctx, false)
+	if err != nil {
+		return false, fmt.Errorf("cannot compare the versions with those of the backup (--versions keep restores without that): %w", err)
+	}
+	if low := len(tooLow(at, m.highestVersion())) > 0; !low || r.Versions == VersionsRaise {
+		return low, nil
+	}
+	occupied, err := r.cluster.HasKeys(ctx, nil)
+	if err == nil && occupied {
+		err = errors.New("the backup is of another cluster, so an old ETag could match a restored key. If no client has such ETags, " +
+			"give --versions keep. Otherwise give --versions raise: it pauses each partition for seconds, and re-replicates its copies")
+	}
+	return true, err
+}
+
+// raise raises the versions of all partitions, and waits until their copies are in sync again.
+func (r *restoring) raise(ctx context.Context, highest uint64) error {
+	occupied, err := r.cluster.HasKeys(ctx, nil)
+	if err != nil {
+		return err
+	}
+	for best, moved := -1, time.Now(); ; {
+		at, err := r.cluster.Positions(ctx, false)
+		if err != nil {
+			return err
+		}
+		low, total, joining := tooLow(at, highest), len(at.GetPartitions()), 0
+		for _, p := range at.GetPartitions() {
+			if p.GetJoiners() {
+				joining++
+			}
+		}
+		done := max(total-len(low)-joining, 0)
+		r.Progress("raising versions", int64(done), int64(total))
+		switch {
+		case done == total:
+			return nil
+		case done > best:
+			best, moved = done, time.Now()
+		case time.Since(moved) > r.Timeout:
+			return fmt.Errorf("copies of %d partitions have not caught up for %s (--timeout allows more): see kring status", joining, r.Timeout)
+		}
+		if joining == 0 {
+			if occupied {
+				low = low[:min(len(low), (total+raisePart-1)/raisePart)]
+			}
+			if err := r.cluster.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: r.id, Above: highest, Partitions: low}); err != nil {
+				return err
+			}
+		}
+		if !backoff.Pause(ctx, raisePoll) {
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,213 @@
+package backup
+
+import (
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/ring"
+)
+
+var quiet = Common{Parallel: 1, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+
+func taking() TakeOptions { return TakeOptions{Common: quiet, fileBytes: 500} }
+
+func take(t *testing.T, c *model, to *memory) *Taken {
+	t.Helper()
+	taken, err := Take(t.Context(), c, to, taking())
+	require.NoError(t, err)
+	return taken
+}
+
+func backedUp(t *testing.T) (*model, *memory) {
+	t.Helper()
+	c, to := newModel("source", 4, 1), newMemory()
+	c.churn(100)
+	take(t, c, to)
+	return c, to
+}
+
+// requireMoments checks that no backup is damaged, and that each has the cluster's state at its moment.
+func requireMoments(t *testing.T, c *model, to *memory) (complete int) {
+	t.Helper()
+	infos, err := Verify(t.Context(), to, quiet)
+	require.NoError(t, err)
+	for _, info := range infos {
+		if require.Empty(t, info.Problem); info.State == Unfinished {
+			continue
+		}
+		complete++
+		for _, prefix := range []string{"", "b/1"} {
+			r, err := newReader(t.Context(), to, info.m, []byte(prefix), 1)
+			require.NoError(t, err)
+			got := map[string]string{}
+			counts, err := r.count(t.Context(), quiet, 0, func(rec *record) error { got[string(rec.Key)] = string(rec.Value); return nil })
+			require.NoError(t, err)
+			require.Equal(t, below(c.moments[info.Moment.UnixMilli()], prefix), got)
+			require.EqualValues(t, len(got), sum(counts))
+		}
+	}
+	return complete
+}
+
+// TestEveryBackupIsOneMoment runs backups while keys change, logs are trimmed, operators drop committed entries, and runs
+// are cut off.
+func TestEveryBackupIsOneMoment(t *testing.T) {
+	for seed := range uint64(100) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			c, to, faults := newModel("source", 3, seed), newMemory(), 0
+			c.churn(60)
+			c.between = func() {
+				c.churn(c.random.IntN(2))
+				if faults == 0 || c.random.IntN(10) > 0 {
+					return
+				}
+				l := &c.logs[c.random.IntN(len(c.logs))]
+				if faults--; c.random.IntN(5) == 0 {
+					l.floor = l.last() + ring.OverrideGap
+					l.entries = l.entries[:len(l.entries)*3/4]
+				}
+				l.trim = l.last()
+			}
+			for run := range 6 {
+				c.churn(10)
+				faults = 4
+				o := taking()
+				o.Keep, o.round = 3, []time.Duration{-1, time.Hour}[seed%2] // -1: one page in each round
+				if run%3 == 1 {
+					to.arm(c.random.IntN(25))
+				}
+				if _, err := Take(t.Context(), c, to, o); err != nil {
+					require.ErrorIs(t, err, errCut)
+				}
+				to.armed = false
+			}
+			require.Equal(t, 3, requireMoments(t, c, to))
+		})
+	}
+}
+
+func TestBackupCutOffAtEveryCall(t *testing.T) {
+	for _, ofTarget := range []bool{true, false} {
+		resumed := false
+		for calls, cut := 0, true; cut; calls++ {
+			c, to := backedUp(t)
+			whole := c.pages
+			f := map[bool]*fuse{true: &to.fuse, false: &c.fuse}[ofTarget]
+			f.arm(calls)
+			o := taking()
+			o.Full, o.Keep = true, 1
+			if _, err := Take(t.Context(), c, to, o); err != nil {
+				require.ErrorIs(t, err, errCut)
+			}
+			cut, f.armed, c.pages = f.left < 0, false, 0
+			require.Positive(t, requireMoments(t, c, to), "after %d calls", calls)
+
+			to.files["notes.txt"], to.files[target.Partial+"1"] = nil, nil
+			taken, err := Take(t.Context(), c, to, o)
+			require.NoError(t, err)
+			require.Equal(t, 1, requireMoments(t, c, to))
+			require.Len(t, to.files, len(taken.m.Files)+3, "only the manifest, the writer and the operator's file stay beside the data")
+			require.Contains(t, to.files, "notes.txt")
+			resumed = resumed || c.pages < whole/2
+		}
+		require.True(t, resumed)
+	}
+}
+
+func TestIncrements(t *testing.T) {
+	c, to := backedUp(t)
+	c.put("new", "1")
+	c.pages = 0
+	require.Equal(t, "incremental", take(t, c, to).Kind)
+	require.Zero(t, c.pages, "the log is enough")
+	for range maxIncrements - 1 {
+		require.Zero(t, take(t, c, to).NewBytes)
+	}
+	full := take(t, c, to)
+	require.Equal(t, "full", full.Kind)
+	delete(to.files, full.m.Files[0].Name)
+	require.Equal(t, "full", take(t, c, to).Kind, "no backup builds on a missing file")
+}
+
+func TestLogThatIsAlwaysTooShort(t *testing.T) {
+	c := newModel("source", 1, 1)
+	c.between = func() { c.churn(1); c.logs[0].trim = c.logs[0].last() }
+	_, err := Take(t.Context(), c, newMemory(), taking())
+	require.ErrorContains(t, err, "nodes drop the log of partition 0")
+}
+
+func TestTargetHasOneClusterAndOneWriter(t *testing.T) {
+	c, to := backedUp(t)
+	before := maps.Clone(to.files)
+	_, err := Take(t.Context(), newModel("new", 4, 1), to, taking())
+	require.ErrorContains(t, err, "give each cluster its own target")
+	require.Equal(t, before, to.files)
+
+	older, newer := taking(), taking()
+	older.Full, older.Keep, newer.Keep, newer.Parallel = true, 1, 1, 4
+	older.Progress = func(_ string, done, total int64) {
+		if done == total {
+			_, err := Take(t.Context(), c, to, newer)
+			require.NoError(t, err)
+		}
+	}
+	_, err = Take(t.Context(), c, to, older)
+	require.ErrorContains(t, err, "has taken over")
+	require.Equal(t, 1, requireMoments(t, c, to))
+}
+
+func TestDamageIsFoundBeforeAnyWrite(t *testing.T) {
+	_, from := backedUp(t)
+	delete(from.files, writerName)
+	for name, good := range maps.Clone(from.files) {
+		broken := [][]byte{nil, good[:len(good)-1]}
+		for at := 0; at < len(good); at += 7 {
+			b := slices.Clone(good)
+			b[at] ^= 1
+			broken = append(broken, b)
+		}
+		for _, from.files[name] = range broken {
+			infos, err := Verify(t.Context(), from, quiet)
+			require.NoError(t, err)
+			require.Contains(t, infos[0].Problem, name)
+			into := newModel("source", 2, 1)
+			_, err = Restore(t.Context(), into, from, restoringAll())
+			require.ErrorIs(t, err, ErrDamaged)
+			require.Empty(t, into.values())
+			require.Empty(t, into.notes)
+		}
+		from.files[name] = good
+	}
+}
+
+// FuzzDecoders gives every input the right checksum, so that it reaches the decoders.
+func FuzzDecoders(f *testing.F) {
+	f.Add([]byte(`{"partitions":[{"seq":1}],"files":[{"name":"data-AAAAAAAAAAAAAAAAAAAAAAAAAA.zst","bytes":9,"index_bytes":2}]}`), uint8(0))
+	f.Add([]byte(`[{"partition":1,"kind":"full","bytes":3,"records":1}]`), uint8(0))
+	f.Add([]byte("\n\x06\n\x01a\x12\x01v\n\x05\n\x01b\x20\x01"), uint8(2))
+	f.Fuzz(func(t *testing.T, b []byte, count uint8) {
+		if m, err := decodeManifest(checkpointName, fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, checksum(b), b)); err == nil {
+			for _, f := range m.Files {
+				require.NotContains(t, f.Name, "/")
+			}
+		}
+		packed, err := compress(b)
+		require.NoError(t, err)
+		if pages, err := decodeIndex(file{Bytes: 100, IndexSHA256: checksum(packed)}, packed, 2); err == nil {
+			for _, p := range pages {
+				require.True(t, p.offset >= 0 && p.offset+p.Bytes <= 100 && p.Partition < 2)
+			}
+		}
+		p := page{CRC: crc32.Checksum(packed, castagnoli), Records: uint32(count)}
+		if _, err := p.decode(packed); err != nil {
+			require.ErrorIs(t, err, ErrDamaged)
+		}
+	})
+}

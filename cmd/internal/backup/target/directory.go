@@ -1,0 +1,110 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// Partial begins the name of a file that is being written. A killed process leaves it behind.
+const Partial = ".kring-partial-"
+
+// directory is a Target in a file system. Only their owner may read the files.
+type directory string
+
+func (d directory) String() string { return string(d) }
+
+func (d directory) Put(_ context.Context, name string, data []byte) error {
+	err := d.put(name, data)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return fmt.Errorf("the target is full: free some space, or lower --keep (%w)", err)
+	}
+	return err
+}
+
+func (d directory) put(name string, data []byte) error {
+	if err := makeDurably(filepath.Clean(string(d))); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(string(d), Partial)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(data); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), filepath.Join(string(d), name))
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return syncDirectory(string(d))
+}
+
+// makeDurably creates a directory and its parents, so that they survive a crash.
+func makeDurably(dir string) error {
+	parent := filepath.Dir(dir)
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
+		return err
+	}
+	if err := makeDurably(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return syncDirectory(parent)
+}
+
+func syncDirectory(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+func (d directory) Get(_ context.Context, name string, offset, length int64) (_ []byte, err error) {
+	f, err := os.Open(filepath.Join(string(d), name))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, max(min(length, info.Size()-offset), 0))
+	_, err = f.ReadAt(b, offset)
+	return b, err
+}
+
+func (d directory) List(context.Context) (map[string]int64, error) {
+	entries, err := os.ReadDir(string(d))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	sizes := make(map[string]int64, len(entries))
+	for _, e := range entries {
+		switch info, err := os.Stat(filepath.Join(string(d), e.Name())); {
+		case errors.Is(err, fs.ErrNotExist): // deleted meanwhile
+		case err != nil:
+			return nil, err
+		case !info.IsDir():
+			sizes[e.Name()] = info.Size()
+		}
+	}
+	return sizes, nil
+}
+
+func (d directory) Delete(_ context.Context, name string) error {
+	if err := os.Remove(filepath.Join(string(d), name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+)
+
+const maxParallel = 16
+
+// targetFlags are the flags of every command that reads or writes backups of the keys.
+type targetFlags struct {
+	location string
+	options  target.Options
+	parallel int
+	format   string
+}
+
+func (f *targetFlags) register(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.location, "backup-target", "", "TARGET, for the environment and the settings file")
+	flags.StringVar(&f.options.Endpoint, "s3-endpoint", "", "URL of the S3 server (default: AWS_ENDPOINT_URL, or Amazon's)")
+	flags.BoolVar(&f.options.Role, "s3-role", false, "ask the cloud for the credentials of this machine or pod")
+	flags.IntVar(&f.parallel, "parallel", 4, fmt.Sprintf("requests at a time, 1 to %d", maxParallel))
+	outputFlag(cmd, &f.format)
+}
+
+// open checks the flags and returns the target. All its errors are usage errors.
+func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target, error) {
+	if len(args) > 0 {
+		f.location = args[0]
+	}
+	switch err := output.Check(f.format, output.Table, output.JSON); {
+	case err != nil:
+		return nil, exit.With(exit.Usage, err)
+	case f.location == "":
+		return nil, exit.Usagef("TARGET is missing: give a directory or s3://BUCKET/PREFIX")
+	case f.parallel < 1 || f.parallel > maxParallel:
+		return nil, exit.Usagef("--parallel %d: give 1 to %d", f.parallel, maxParallel)
+	case timeout <= 0:
+		return nil, exit.Usagef("--timeout %s: must be above 0", timeout)
+	}
+	f.options.Timeout = timeout
+	t, err := target.Open(f.location, f.options)
+	return t, exit.With(exit.Usage, err)
+}
+
+// begin prepares one operation, which shows its progress and reports a signal as an interruption. The caller must call
+// end before it prints the result.
+func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ backup.Common, end func()) {
+	p := &phases{w: w, terminal: isTerminal(w), told: time.Now()}
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() { cancel(errInterrupted) })
+	return ctx, backup.Common{Parallel: f.parallel, Say: p.say, Progress: p.show}, func() {
+		stop()
+		cancel(nil)
+		p.erase()
+	}
+}
+
+// phases shows the progress of work in several phases: as one line that changes on a terminal, otherwise as lines from
+// time to time.
+type phases struct {
+	w        io.Writer
+	terminal bool
+
+	mu    sync.Mutex
+	phase string
+	told  time.Time
+	// The remaining time follows from the speed since marks[0]. The limit for transfers changes that speed.
+	marks [2]phaseMark
+}
+
+type phaseMark struct {
+	at   time.Time
+	done int64
+}
+
+func (p *phases) erase() {
+	if p.terminal {
+		fmt.Fprint(p.w, "\r\x1b[K")
+	}
+}
+
+func (p *phases) say(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.erase()
+	fmt.Fprintln(p.w, text)
+}
+
+func (p *phases) show(phase string, done, total int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := phaseMark{time.Now(), done}
+	if phase != p.phase {
+		p.phase, p.marks = phase, [2]phaseMark{now, now}
+	} else if now.at.Sub(p.marks[1].at) > 10*time.Second && done-p.marks[1].done > total/50 {
+		p.marks = [2]phaseMark{p.marks[1], now}
+	}
+	every, end := tellBarEach, "\n"
+	if p.terminal {
+		every, end = waitEvery, ""
+	}
+	if now.at.Sub(p.told) < every {
+		return
+	}
+	p.told = now.at
+	text := fmt.Sprintf("%s: %d%%", phase, 100*done/max(total, 1))
+	if from := p.marks[0]; done > from.done {
+		text += ", " + output.Span(time.Duration(float64(now.at.Sub(from.at))*float64(total-done)/float64(done-from.done))) + " left"
+	}
+	p.erase()
+	fmt.Fprint(p.w, text+end)
+}

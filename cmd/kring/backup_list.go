@@ -1,0 +1,111 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what a backup has written; NEEDS includes the files that it shares
+with earlier ones. A backup is complete if all its files are there with their sizes. No cluster is needed.`
+
+const backupVerifyHelp = `Read every file of the backups in TARGET and check its checksum. Then read the newest backup as a restore does, and count
+its keys. The exit code is 1 if a backup is damaged, and 3 if none is complete. No cluster is needed.`
+
+func newBackupList() *cobra.Command {
+	return inspectBackups(&cobra.Command{
+		Use: "list TARGET", Aliases: []string{"ls"}, Short: "List backups", Long: backupListHelp, Example: "  kring backup list s3://backups/kring",
+	}, backup.List, false)
+}
+
+func newBackupVerify() *cobra.Command {
+	return inspectBackups(&cobra.Command{
+		Use: "verify TARGET", Short: "Check every byte of the backups", Long: backupVerifyHelp, Example: "  kring backup verify s3://backups/kring",
+	}, backup.Verify, true)
+}
+
+// inspectBackups completes a command that prints the backups of a target. If strict is set, it fails unless they are good.
+func inspectBackups(
+	cmd *cobra.Command, inspect func(context.Context, target.Target, backup.Common) ([]backup.Info, error), strict bool,
+) *cobra.Command {
+	var f targetFlags
+	f.register(cmd)
+	timeout := cmd.Flags().Duration("timeout", waitTimeout, "how long to wait for one file")
+	cmd.Args = arguments(0, 1, "one TARGET")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := f.open(args, *timeout)
+		if err != nil {
+			return err
+		}
+		ctx, stop := service.UntilSignal(cmd.Context())
+		defer stop()
+		ctx, common, end := f.begin(ctx, cmd.ErrOrStderr())
+		infos, err := inspect(ctx, t, common)
+		end()
+		if err == nil {
+			err = printBackups(cmd.OutOrStdout(), f.format, infos)
+		}
+		has := func(state string) bool {
+			return slices.ContainsFunc(infos, func(i backup.Info) bool { return i.State == state })
+		}
+		switch {
+		case err != nil || !strict:
+			return err
+		case has(backup.Damaged):
+			return fmt.Errorf("%s has damaged backups: if the newest is one of them, run 'kring backup --full'", t)
+		case !has(backup.Complete):
+			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
+		}
+		return nil
+	}
+	return cmd
+}
+
+func printBackups(w io.Writer, format string, infos []backup.Info) error {
+	if format == output.JSON {
+		return output.Write(w, map[string]any{"backups": infos})
+	}
+	if len(infos) == 0 {
+		_, err := fmt.Fprintln(w, "no backups")
+		return err
+	}
+	var rows [][]string
+	for _, i := range infos {
+		moment, age, state := "-", "-", cmp.Or(i.Problem, i.State)
+		if !i.Moment.IsZero() {
+			moment, age = backup.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
+		}
+		if i.Keys != nil {
+			state += fmt.Sprintf(", %d keys", *i.Keys)
+		}
+		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
+	}
+	return output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows)
+}
+
+// backupRows returns the rows of kring status about backups and restores.
+func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
+	if b == nil {
+		return nil
+	}
+	if !b.Newest.IsZero() {
+		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
+	}
+	for _, r := range b.Restores {
+		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
+			backup.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
+	}
+	return rows
+}

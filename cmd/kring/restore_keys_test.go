@@ -1,0 +1,32 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+)
+
+func TestParseMoment(t *testing.T) {
+	want := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	for _, text := range []string{"2026-03-01T00:00:00.000Z", "2026-03-01 00:00:00", "2026-03-01T01:00+01:00", "2026-03-01", "2h", "2h ago"} {
+		got, err := parseMoment(text, want.Add(2*time.Hour))
+		require.NoError(t, err, text)
+		require.Equal(t, want, got.UTC(), text)
+	}
+}
+
+func TestBackupUsage(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, line := range []string{
+		"backup", "backup d --keep -1", "backup d --parallel 0", "backup gs://bucket", "backup lst", "backup restore", "restore",
+		"restore d --at 2026", "restore d --at yesterday", "restore d --versions up", "restore --abandon --dry-run",
+	} {
+		require.Equal(t, exit.Usage, run(strings.Fields(line+" --addr 127.0.0.1:1"), nil, io.Discard, io.Discard), line)
+	}
+	require.Equal(t, exit.NotFound, run([]string{"backup", "verify", "d"}, nil, io.Discard, io.Discard))
+}
