@@ -17,7 +17,7 @@ import (
 //
 // A failed write or sync is no exception, although the operating system may then show data that the disk lacks. The
 // next start writes and syncs again everything that no successful sync covers. The store does this with the newest
-// frames of the log (segment.settle), and Pebble with its list of tables. Each table was synced before that list named
+// frames of the log (segment.resync), and Pebble with its list of tables. Each table was synced before that list named
 // it. The file system's journal protects the names of files.
 
 // Damaged reports whether err proves that the directory is damaged. err comes from New, Close or the callback of Start.
