@@ -89,7 +89,7 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 		step.Duration, step.WarmUp = c.Duration, c.WarmUp
 		if len(step.halfOf) > 0 {
 			if step.Rate = r.halfOfPeak(step); step.Rate == 0 {
-				c.say("%-16s %-8s left out: it takes %s's peak rate, which was not measured", s.Name, step.Name, reference)
+				c.say("%-16s %-12s left out: it takes %s's peak rate, which was not measured", s.Name, step.Name, reference)
 				continue
 			}
 		}
@@ -99,7 +99,7 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 		}
 		f := newTurnFigures(round, result)
 		r.add(s, step, f, result)
-		c.say("%-16s %-8s %s", s.Name, step.Name, f.line(f.CPU))
+		c.say("%-16s %-12s %s", s.Name, step.Name, f.line(f.CPU))
 	}
 	return nil
 }

@@ -71,6 +71,8 @@ func newTurnFigures(round int, r *bench.Result) TurnFigures {
 // of returns the value of one figure.
 func (f TurnFigures) of(what Figure) float64 {
 	switch what {
+	case P50:
+		return f.P50
 	case P99:
 		return f.P99
 	case CPU:

@@ -15,6 +15,8 @@ type Step struct {
 	Rate     float64       `json:"rate"` // of an open loop; 0 for a closed loop
 	WarmUp   time.Duration `json:"warm_up_ns"`
 	Duration time.Duration `json:"duration_ns"`
+	// WatchClients is the number of clients that the watchers are spread over; 0: there are no watchers.
+	WatchClients int `json:"watch_clients,omitempty"`
 
 	// halfOf names the steps that determine Rate: half of the highest throughput that the reference reached in them.
 	halfOf []string
@@ -31,6 +33,10 @@ const (
 	GetHalf = "get-half"
 	Page    = "page" // one caller lists 100 keys at a time
 	List    = "list" // one caller lists all keys at a time
+
+	Watch       = "watch"        // 64 writers, and 100 watchers with a client each
+	WatchShared = "watch-shared" // the same, but the watchers share one client
+	WatchDelay  = "watch-delay"  // 50 writes a second, and 100 watchers with a client each
 )
 
 // reference is the system whose peak rates determine the rates of open loops.
@@ -48,6 +54,10 @@ var steps = []Step{
 	{Name: GetHalf, Workload: "get", halfOf: []string{Get64}},
 	{Name: Page, Workload: "page", Workers: 1},
 	{Name: List, Workload: "list", Workers: 1},
+	// These add keys, so they come after the listings.
+	{Name: WatchDelay, Workload: "put", Rate: 50, WatchClients: watchers},
+	{Name: Watch, Workload: "put", Workers: 64, WatchClients: watchers},
+	{Name: WatchShared, Workload: "put", Workers: 64, WatchClients: 1},
 }
 
 // StepNames returns the names of all steps.
@@ -82,7 +92,7 @@ const (
 // systems lists all systems, in the order of the first round. Etcd is first, because its peak rates determine the rates
 // for all systems.
 var systems = []System{
-	{Name: Etcd, Peer: Etcd, Steps: []string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List}},
+	{Name: Etcd, Peer: Etcd, Steps: []string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, WatchDelay, Watch, WatchShared}},
 	{Name: Redis, Peer: Redis, Steps: []string{Put64, Put256, Get64, A64, B64, Page, List}},
 	{Name: RedisDefaults, Peer: Redis, Steps: []string{Put64, Get64, A64, B64}},
 	{Name: NATS, Peer: NATS, Steps: []string{Put64, Put256, Get64}},
@@ -130,6 +140,7 @@ type Figure string
 // The figures.
 const (
 	Throughput Figure = "operations a second"
+	P50        Figure = "p50"
 	P99        Figure = "p99"
 	CPU        Figure = "CPU seconds a million operations"
 )
@@ -188,4 +199,8 @@ var goals = []Goal{
 	{"a page of 100 keys; Redis: SCAN, in no order", Kring, Redis, Page, Throughput, 0, Reading},
 	{"all keys, Go client", Kring, Etcd, List, Throughput, 0, Reading},
 	{"all keys; Redis: SCAN, in no order", Kring, Redis, List, Throughput, 0, Reading},
+	{"events to 100 watchers, a client each", Kring, Etcd, Watch, Throughput, 0, Writing},
+	{"events to 100 watchers, one client", Kring, Etcd, WatchShared, Throughput, 0, Writing},
+	{"delay of the last of 100 watchers", Kring, Etcd, WatchDelay, P50, 0, Writing},
+	{"delay of the last of 100 watchers", Kring, Etcd, WatchDelay, P99, 0, Writing},
 }

@@ -38,6 +38,9 @@ func (r *Compare) tables() []table.Table {
 			if s.Rate > 0 {
 				step += fmt.Sprintf(" (%.0f/s)", s.Rate)
 			}
+			if strings.HasPrefix(s.Name, Watch) {
+				step += ", in events"
+			}
 			figures.Rows = append(figures.Rows, []string{
 				m.Name, step, spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.Throughput }).Text(0),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P50 / 1e3 }).Text(2),

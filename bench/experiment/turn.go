@@ -53,6 +53,8 @@ type Running struct {
 	Processes map[string]bench.ProcessRef
 	// Unverified is true if the system does not return the values that were written.
 	Unverified bool
+	// Connect opens another client for watchers. It is nil if watching is not measured.
+	Connect func(ctx context.Context) (WatchClient, error)
 	// Close stops the servers.
 	Close func() error
 }
@@ -137,6 +139,9 @@ func (r *Running) load(ctx context.Context, s Setup) (*Opened, error) {
 func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Result, error) {
 	d := setup.data()
 	d.WarmUp, d.Duration = s.WarmUp, s.Duration
+	if s.WatchClients > 0 {
+		return r.measureWatching(ctx, d, s)
+	}
 	return d.run(ctx, s.Workload, r.Processes, bench.Config{
 		Target: r.Target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}, Unverified: r.Unverified,
 	})

@@ -30,12 +30,17 @@ Steps: put-64, put-256, get-64 (closed loops of so many callers), a-64, b-64 (YC
 open loops at half of the peak rate that etcd reached in the first round; page and list (one caller lists 100 keys, or all;
 Redis by SCAN, which has no order). --steps chooses some.
 
+Three steps compare watching with etcd. In each, 100 watchers follow one prefix, and a write ends when the last watcher has it.
+So the latency is the delay of that watcher, and the throughput counts events. In watch (64 writers) and watch-delay (50 writes a
+second), each watcher has a client of its own. In watch-shared, all use one client.
+
 The peers' servers and clients are not part of kring: 'make bench-peers' builds etcd, nats-server and ` + peerBinary + ` into
 bin/peers, and says what to install for Redis.`
 
 const compareExamples = `  make bench-peers
   kring bench compare --peers etcd,redis,nats
   kring bench compare --peers etcd --steps put-64 --rounds 5 --json c.json
+  kring bench compare --peers etcd --steps watch,watch-shared,watch-delay
   kring bench compare --markdown bench/results/compare.md`
 
 // peerBinary is the program that measures the peers. It contains their clients.

@@ -58,6 +58,9 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 			err = errors.Join(err, c.Close())
 		}
 	}()
+	if err := raiseLevel(ctx, c.Topology()); err != nil {
+		return nil, err
+	}
 	running = &experiment.Running{Close: c.Close, Info: experiment.Info{
 		Title: "Kring", Version: version, Servers: "3 nodes and 1 coordinator, with a gateway",
 		Guarantee: experiment.Guarantee{
@@ -69,6 +72,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 		running.Target, err = openMeasuredREST(c.Topology())
 	} else {
 		running.Info.Servers, running.Info.Client = "3 nodes and 1 coordinator", "the Go client, one for all callers"
+		running.Connect = func(ctx context.Context) (experiment.WatchClient, error) { return openWatchClient(ctx, c.Topology()) }
 		running.Target, err = withoutGateway(ctx, c)
 	}
 	running.Processes = runningMembers(c)

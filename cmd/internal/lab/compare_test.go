@@ -77,7 +77,8 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 // TestResultsHaveTheMarkers checks that the pages in bench/results have the lines between which the tables go.
 func TestResultsHaveTheMarkers(t *testing.T) {
 	for name, place := range map[string]experiment.Place{
-		"compare.md": experiment.ComparePlace, "standard.md": experiment.StandardPlace, "cost.md": experiment.CostPlace,
+		"compare.md": experiment.ComparePlace, "watch.md": experiment.ComparePlace,
+		"standard.md": experiment.StandardPlace, "cost.md": experiment.CostPlace,
 	} {
 		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", "bench", "results", name), place: place}.check())
 	}

@@ -74,6 +74,13 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 	}
 	return &experiment.Running{
 		Target: &store{client: client, endpoints: endpoints}, Processes: g.Processes(), Close: g.Close,
+		Connect: func(context.Context) (experiment.WatchClient, error) {
+			c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+			if err != nil {
+				return nil, err
+			}
+			return &store{client: c}, nil
+		},
 		Info: experiment.Info{
 			Title: "etcd", Version: version, Servers: "3 members",
 			Client: "clientv3, one for all callers, with all members as endpoints",
@@ -129,6 +136,22 @@ func (t *store) Scan(ctx context.Context, from []byte, limit int) (keys int, err
 		return 0, target.ReadError(err)
 	}
 	return len(r.Kvs), nil
+}
+
+// Watch implements experiment.WatchClient.
+func (t *store) Watch(ctx context.Context, prefix string, ready func(), written func(key, value []byte)) error {
+	for answer := range t.client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
+		if err := answer.Err(); err != nil {
+			return err
+		}
+		if answer.Created {
+			ready()
+		}
+		for _, event := range answer.Events {
+			written(event.Kv.Key, event.Kv.Value)
+		}
+	}
+	return ctx.Err()
 }
 
 // Close implements bench.Target.

@@ -1,0 +1,53 @@
+package lab
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// raiseLevel gives a new cluster the newest level, which watches need.
+func raiseLevel(ctx context.Context, t *local.Topology) error {
+	ctx, cancel := context.WithTimeout(ctx, measuredReady)
+	defer cancel()
+	c, err := rest.NewWith([]string{t.First(local.Gateway).Endpoint()}, rest.Options{})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	_, err = c.RaiseLevel(ctx, 0)
+	return err
+}
+
+type watchClient struct{ *client.Client }
+
+func openWatchClient(ctx context.Context, t *local.Topology) (experiment.WatchClient, error) {
+	ctx, cancel := context.WithTimeout(ctx, measuredTimeout)
+	defer cancel()
+	c, err := client.Open(ctx, client.Config{Seeds: client.StaticSeeds(t.First(local.Coordinator).Listen), Timeout: measuredTimeout})
+	if err != nil {
+		return nil, err
+	}
+	return watchClient{c}, nil
+}
+
+// Watch implements experiment.WatchClient.
+func (c watchClient) Watch(ctx context.Context, prefix string, ready func(), written func(key, value []byte)) error {
+	for change, err := range c.Client.Watch(ctx, client.Range{Prefix: []byte(prefix), Values: true}, client.WatchOptions{}) {
+		switch {
+		case err != nil:
+			return err
+		case change.Kind == client.ChangeSynced:
+			ready()
+		case change.Kind == client.ChangePut:
+			written(change.Key, change.Value)
+		case change.Kind == client.ChangeReset:
+			return errors.New("the watch has fallen behind the history")
+		}
+	}
+	return ctx.Err()
+}
