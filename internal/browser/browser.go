@@ -51,6 +51,8 @@ func Open(t testing.TB) *Page {
 	} {
 		flags = append(flags, chromedp.Flag(flag, true))
 	}
+	// Despite these flags, Chromium looks up the hosts of its vendor.
+	flags = append(flags, chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.*"))
 	ctx, end := chromedp.NewExecAllocator(context.Background(), flags...) // new profile; no sandbox as root
 	t.Cleanup(end)
 	p := &Page{t: t, faults: &faults{}}
