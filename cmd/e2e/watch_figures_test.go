@@ -66,6 +66,10 @@ func openWatchers(t *testing.T, f *fixture, n int, query func(i int) string) []r
 		t.Cleanup(func() { c.Close() })
 		all[i] = rawWatcher{Conn: c, lines: bufio.NewReaderSize(c, 8<<10)}
 		fmt.Fprintf(c, "GET /v1/watch?%s HTTP/1.1\r\nHost: localhost\r\nAccept: application/x-ndjson\r\n\r\n", query(i))
+		_, err = all[i].lines.Peek(1)
+		return err
+	}))
+	require.NoError(t, each(t, n, func(_ context.Context, i int) error {
 		for change := (api.Change{}); change.Event != api.ChangeSynced; all[i].position = change.Position {
 			line, err := all[i].lines.ReadSlice('\n')
 			if err != nil {

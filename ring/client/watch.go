@@ -177,8 +177,8 @@ func (w *watchRun) scopeNow() scope {
 // follow sends the changes after w.at, until the watch leaves the hub.
 func (w *watchRun) follow(ctx context.Context) error {
 	feeds := w.client.feeds
-	if err := w.retry(ctx, func(ctx context.Context) error { return feeds.enter(ctx, w.watch) }); err != nil {
-		return err
+	if !feeds.enter(w.watch) {
+		return errReset
 	}
 	defer feeds.close(w.watch)
 	for {
@@ -271,14 +271,25 @@ func (w *watchRun) readState(ctx context.Context, s *scan, page *statePage) (bat
 	return batch, nil
 }
 
-// now returns a position that includes every write that was acknowledged before the call.
+// now returns a position that includes every write that was acknowledged before the call. Watches of all partitions
+// that wait for their turn share the result of any scan that began after their call.
 func (w *watchRun) now(ctx context.Context) (at Position, err error) {
+	feeds, wide := w.client.feeds, w.scope.count > 1
+	called := feeds.asked.Load()
 	err = w.scan(ctx, func(ctx context.Context, s *scan) error {
-		now := w.scopeNow()
+		if p := feeds.present.Load(); wide && p != nil && p.asked > called {
+			at = p.at
+			return nil
+		}
+		now, asked := w.scopeNow(), feeds.asked.Add(1)
 		s.applied = make([]uint64, now.count)
-		err := s.fill(ctx)
-		at = now.encode(s.applied)
-		return err
+		if err := s.fill(ctx); err != nil {
+			return err
+		}
+		if at = now.encode(s.applied); wide {
+			feeds.present.Store(&present{asked, at})
+		}
+		return nil
 	})
 	return at, err
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -14,9 +15,9 @@ import (
 )
 
 const (
-	maxLags       = 128 << 10       // of wide watches, about 8 MB; further watches wait to enter
-	maxWatchScans = 4               // of all partitions, at a time
-	feedSilence   = 3 * time.Second // a node sends something every second
+	admitEvery    = 20 * time.Millisecond // at most, so that watches that begin together form a group
+	maxWatchScans = 4                     // of all partitions, at a time
+	feedSilence   = 3 * time.Second       // a node sends something every second
 	// After it has woken some watches, the client rests this long for each. Their next changes then share a batch. Without
 	// the rest, a gateway with many watchers of one key would spend all its time on writes of single changes.
 	wakeRest = 20 * time.Microsecond
@@ -24,18 +25,27 @@ const (
 
 // feeds runs a hub: it has the lock, the streams and the clock.
 type feeds struct {
-	client      *Client
-	lags, scans *semaphore.Weighted
-	work        chan struct{} // capacity 1: watches are due, or the hub has new feeds
+	client  *Client
+	scans   *semaphore.Weighted
+	asked   atomic.Uint64 // scans for the position of all partitions that have begun
+	present atomic.Pointer[present]
+	work    chan struct{} // capacity 1: watches are due, or the hub has new feeds
 
 	mu      sync.Mutex
 	hub     *hub // nil until the first watch
+	admits  bool // run will admit waiting groups without a signal
 	running map[*feed]context.CancelFunc
+}
+
+// present is the result of a scan for the position of all partitions.
+type present struct {
+	asked uint64
+	at    Position
 }
 
 func newFeeds(c *Client) *feeds {
 	return &feeds{
-		client: c, lags: semaphore.NewWeighted(maxLags), scans: semaphore.NewWeighted(maxWatchScans),
+		client: c, scans: semaphore.NewWeighted(maxWatchScans),
 		work: make(chan struct{}, 1), running: map[*feed]context.CancelFunc{},
 	}
 }
@@ -49,30 +59,18 @@ func (fs *feeds) do(step func(h *hub)) {
 	}
 	h := fs.hub
 	step(h)
-	if h.freed > 0 {
-		fs.lags.Release(h.freed)
-		h.freed = 0
-	}
-	if len(h.due) > 0 || len(h.feeds) != len(fs.running) {
+	if len(h.due) > 0 || len(h.waiting) > 0 && !fs.admits || len(h.feeds) != len(fs.running) {
 		signal(fs.work)
 	}
 }
 
-// enter adds a watch to the hub, once there is room for its lags.
-func (fs *feeds) enter(ctx context.Context, w *watch) (err error) {
-	lags := int64(0)
-	if w.scope.count > 1 {
-		lags = int64(w.scope.count)
-		if err := fs.lags.Acquire(ctx, lags); err != nil {
-			return contextError(ctx)
-		}
-	}
+// enter adds a watch to the hub; see hub.enter.
+func (fs *feeds) enter(w *watch) (ok bool) {
 	fs.do(func(h *hub) {
-		if h.route(fs.client.watcher.Table()); !h.enter(w) {
-			h.freed, err = h.freed+lags, errReset
-		}
+		h.route(fs.client.watcher.Table())
+		ok = h.enter(w)
 	})
-	return err
+	return ok
 }
 
 // take returns the queue of a watch, and why it has left the hub, if it has. If end is not nil, the watch leaves.
@@ -113,10 +111,17 @@ func (fs *feeds) run(ctx context.Context) {
 	defer streams.Wait()
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
+	admitted := time.NewTimer(0)
+	defer admitted.Stop()
 	for {
 		changed, woken := fs.client.watcher.Changed(), 0
 		fs.do(func(h *hub) {
 			h.route(fs.client.watcher.Table())
+			if len(h.waiting) > 0 && !fs.admits {
+				h.admit()
+				fs.admits = true
+				admitted.Reset(admitEvery)
+			}
 			fs.reconcile(ctx, &streams)
 			woken = h.wake()
 		})
@@ -126,6 +131,8 @@ func (fs *feeds) run(ctx context.Context) {
 		select {
 		case <-fs.work:
 		case <-changed:
+		case <-admitted.C:
+			fs.do(func(*hub) { fs.admits = false })
 		case <-ticker.C:
 			fs.do((*hub).tick)
 		case <-ctx.Done():

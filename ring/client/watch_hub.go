@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/internal/keyfilter"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -16,19 +14,20 @@ import (
 //
 // The hub follows each watched partition at its primary, and knows up to which entry it has seen it. A watch is in step
 // in a partition if it has exactly the changes up to there. It then needs no number of its own, which keeps idle watches
-// small. A watch that enters has a lag in each partition: its own number. The hub reads the entries after it through the
-// same feed, and each read serves all watches whose numbers it passes. A feed is ordered, so the hub sees exactly when a
-// watch is in step.
+// small. Watches that enter at one position form a group, which has a lag in each partition: its own number. The hub
+// reads the entries after it through the same feed, and each read serves all groups whose numbers it passes. So the
+// watchers of a restarted gateway catch up together. A feed is ordered, so the hub sees exactly when a group is in step.
 //
 // If a watch falls behind, it leaves the hub with its position, and enters again when its caller has taken its queue.
 type hub struct {
 	table   *ring.Table
 	history uint64
-	// number rises whenever a watch enters or a partition changes its feed. Requests carry it, and responses repeat it. So
+	// number rises whenever a group begins or a partition changes its feed. Requests carry it, and responses repeat it. So
 	// the hub recognizes runs that a node read before it knew of that.
 	number     uint64
 	partitions []watched
-	position   Position // of all partitions; empty: not encoded since they changed
+	moves      uint64  // rises whenever a position may have changed
+	position   encoded // of all partitions
 	lagging    set[ring.PartitionID]
 	feeds      map[ring.NodeID]*feed
 
@@ -36,8 +35,12 @@ type hub struct {
 	wide    int // watches of all partitions
 	filters keyfilter.Index[set[*watch]]
 	queues
-	freed  int64 // lags of wide watches that have ended; the caller resets it
 	resets uint64
+
+	// Of the groups that watch all partitions.
+	waiting   []*group          // for admit, the oldest first
+	gathering map[origin]*group // the same groups
+	lags      int
 }
 
 type set[T comparable] map[T]struct{}
@@ -51,17 +54,39 @@ type watched struct {
 	feed   *feed  // that follows it; nil: it has no watch
 	since  uint64 // hub.number when it got this feed
 	seq    uint64
-	lags   map[*watch]lag
+	lags   map[*group]lag
 	// The nodes in lacking, the primary first, do not have the entries after missing. The hub asks the next replica.
 	lacking []ring.NodeID
 	missing uint64
 }
 
-// lag is where a watch is in a partition in which it is not in step.
+// encoded is a position that many watches share. It holds until hub.moves rises.
+type encoded struct {
+	at    Position
+	moves uint64
+}
+
+// origin is where watches enter; see watch.
+type origin struct{ at, until Position }
+
+// group is the watches that catch up from one origin.
+type group struct {
+	origin
+	scope    scope
+	members  set[*watch]
+	entered  uint64 // hub.number when it began; 0: it waits
+	lags     int
+	position encoded
+}
+
+// waits reports whether g has not begun. g may be nil.
+func (g *group) waits() bool { return g != nil && g.entered == 0 }
+
+// lag is where a group is in a partition in which it is not in step.
 type lag struct {
 	seq   uint64
 	until uint64 // the present state is complete from here on
-	waits bool   // a read has brought nothing: the next one follows after a tick
+	rests bool   // a read has brought nothing: the next one follows after a tick
 }
 
 // feed is what the hub knows of its stream to one node.
@@ -89,11 +114,10 @@ type watch struct {
 	at      Position // where it enters, and where it has left
 	until   Position // where the present state is complete; empty: it is
 	synced  bool     // ChangeSynced was queued
-	entered uint64   // hub.number
-	lags    int
-	left    error // why it is no longer in the hub
-	quiet   int   // ticks since its last position
-	changed bool  // since its last position
+	group   *group   // nil: it is in step everywhere
+	left    error    // why it is no longer in the hub
+	quiet   int      // ticks since its last position
+	changed bool     // since its last position
 	changeQueue
 	ready chan struct{} // capacity 1: the queue has changes, or the watch has left
 }
@@ -107,7 +131,7 @@ func (w *watch) selects(key []byte) bool {
 func newHub(t *ring.Table) *hub {
 	h := &hub{
 		partitions: make([]watched, len(t.Partitions)), lagging: set[ring.PartitionID]{}, feeds: map[ring.NodeID]*feed{},
-		watches: set[*watch]{},
+		watches: set[*watch]{}, gathering: map[origin]*group{},
 	}
 	h.route(t)
 	return h
@@ -137,7 +161,7 @@ func (h *hub) assign(id ring.PartitionID) {
 	if h.wide+p.narrow > 0 {
 		next = h.feedTo(h.table.Partitions[id].Primary.Node)
 	} else {
-		p.seq, h.position = unknownSeq, ""
+		p.seq = unknownSeq
 	}
 	if next != p.feed {
 		p.feed.count(id, -1)
@@ -177,16 +201,22 @@ func signal(ch chan<- struct{}) {
 	}
 }
 
-// enter adds a watch at its position. It returns false if that is no position in this cluster's history.
+// enter adds a watch at its position. It returns false if that is no position in this cluster's history. A watch of all
+// partitions waits for admit.
 func (h *hub) enter(w *watch) bool {
 	w.scope.history = h.history
-	at, until := w.scope.decode(w.at), w.scope.decode(w.until)
-	if at == nil {
-		return false
+	from := origin{w.at, w.until}
+	g := h.gathering[from]
+	if g == nil || g.scope != w.scope {
+		if w.scope.decode(w.at) == nil {
+			return false
+		}
+		if g = (&group{origin: from, scope: w.scope, members: set[*watch]{}}); w.scope.count > 1 {
+			h.gathering[from], h.waiting = g, append(h.waiting, g)
+		}
 	}
-	h.number++
-	w.entered, w.lags, w.left, w.at = h.number, len(at), nil, ""
-	h.watches[w] = struct{}{}
+	w.group, w.left, w.at = g, nil, ""
+	g.members[w], h.watches[w] = struct{}{}, struct{}{}
 	same, known := h.filters.Get(w.filter)
 	if !known {
 		same = set[*watch]{}
@@ -194,19 +224,48 @@ func (h *hub) enter(w *watch) bool {
 		h.noteFilter(w.filter)
 	}
 	same[w] = struct{}{}
-	for i, seq := range at {
-		id, l := w.scope.first+ring.PartitionID(i), lag{seq: seq}
+	if h.count(w, 1); w.scope.count == 1 {
+		h.begin(g)
+	}
+	return true
+}
+
+// maxLags bounds the lags of groups that watch all partitions, to about 4 MB.
+const maxLags = 64 << 10
+
+// admit lets waiting groups catch up, as far as there is room for their lags.
+func (h *hub) admit() {
+	for len(h.waiting) > 0 && h.lags < maxLags {
+		g := h.waiting[0]
+		h.endWait(g)
+		h.lags += g.scope.count
+		h.begin(g)
+	}
+}
+
+func (h *hub) endWait(g *group) {
+	i := slices.Index(h.waiting, g)
+	h.waiting = slices.Delete(h.waiting, i, i+1)
+	delete(h.gathering, g.origin)
+}
+
+// begin gives a group its lags.
+func (h *hub) begin(g *group) {
+	h.number++
+	g.entered, g.lags = h.number, g.scope.count
+	until := g.scope.decode(g.until)
+	for i, seq := range g.scope.decode(g.at) {
+		id, l := g.scope.first+ring.PartitionID(i), lag{seq: seq}
 		if until != nil {
 			l.until = until[i]
 		}
 		p := &h.partitions[id]
 		if p.lags == nil {
-			p.lags, h.lagging[id] = map[*watch]lag{}, struct{}{}
+			p.lags, h.lagging[id] = map[*group]lag{}, struct{}{}
 		}
-		p.lags[w] = l
+		p.lags[g] = l
 	}
-	h.count(w, 1)
-	return true
+	h.wakeFeeds()
 }
 
 // leave removes a watch, unless it has left. Its queue stays, and w.at is the position after it.
@@ -215,8 +274,14 @@ func (h *hub) leave(w *watch, why error) {
 		return
 	}
 	w.at, w.left = h.positionOf(w), why
-	for i := 0; w.lags > 0; i++ {
-		h.endLag(w, w.scope.first+ring.PartitionID(i))
+	if g := w.group; g != nil {
+		if delete(g.members, w); len(g.members) == 0 && g.waits() {
+			h.endWait(g)
+		}
+		for i := 0; len(g.members) == 0 && g.lags > 0; i++ {
+			h.endLag(g, g.scope.first+ring.PartitionID(i))
+		}
+		w.group = nil
 	}
 	delete(h.watches, w)
 	same, _ := h.filters.Get(w.filter)
@@ -225,6 +290,7 @@ func (h *hub) leave(w *watch, why error) {
 		h.noteFilter(w.filter)
 	}
 	h.count(w, -1)
+	h.wakeFeeds()
 	h.notify(w)
 }
 
@@ -244,7 +310,6 @@ func (h *hub) count(w *watch, n int) {
 			h.assign(ring.PartitionID(id))
 		}
 	}
-	h.wakeFeeds()
 }
 
 func (h *hub) noteFilter(filter keyfilter.Filter) {
@@ -255,40 +320,54 @@ func (h *hub) noteFilter(filter keyfilter.Filter) {
 	}
 }
 
-// endLag removes the lag of w in a partition, if it has one.
-func (h *hub) endLag(w *watch, id ring.PartitionID) {
+// endLag removes the lag of g in a partition, if it has one. After the last one, the members are in step.
+func (h *hub) endLag(g *group, id ring.PartitionID) {
 	p := &h.partitions[id]
-	if _, ok := p.lags[w]; !ok {
+	if _, ok := p.lags[g]; !ok {
 		return
 	}
-	if delete(p.lags, w); len(p.lags) == 0 {
+	if delete(p.lags, g); len(p.lags) == 0 {
 		p.lags, p.lacking = nil, nil
 		delete(h.lagging, id)
 	}
-	if w.lags--; w.scope.count > 1 {
-		h.freed++
+	if g.scope.count > 1 {
+		h.lags--
+	}
+	if g.lags--; g.lags > 0 {
+		return
+	}
+	for w := range g.members {
+		if w.group = nil; !w.synced {
+			w.synced, w.until = true, ""
+			h.pushPosition(w, ChangeSynced)
+		}
 	}
 }
 
 // positionOf returns the position after the queue of a watch in the hub.
 func (h *hub) positionOf(w *watch) Position {
-	shared := w.lags == 0 && w.scope.count > 1
-	if shared && h.position != "" {
-		return h.position
+	shared := &h.position
+	switch {
+	case w.group.waits():
+		return w.group.at
+	case w.group != nil:
+		shared = &w.group.position
+	case w.scope.count == 1:
+		shared = &encoded{}
+	}
+	if shared.at != "" && shared.moves == h.moves {
+		return shared.at
 	}
 	seqs := make([]uint64, w.scope.count)
 	for i := range seqs {
 		p := &h.partitions[int(w.scope.first)+i]
 		seqs[i] = p.seq
-		if l, ok := p.lags[w]; ok {
+		if l, ok := p.lags[w.group]; ok {
 			seqs[i] = l.seq
 		}
 	}
-	at := w.scope.encode(seqs)
-	if shared {
-		h.position = at
-	}
-	return at
+	*shared = encoded{w.scope.encode(seqs), h.moves}
+	return shared.at
 }
 
 // pushPosition queues an event with the position of a watch in the hub.
@@ -317,8 +396,8 @@ func (h *hub) tick() {
 	h.evict()
 	for id := range h.lagging {
 		p := &h.partitions[id]
-		for w, l := range p.lags {
-			p.lags[w] = lag{seq: l.seq, until: l.until}
+		for g, l := range p.lags {
+			p.lags[g] = lag{seq: l.seq, until: l.until}
 		}
 		h.feedTo(h.source(id)).idle = 0
 	}
@@ -336,221 +415,5 @@ func (h *hub) tick() {
 func (h *hub) evict() {
 	for _, w := range h.takeFull() {
 		h.leave(w, errBehind)
-	}
-}
-
-// opened begins a new stream of f. The node knows nothing of earlier ones.
-func (h *hub) opened(f *feed) {
-	f.open, f.reading, f.number, f.filters, f.partitions = true, false, 0, set[keyfilter.Filter]{}, set[ring.PartitionID]{}
-	for filter := range h.filters.All() {
-		f.filters[filter] = struct{}{}
-	}
-	for id := range h.partitions {
-		if h.partitions[id].feed == f {
-			f.partitions[ring.PartitionID(id)] = struct{}{}
-		}
-	}
-	signal(f.due)
-}
-
-func (f *feed) closed() { f.open, f.heard, f.filters, f.partitions = false, false, nil, nil }
-
-// filtersAtOnce keeps a request below the limit of a message, also with the longest keys.
-const filtersAtOnce = 1024
-
-// request returns the next request of an open feed; nil: there is none.
-func (h *hub) request(f *feed) *kringv1.FeedRequest {
-	req := &kringv1.FeedRequest{Number: f.number}
-	for filter := range f.filters {
-		if len(req.Add)+len(req.Remove) == filtersAtOnce {
-			return req // with the old number: the node does not know all filters yet
-		}
-		delete(f.filters, filter)
-		m := &kringv1.FeedFilter{Key: []byte(filter.Key), Prefix: filter.Prefix, Values: filter.Values}
-		if _, ok := h.filters.Get(filter); ok {
-			req.Add = append(req.Add, m)
-		} else {
-			req.Remove = append(req.Remove, m)
-		}
-	}
-	for id := range f.partitions {
-		if p := &h.partitions[id]; p.feed == f {
-			req.Follow = append(req.Follow, &kringv1.FeedPosition{Partition: uint32(id), Seq: p.seq})
-		} else {
-			req.Unfollow = append(req.Unfollow, uint32(id))
-		}
-	}
-	clear(f.partitions)
-	if !f.reading {
-		req.Read = h.reads(f)
-		f.reading = len(req.Read) > 0
-	}
-	if len(req.Add)+len(req.Remove)+len(req.Follow)+len(req.Unfollow)+len(req.Read) == 0 {
-		return nil
-	}
-	f.number, req.Number = h.number, h.number
-	return req
-}
-
-// reads chooses a lag of each partition that f must read. Every second read takes the oldest of several, so that one
-// pass through the log collects many watches. The others take any, so that old watches do not hold up new ones.
-func (h *hub) reads(f *feed) (reads []*kringv1.FeedPosition) {
-	among := 1 + f.reads%2*15
-	for id := range h.lagging {
-		p := &h.partitions[id]
-		if h.source(id) != f.node {
-			continue
-		}
-		seq, found := uint64(unknownSeq), 0
-		if len(p.lacking) > 0 {
-			seq, found = p.missing, among
-		}
-		for _, l := range p.lags {
-			if found == among {
-				break
-			} else if !l.waits {
-				seq, found = min(seq, l.seq), found+1
-			}
-		}
-		if found > 0 {
-			reads = append(reads, &kringv1.FeedPosition{Partition: uint32(id), Seq: seq})
-		}
-	}
-	return reads
-}
-
-// source returns the node from which to read the lags of a partition; empty: all in-sync replicas lack an entry.
-func (h *hub) source(id ring.PartitionID) ring.NodeID {
-	config, lacking := &h.table.Partitions[id], h.partitions[id].lacking
-	if len(lacking) == 0 {
-		return config.Primary.Node
-	}
-	for _, r := range config.InSync {
-		if m := h.table.Member(r.Node); m != nil && m.State != ring.MemberDown && !slices.Contains(lacking, r.Node) {
-			return r.Node
-		}
-	}
-	return ""
-}
-
-// receive passes a node's response on to the watches.
-func (h *hub) receive(f *feed, resp *kringv1.FeedResponse) {
-	f.heard = true
-	for _, r := range resp.GetRefused() {
-		m := r.GetFilter()
-		same, _ := h.filters.Get(keyfilter.Filter{Key: string(m.GetKey()), Prefix: m.GetPrefix(), Values: m.GetValues()})
-		for w := range same {
-			h.leave(w, kverr.New(r.GetError().GetCode(), r.GetError().GetMessage()))
-		}
-	}
-	for _, run := range resp.GetRuns() {
-		if id := ring.PartitionID(run.GetPartition()); int(id) < len(h.partitions) {
-			h.receiveRun(f, resp, id, run)
-		}
-	}
-	h.evict()
-	if resp.GetRead() {
-		f.reading, f.reads = false, f.reads+1
-		h.wakeFeeds()
-	}
-}
-
-func (h *hub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.PartitionID, run *kringv1.FeedRun) {
-	p := &h.partitions[id]
-	follows := func() bool { return p.feed == f && resp.GetNumber() >= p.since }
-	switch {
-	case run.GetMissing():
-		h.lacks(f.node, id, run.GetAfter())
-		return
-	case resp.GetRead():
-		p.lacking = nil
-	case follows() && run.GetAfter() != p.seq && p.seq != unknownSeq: // the primary has skipped entries that it lacks
-		for w := range h.watches {
-			if _, lags := p.lags[w]; !lags && w.covers(id) {
-				h.leave(w, errBehind)
-			}
-		}
-	}
-	live := !resp.GetRead() && follows()
-	continues := func(w *watch, l lag) bool { return w.entered <= resp.GetNumber() && run.GetAfter() <= l.seq }
-	for _, m := range run.GetChanges() {
-		h.deliver(m, func(w *watch) bool {
-			if l, lags := p.lags[w]; lags {
-				return continues(w, l) && l.seq < m.GetItem().GetVersion()
-			}
-			return live
-		})
-	}
-	if live {
-		p.seq, h.position = run.GetThrough(), ""
-	}
-	for w, l := range p.lags {
-		if !continues(w, l) {
-			continue
-		}
-		l.waits = l.seq >= run.GetThrough() && (l.waits || resp.GetRead() && l.seq == run.GetAfter())
-		l.seq = max(l.seq, run.GetThrough())
-		if p.lags[w] = l; l.seq != p.seq || l.seq == unknownSeq || l.seq < l.until || !follows() {
-			continue
-		}
-		if h.endLag(w, id); w.lags == 0 && !w.synced {
-			w.synced, w.until = true, ""
-			h.pushPosition(w, ChangeSynced)
-		}
-	}
-}
-
-// deliver queues a change for the watches that select it and need it.
-func (h *hub) deliver(m *kringv1.FeedChange, needs func(*watch) bool) {
-	key := m.GetItem().GetKey()
-	var plain, whole *queued
-	h.filters.Match(key, func(same set[*watch]) {
-		for w := range same {
-			if !w.selects(key) || !needs(w) {
-				continue
-			}
-			change := &plain
-			if w.filter.Values {
-				change = &whole
-			}
-			if *change == nil {
-				*change = newQueued(changeOf(m, w.filter.Values))
-			}
-			w.changed = true
-			h.push(w, *change)
-		}
-	})
-}
-
-func changeOf(m *kringv1.FeedChange, values bool) Change {
-	c := Change{Kind: ChangePut, Item: itemOf(m.GetItem()), Expired: m.GetExpired()}
-	switch {
-	case m.GetDeleted():
-		c.Kind, c.Value = ChangeDelete, nil
-	case !values: // another watch may have asked for them
-		c.Value, c.Attributes = nil, Attributes{Expires: c.Attributes.Expires}
-	case c.Value == nil:
-		c.Value = []byte{}
-	}
-	return c
-}
-
-// lacks notes that a node does not have the entries after seq. If no replica has them, the watches there begin again.
-func (h *hub) lacks(node ring.NodeID, id ring.PartitionID, seq uint64) {
-	p := &h.partitions[id]
-	if p.lags == nil || node != h.source(id) || len(p.lacking) > 0 && seq != p.missing {
-		return // an answer from before a change of the partition map
-	}
-	p.lacking, p.missing = append(p.lacking, node), seq
-	if next := h.source(id); next != "" {
-		h.feedTo(next)
-		return
-	}
-	p.lacking = nil
-	for w, l := range p.lags {
-		if l.seq == seq {
-			h.resets++
-			h.leave(w, errReset)
-		}
 	}
 }

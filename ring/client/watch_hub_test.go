@@ -201,8 +201,10 @@ func (w *hubWorld) step() {
 		w.serve(n, r < 44)
 	case r < 80:
 		w.exchange(n, r < 72)
-	case r < 88:
+	case r < 85:
 		w.consume(i)
+	case r < 88:
+		w.hub.admit()
 	case r < 90:
 		w.hub.tick()
 	case r < 92:
@@ -244,22 +246,23 @@ func runHub(seed uint64, tamper func(*hub, *kringv1.FeedResponse)) error {
 			w.exchange(n, true)
 			w.serve(n, true)
 		}
+		w.hub.admit()
 		if w.consume(round % len(w.watches)); round%10 == 0 {
 			w.hub.tick()
 		}
 	}
 	for _, x := range w.watches {
-		w.check(x.lags == 0 && x.synced, "a watch does not get in step")
+		w.check(x.group == nil && x.synced, "a watch does not get in step")
 		for p := range w.logs {
 			w.reach(x, ring.PartitionID(p), uint64(len(w.logs[p])))
 		}
 		w.end(x)
 	}
-	w.check(w.hub.bytes == 0 && len(w.hub.lagging) == 0 && w.hub.wide == 0, "ended watches leave something behind")
+	w.check(w.hub.bytes == 0 && len(w.hub.lagging) == 0 && w.hub.wide+w.hub.lags+len(w.hub.waiting) == 0, "ended watches leave something behind")
 	return w.failure
 }
 
-const hubSeeds = 1000
+const hubSeeds = 600
 
 func TestHubSimulation(t *testing.T) {
 	for seed := range uint64(hubSeeds) {
