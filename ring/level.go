@@ -26,6 +26,3 @@ const BackupLevel = 4
 
 // TouchLevel is the cluster level from which nodes change the TTL of a key, and give new counters a TTL.
 const TouchLevel = 4
-
-// DiagnosisLevel is the cluster level from which gateways ask other members for their logs and profiles.
-const DiagnosisLevel = 4

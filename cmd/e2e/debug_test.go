@@ -50,8 +50,7 @@ func TestDebugWithANodeDown(t *testing.T) {
 	skipIfShort(t)
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Replicas: 3, MinInSync: 2})
 	d := &devRun{env: append(os.Environ(), "KRING_ADDR="+f.bases[0])}
-	f.until(t, "the gateway knows the newest level", func(context.Context) bool {
-		d.kring(t, nil, "level", "raise")
+	f.until(t, "the gateway knows all members", func(context.Context) bool {
 		return d.debug(t)["missing.txt"] == ""
 	})
 	require.NoError(t, f.Kill("n3"))

@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"archive/zip"
 	"bytes"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,12 +12,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/ring"
 )
 
-// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a cluster of an older level.
+// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a node of an older build.
 func TestCollectKeepsWhatItGets(t *testing.T) {
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
@@ -29,18 +32,27 @@ func TestCollectKeepsWhatItGets(t *testing.T) {
 	_, err = Collect(t.Context(), &b, config)
 	require.ErrorContains(t, err, "older release")
 
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	older, served := grpc.NewServer(), make(chan error)
+	go func() { served <- older.Serve(listener) }()
+	defer func() {
+		older.Stop()
+		require.NoError(t, <-served)
+	}()
 	self := Member{Role: "gateway", ID: "../g1"}
 	(&Relay{
 		Self: self, Source: &Source{Metrics: prometheus.NewRegistry()},
 		Members: func() []Member {
-			return []Member{self, {Role: "node", ID: "n1", Address: server.Listener.Addr().String()}}
+			return []Member{self, {Role: "node", ID: "n1", Address: listener.Addr().String()}}
 		},
-		Table: func() *ring.Table { return &ring.Table{Settings: ring.Settings{Level: ring.DiagnosisLevel - 1}} },
+		Table:       func() *ring.Table { return nil },
+		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
 	}).Routes(mux)
 	summary, err := Collect(t.Context(), &b, config)
 	require.NoError(t, err)
 	require.Equal(t, []int{2, 1}, []int{summary.Members, summary.Answered})
-	require.Regexp(t, `node/n1: .*kring level raise(?s:.*)status.json: `, strings.Join(summary.Missing, "\n"))
+	require.Regexp(t, `node/n1: .*older build(?s:.*)status.json: `, strings.Join(summary.Missing, "\n"))
 	archive, err := zip.NewReader(bytes.NewReader(b.Bytes()), int64(b.Len()))
 	require.NoError(t, err)
 	require.Equal(t, "kring-debug/gateway/_._g1/goroutines.txt", archive.File[0].Name)

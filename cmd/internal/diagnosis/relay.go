@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/codec"
@@ -83,15 +85,15 @@ func (r *Relay) report(ctx context.Context, name string, req *kringv1.GetDiagnos
 	if i < 0 {
 		return nil, fmt.Errorf("%s knows no address of this member", r.Self)
 	}
-	if table == nil || table.Settings.Level < ring.DiagnosisLevel {
-		return nil, fmt.Errorf("this needs cluster level %d: when all members run this release, run 'kring level raise'", ring.DiagnosisLevel)
-	}
 	conn, err := grpc.NewClient("passthrough:///"+members[i].Address, append(codec.DialOptions(), r.DialOptions...)...)
 	if err != nil {
 		return nil, err
 	}
 	report, err := kringv1.NewDiagnosisServiceClient(conn).GetDiagnosis(ctx, req)
-	if err != nil {
+	// The call only reads, and must work while a member is down. So it does not wait for a cluster level.
+	if status.Code(err) == codes.Unimplemented {
+		err = errors.New("it runs an older build: upgrade it")
+	} else if err != nil {
 		err = kverr.FromGRPC(err)
 	}
 	return report, errors.Join(err, conn.Close())
