@@ -246,7 +246,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	if !ok {
 		return kverr.New(kverr.BadRequest, `ttl must be a duration such as "30s", or seconds such as 30, from 1ms to 100 years`)
 	}
-	op.options = append(op.options, client.TTL(ttl))
+	op.options = append(op.options, client.TTL(ttl), client.TTLIfNew(ttl)) // for a put, and for an increment
 	return nil
 }
 

@@ -114,7 +114,7 @@ func (g *Gateway) postKey(x *exchange, r *http.Request) error {
 		return err
 	}
 	if ttl > 0 {
-		m.options = append(m.options, client.TTL(ttl))
+		m.options = append(m.options, client.TTLIfNew(ttl))
 	}
 	m.identify(r, func(h *fingerprint) {
 		h.number(delta)

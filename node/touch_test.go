@@ -75,7 +75,7 @@ func TestTouch(t *testing.T) {
 func TestTouchLosesNoIncrement(t *testing.T) {
 	cl, ctx, key := newCluster(t, 3, touchable).client(), t.Context(), []byte("n")
 	for _, ttl := range []time.Duration{time.Hour, 9 * time.Hour} {
-		_, _, err := cl.Incr(ctx, key, 0, client.TTL(ttl))
+		_, _, err := cl.Incr(ctx, key, 0, client.TTLIfNew(ttl))
 		require.NoError(t, err)
 		got, err := cl.Head(ctx, key)
 		require.NoError(t, err)
@@ -85,7 +85,9 @@ func TestTouchLosesNoIncrement(t *testing.T) {
 	for range 8 {
 		callers.Go(func() {
 			for range 20 {
-				_, _, added := cl.Incr(ctx, key, 1)
+				_, _, released := cl.Incr(ctx, []byte("counter"), 1, client.TTL(time.Hour))
+	require.NoError(t, released, "Incr has always ignored TTL")
+	_, _, added := cl.Incr(ctx, key, 1)
 				_, touched := cl.Touch(ctx, key, time.Hour)
 				if err := errors.Join(added, touched); err != nil {
 					t.Error(err)
@@ -117,7 +119,7 @@ func TestTouchWaitsForTheLevel(t *testing.T) {
 	c := newCluster(t, 3, transactional)
 	cl, ctx, key := c.client(), t.Context(), []byte("k")
 	_, touched := cl.Touch(ctx, key, time.Hour)
-	_, _, added := cl.Incr(ctx, key, 1, client.TTL(time.Hour))
+	_, _, added := cl.Incr(ctx, key, 1, client.TTLIfNew(time.Hour))
 	_, deleted := cl.DeletePrefix(ctx, key, nil)
 	for _, err := range []error{touched, added, deleted} {
 		require.ErrorContains(t, err, "kring level raise")

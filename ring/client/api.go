@@ -78,7 +78,7 @@ type Value struct {
 	Value      []byte // nil for Head
 	Size       uint64 // length of the value
 	Attributes Attributes
-	TTL        time.Duration // time left until the value expires, by the primary's clock; 0: it never expires
+	TTL        time.Duration // time left until the value expires, by the cluster's clock; 0: it never expires
 }
 
 // Condition must hold for a mutation to be applied. The zero value always holds. If several fields are set, all must
@@ -103,7 +103,7 @@ type options struct {
 	attributes      Attributes
 	wantExisted     bool
 	unary           bool
-	ttl             time.Duration
+	ttl, ttlIfNew   time.Duration
 	idempotencyKey  string
 	idempotencyHash []byte
 	once            bool // IdempotencyKey was given, even an empty one
@@ -125,9 +125,11 @@ func IfVersion(v uint64) Option {
 func WithAttributes(a Attributes) Option { return func(o *options) { o.attributes = a } }
 
 // TTL makes a value that Put writes expire after d, by the primary's clock. After that, the key is absent. d is rounded
-// up to a millisecond and must not be negative; 0 sets no TTL. TTL overrides Attributes.Expires. With Incr, it applies
-// only if the key is new.
+// up to a millisecond and must not be negative; 0 sets no TTL. TTL overrides Attributes.Expires. Incr ignores it.
 func TTL(d time.Duration) Option { return func(o *options) { o.ttl = d } }
+
+// TTLIfNew is TTL for a key that Incr creates. It needs cluster level 4.
+func TTLIfNew(d time.Duration) Option { return func(o *options) { o.ttlIfNew = d } }
 
 // IdempotencyKey is Once with a hash from the caller. It is for callers that know better than the client which calls
 // are equal. For example, the gateway hashes the HTTP request. hash has 8 to 32 bytes; if it is nil, the client hashes

@@ -1,13 +1,16 @@
 package client
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Asked holds the settings from a call's options.
 type Asked struct {
 	Condition   Condition
 	Attributes  Attributes
 	WantExisted bool
-	TTL         time.Duration
+	TTL         time.Duration // from TTL or TTLIfNew
 	// From IdempotencyKey; empty: none.
 	IdempotencyKey  string
 	IdempotencyHash []byte
@@ -19,5 +22,5 @@ func AskedBy(opts ...Option) Asked {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	return Asked{o.condition, o.attributes, o.wantExisted, o.ttl, o.idempotencyKey, o.idempotencyHash}
+	return Asked{o.condition, o.attributes, o.wantExisted, cmp.Or(o.ttlIfNew, o.ttl), o.idempotencyKey, o.idempotencyHash}
 }

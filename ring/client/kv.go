@@ -36,7 +36,7 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...Option) (Result
 }
 
 // Incr adds delta to the decimal number that key's value holds, and returns the sum. An absent key counts as 0. An
-// existing key keeps its expiry. The option TTL applies only to a new key, and needs cluster level 4. Incr fails with
+// existing key keeps its expiry. TTLIfNew gives a new key one. Incr fails with
 // kverr.NotANumber if the value or the sum is not a 64-bit number. Its other errors are those of Put.
 func (c *Client) Incr(ctx context.Context, key []byte, delta int64, opts ...Option) (int64, Result, error) {
 	q := call{op: kringv1.Op_OP_INCREMENT, key: key, increment: delta, mutation: true}
@@ -115,7 +115,7 @@ func (q *call) apply(opts []Option) {
 		q.attributes, q.ttl = fromAttributes(&o.attributes), o.ttl
 	}
 	if q.op == kringv1.Op_OP_INCREMENT {
-		q.ttl = o.ttl
+		q.ttl = o.ttlIfNew
 	}
 	if q.mutation {
 		q.condition = fromCondition(&o.condition)

@@ -231,7 +231,7 @@ func (w *Watcher) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*rin
 		return w.snapshot(u.Table)
 	case *kringv1.WatchRingResponse_Change:
 		if at == nil {
-			return nil, errors.New("it sent a change of the table before the table")
+			return nil, errors.New("it sent a change of the partition map before the map")
 		}
 		t, err := ring.Apply(at, ringpb.ToChange(u.Change))
 		if err != nil {
@@ -254,7 +254,7 @@ func (w *Watcher) snapshot(m *kringv1.Table) (*ring.Table, error) {
 			return nil, err
 		}
 	} else if held := w.Table(); held != nil && held.Formed() {
-		return nil, kverr.New(kverr.WrongCluster, "it has no cluster yet, while we hold the table of one")
+		return nil, kverr.New(kverr.WrongCluster, "it has no cluster yet, while we hold the partition map of one")
 	}
 	return t, w.checkCluster(t.Settings.ClusterID)
 }

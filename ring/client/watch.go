@@ -94,17 +94,15 @@ func (c *Client) Watch(ctx context.Context, r Range, o WatchOptions) iter.Seq2[C
 // partition, batches may be empty. When ctx ends, a last batch has the exact position.
 func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter.Seq2[[]*Change, error] {
 	return func(yield func([]*Change, error) bool) {
-		t := c.watcher.Table()
-		if level := t.Settings.Level; level < ring.WatchLevel {
-			yield(nil, kverr.Newf(kverr.UpgradeFirst, "watches need cluster level %d, and this cluster has level %d: once all "+
-				"members run this release, run 'kring level raise'", ring.WatchLevel, level))
+		if err := c.requireLevel(ring.WatchLevel, "watches"); err != nil {
+			yield(nil, err)
 			return
 		}
 		if len(r.Prefix) > ring.MaxKeyBytes {
 			yield(nil, kverr.Newf(kverr.KeyTooLong, "the prefix is longer than a key can be: %d bytes", ring.MaxKeyBytes))
 			return
 		}
-		run := &watchRun{client: c, watch: newWatch(r, len(t.Partitions)), yield: yield}
+		run := &watchRun{client: c, watch: newWatch(r, len(c.Table().Partitions)), yield: yield}
 		if err := run.run(ctx, o); !errors.Is(err, errLeft) {
 			yield(nil, err)
 		}
