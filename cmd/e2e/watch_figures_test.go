@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -25,7 +26,8 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// figureWatch measures many watchers on one gateway that sizes itself for 256 MiB.
+// figureWatch measures many watchers on one gateway that sizes itself for 256 MiB. If KRING_FIGURES_CGROUP names the
+// directory of a control group with that limit, the gateway runs in it.
 func figureWatch(t *testing.T) {
 	kring, err := binary()
 	require.NoError(t, err)
@@ -35,6 +37,9 @@ func figureWatch(t *testing.T) {
 			Adapt: func(m local.Member, c *local.Command) {
 				if m.ID == "g1" {
 					c.Env = append(slices.Clone(c.Env), "GOMEMLIMIT=230MiB") // nine tenths, as in a container
+				}
+				if group := os.Getenv("KRING_FIGURES_CGROUP"); m.ID == "g1" && group != "" {
+					c.Binary, c.Args = "/bin/sh", append([]string{"-ec", `echo $$ > "$0/cgroup.procs"; exec "$@"`, group, c.Binary}, c.Args...)
 				}
 			},
 		}

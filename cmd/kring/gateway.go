@@ -40,6 +40,7 @@ func newGateway() *cobra.Command {
 			}
 			c := member.GatewayConfig{Common: common, HTTP: *http.config()}
 			resources.TuneGC(resources.GatewayGC)
+			resources.Outside(c.OutsideHeap())
 			return runMember(cmd, common.Logger, c.HTTP.ShutdownDelay, func() (*member.Member, error) { return member.NewGateway(c) })
 		},
 	}

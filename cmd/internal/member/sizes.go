@@ -31,6 +31,14 @@ func sizeGateway(c *gateway.Config, memory int64) {
 	c.MaxInFlight = int(share(memory, connection, 256, int64(c.MaxInFlight)))
 }
 
+// OutsideHeap returns the memory in bytes that the kernel charges a gateway for the sockets of its watchers.
+func (c *GatewayConfig) OutsideHeap() int64 {
+	const socket = 5 << 10
+	limits := gateway.DefaultConfig()
+	sizeGateway(&limits, c.MemoryBytes)
+	return int64(limits.MaxWatchers) * socket
+}
+
 // sizeClient limits the data in transfer from a gateway to each node.
 func sizeClient(c *client.Config, memory, largest int64) {
 	c.MaxInFlightBytes = int(max(share(memory, 24, 4<<20, 64<<20), largest))
