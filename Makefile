@@ -8,11 +8,11 @@
 #   make proto    generate the protocol's Go code anew
 #   make soak     hours of faults under load: DURATION=1h SEED=7; reports go to reports/
 #   make figures  what bench/results/operations.md says of times, gaps and moves, measured: RUN=Kill for one of them
-#   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient on a busy machine,
+#   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient NODES=200 on a busy machine,
 #                 SCALE=coordinators for the failover of coordinators alone
 #   make bench-peers    etcd, NATS and what measures them, into bin/peers, for `kring bench compare`; Redis is looked for in PATH
 #   make bench-compare  Kring beside them, into bench/results/compare.md: ROUNDS=3    make bench-peers-test  its tests with all servers
-#   make bench    the standard set, in about 5 minutes, into bench/results/standard.md: ROUNDS=3    make bench-micro  the micro-benchmarks
+#   make bench    the standard set, in about 5 minutes, into bench/results/standard.md: ROUNDS=3    make bench-micro  the micro-benchmarks (BENCH=)
 #   make pictures the dashboard's pictures, into reports/: the README shows one of them
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture

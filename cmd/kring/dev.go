@@ -24,7 +24,8 @@ import (
 const devHelp = `Run a whole cluster on this machine until Ctrl-C: by default one coordinator, three nodes and one gateway in this
 process. They use real sockets, gossip and disks, on loopback.
 
-With --data, the cluster stays in that directory and continues from there next time. Otherwise it uses a temporary
+With --data, the cluster stays in that directory and continues from there next time. You may move the directory
+while the cluster is stopped. Without --data, it uses a temporary
 directory, which is removed at the end. With --processes, each member is a process of its own. 'kring dev kill NODE'
 kills one, and 'kring dev start NODE' starts it again.
 

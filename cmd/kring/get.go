@@ -19,7 +19,9 @@ import (
 )
 
 const getHelp = `Write the value of KEY to standard output, exactly as it was stored. The exit code is 3 if KEY does not exist. -o json
-adds the version and other attributes; -v prints some of them to standard error.`
+adds the version and other attributes; -v prints some of them to standard error.
+
+On a terminal, the command adds a line end, and prints a value that is not text only with -o raw.`
 
 // raw is the default format of get: the bytes of the value and nothing else.
 const raw = "raw"

@@ -26,11 +26,13 @@ formats, which import recognizes by the first character:
 
 --dry-run stores nothing: it checks FILE, and prints the first records as they would be stored, with the separator,
 encoding and header that import has found. Other options correct them.
+--columns with --header renames the columns.
 
 Text is UTF-8 or, with a byte-order mark, UTF-16. For other files, name the --encoding. A value has at most 16 MiB, or
-the limit of the cluster.
+the limit of the cluster. A row of a table has at most 32 MiB and 1,048,576 cells.
 
-Records for one key take effect in their order. The import waits while nodes fail. It stops at the first record that
+Records for one key take effect in their order, and the summary counts the replaced ones.
+The import waits while nodes fail. It stops at the first record that
 cannot be read or stored, and names its line. After an interruption, run the same command again: it continues where
 FILE.progress says, unless FILE, the options or the cluster have changed.`
 

@@ -52,7 +52,7 @@ func newRebuild() *cobra.Command {
 	f := cmd.Flags()
 	f.StringSliceVar(&flags.config.Nodes, "nodes", nil, "the --listen addresses of nodes, separated by commas")
 	f.StringSliceVar(&flags.config.AcceptMissing, "accept-missing", nil, "IDs of permanently lost nodes, separated by commas")
-	f.Uint32Var(&flags.config.Settings.Partitions, "partitions", 0, "number of partitions, if no node knows it")
+	f.Uint32Var(&flags.config.Settings.Partitions, "partitions", 0, "number of partitions, if no node knows it; a wrong one is refused")
 	f.Uint32Var(&flags.config.Settings.Replicas, "replicas", ring.DefaultReplicas, "copies of each partition, if no node knows it")
 	f.Uint32Var(&flags.config.Settings.MinInSync, "min-insync", coordinator.DefaultMinInSync, "in-sync copies that a partition needs to serve, if no node knows it")
 	f.StringVar(&flags.identity, "identity", "", "admin.pem of a cluster with identities")

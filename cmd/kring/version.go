@@ -53,7 +53,8 @@ func newVersion() *cobra.Command {
 	return cmd
 }
 
-const completionHelp = `Print a script that lets a shell complete kring's commands and flags.
+const completionHelp = `Print a script that lets a shell complete kring's commands, flags and their values.
+It asks the gateway for the names of nodes.
 
   bash:  source <(kring completion bash)
   zsh:   kring completion zsh > "${fpath[1]}/_kring"
