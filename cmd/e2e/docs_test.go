@@ -69,7 +69,7 @@ func TestArchitectureNamesFunctions(t *testing.T) {
 		require.NoError(t, err)
 		for _, name := range regexp.MustCompile("`(?:(\\w+)\\.)?(\\w+)`").FindAllStringSubmatch(row[1], -1) {
 			declared := "func " + name[2] + "("
-			if receiver := name[1]; receiver != "" {
+			if receiver := name[1]; receiver != "" && receiver != filepath.Dir(row[2]) {
 				declared = receiver + ") " + name[2] + "("
 			}
 			require.Contains(t, string(code), declared, row[2])

@@ -16,9 +16,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-var update = flag.Bool("update", false, "write the table in docs/security.md")
+var update = flag.Bool("update", false, "write the table in README.md")
 
-const page = "../../docs/security.md"
+const page = "README.md"
 
 // TestEveryMethodHasARule compares the rules with the services of the protocol.
 func TestEveryMethodHasARule(t *testing.T) {
