@@ -178,7 +178,7 @@ func (x *exchange) watchLater(r *http.Request, p *api.Problem) bool {
 // open sends the header. If ended is not nil, the handler must wait for it.
 func (w *watcher) open(x *exchange) (out watchOutput, ended <-chan struct{}) {
 	control := http.NewResponseController(x.ResponseWriter)
-	own := x.served && x.request.ProtoMajor == 1
+	own := x.served && x.request.ProtoMajor == 1 && x.body == bodyDone
 	if own {
 		x.Header()["Transfer-Encoding"] = []string{"identity"} // no chunks: the body ends with the connection
 	}

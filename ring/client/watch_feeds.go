@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -188,7 +189,8 @@ func (fs *feeds) stream(ctx context.Context, f *feed) *kverr.Error {
 		return failure
 	}
 	err := fs.exchange(ctx, n, f)
-	if ctx.Err() == nil && m.State != ring.MemberDown && n.ctx.Err() == nil {
+	answered := len(status.Convert(err).Details()) > 0
+	if !answered && ctx.Err() == nil && m.State != ring.MemberDown && n.ctx.Err() == nil {
 		fs.client.pool.detours.look(n) // a client that only watches has no other stream that notices a broken path
 	}
 	return nodeError(err)
