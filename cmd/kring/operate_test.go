@@ -106,7 +106,7 @@ func TestWhatIsAskedFor(t *testing.T) {
 		"remove n3 --yes":                `{"kind":"remove","node":"n3"}`,
 		"replace n3 n7 -y":               `{"kind":"replace","node":"n3","by":"n7"}`,
 		"weight n3 200":                  `{"kind":"set_weight","node":"n3","weight":200}`,
-		"weight n3 default":              `{"kind":"set_weight","node":"n3"}`,
+		"weight n3 default":              `{"kind":"set_weight","node":"n3","weight":0}`,
 		"zone n3 b":                      `{"kind":"set_zone","node":"n3","zone":"b"}`,
 		"zone n3 default":                `{"kind":"set_zone","node":"n3"}`,
 		"zone n3 --none":                 `{"kind":"set_zone","node":"n3","none":true}`,

@@ -19,7 +19,18 @@ func (c *Client) Start(ctx context.Context, r api.OperationRequest, key string) 
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return v, exit.With(exit.Usage, err)
 	}
-	return v, c.control(ctx, http.MethodPost, api.OperationsPath, nil, http.Header{idempotencyKey: {key}}, r, v)
+	return v, c.control(ctx, http.MethodPost, api.OperationsPath, nil, http.Header{idempotencyKey: {key}}, bodyOf(r), v)
+}
+
+// bodyOf returns the JSON of r. It names a weight of 0, because gateways refuse set_weight without one.
+func bodyOf(r api.OperationRequest) any {
+	if r.Kind != "set_weight" {
+		return r
+	}
+	return struct {
+		api.OperationRequest
+		Weight uint32 `json:"weight"`
+	}{r, r.Weight}
 }
 
 // Try returns the plan of an operation, decoded and as JSON, without starting the operation.
@@ -30,7 +41,7 @@ func (c *Client) Try(ctx context.Context, r api.OperationRequest) (*api.Plan, js
 	var raw json.RawMessage
 	// A dry run changes nothing, so it may be sent twice. Do repeats a POST only if it has an idempotency key; any key
 	// works.
-	err := c.control(ctx, http.MethodPost, api.OperationsPath, url.Values{"dry_run": {"true"}}, http.Header{idempotencyKey: {"dry run"}}, r, &raw)
+	err := c.control(ctx, http.MethodPost, api.OperationsPath, url.Values{"dry_run": {"true"}}, http.Header{idempotencyKey: {"dry run"}}, bodyOf(r), &raw)
 	if err != nil {
 		return nil, nil, err
 	}
