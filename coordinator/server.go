@@ -160,6 +160,9 @@ func (c *Coordinator) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	if err := guard.CheckCluster(ctx, c.machine.clusterID()); err != nil {
 		return nil, err
 	}
+	if info.FullMethod == kringv1.DiagnosisService_GetDiagnosis_FullMethodName {
+		return handler(ctx, req) // a profile takes longer than callTimeout, and has its own limit
+	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return handler(ctx, req)

@@ -21,7 +21,8 @@ import (
 func (d *devRun) debug(t *testing.T, members ...string) map[string]string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "debug.zip")
-	_, code := d.kring(t, nil, "debug", path, "--profile", "100ms", "--timeout", "1m")
+	short := &devRun{env: append([]string{"KRING_PROFILE=100ms"}, d.env...)}
+	_, code := short.kring(t, nil, "debug", path, "--timeout", "1m")
 	require.Equal(t, exit.OK, code)
 	archive, err := zip.OpenReader(path)
 	require.NoError(t, err)
@@ -54,6 +55,7 @@ func TestDebugWithANodeDown(t *testing.T) {
 		return d.debug(t)["missing.txt"] == ""
 	})
 	require.NoError(t, f.Kill("n3"))
+	d.env = append(d.env, "KRING_PROFILE=5100ms") // longer than other calls of coordinators may take
 	files := d.debug(t, "coordinator/c1", "node/n1", "node/n2", "gateway/g1", "gateway/g2")
 	require.Regexp(t, `^node/n3: .*\n$`, files["missing.txt"])
 	require.Contains(t, files["gateway/g2/log.txt"], "msg=started member=g2")
