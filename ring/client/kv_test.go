@@ -276,6 +276,12 @@ func TestLocateClusterAndCopies(t *testing.T) {
 	require.EqualValues(t, 9, counts[0].Copies[0].GetKeys())
 	requireCode(t, kverr.Unavailable, counts[1].Err)
 	require.Equal(t, ring.NodeID("n2"), counts[1].Node)
+
+	// A lost node must not get the copies of the node that has its address now.
+	moved := c.Table().Members[1]
+	moved.Address = c.Table().Members[0].Address
+	c.pool.reconcile(&ring.Table{Members: []ring.Member{moved}})
+	require.ErrorContains(t, c.countCopies(t.Context(), &moved, &kringv1.CountCopiesRequest{}).Err, "node n1 has its address")
 }
 
 func TestAnswersDoNotKeepOrShareFrames(t *testing.T) {

@@ -105,5 +105,8 @@ func (c *Client) countCopies(ctx context.Context, m *ring.Member, req *kringv1.C
 		return NodeCopies{Node: m.Node, Err: kerr}
 	}
 	resp, err := n.client.CountCopies(ctx, req)
+	if other := resp.GetNodeId(); err == nil && other != string(m.Node) {
+		return NodeCopies{Node: m.Node, Err: kverr.Newf(kverr.Unavailable, "node %s has its address now", other)}
+	}
 	return NodeCopies{Node: m.Node, Copies: resp.GetCopies(), Err: kverr.FromGRPC(err)}
 }
