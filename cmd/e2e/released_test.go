@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,7 +13,8 @@ import (
 )
 
 // firstRelease is the commit of the first release. Every later build works with its members, data and interfaces.
-const firstRelease = "3509a74436a8a15430d1de5133261cfeeb50c27d"
+// KRING_E2E_RELEASE names a later release in its place.
+var firstRelease = cmp.Or(os.Getenv("KRING_E2E_RELEASE"), "3509a74436a8a15430d1de5133261cfeeb50c27d")
 
 // releasedBinary returns kring as of firstRelease, built from the repository's history.
 func releasedBinary(t *testing.T) string {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
+	"github.com/kringdb/kring/ring"
 )
 
 // upgradable is a cluster of processes. Each member runs the first release until it is upgraded.
@@ -73,8 +74,8 @@ func TestUpgradeFromTheFirstRelease(t *testing.T) {
 	skipIfShort(t)
 	u := startReleased(t)
 	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
-	_, err := u.rest[1].RaiseLevel(t.Context(), 0)
-	require.ErrorContains(t, err, "older release", "c3 and n3 are")
+	_, err := u.rest[1].RaiseLevel(t.Context(), ring.NewestLevel)
+	require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
 	u.underLoad(t, 0, true, "n1", "c1") // back to the first release
 	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
 	u.underLoad(t, 1, false, "g1")
