@@ -144,6 +144,7 @@ func memberConfig(c *fakeCluster, m *fakeMembers) Config {
 	config := fakeConfig(c, newFakeStore(flaw{}))
 	config.Errors, config.Clocks, config.Logs, config.Addresses, config.Disks = m, m, m, m, fakeDisks{members: m}
 	config.Strangers = m
+	config.Load.Pause = 500 * time.Millisecond // these faults last long, and the load is not what they test
 	config.Plan.Kinds = memberKinds()
 	slices.Sort(config.Plan.Kinds) // the order must depend on the seed alone
 	config.Faults = 3 * len(config.Plan.Kinds)
