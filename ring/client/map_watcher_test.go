@@ -157,7 +157,7 @@ func TestWatcherAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
 	at, _ = w.position()
 	require.Nil(t, at)
 	_, err = w.advance(at, change)
-	require.ErrorContains(t, err, "before the table")
+	require.ErrorContains(t, err, "before the map")
 	require.Empty(t, tables)
 }
 
