@@ -27,7 +27,9 @@ const dataFormat = pebble.FormatValueSeparation
 // fail is called, perhaps more than once, when Pebble can no longer be trusted. For urgent, see backgroundFS. compact
 // is false for data that is only read. The returned options include Pebble's defaults.
 func openData(dir string, o Options, urgent *atomic.Bool, fail func(error), compact bool) (*pebble.DB, *pebble.Options, error) {
-	cache := pebble.NewCache(o.CacheBytes)
+	// Pebble counts its memtables against the cache, and keeps two even when it is idle. Without room for them, it would
+	// cache no block at all, not even filters and indexes.
+	cache := pebble.NewCache(o.CacheBytes + 2*o.MemTableBytes)
 	defer cache.Unref() // the database holds its own reference
 	events := &pebble.EventListener{
 		BackgroundError: fail,
