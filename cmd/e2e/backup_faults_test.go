@@ -4,11 +4,13 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -18,7 +20,9 @@ func figureBackupFaults(t *testing.T) {
 	from.limit(t, func(l *api.Limits) { l.Guard.Off = true })
 	from.fill(t, 30_000)
 	want := from.digest(t, "users/")
-	writers := startChains(t, from.rest[0], 200*time.Millisecond)
+	t.Run("RaiseWithKeys", func(t *testing.T) { raiseWithKeys(t, from) })
+	t.Run("TrimmedLog", trimmedLog)
+	writers := startChains(t, from.rest[0], time.Second)
 	for _, victim := range []string{"kill", "interrupt", "n1", "c1", "g1"} {
 		for _, c := range []struct {
 			name            string
@@ -70,4 +74,36 @@ func (o *operated) survive(t *testing.T, victim string, at stage, args ...string
 	if args[0] == "backup" || o.ok(t, "ls", "--limit", "1") == "" || strings.Contains(o.ok(t, "status"), "not finished") {
 		o.ok(t, args...)
 	}
+}
+
+// raiseWithKeys raises the versions of a cluster while clients write to it. No acknowledged write may be lost.
+func raiseWithKeys(t *testing.T, from *operated) {
+	into, dir := startOperated(t, 3, 8), t.TempDir()
+	from.ok(t, "backup", dir)
+	writers := startChains(t, into.rest[0], 20*time.Millisecond)
+	into.fails(t, "--versions raise", "restore", dir, "--merge")
+	into.ok(t, "restore", dir, "--merge", "--versions", "raise")
+	writers.stop()
+	into.audit(t, 30_000+2*int(into.requireChains(t, "", writers.lengths())))
+}
+
+// trimmedLog changes keys just before the moment of a backup, and then writes more than the node keeps of its log.
+func trimmedLog(t *testing.T) {
+	o, dir := startOperated(t, 1, 4), t.TempDir()
+	o.limit(t, func(l *api.Limits) { l.Guard.Off = true })
+	o.fill(t, 30_000)
+	var moments atomic.Int64
+	counted := func(path string, body []byte) bool { return atMoment(path, body) && moments.Add(1) == 1 }
+	_, err := o.disturb(t, o.bases[0], counted, func(*exec.Cmd) {
+		o.ok(t, "del", "--prefix", "users/000001")
+		o.ok(t, "put", "users/00020000", "changed")
+		for range 500 {
+			_, err := o.rest[0].Put(t.Context(), []byte("large"), make([]byte, 1<<20), rest.PutOptions{})
+			require.NoError(t, err)
+		}
+	}, "backup", dir, "--timeout", "10m", "--addr")
+	require.NoError(t, err)
+	require.EqualValues(t, 2, moments.Load(), "the backup scans again, and chooses a later moment")
+	o.ok(t, "restore", dir, "--to-prefix", "old/")
+	require.Equal(t, o.digest(t, "users/"), o.digest(t, "old/users/"))
 }

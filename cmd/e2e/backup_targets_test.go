@@ -79,15 +79,15 @@ func failingS3(t *testing.T, o *operated) {
 	root, address := t.TempDir(), loopbackAddress(t)
 	require.NoError(t, os.Mkdir(filepath.Join(root, "bucket"), 0o700))
 	serve := func() (*os.Process, func()) {
-		return serveProgram(t, address, "rclone", "serve", "s3", root, "--addr", address, "--auth-key", "id,secret", "--etag-hash", "")
+		return serveProgram(t, address, "rclone", "serve", "s3", root, "--addr", address, "--auth-key", "operator,right-secret", "--etag-hash", "")
 	}
 	server, kill := serve()
 	o.env = append(o.env, "AWS_ENDPOINT_URL=http://"+address)
 	o.fails(t, "no credentials", "backup", url)
-	o.env = append(o.env, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=wrong")
+	o.env = append(o.env, "AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=wrong")
 	o.fails(t, "refuses the credentials", "backup", url)
-	o.env = append(o.env, "AWS_SECRET_ACCESS_KEY=secret")
-	o.fails(t, "does not exist", "backup", "s3://other")
+	o.env = append(o.env, "AWS_SECRET_ACCESS_KEY=right-secret")
+	o.fails(t, "the bucket does not exist", "backup", "s3://other")
 
 	for _, signal := range []os.Signal{syscall.SIGSTOP, os.Kill} {
 		into := startOperated(t, 1, 7)

@@ -104,7 +104,7 @@ func (r *restoring) prepare(ctx context.Context, t target.Target) ([]int64, erro
 		return counts, nil
 	case raise:
 		if err := r.raise(ctx, m.highestVersion()); err != nil {
-			return nil, fmt.Errorf("cannot raise the versions (--versions keep restores without that): %w", err)
+			return nil, fmt.Errorf("%w\nThe versions are not raised yet: run the command again, or give --versions keep", err)
 		}
 	}
 	return counts, r.note(ctx, r.first, false)
