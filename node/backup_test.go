@@ -97,8 +97,10 @@ func TestPages(t *testing.T) {
 		return text + fmt.Sprint(resp.More)
 	}
 	records := []*kringv1.BackupRecord{{Key: []byte("a")}, {Key: []byte("c")}, {Key: []byte("b"), Value: make([]byte, MaxValueBytes)}}
-	_, err := b.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: id, Records: records})
-	require.NoError(t, err)
+	for _, some := range [][]*kringv1.BackupRecord{records[:2], records[2:]} {
+		_, err := b.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: id, Records: some})
+		require.NoError(t, err)
+	}
 	require.Equal(t, "a=0 b=16777216 true", read(&kringv1.ReadPageRequest{}))
 	require.Equal(t, "c=0 false", read(&kringv1.ReadPageRequest{From: []byte("b\x00")}))
 

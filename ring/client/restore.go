@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -13,8 +14,14 @@ import (
 )
 
 const (
-	restoreAtOnce = 64       // partitions that one call writes at a time
-	restoreStep   = 64 << 10 // bytes that are reserved at a node at a time, and that a transaction has at most
+	restoreAtOnce = 64        // partitions that one call writes at a time
+	restoreStep   = 64 << 10  // bytes that a transaction has at most
+	reserveStep   = 128 << 10 // bytes that are reserved at a node at a time
+	// keyCost counts against the limit for transfers for each key, in addition to its bytes. Checking, logging and applying
+	// a key on every replica takes about as much processor time as reading that many bytes for a backup.
+	keyCost = 1 << 10
+	// After restoreFor, a call postpones its remaining keys. So it ends in time, however low the limit is.
+	restoreFor = time.Second
 )
 
 // RestoreKeys writes keys with their attributes, within the limit for transfers. It is not atomic, and may be repeated.
@@ -34,7 +41,7 @@ func (b Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysReques
 		if credits[p.Primary.Node] == nil {
 			credits[p.Primary.Node] = new(credit)
 		}
-		credits[p.Primary.Node].wanted += record.SizeVT()
+		credits[p.Primary.Node].wanted += record.SizeVT() + keyCost
 	}
 	r := &restoring{Backups: b, req: req}
 	group, ctx := errgroup.WithContext(ctx)
@@ -64,14 +71,20 @@ type credit struct {
 	wanted    int // bytes that are not reserved yet
 	left      int // bytes that are reserved and not used
 	postponed bool
+	end       time.Time // restoreFor after the first reservation
 }
 
 // take uses bytes of a credit, or returns false if the node postpones them.
 func (r *restoring) take(ctx context.Context, id ring.PartitionID, c *credit, bytes int) (ok bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.end.IsZero() {
+		c.end = time.Now().Add(restoreFor)
+	} else if c.left < bytes && time.Now().After(c.end) {
+		c.postponed = true
+	}
 	if c.left < bytes && !c.postponed {
-		step := max(bytes-c.left, min(c.wanted, restoreStep))
+		step := max(bytes-c.left, min(c.wanted, reserveStep))
 		err = r.onPrimary(ctx, id, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 			resp, err := n.ReserveBytes(ctx, &kringv1.ReserveBytesRequest{Bytes: uint32(step)})
 			c.postponed = resp.GetPostponed()
@@ -89,7 +102,7 @@ func (r *restoring) partition(ctx context.Context, id ring.PartitionID, places [
 	existed := 0
 	for len(places) > 0 {
 		parts, bytes := r.nextParts(places)
-		ok, err := r.take(ctx, id, c, bytes)
+		ok, err := r.take(ctx, id, c, bytes+keyCost*len(parts))
 		if err != nil {
 			return err
 		}
