@@ -321,5 +321,8 @@ func LoadTopology(dir string) (*Topology, error) {
 		}
 		m.Data = filepath.Join(dir, m.Data)
 	}
+	if t.Identities != "" {
+		t.Identities = filepath.Join(dir, filepath.Base(t.Identities))
+	}
 	return t, nil
 }

@@ -70,11 +70,13 @@ func TestMovedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	layout, err := NewTopology(Request{Dir: dir, Coordinators: 1, Nodes: 3, Gateways: 1})
 	require.NoError(t, err)
+	layout.Identities = filepath.Join(dir, "identities")
 	require.NoError(t, layout.Save(dir))
 	moved := filepath.Join(t.TempDir(), "elsewhere")
 	require.NoError(t, os.Rename(dir, moved))
 	again, err := LoadTopology(moved)
 	require.NoError(t, err)
+	require.Equal(t, filepath.Join(moved, "identities"), again.Identities)
 	for _, m := range again.Members {
 		if m.Role == Gateway {
 			require.Empty(t, m.Data)
