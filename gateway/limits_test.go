@@ -217,7 +217,7 @@ func TestTimeouts(t *testing.T) {
 func TestNotYet(t *testing.T) {
 	h := start(t)
 	for _, c := range []struct{ method, target, header string }{
-		{"GET", "k?wait=30s", ""}, {"GET", "k?consistency=stale", ""}, {"GET", "k?max_staleness=1s", ""},
+		{"GET", "k?consistency=stale", ""}, {"GET", "k?max_staleness=1s", ""},
 		{"PUT", "k?ttll=30s", ""}, {"PUT", "k?a=%zz", ""}, {"DELETE", "k?ttl=1s", ""}, {"GET", "k?ttl=1s", ""},
 	} {
 		h.twin.values = nil

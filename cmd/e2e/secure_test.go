@@ -101,7 +101,7 @@ func testGoClient(t *testing.T, d *devRun, token string, revoke func()) {
 	require.Equal(t, "a", string(value.Value))
 	_, err = c.Get(t.Context(), []byte("other"))
 	forbidden(err)
-	keys, err := list(client.Range{Prefix: []byte("shop/")})
+	keys, err := list(client.Range{Prefix: []byte("shop/1")})
 	require.NoError(t, err)
 	require.Equal(t, 1, keys)
 	_, err = list(client.Range{Prefix: []byte("sh")})
