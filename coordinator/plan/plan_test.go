@@ -159,7 +159,9 @@ func TestRepairHoldsForAnyTable(t *testing.T) {
 			canLead := slices.ContainsFunc(Without(p.InSync, p.Primary), func(r ring.Replica) bool {
 				return !v.lost(table, r) && v.MayBePrimary(table.Member(r.Node))
 			})
-			if s.alive >= int(table.Settings.Replicas) && (canLead || table.Settings.Replicas > 1 && table.Member(p.Primary.Node).State != ring.MemberDraining) {
+			// If the primary's copy is the one to leave, it stays until another replica can take over.
+			stays := slices.Contains(planOf(t, table, v, out).targets[i].holders, p.Primary)
+			if s.alive >= int(table.Settings.Replicas) && (canLead || stays && table.Settings.Replicas > 1 && table.Member(p.Primary.Node).State != ring.MemberDraining) {
 				require.LessOrEqual(t, len(p.InSync)+len(p.Joining), int(table.Settings.Replicas), "%+v", p)
 			}
 		}

@@ -1,0 +1,5 @@
+package bench_test
+
+import "github.com/kringdb/kring/internal/seeded"
+
+func init() { seeded.Properties() }

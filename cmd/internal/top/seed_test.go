@@ -1,0 +1,5 @@
+package top
+
+import "github.com/kringdb/kring/internal/seeded"
+
+func init() { seeded.Properties() }

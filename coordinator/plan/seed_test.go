@@ -1,0 +1,5 @@
+package plan
+
+import "github.com/kringdb/kring/internal/seeded"
+
+func init() { seeded.Properties() }
