@@ -97,7 +97,7 @@ func trimmedLog(t *testing.T) {
 	_, err := o.disturb(t, o.bases[0], counted, func(*exec.Cmd) {
 		o.ok(t, "del", "--prefix", "users/000001")
 		o.ok(t, "put", "users/00020000", "changed")
-		for range 500 {
+		for range 1300 { // the history has at most 1 GiB
 			_, err := o.rest[0].Put(t.Context(), []byte("large"), make([]byte, 1<<20), rest.PutOptions{})
 			require.NoError(t, err)
 		}

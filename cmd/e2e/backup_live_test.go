@@ -34,6 +34,7 @@ func figureBackupLive(t *testing.T) {
 		failed, _ := tr.failures(p, tr.load.Counts())
 		out.column(name, measured("time", "%v", rounded(p.ended.Sub(p.began))), measured("p50", "%v", rounded10(p.quantile(50))),
 			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed), measured("load", "%s", loadAverage()))
+		t.Logf("%s: p50 %v, p99 %v, load %s", name, p.quantile(50), p.quantile(99), loadAverage())
 		return p.ended.Sub(p.began)
 	}
 	calm := func() { letPass(t, setting(t, "KRING_FIGURES_CALM", 20*time.Second, time.ParseDuration)) }
