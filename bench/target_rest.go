@@ -55,7 +55,7 @@ type REST struct {
 }
 
 // Config returns the configuration, with its defaults filled in.
-func (r *REST) Config() RESTConfig { return r.config }
+func (t *REST) Config() RESTConfig { return t.config }
 
 // NewREST returns a REST for c, or an error if c is not valid. It opens each connection at its first use.
 func NewREST(c RESTConfig) (*REST, error) {

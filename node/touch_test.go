@@ -86,8 +86,8 @@ func TestTouchLosesNoIncrement(t *testing.T) {
 		callers.Go(func() {
 			for range 20 {
 				_, _, released := cl.Incr(ctx, []byte("counter"), 1, client.TTL(time.Hour))
-	require.NoError(t, released, "Incr has always ignored TTL")
-	_, _, added := cl.Incr(ctx, key, 1)
+				require.NoError(t, released, "Incr has always ignored TTL")
+				_, _, added := cl.Incr(ctx, key, 1)
 				_, touched := cl.Touch(ctx, key, time.Hour)
 				if err := errors.Join(added, touched); err != nil {
 					t.Error(err)

@@ -33,7 +33,7 @@ func populate(m protoreflect.Message, depth int) {
 		f := fields.Get(i)
 		switch {
 		case f.IsMap():
-			m.Mutable(f).Map().Set(protoreflect.ValueOfString("k").MapKey(), protoreflect.ValueOfString("v"))
+			m.Mutable(f).Map().Set(scalar(f.MapKey()).MapKey(), scalar(f.MapValue()))
 		case f.IsList() && f.Kind() == protoreflect.MessageKind:
 			if depth > 0 {
 				populate(m.Mutable(f).List().AppendMutable().Message(), depth-1)

@@ -209,7 +209,7 @@ const (
 // the keys that have not changed since. The changes after that position then bring all others. Once they reach the
 // position after the listing, the state of each partition is that of one moment.
 func (w *watchRun) sendState(ctx context.Context, kind ChangeKind) (err error) {
-	if err = w.send(&Change{Kind: kind, Position: NoPosition}); err != nil {
+	if err := w.send(&Change{Kind: kind, Position: NoPosition}); err != nil {
 		return err
 	}
 	if w.at, err = w.now(ctx); err != nil {
@@ -224,7 +224,7 @@ func (w *watchRun) sendState(ctx context.Context, kind ChangeKind) (err error) {
 		if err != nil {
 			return err
 		}
-		if err = w.send(batch...); err != nil {
+		if err := w.send(batch...); err != nil {
 			return err
 		}
 	}
