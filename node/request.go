@@ -51,6 +51,8 @@ type sink interface {
 //     answers is stopped by its own stream.
 //   - The node counts only admitted requests, until they are answered. So a client that does not read its answers
 //     cannot use up the limit that all clients share.
+//
+// The limits are in Config: by default 4,096 requests on a stream, and 16,384 or 64 MiB on the node.
 func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kverr.Error {
 	n := s.node
 	r.bytes = sizeOf(req)

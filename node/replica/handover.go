@@ -7,6 +7,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
+// A planned handover, which testdata/5-handover.txt shows message by message:
+//
+//  1. The answer to a heartbeat names the successor. The node passes that on as a Release.
+//  2. The primary admits no more requests, and waits until all logged entries are committed and answered.
+//  3. It asks the coordinators for a configuration with the new primary, marked as Released.
+//  4. The successor learns the decision, replicates a no-op and opens. It waits for no lease.
+
 // closing is a handover in progress. The partition admits no requests until the handover is decided, or until
 // reopenAfter has passed. This state is kept only in memory. That is sufficient, because a restarted primary does not
 // resume its epoch (rule 6).

@@ -92,8 +92,10 @@ func (r *run) find(seq uint64) location {
 	return r.past[seq-r.beforePast()-1]
 }
 
-// dropPast drops the segments of the past that are too old or take too much space. The L record that has made them the
-// past must be durable. flushing must be held.
+// dropPast drops the segments of the past that are too old or take too much space. A node sets Options.HistoryFor from
+// --history (10 minutes), and Options.HistoryBytes to half its memory, from 64 MiB to 1 GiB.
+//
+// The L record that has made the segments the past must be durable. flushing must be held.
 func (d *disk) dropPast() error {
 	keep := retention{age: d.options.HistoryFor, bytes: d.options.HistoryBytes}
 	if free := d.space.free.Load(); d.space.full.Load() || free > 0 && d.scarce() {

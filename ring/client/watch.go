@@ -141,6 +141,10 @@ func (w *watchRun) send(batch ...*Change) error {
 	return nil
 }
 
+// run sends events until the watch ends. It sends ChangeReset and the present state in three cases:
+//   - The position is damaged, or belongs to another cluster or to other partitions (scope.decode).
+//   - No in-sync replica has the entries after it: they are too old, or an operator has dropped them (hub.lacks).
+//   - The coordinators were restored, so sequence numbers may be used again (hub.route).
 func (w *watchRun) run(ctx context.Context, o WatchOptions) (err error) {
 	switch {
 	case o.Since != "":
