@@ -60,7 +60,7 @@ func List(ctx context.Context, t target.Target, o Common) ([]Info, error) {
 		return nil, err
 	}
 	all := moments(sizes)
-	infos := make([]Info, len(all))
+	infos := make([]Info, len(all)+1) // the last is for the checkpoint
 	err = each(ctx, o.Parallel, len(all), func(ctx context.Context, i int) error {
 		m, err := readManifest(ctx, t, manifestName(all[i]))
 		if errors.Is(err, fs.ErrNotExist) { // deleted meanwhile
@@ -79,7 +79,7 @@ func List(ctx context.Context, t target.Target, o Common) ([]Info, error) {
 	case err != nil:
 		return nil, err
 	case len(all) == 0 || m.After.Equal(all[len(all)-1]):
-		infos = append(infos, m.info())
+		infos[len(all)] = m.info()
 	}
 	return slices.DeleteFunc(infos, func(i Info) bool { return i.State == "" }), nil
 }

@@ -83,7 +83,7 @@ func (r *reader) add(p *page) error {
 	layers := r.layers[p.Partition]
 	switch {
 	case p.Kind == kindFull:
-		layers = make([]layer, 1)
+		layers = []layer{{}}
 	case len(layers) == 0, p.Kind != kindDelta && p.Kind != kindNext && p.Kind != kindLog:
 		return damaged(p.file, "a page of kind %.20q is not expected at byte %d", p.Kind, p.offset)
 	case p.Kind == kindDelta:
