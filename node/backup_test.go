@@ -8,16 +8,30 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
+// delayPositions makes n2 read its positions later than the others. Without a hold, they would be of different moments.
+func delayPositions(cfg *Config) {
+	late := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if r, _ := req.(*kringv1.GetPositionsRequest); r.GetHold() != 0 && cfg.ID == "n2" {
+			backoff.Pause(ctx, 25*time.Millisecond)
+		}
+		return handle(ctx, req)
+	}
+	cfg.ServerOptions = append(cfg.ServerOptions, grpc.ChainUnaryInterceptor(late))
+}
+
 func backupCluster(t *testing.T, nodes, partitions uint32) (context.Context, *cluster, *client.Client, client.Backups) {
-	c := newCluster(t, int(nodes), ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1, Level: ring.BackupLevel})
+	c := &cluster{t: t, via: loopback{}, configure: delayPositions}
+	c.startAll(int(nodes), ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1, Level: ring.BackupLevel})
 	cl := c.client()
 	b, err := cl.Backups()
 	require.NoError(t, err)
@@ -65,7 +79,7 @@ func TestExactPositions(t *testing.T) {
 	}
 	await.Until(t, "writes", func() bool { return cl.Stats().Requests > 16 })
 	var moments []*kringv1.BackupPositions
-	for range 50 {
+	for range 5 {
 		at, err := b.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: true})
 		require.NoError(t, err)
 		moments = append(moments, at)

@@ -67,7 +67,7 @@ func figureBackupLive(t *testing.T) {
 	t.Logf("restored into 5 nodes with 300 partitions: %d dependent writes without a gap", into.requireChains(t, "", before))
 	// Without load, the keys of the clients can be compared too.
 	t.Log(from.ok(t, "backup", dir))
-	into.ok(t, "del", "--prefix", "checked/")
+	into.ok(t, "del", "--prefix", "{checked/") // clients have deleted some since, and a restore deletes nothing
 	into.ok(t, "restore", dir, "--overwrite")
 	all := from.digest(t, "")
 	require.Equal(t, all, into.digest(t, ""))
