@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/kringdb/kring/internal/await"
 )
 
 const testDeadline = 2 * time.Minute
@@ -308,7 +310,7 @@ func TestJoinRetriesAndHealsACut(t *testing.T) {
 	a := start(t, func(c *Config) { c.BindAddr = address })
 	until(t, b.Gossip, "c1", alive("c1"))
 	until(t, a.Gossip, "c2", alive("c2"))
-	require.True(t, b.Joined())
+	await.Until(t, "the call that has brought c1 returns", b.Joined)
 	a.kill()
 	until(t, b.Gossip, "its death", func(m map[string]Member) bool { return !m["c1"].Alive })
 	a = start(t, func(c *Config) { c.BindAddr = address })
