@@ -233,7 +233,7 @@ func TestNotYet(t *testing.T) {
 	require.Equal(t, 405, a.StatusCode)
 	require.Equal(t, "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS", a.Header.Get("Allow"))
 	require.Equal(t, "method_not_allowed", a.problem(t).Code)
-	for _, target := range []string{"/v1/transactions", "/v1/watch"} {
+	for _, target := range []string{"/v1/transactions", "/v1/watches"} {
 		require.Equal(t, 404, h.do(http.MethodGet, target, nil).StatusCode, target)
 		require.Equal(t, 404, h.do(http.MethodPost, target, nil).StatusCode, target)
 	}
