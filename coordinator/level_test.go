@@ -26,6 +26,7 @@ func withUnknown[M proto.Message](m M) M {
 func TestFieldsOfLaterReleasesStopACoordinator(t *testing.T) {
 	known := statetest.RegisterCommand("", statetest.Member(1))
 	for name, cmd := range map[string]*kringv1.CoordinatorCommand{
+		"a later level":  state.RaiseLevelTo(ring.NewestLevel + 1),
 		"in the command": withUnknown(proto.CloneOf(known)),
 		"deep inside": func() *kringv1.CoordinatorCommand {
 			c := proto.CloneOf(known)

@@ -70,7 +70,7 @@ func (m *machine) applyOne(entry *raft.Log) state.Result {
 	if err := proto.Unmarshal(entry.Data, &cmd); err != nil {
 		return state.Result{Err: m.fail(fmt.Errorf("coordinator: log entry %d: %w", entry.Index, err))}
 	}
-	unknown := state.HasUnknown(cmd.ProtoReflect())
+	unknown := state.HasUnknown(cmd.ProtoReflect()) || cmd.GetRaiseLevel().GetLevel() > ring.NewestLevel
 	if !unknown {
 		r, known := m.state.Apply(entry.Index, &cmd)
 		if known {

@@ -1221,8 +1221,10 @@ func (x *AdoptCommand) GetMemberOverrides() []*MemberOverride {
 
 // RaiseLevelCommand raises the cluster level (Settings.level). Coordinators of releases without levels stop at it.
 type RaiseLevelCommand struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Level         uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Level uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	// Set above level 3. Coordinators that know only that level accept any number here, but stop at an unknown field.
+	StopsOlder    bool `protobuf:"varint,2,opt,name=stops_older,json=stopsOlder,proto3" json:"stops_older,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1262,6 +1264,13 @@ func (x *RaiseLevelCommand) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *RaiseLevelCommand) GetStopsOlder() bool {
+	if x != nil {
+		return x.StopsOlder
+	}
+	return false
 }
 
 // AcceptMissingCommand ends the wait of restored coordinators for these nodes.
@@ -1984,9 +1993,11 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x13.kring.v1.PartitionR\n" +
 	"partitions\x12C\n" +
-	"\x10member_overrides\x18\x04 \x03(\v2\x18.kring.v1.MemberOverrideR\x0fmemberOverrides\")\n" +
+	"\x10member_overrides\x18\x04 \x03(\v2\x18.kring.v1.MemberOverrideR\x0fmemberOverrides\"J\n" +
 	"\x11RaiseLevelCommand\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"1\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\x12\x1f\n" +
+	"\vstops_older\x18\x02 \x01(\bR\n" +
+	"stopsOlder\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xe9\n" +
 	"\n" +
