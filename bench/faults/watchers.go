@@ -180,7 +180,7 @@ func (c *watchClient) take(change Change, versions map[string]uint64) {
 	case "synced":
 		c.synced = true
 	case "reset":
-		if c.synced {
+		if clear(versions); c.synced {
 			c.w.every.violation("the watch of %q was reset at %v", c.prefix(), c.w.clock.Now())
 		}
 	case "put", "delete":

@@ -92,17 +92,24 @@ func (h *hub) reads(f *feed) (reads []*kringv1.FeedPosition) {
 }
 
 // source returns the node from which to read the lags of a partition; empty: all in-sync replicas lack an entry.
-func (h *hub) source(id ring.PartitionID) ring.NodeID {
+//
+// A replica that is down comes last. It returns or leaves the in-sync set. It may be the only one with the entry, for
+// example if the primary has started on an old copy of its directory.
+func (h *hub) source(id ring.PartitionID) (down ring.NodeID) {
 	config, lacking := &h.table.Partitions[id], h.partitions[id].lacking
 	if len(lacking) == 0 {
 		return config.Primary.Node
 	}
 	for _, r := range config.InSync {
-		if m := h.table.Member(r.Node); m != nil && m.State != ring.MemberDown && !slices.Contains(lacking, r.Node) {
+		if slices.Contains(lacking, r.Node) {
+			continue
+		}
+		if m := h.table.Member(r.Node); m != nil && m.State != ring.MemberDown {
 			return r.Node
 		}
+		down = r.Node
 	}
-	return ""
+	return down
 }
 
 // receive passes a node's response on to the watches.

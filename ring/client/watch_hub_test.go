@@ -210,7 +210,11 @@ func (w *hubWorld) step() {
 	case r < 92:
 		n.trim[p] = n.applied[p]
 	case r < 95:
-		w.hub.route(hubTable(func() int { return w.IntN(2) }))
+		t := hubTable(func() int { return w.IntN(2) })
+		if r == 94 {
+			t.Member(n.id).State = ring.MemberDown
+		}
+		w.hub.route(t)
 	case r < 96:
 		cmp.Or(n.feed, &feed{}).closed()
 	case r < 98:
