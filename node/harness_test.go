@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -65,6 +66,10 @@ func (c *cluster) startAll(nodes int, settings ring.Settings) {
 		c.start(m)
 	}
 	c.t.Cleanup(c.crashAll)
+	// A client may get the partition map before a node does. That node ends its stream, which puts a first write in doubt.
+	for _, m := range c.members {
+		await.Until(c.t, "a node has the partition map", m.node.formed)
+	}
 }
 
 func (c *cluster) open(m *member) (store.Store, error) {
