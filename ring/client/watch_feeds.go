@@ -21,7 +21,7 @@ const (
 	feedSilence   = 3 * time.Second       // a node sends something every second
 	// After it has woken some watches, the client rests this long for each. Their next changes then share a batch. Without
 	// the rest, a gateway with many watchers of one key would spend all its time on writes of single changes.
-	wakeRest = 20 * time.Microsecond
+	wakeRest = 10 * time.Microsecond
 )
 
 // feeds runs a hub: it has the lock, the streams and the clock.
