@@ -337,15 +337,8 @@ func (x *exchange) breakOff() {
 	if x.request.ProtoAtLeast(1, 1) {
 		return // the last chunk is missing
 	}
-	c, ok := x.request.Context().Value(connKey{}).(net.Conn)
-	for ok {
-		if tcp, is := c.(*net.TCPConn); is {
-			_ = tcp.SetLinger(0) // without a connection, there is no reader either
-			return
-		}
-		var inner interface{ NetConn() net.Conn }
-		if inner, ok = c.(interface{ NetConn() net.Conn }); ok {
-			c = inner.NetConn()
-		}
+	c, _ := x.request.Context().Value(connKey{}).(net.Conn)
+	if tcp := socketOf(c); tcp != nil {
+		_ = tcp.SetLinger(0) // without a connection, there is no reader either
 	}
 }

@@ -138,6 +138,19 @@ type conn struct {
 	renewable Renewable   // the connection below, if it can become outdated
 }
 
+// socketOf returns the socket below a connection and its layers, or nil.
+func socketOf(c net.Conn) *net.TCPConn {
+	switch c := c.(type) {
+	case *net.TCPConn:
+		return c
+	case *conn:
+		return socketOf(c.Conn)
+	case interface{ NetConn() net.Conn }:
+		return socketOf(c.NetConn())
+	}
+	return nil
+}
+
 // Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header
 // malformed, and Write corrects that.
 func (c *conn) Read(p []byte) (int, error) {

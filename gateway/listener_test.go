@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -36,4 +38,24 @@ func TestHandlersLearnThatTheClientHasGone(t *testing.T) {
 	require.ErrorIs(t, <-learnt, context.Canceled)
 	require.NoError(t, server.Close())
 	require.ErrorIs(t, <-served, http.ErrServerClosed)
+}
+
+// TestABrokenAnswerIsAnErrorInHTTP10: proxies such as nginx use HTTP/1.0, which has no other end of a stream than that of
+// the connection.
+func TestABrokenAnswerIsAnErrorInHTTP10(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		(&exchange{request: r}).breakOff()
+		panic(http.ErrAbortHandler)
+	}))
+	accepting := newListener(server.Listener, 1)
+	server.Listener, server.Config.ConnContext, server.Config.ConnState = accepting, connContext, accepting.connState
+	server.Start()
+	defer server.Close()
+	client, err := net.Dial("tcp", accepting.Addr().String())
+	require.NoError(t, err)
+	defer client.Close()
+	_, err = io.WriteString(client, "GET / HTTP/1.0\r\n\r\n")
+	require.NoError(t, err)
+	_, err = io.ReadAll(client)
+	require.ErrorIs(t, err, syscall.ECONNRESET)
 }

@@ -199,7 +199,7 @@ func (w *watcher) awaitClose(c net.Conn) {
 	if own, ok := c.(*conn); ok {
 		c = own.Conn
 	}
-	if tcp, ok := c.(*net.TCPConn); ok && tcp.SetWriteBuffer(watchSocketBytes) != nil {
+	if tcp := socketOf(c); tcp != nil && tcp.SetWriteBuffer(watchSocketBytes) != nil {
 		return
 	}
 	for ignored := make([]byte, 16); ; {

@@ -66,6 +66,9 @@ func (c *webConn) end() (now bool) {
 	return now
 }
 
+// NetConn returns the connection below, as tls.Conn does. The gateway sets options of its socket.
+func (c *webConn) NetConn() net.Conn { return c.Conn }
+
 // Outdated implements gateway.Renewable.
 func (c *webConn) Outdated() bool {
 	c.mu.Lock()
