@@ -78,6 +78,9 @@ func (c *cluster) open(m *member) (store.Store, error) {
 	}
 	options := c.options
 	options.Node = m.id
+	if _, measures := c.t.(*testing.B); !measures && options.SegmentBytes == 0 {
+		options.SegmentBytes = 1 << 20 // a store writes its log files in advance, which takes most of a short test
+	}
 	return store.New(m.dir, options)
 }
 

@@ -25,6 +25,7 @@ func decoded[T any](t *testing.T, text string) (v T) {
 // TestBackupAndRestore kills a node right after the moment of a backup, and then the restore into another cluster.
 func TestBackupAndRestore(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	from, dir := startOperated(t, 3, 16), t.TempDir()
 	from.limit(t, func(l *api.Limits) { l.Guard.Off = true })
 	from.fill(t, 10_000)

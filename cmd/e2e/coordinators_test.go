@@ -104,6 +104,7 @@ func (c *changing) directOK(t *testing.T, args ...string) string {
 // fail. A removed coordinator must exit and cannot rejoin. The remaining coordinators must be able to add a node.
 func TestCoordinatorsComeAndGo(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	c := startChanging(t, 4)
 	n := min(keyCount(t), 1000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return c.putInTheEnd(ctx, i, 0) }))
@@ -152,6 +153,7 @@ func (c *changing) ends(t *testing.T, id string) {
 // killed too, so that no node holds a partition map. No acknowledged write may be lost either time.
 func TestAllCoordinatorsLost(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	c := startChanging(t, 4)
 	n := min(keyCount(t), 1000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return c.putInTheEnd(ctx, i, 0) }))

@@ -32,6 +32,7 @@ type dashboard struct {
 // no findings of axe-core.
 func TestDashboard(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	d := &dashboard{Page: browser.Open(t), dev: startDev(t)}
 	require.True(t, strings.HasPrefix(d.dev.text.String(), d.dev.addr+" "), "the address of the page comes first")
 	var err error

@@ -134,6 +134,7 @@ func (d *devRun) ok(t *testing.T, args ...string) string {
 
 func TestDevCommands(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	d := startDev(t)
 	require.Contains(t, d.ok(t, "status"), "healthy")
 	require.Equal(t, "created, version", d.ok(t, "put", "greeting", "hello")[:16])

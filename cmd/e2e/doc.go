@@ -1,6 +1,8 @@
 // Package e2e holds the tests of whole clusters. They run a cluster in one process, or as processes of the real binary
 // that they kill and restart. The package has no code of its own. With -short, these tests are skipped.
 //
+// Tests that mostly wait run in parallel. Those that measure, or that need both cores, run alone.
+//
 // Environment variables set the size of the tests:
 //
 //   - KRING_E2E_KEYS: the number of keys that are written (default 3,000)

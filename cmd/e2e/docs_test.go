@@ -28,6 +28,7 @@ func blocks(t *testing.T, page, language string) (code []string) {
 // TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address differs.
 func TestDocumentedExamples(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	d := startDev(t)
 	kring, err := binary()
 	require.NoError(t, err)

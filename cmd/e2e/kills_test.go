@@ -32,6 +32,7 @@ const (
 // be removed before another one is complete.
 func TestKillsDuringMoves(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, killKeys, killValueBytes)

@@ -187,6 +187,7 @@ func (a *absence) measures(back, took time.Duration, copies int, bytes float64, 
 // `make figures RUN=Zones` cover larger zones.
 func TestZones(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	zonesHold(t, 2, 64)
 }
 

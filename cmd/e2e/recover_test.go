@@ -23,6 +23,7 @@ import (
 // empty one. Neither may bring back old data.
 func TestRecover(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
 	f.raiseLevel(t)
 	const n = 300

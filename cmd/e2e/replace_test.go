@@ -19,6 +19,7 @@ import (
 // must exit.
 func TestReplace(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const old, by, keys, valueBytes = "n3", "n5", 3000, 1 << 10
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})
 	watch := watchMoves(t, b.fixture)

@@ -81,6 +81,7 @@ func (s *securable) kring(t *testing.T, args ...string) (output string, err erro
 // token. No request fails meanwhile, nor while all coordinators are down.
 func TestMoveToTLS(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	s := startSecurable(t)
 	a, err := identity.NewAuthority(local.Name, 365*24*time.Hour)
 	require.NoError(t, err)

@@ -134,6 +134,7 @@ func testGoClient(t *testing.T, d *devRun, token string, revoke func()) {
 // TestDashboardAsksForToken enters a wrong token in the page, then the right one, and adds a node.
 func TestDashboardAsksForToken(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	page := browser.Open(t)
 	d, token := startSecure(t)
 	run := (&dashboard{Page: page, dev: d}).addNode(t)

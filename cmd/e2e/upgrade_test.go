@@ -72,6 +72,7 @@ func (u *upgradable) underLoad(t *testing.T, gateway int, old bool, ids ...strin
 // may fail. Members can return to the first release until the cluster level is raised.
 func TestUpgradeFromTheFirstRelease(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	u := startReleased(t)
 	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
 	_, err := u.rest[1].RaiseLevel(t.Context(), ring.NewestLevel)

@@ -19,6 +19,7 @@ import (
 
 func TestWatchKeys(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16})
 	code, out := f.kring(t, "watch")
 	require.NotEqual(t, exit.OK, code)
