@@ -41,8 +41,8 @@ func startDev(t *testing.T, args ...string) *devRun {
 	require.NoError(t, err)
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)
-	runtime := filepath.Join(scratch, "run") // a path short enough for a socket
-	require.NoError(t, os.MkdirAll(runtime, 0o700))
+	runtime, err := os.MkdirTemp(scratch, "run") // short enough for a socket; commands find only this cluster in it
+	require.NoError(t, err)
 	http := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	d := &devRun{
 		addr: "http://" + http, ready: make(chan struct{}), ended: make(chan struct{}),
