@@ -15,7 +15,7 @@ import (
 // listener returns the heartbeats of a leader that has listened since epochStart, with the default settings.
 func listener() *heartbeats {
 	h := newHeartbeats(DefaultSilentAfter, DefaultHungAfter, DefaultMinDiskFree)
-	h.lead(epochStart)
+	h.listen(epochStart)
 	return h
 }
 
@@ -287,7 +287,7 @@ func TestWhoDoesNotLeadJudgesNobody(t *testing.T) {
 	table := statetest.Formed(t).State.Table
 	h := newHeartbeats(DefaultSilentAfter, DefaultHungAfter, 0)
 	require.Nil(t, h.view(table, gossipDead, after(100000)))
-	h.lead(epochStart)
+	h.listen(epochStart)
 	beats(t, h, 0, 0, nil, 1, 2, 3, 4)
 	h.follow()
 	require.Nil(t, h.view(table, gossipDead, after(100000)))

@@ -73,8 +73,8 @@ func newHeartbeats(silentAfter, hungAfter time.Duration, minDiskFree uint64) *he
 	}
 }
 
-// lead starts a new period of listening: after an election, or after a long pause of this process.
-func (h *heartbeats) lead(now time.Time) {
+// listen starts a new period of listening: after an election, or after a long pause of this process.
+func (h *heartbeats) listen(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.since, h.deaf = now, 0
@@ -94,7 +94,7 @@ func (h *heartbeats) kept(last, now time.Time) {
 		return
 	}
 	if pause > h.silentAfter {
-		h.lead(now)
+		h.listen(now)
 		return
 	}
 	h.mu.Lock()

@@ -23,7 +23,7 @@ func TestAliveCountsOnlyTheNewestStart(t *testing.T) {
 	s := statetest.Formed(t)
 	h := newHeartbeats(750*time.Millisecond, 3*time.Second, 0)
 	now := time.Unix(1000, 0)
-	h.lead(now)
+	h.listen(now)
 	require.NoError(t, h.heard(beatOf(1, 1), now))
 	require.NoError(t, h.heard(beatOf(2, 9), now))
 	require.Len(t, h.alive(s.State.Table, now), 1)

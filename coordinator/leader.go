@@ -76,7 +76,7 @@ func (c *Coordinator) lead(ctx context.Context) {
 		return
 	}
 	c.cfg.Logger.Info("leading the coordinators")
-	c.beats.lead(time.Now())
+	c.beats.listen(time.Now())
 	c.moves.Forget(time.Now())
 	c.led.Store(true)
 	defer c.endLead()

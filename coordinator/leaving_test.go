@@ -16,7 +16,7 @@ func TestNobodyStays(t *testing.T) {
 	require.Greater(t, nodes, 2)
 	start := time.Unix(1000, 0)
 	h := newHeartbeats(750*time.Millisecond, 3*time.Second, 0)
-	h.lead(start)
+	h.listen(start)
 	beat := func(n int, leaving bool, at time.Time) {
 		req := beatOf(n, table.Members[n-1].Boot)
 		req.Leaving = leaving

@@ -62,7 +62,7 @@ func (c *Coordinator) startOperation(_ context.Context, req *kringv1.StartOperat
 		return nil, err
 	}
 	if req.GetDryRun() {
-		plan, err := c.tryPlan(op, before, trial, now)
+		plan, err := c.preview(op, before, trial, now)
 		if err != nil {
 			return nil, err
 		}

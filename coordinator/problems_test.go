@@ -33,7 +33,7 @@ func TestProblemsOfSuspects(t *testing.T) {
 	require.Equal(t, kringv1.PartitionProblem_KIND_LEADERLESS, got.GetKind())
 	require.Equal(t, after(10_000).UnixMilli(), got.GetSinceUnixMillis(), "since it was last heard")
 
-	h.lead(after(20_000))
+	h.listen(after(20_000))
 	require.Nil(t, at(20_100), "a new leader has not listened for long enough to say anything")
 	beats(t, h, 20_200, 20_600, nil, living...)
 	require.NotNil(t, at(20_600))

@@ -115,7 +115,7 @@ func loneLeader(t *testing.T, s scaleSize) (*Coordinator, uint64) {
 	form := &kringv1.FormClusterCommand{Partitions: ringpb.FromTable(table).GetPartitions()}
 	index := uint64(2 + s.nodes)
 	apply(t, c, index, &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Form{Form: form}})
-	c.beats.lead(time.Now())
+	c.beats.listen(time.Now())
 	hearAll(t, c, s, time.Now())
 	return c, index
 }

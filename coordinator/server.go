@@ -145,7 +145,7 @@ func membersNamed(t *ring.Table, p *ring.Partition, preferred ring.NodeID) []*kr
 // encodes errors.
 func (c *Coordinator) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	defer func() {
-		c.recovered(recover(), info.FullMethod, &err)
+		c.panicToError(recover(), info.FullMethod, &err)
 		c.metrics.calls.WithLabelValues(methodLabel(info.FullMethod), codeLabel(err)).Inc()
 		err = kverr.ToGRPC(err)
 	}()
@@ -170,7 +170,7 @@ func (c *Coordinator) unary(ctx context.Context, req any, info *grpc.UnaryServer
 
 func (c *Coordinator) streaming(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	defer func() {
-		c.recovered(recover(), info.FullMethod, &err)
+		c.panicToError(recover(), info.FullMethod, &err)
 		c.metrics.calls.WithLabelValues(methodLabel(info.FullMethod), codeLabel(err)).Inc()
 		err = kverr.ToGRPC(err)
 	}()
@@ -180,8 +180,8 @@ func (c *Coordinator) streaming(srv any, stream grpc.ServerStream, info *grpc.St
 	return handler(srv, stream)
 }
 
-// recovered turns the panic of a call into an error. Other calls and raft continue.
-func (c *Coordinator) recovered(panicked any, method string, err *error) {
+// panicToError turns the panic of a call into an error. Other calls and raft continue.
+func (c *Coordinator) panicToError(panicked any, method string, err *error) {
 	if panicked == nil {
 		return
 	}

@@ -151,7 +151,7 @@ func settle(t testing.TB, table *Table, options PlanOptions, rounds int) (*Table
 		target, err := Plan(table, options)
 		require.NoError(t, err)
 		m := measure(table, target)
-		if m.adds == 0 && m.drops == 0 && m.leads == 0 {
+		if m.adds == 0 && m.drops == 0 && m.primaries == 0 {
 			return table, moved
 		}
 		moved += m.adds
@@ -163,7 +163,7 @@ func settle(t testing.TB, table *Table, options PlanOptions, rounds int) (*Table
 }
 
 // moves counts what a target changes.
-type moves struct{ adds, drops, leads int }
+type moves struct{ adds, drops, primaries int }
 
 func measure(table *Table, target *Target) moves {
 	var m moves
@@ -172,7 +172,7 @@ func measure(table *Table, target *Target) moves {
 		m.adds += len(placed.Adds(p))
 		m.drops += len(placed.Drops(p))
 		if placed.Primary != p.Primary {
-			m.leads++
+			m.primaries++
 		}
 	}
 	return m

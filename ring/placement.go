@@ -41,7 +41,7 @@ type Placement struct {
 	// are Settings.Replicas of them, or fewer if nodes are missing. At most one live in-sync replica of today is not
 	// among them.
 	Holders []Replica
-	// Primary is one of Holders that is in sync today, so leadership may move to it at once.
+	// Primary is one of Holders that is in sync today, so it may take over at once.
 	Primary Replica
 	// Preferred is the choice of the consistent-hash ring.
 	Preferred NodeID
@@ -88,7 +88,7 @@ type PlanOptions struct {
 	// Out lists the members that have been down for so long that their copies count as lost. Other members that are
 	// down keep their copies and get no new ones. The order does not matter, and unknown members are ignored.
 	Out []NodeID
-	// Closed lists members that keep their copies but get no new ones and no leadership, although they are up. Their
+	// Closed lists members that keep their copies but get no new ones and no primaries, although they are up. Their
 	// disk is full, or they are about to stop. The order does not matter, and unknown members are ignored.
 	Closed []NodeID
 	// Preferred is the result of the function Preferred for the members that are neither draining nor out. If it is
@@ -129,7 +129,7 @@ func Plan(t *Table, options PlanOptions) (*Target, error) {
 }
 
 // Leaders returns the replica that should be primary of each partition, by the rules of Plan, with all copies where
-// they are. Leadership returns to these replicas after failures and restarts. Each of them is in sync today. For a
+// they are. Primaries return to these replicas after failures and restarts. Each of them is in sync today. For a
 // partition without a surviving copy, the result is the current primary. If each result is carried out before the next
 // call, nothing is left to move after a few rounds.
 func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
@@ -141,7 +141,7 @@ func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
 		return nil, err
 	}
 	p.load(t.Partitions)
-	p.chooseLeaders()
+	p.choosePrimaries()
 	leaders := make([]Replica, len(t.Partitions))
 	for i := range leaders {
 		if leaders[i] = t.Partitions[i].Primary; !p.partitions[i].offline {

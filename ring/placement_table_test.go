@@ -14,11 +14,11 @@ type row struct {
 	nodes      int
 	partitions uint32
 
-	copies, primaries      float64 // max/mean when the cluster forms
-	join, leave            float64 // copies moved, relative to the minimum; leave is 0 if three copies need every node
-	copiesAfter, leadAfter float64 // max/mean after the join or after the leave, whichever is worse
-	violations             int     // in all these clusters, and in the same ones in three zones
-	layout, plan           time.Duration
+	copies, primaries         float64 // max/mean when the cluster forms
+	join, leave               float64 // copies moved, relative to the minimum; leave is 0 if three copies need every node
+	copiesAfter, primaryAfter float64 // max/mean after the join or after the leave, whichever is worse
+	violations                int     // in all these clusters, and in the same ones in three zones
+	layout, plan              time.Duration
 }
 
 // evaluate forms a cluster with three copies. It lets a node join, and separately lets one leave permanently. Each node
@@ -59,7 +59,7 @@ func evaluate(t testing.TB, nodes int, partitions uint32) row {
 func (r *row) after(table *Table) {
 	copies, primaries := loads(table)
 	r.copiesAfter = max(r.copiesAfter, spread(copies, table.Members))
-	r.leadAfter = max(r.leadAfter, spread(primaries, table.Members))
+	r.primaryAfter = max(r.primaryAfter, spread(primaries, table.Members))
 	r.violations += zoneViolations(table)
 }
 
@@ -90,7 +90,7 @@ func TestPlacementTable(t *testing.T) {
 			require.LessOrEqual(t, r.copies, most.copies, "copies max/mean: %s", r)
 			require.LessOrEqual(t, r.join, most.join, "join: %s", r)
 			require.LessOrEqual(t, r.leave, most.leave, "leave: %s", r)
-			require.LessOrEqual(t, max(r.primaries, r.leadAfter), 1.10, "primaries max/mean: %s", r)
+			require.LessOrEqual(t, max(r.primaries, r.primaryAfter), 1.10, "primaries max/mean: %s", r)
 			require.Zero(t, r.violations, "zone violations: %s", r)
 		}
 	}
@@ -103,6 +103,6 @@ func (r row) String() string {
 		leave = fmt.Sprintf("%.2f", r.leave)
 	}
 	return fmt.Sprintf("| %d | %d | %.2f | %.2f | %.2f | %s | %.2f, %.2f | %d | %s | %s |", r.partitions, r.nodes, r.copies,
-		r.primaries, r.join, leave, r.copiesAfter, r.leadAfter, r.violations, r.layout.Round(100*time.Microsecond),
+		r.primaries, r.join, leave, r.copiesAfter, r.primaryAfter, r.violations, r.layout.Round(100*time.Microsecond),
 		r.plan.Round(100*time.Microsecond))
 }

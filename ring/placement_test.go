@@ -86,7 +86,7 @@ func checkRest(t testing.TB, table *Table) {
 		n := &p.nodes[i]
 		id := n.replica.Node
 		require.LessOrEqual(t, copies[id], n.high, "copies on %s, its share is %.1f", id, n.share)
-		require.LessOrEqual(t, primaries[id], n.leadHigh, "primaries on %s, its share is %.1f", id, n.leadShare)
+		require.LessOrEqual(t, primaries[id], n.primaryHigh, "primaries on %s, its share is %.1f", id, n.primaryShare)
 		if n.counts {
 			require.GreaterOrEqual(t, copies[id], n.low, "copies on %s, its share is %.1f", id, n.share)
 		}
@@ -174,7 +174,7 @@ func TestJoinAndLeaveMoveTheLeast(t *testing.T) {
 		require.LessOrEqual(t, r.join, 1.0, "join at %d nodes", nodes)
 		require.LessOrEqual(t, r.leave, 1.01, "leave at %d nodes", nodes)
 		require.LessOrEqual(t, max(r.copies, r.copiesAfter), 1.07, "copies max/mean at %d nodes", nodes)
-		require.LessOrEqual(t, max(r.primaries, r.leadAfter), 1.10, "primaries max/mean at %d nodes", nodes)
+		require.LessOrEqual(t, max(r.primaries, r.primaryAfter), 1.10, "primaries max/mean at %d nodes", nodes)
 		require.Zero(t, r.violations)
 	}
 }

@@ -14,16 +14,16 @@ type planNode struct {
 	weight   float64
 	keeps    bool // its copies survive: it is not out
 	counts   bool // has a share: neither out nor draining
-	receives bool // counts, is up and not closed: may receive copies and leadership
+	receives bool // counts, is up and not closed: may receive copies and become primary
 	alive    bool // neither out nor down
 
 	share            float64 // copies it should hold
 	low, tight, high int     // filled up to low; refilled up to tight, if necessary to high; drained down to high
 	load             int     // copies it holds in the plan so far
 
-	leadShare         float64 // partitions of which it should be primary
-	leadLow, leadHigh int     // hands leadership over down to leadLow, takes it up to leadHigh
-	leads             int
+	primaryShare            float64 // partitions of which it should be primary
+	primaryLow, primaryHigh int     // hands primaries over down to primaryLow, takes them up to primaryHigh
+	primaries               int
 }
 
 // ratio is the node's load after adding more copies, relative to its share.
@@ -174,13 +174,13 @@ func (p *plan) setShares(copies, partitions int) {
 		if p.initial { // an even layout costs no transfers
 			n.low, n.tight, n.high = bounds(n.share, 0)
 		}
-		// Only nodes that may receive leadership can be primaries, so they share all partitions.
+		// Only nodes that may become primary can be primaries, so they share all partitions.
 		if n.receives && receiving > 0 {
-			n.leadShare = n.share / receiving * float64(partitions)
+			n.primaryShare = n.share / receiving * float64(partitions)
 		}
-		low, tight, high := bounds(n.leadShare, slack)
+		low, tight, high := bounds(n.primaryShare, slack)
 		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
-		n.leadLow, n.leadHigh = low, min(high, max(tight, int(n.leadShare*(1+2*slack))))
+		n.primaryLow, n.primaryHigh = low, min(high, max(tight, int(n.primaryShare*(1+2*slack))))
 	}
 }
 
@@ -231,7 +231,7 @@ func (p *plan) run() {
 	p.spreadZones()
 	p.fillLow()
 	p.drainHigh()
-	p.chooseLeaders()
+	p.choosePrimaries()
 }
 
 // target converts the plan to a Target.
@@ -261,7 +261,7 @@ func (p *plan) target(now []Partition) *Target {
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		t.Nodes[i] = NodeTarget{Node: n.replica.Node, Share: n.share, Copies: n.load, Primaries: n.leads}
+		t.Nodes[i] = NodeTarget{Node: n.replica.Node, Share: n.share, Copies: n.load, Primaries: n.primaries}
 	}
 	return t
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// slack is ε: how far, relative to its share, a node may deviate before copies or leadership move for balance alone.
+// slack is ε: how far, relative to its share, a node may deviate before copies or primaries move for balance alone.
 const slack = 0.05
 
 // zoneLevels returns how many copies of one partition each zone should hold: at least low[z] and at most high[z]. This

@@ -65,8 +65,8 @@ func (c *Coordinator) counted(op *kringv1.Operation, trial *state.State, now tim
 	return op, nil
 }
 
-// tryPlan describes what op would do. It follows the plan to its end.
-func (c *Coordinator) tryPlan(op *kringv1.Operation, before *ring.Table, trial *state.State, now time.Time) (*kringv1.OperationPlan, error) {
+// preview describes what op would do. It follows the plan to its end.
+func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *state.State, now time.Time) (*kringv1.OperationPlan, error) {
 	in, err := c.planFrom(trial, now)
 	if err != nil {
 		return nil, err

@@ -26,8 +26,8 @@ func handOver(t *testing.T, table *Table, options PlanOptions) (*Table, int) {
 	return table, moved
 }
 
-// TestLeadersComeBackAfterRestarts has the nodes fail and return one after the other; each loses its leadership. Then
-// leadership must become even again, return mostly to where it was, and stay there.
+// TestLeadersComeBackAfterRestarts has the nodes fail and return one after the other; each loses its primaries. Then
+// primaries must become even again, return mostly to where they were, and stay there.
 func TestLeadersComeBackAfterRestarts(t *testing.T) {
 	for _, n := range []int{3, 5, 10} {
 		table := formed(t, testSettings(1024, 3), testMembers(n))

@@ -1,0 +1,157 @@
+package ring
+
+// choosePrimaries gives every partition a primary among the holders that have its data.
+func (p *plan) choosePrimaries() {
+	for i := range p.partitions {
+		part := &p.partitions[i]
+		if part.primary != none && !p.nodes[part.primary].receives && p.fewestPrimaries(part) != none {
+			part.primary = none // may not become primary, and another holder may
+		}
+		if part.primary != none {
+			p.nodes[part.primary].primaries++
+		}
+	}
+	p.eachWithoutPrimary(func(part *planPartition) {
+		if owner := part.owner; owner != none && p.canBePrimary(part, owner) && p.nodes[owner].primaries < p.nodes[owner].primaryHigh {
+			p.setPrimary(part, owner)
+		}
+	})
+	p.eachWithoutPrimary(func(part *planPartition) {
+		if node := p.fewestPrimaries(part); node != none {
+			p.setPrimary(part, node)
+			return
+		}
+		for _, h := range part.holders { // none may become primary: take any that has the data
+			if h.data {
+				p.setPrimary(part, h.node)
+				return
+			}
+		}
+	})
+	p.returnToOwners()
+	p.levelPrimaries()
+}
+
+func (p *plan) eachWithoutPrimary(f func(*planPartition)) {
+	for i := range p.partitions {
+		if part := &p.partitions[i]; part.primary == none && !part.offline {
+			f(part)
+		}
+	}
+}
+
+func (p *plan) setPrimary(part *planPartition, node int32) {
+	if part.primary != none {
+		p.nodes[part.primary].primaries--
+	}
+	part.primary = node
+	p.nodes[node].primaries++
+}
+
+// canBePrimary reports whether node has part's data in the plan and may become primary.
+func (p *plan) canBePrimary(part *planPartition, node int32) bool {
+	if !p.nodes[node].receives {
+		return false
+	}
+	for _, h := range part.holders {
+		if h.node == node {
+			return h.data
+		}
+	}
+	return false
+}
+
+// fewestPrimaries returns the holder that can be primary of part and is primary of the fewest partitions for its share, or
+// none.
+func (p *plan) fewestPrimaries(part *planPartition) int32 {
+	best, ratio := none, 0.0
+	for _, h := range part.holders {
+		n := &p.nodes[h.node]
+		if !h.data || !n.receives {
+			continue
+		}
+		r := float64(n.primaries+1) / n.primaryShare
+		if best == none || r < ratio || r == ratio && h.node < best {
+			best, ratio = h.node, r
+		}
+	}
+	return best
+}
+
+// returnToOwners makes the preferred owner primary if both nodes then stay within their slack. One return can
+// make room for another, so it repeats until none is possible.
+func (p *plan) returnToOwners() {
+	for returned := true; returned; { // terminates: each return gives one more partition to its owner
+		returned = false
+		for i := range p.partitions {
+			part := &p.partitions[i]
+			if part.offline || part.owner == none || part.owner == part.primary || !p.canBePrimary(part, part.owner) {
+				continue
+			}
+			giver, taker := &p.nodes[part.primary], &p.nodes[part.owner]
+			if taker.primaries < taker.primaryHigh && giver.primaries > giver.primaryLow {
+				p.setPrimary(part, part.owner)
+				returned = true
+			}
+		}
+	}
+}
+
+// levelPrimaries moves primaries away from nodes that have more than their cap. If necessary it does so over several
+// nodes: a hands b a partition that b also holds, and b hands another one to c.
+func (p *plan) levelPrimaries() {
+	primaryOf := make([][]*planPartition, len(p.nodes))
+	for i := range p.partitions {
+		if part := &p.partitions[i]; !part.offline {
+			primaryOf[part.primary] = append(primaryOf[part.primary], part)
+		}
+	}
+	for i := range p.nodes {
+		for n := &p.nodes[i]; n.receives && n.primaries > n.primaryHigh; {
+			if !p.passOn(int32(i), primaryOf, false) && !p.passOn(int32(i), primaryOf, true) {
+				break
+			}
+		}
+	}
+}
+
+// handover is how a search reached a node: node from gives part to it.
+type handover struct {
+	from int32
+	part *planPartition
+}
+
+// passOn takes one primary from node, along the shortest chain of co-holders. The chain ends at a
+// node below its share or, if need is set, below its cap. passOn reports whether there is such a chain.
+func (p *plan) passOn(node int32, primaryOf [][]*planPartition, need bool) bool {
+	came := make([]handover, len(p.nodes))
+	queue := []int32{node}
+	for len(queue) > 0 {
+		at := queue[0]
+		queue = queue[1:]
+		for _, part := range primaryOf[at] {
+			if part.primary != at {
+				continue
+			}
+			for _, h := range part.holders {
+				if h.node == node || came[h.node].part != nil || !p.canBePrimary(part, h.node) {
+					continue
+				}
+				came[h.node] = handover{at, part}
+				if n := &p.nodes[h.node]; float64(n.primaries+1) <= n.primaryShare || need && n.primaries < n.primaryHigh {
+					p.shift(node, h.node, came, primaryOf)
+					return true
+				}
+				queue = append(queue, h.node)
+			}
+		}
+	}
+	return false
+}
+
+func (p *plan) shift(first, last int32, came []handover, primaryOf [][]*planPartition) {
+	for at := last; at != first; at = came[at].from {
+		p.setPrimary(came[at].part, at)
+		primaryOf[at] = append(primaryOf[at], came[at].part) // its giver lists it too, and passOn skips it there
+	}
+}
