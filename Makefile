@@ -192,7 +192,7 @@ tidy-check:
 
 lint: tidy-check golangci proto-lint proto-breaking proto-check api-check
 
-# Exported Go interfaces stay compatible with the first release. Commands, flags and REST routes are checked by tests.
+# Exported Go interfaces stay compatible with all releases. Commands, flags and REST routes are checked by tests.
 api-check: $(TOOLS)/apidiff
 	.ci/api/check $(TOOLS)/apidiff
 
