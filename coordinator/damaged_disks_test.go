@@ -13,13 +13,23 @@ import (
 
 // TestDamagedTogether: three nodes fall silent and ask for empty disks at the same time. No other node has their
 // partitions, so all three are refused.
+//
+// All three copies must stay in sync. Otherwise a node that is declared failed a moment before the others leaves the
+// in-sync sets, and may then replace its disk.
 func TestDamagedTogether(t *testing.T) {
-	c := watchful(t, 1, 3)
+	c := prepareCluster(t, 1, 3)
+	p := c.processes[0]
+	change := p.change
+	p.change = func(cfg *Config) {
+		change(cfg)
+		cfg.SilentAfter, cfg.HungAfter, cfg.MinInSync = testSilentAfter, testHungAfter, 3
+	}
+	p.start()
 	c.allReady()
 	var stops []func()
 	for i := range 3 {
 		n := newNode(i + 1)
-		_, err := n.register(t, c.processes[0])
+		_, err := n.register(t, p)
 		require.NoError(t, err)
 		stops = append(stops, n.beat(t, c))
 	}
@@ -30,7 +40,7 @@ func TestDamagedTogether(t *testing.T) {
 			stop()
 			wiped := newNode(i + 1)
 			wiped.member.StoreId = uint64(9000 + i)
-			_, err := wiped.register(t, c.processes[0])
+			_, err := wiped.register(t, p)
 			statetest.Refused(t, kverr.WrongStore, err)
 		})
 	}
