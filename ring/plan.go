@@ -174,7 +174,7 @@ func (p *plan) setShares(copies, partitions int) {
 		if p.initial { // an even layout costs no transfers
 			n.low, n.tight, n.high = bounds(n.share, 0)
 		}
-		// Only nodes that may become primary can be primaries, so they share all partitions.
+		// The nodes that may become primary share all partitions.
 		if n.receives && receiving > 0 {
 			n.primaryShare = n.share / receiving * float64(partitions)
 		}
