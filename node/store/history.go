@@ -200,15 +200,15 @@ func (d *disk) indexPast() (more bool) {
 	return left > 0
 }
 
-// logged is an entry as a segment has it.
+// logged is an entry or a jump as a segment has it.
 type logged struct {
 	seq        uint64
-	epoch      ring.Epoch
+	jump       bool
 	generation uint32
 	at         location
 }
 
-// entriesIn returns the entries of a sealed segment, for each partition in the order of the log.
+// entriesIn returns the entries and jumps of a sealed segment, for each partition in the order of the log.
 func (l *log) entriesIn(seg *segment) (map[ring.PartitionID][]logged, error) {
 	file := make([]byte, seg.length)
 	if _, err := seg.file.ReadAt(file, 0); err != nil {
@@ -216,8 +216,8 @@ func (l *log) entriesIn(seg *segment) (map[ring.PartitionID][]logged, error) {
 	}
 	found := make(map[ring.PartitionID][]logged)
 	note := func(r *entry.Record, at location) error {
-		if r.Kind == entry.RecordEntry || r.Kind == recordMoved {
-			found[r.Partition] = append(found[r.Partition], logged{r.Seq, r.Epoch, r.Generation, at})
+		if jump := r.Kind == entry.RecordJump; jump || r.Kind == entry.RecordEntry || r.Kind == recordMoved {
+			found[r.Partition] = append(found[r.Partition], logged{r.Seq, jump, r.Generation, at})
 		}
 		return nil
 	}
@@ -235,7 +235,8 @@ func (l *log) entriesIn(seg *segment) (map[ring.PartitionID][]logged, error) {
 }
 
 // extendPast puts entries in front of a partition's past, as far as they continue it. If a truncation has replaced an
-// entry, the log has both, and the later one is committed.
+// entry, the log has both, and the later one is committed. If a jump has skipped the number of a truncated entry, the
+// log has only that one. So the past begins at the newest jump.
 func (d *disk) extendPast(id ring.PartitionID, entries []logged) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -246,8 +247,11 @@ func (d *disk) extendPast(id ring.PartitionID, entries []logged) {
 	var older []location
 	next := p.run.beforePast()
 	for _, e := range slices.Backward(entries) {
-		// After a jump, no entry has the number trim, unless it is a truncated one of an earlier epoch.
-		if e.generation == p.generation && e.seq == next && (e.seq != p.run.trim || e.epoch == p.run.trimEpoch) {
+		switch {
+		case e.generation != p.generation || e.seq <= p.run.jumpedTo:
+		case e.jump:
+			p.run.jumpedTo = e.seq
+		case e.seq == next:
 			older, next = append(older, e.at), next-1
 		}
 	}

@@ -95,3 +95,35 @@ func TestHistory(t *testing.T) {
 	require.Greater(t, oldest(t, h.Store), damaged, "a full disk has no past")
 	require.NoError(t, h.Close())
 }
+
+// TestHistoryBeginsAtAJump: old log files have a truncated entry with the number at which a jump ends. It was never
+// committed, so the history must not return it.
+func TestHistoryBeginsAtAJump(t *testing.T) {
+	for name, last := range map[string]uint64{"a recent jump": 5, "a jump in the past": 100} {
+		t.Run(name, func(t *testing.T) {
+			options := storetest.Small()
+			options.FS, options.FlushEvery, options.RetainFor, options.RetainBytes = newQuotaFS(1<<30), time.Hour, 1, 1
+			options.HistoryBytes = 1 << 20
+			s, err := store.New("node", options)
+			require.NoError(t, err)
+			h, value := storetest.NewHandle(t, s), strings.Repeat("v", 1000)
+			h.Write(5, storetest.Puts(1, 4, 1)...)
+			h.Log(5, storetest.Put(5, 1, "key", "not committed"))
+			h.Append([]entry.Record{{Kind: entry.RecordTruncate, Partition: 5, Seq: 4, Epoch: 1}})
+			for seq := uint64(1); seq <= 100; seq++ {
+				h.Write(6, storetest.Put(seq, 1, "key", value))
+			}
+			require.NoError(t, h.Await(h.Append([]entry.Record{storetest.Jump(5, 4, 5, 1)})))
+			for seq := uint64(6); seq <= last; seq++ {
+				h.Write(5, storetest.Put(seq, 1, "key", value))
+			}
+			require.NoError(t, h.Flush())
+			require.NoError(t, h.Close())
+
+			s, err = store.New("node", options)
+			require.NoError(t, err)
+			require.EqualValues(t, 5, oldest(t, s))
+			require.NoError(t, s.Close())
+		})
+	}
+}

@@ -29,7 +29,7 @@ func (p *partition) jump(r *entry.Record) error {
 		return fmt.Errorf("jump in epoch %v after epoch %v", r.Epoch, p.run.epochOf(from))
 	}
 	p.run.reset(r.Seq, r.Epoch)
-	p.applied = r.Seq
+	p.run.jumpedTo, p.applied = r.Seq, r.Seq
 	return nil
 }
 

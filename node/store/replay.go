@@ -120,6 +120,7 @@ func (rp *replayer) replay(r *entry.Record, at location) error {
 		// The M record includes this jump. Everything before it in the log is applied or was truncated.
 		if r.Seq <= p.run.trim {
 			p.run.truncate(p.run.trim)
+			p.run.jumpedTo = r.Seq
 			delete(rp.orphans, r.Partition)
 			return nil
 		}

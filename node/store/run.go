@@ -15,6 +15,7 @@ type run struct {
 	epochs    []entry.EpochStart // covers trim+1 to last: the first starts at trim+1
 	items     []location         // items[i] is entry trim+1+i
 	past      []location         // the entries up to trim that only History reads (history.go)
+	jumpedTo  uint64             // where the newest known jump ends. The past has no entry up to it.
 }
 
 func (r *run) last() uint64 { return r.trim + uint64(len(r.items)) }
