@@ -63,7 +63,7 @@ type Node struct {
 	fetcher   *fetcher
 	pacer     *pacer
 	arrivals  arrivals
-	recovery  recovery
+	catchUp   catchUp
 	pins      pins
 	backups   backupLoad
 	transfers sync.WaitGroup // snapshots that are being sent
@@ -133,7 +133,7 @@ func New(cfg Config) (*Node, error) {
 // that cannot catch up because other nodes are down does not count: otherwise a restart of all nodes, one after the other,
 // would never continue. Once all copies have caught up, the node stays ready. Copies that it receives later are additional
 // ones until they have caught up.
-func (n *Node) Ready() bool { return n.formed() && n.recovery.done(n.table.Load(), n.self()) }
+func (n *Node) Ready() bool { return n.formed() && n.catchUp.done(n.table.Load(), n.self()) }
 
 // formed reports whether this node has the partition map of a formed cluster. From then on it serves the partitions of
 // which it is the primary.

@@ -150,8 +150,8 @@ func phaseRank(p kringv1.TransferProgress_Phase) int {
 	}
 }
 
-// recovery notes when the copies that this node had at its start have caught up.
-type recovery struct {
+// catchUp notes when the copies that this node had at its start have caught up.
+type catchUp struct {
 	over atomic.Bool
 
 	mu   sync.Mutex
@@ -159,8 +159,8 @@ type recovery struct {
 	seen bool               // held is set
 }
 
-// done reports whether the recovery is over, or cannot continue now, according to the partition map t of a formed cluster.
-func (r *recovery) done(t *ring.Table, self ring.Replica) bool {
+// done reports whether the catch-up is over, or cannot continue now, according to the partition map t of a formed cluster.
+func (r *catchUp) done(t *ring.Table, self ring.Replica) bool {
 	if r.over.Load() {
 		return true
 	}

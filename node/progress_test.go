@@ -67,9 +67,9 @@ func TestArrivals(t *testing.T) {
 	require.EqualValues(t, 298, a.joins.Load())
 }
 
-// TestRecovery: the copies of the first partition map must catch up. Copies that wait for a node that is down, and later
+// TestCatchUpAfterStart: the copies of the first partition map must catch up. Copies that wait for a node that is down, and later
 // ones, do not delay readiness.
-func TestRecovery(t *testing.T) {
+func TestCatchUpAfterStart(t *testing.T) {
 	n1, n2, n3 := ring.Replica{Node: "n1", Store: 1}, ring.Replica{Node: "n2", Store: 2}, ring.Replica{Node: "n3", Store: 3}
 	table := func(second ring.MemberState, partitions ...ring.Partition) *ring.Table {
 		m := &ring.Table{Partitions: partitions, Members: []ring.Member{
@@ -84,14 +84,14 @@ func TestRecovery(t *testing.T) {
 	whole := ring.Partition{Primary: n1, InSync: []ring.Replica{n1, n2, n3}}
 	others := ring.Partition{Primary: n1, InSync: []ring.Replica{n1, n2}}
 
-	var r recovery
+	var r catchUp
 	require.False(t, r.done(table(ring.MemberUp, joining, whole, others), n3))
 	require.False(t, r.done(table(ring.MemberUp, whole, joining, others), n3), "a copy that was in sync has fallen behind")
 	require.True(t, r.done(table(ring.MemberDown, whole, joining, others), n3), "it waits for n2")
 	require.False(t, r.done(table(ring.MemberUp, whole, joining, others), n3), "n2 has returned")
 	require.True(t, r.done(table(ring.MemberUp, whole, whole, joining), n3), "the copy of the third partition is new")
-	require.True(t, r.done(table(ring.MemberUp, joining, whole, joining), n3), "the recovery was over")
+	require.True(t, r.done(table(ring.MemberUp, joining, whole, joining), n3), "the catch-up was over")
 
-	var fresh recovery
+	var fresh catchUp
 	require.True(t, fresh.done(table(ring.MemberUp, others), n3), "a new node has nothing to catch up with")
 }

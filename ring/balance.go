@@ -7,7 +7,7 @@ import (
 
 // dropSurplus removes copies from partitions that have too many, joiners included. This is the last step of a move. A
 // plan removes at most one copy with data from a partition, and never the last one.
-func (p *plan) dropSurplus() {
+func (p *placer) dropSurplus() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		for !part.offline && part.enough && len(part.holders) > p.copies {
@@ -20,7 +20,7 @@ func (p *plan) dropSurplus() {
 	}
 }
 
-func (part *planPartition) withData() int {
+func (part *placedPartition) withData() int {
 	count := 0
 	for _, h := range part.holders {
 		if h.data {
@@ -33,7 +33,7 @@ func (part *planPartition) withData() int {
 // mostDispensable returns the copy that part needs least. Copies on nodes that are down come first, because their
 // content cannot be checked. Next are copies on draining nodes, in the fullest zone and on the most loaded node. If
 // there are several copies, the primary's is the last.
-func (p *plan) mostDispensable(part *planPartition) holder {
+func (p *placer) mostDispensable(part *placedPartition) holder {
 	worst := part.holders[0]
 	for _, h := range part.holders[1:] {
 		if p.lessNeeded(part, h, worst) {
@@ -43,7 +43,7 @@ func (p *plan) mostDispensable(part *planPartition) holder {
 	return worst
 }
 
-func (p *plan) lessNeeded(part *planPartition, a, b holder) bool {
+func (p *placer) lessNeeded(part *placedPartition, a, b holder) bool {
 	x, y := &p.nodes[a.node], &p.nodes[b.node]
 	if x.alive != y.alive {
 		return !x.alive
@@ -78,7 +78,7 @@ func (p *plan) lessNeeded(part *planPartition, a, b holder) bool {
 
 // surplus returns how full h's node is. If h is joining and its node would be below its share without it, h is no
 // surplus: the planner would send it there again.
-func (p *plan) surplus(h holder) float64 {
+func (p *placer) surplus(h holder) float64 {
 	n := &p.nodes[h.node]
 	if h.coming && n.load <= n.low {
 		return -1
@@ -87,7 +87,7 @@ func (p *plan) surplus(h holder) float64 {
 }
 
 // drainLeaving moves copies off draining nodes, at most one of each partition.
-func (p *plan) drainLeaving() {
+func (p *placer) drainLeaving() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		for _, h := range part.holders {
@@ -105,7 +105,7 @@ func (p *plan) drainLeaving() {
 
 // spreadZones moves copies of partitions that are unevenly spread over zones. A copy moves from the zone with the most
 // copies to a zone with at least two fewer, if a node there can take it.
-func (p *plan) spreadZones() {
+func (p *placer) spreadZones() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		for !part.offline && p.spreadOnce(part) {
@@ -114,7 +114,7 @@ func (p *plan) spreadZones() {
 	}
 }
 
-func (p *plan) spreadOnce(part *planPartition) bool {
+func (p *placer) spreadOnce(part *placedPartition) bool {
 	from, crowd := holder{node: none}, 1
 	for _, h := range part.holders {
 		if !p.movable(part, h) {
@@ -139,7 +139,7 @@ func (p *plan) spreadOnce(part *planPartition) bool {
 
 // fillLow fills nodes that are below their share up to the lower bound. New nodes need this most. The copies come from
 // the most loaded holders: first of partitions that prefer the node, then in the order of rendezvous hashing.
-func (p *plan) fillLow() {
+func (p *placer) fillLow() {
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.receives && n.load < n.low {
 			p.fillNode(int32(i))
@@ -147,9 +147,9 @@ func (p *plan) fillLow() {
 	}
 }
 
-func (p *plan) fillNode(node int32) {
+func (p *placer) fillNode(node int32) {
 	type candidate struct {
-		part *planPartition
+		part *placedPartition
 		cost float64
 	}
 	var candidates []candidate
@@ -183,7 +183,7 @@ func (p *plan) fillNode(node int32) {
 const giverRounds = 5
 
 // giver returns the most loaded holder of part that can give its copy to node in this round, or none.
-func (p *plan) giver(part *planPartition, node int32, round int) int32 {
+func (p *placer) giver(part *placedPartition, node int32, round int) int32 {
 	best := none
 	if part.holds(node) {
 		return none

@@ -5,7 +5,7 @@ import "slices"
 // drainHigh moves copies away from nodes above their cap. Copies that the plan has just added go first, and copies of
 // which the node is primary go last. The copies go to nodes below their share. If there are none, they go to nodes
 // below their cap, or along a chain of several nodes.
-func (p *plan) drainHigh() {
+func (p *placer) drainHigh() {
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		if !n.counts {
@@ -34,7 +34,7 @@ const (
 	drainRounds  = 4
 )
 
-func (p *plan) drainCopy(part *planPartition, node int32, round int) {
+func (p *placer) drainCopy(part *placedPartition, node int32, round int) {
 	for _, h := range part.holders {
 		if h.node != node {
 			continue
@@ -52,7 +52,7 @@ func (p *plan) drainCopy(part *planPartition, node int32, round int) {
 
 // taker returns the least loaded node that can take the copy of part from node from, or none. The taker must be below
 // its share or, if need is set, below its cap.
-func (p *plan) taker(part *planPartition, from int32, need bool) int32 {
+func (p *placer) taker(part *placedPartition, from int32, need bool) int32 {
 	best, ratio := none, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
@@ -66,12 +66,12 @@ func (p *plan) taker(part *planPartition, from int32, need bool) int32 {
 	return best
 }
 
-func (n *planNode) hasRoom(need bool) bool { return n.load < n.tight || need && n.load < n.high }
+func (n *placedNode) hasRoom(need bool) bool { return n.load < n.tight || need && n.load < n.high }
 
 // drainOver lowers the load of node by one, along the shortest chain of moves to a node with room. If zones or
 // co-holders rule out a direct move, a third node takes the copy and passes on another. drainOver reports whether there
 // is such a chain.
-func (p *plan) drainOver(node int32) bool {
+func (p *placer) drainOver(node int32) bool {
 	unseen, room := p.receivers(node)
 	if !room {
 		return false
@@ -107,7 +107,7 @@ func (p *plan) drainOver(node int32) bool {
 }
 
 // receivers returns all nodes except but that may receive copies, and whether any of them has room.
-func (p *plan) receivers(but int32) (nodes []int32, room bool) {
+func (p *placer) receivers(but int32) (nodes []int32, room bool) {
 	nodes = make([]int32, 0, len(p.nodes))
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.receives && int32(i) != but {
@@ -121,7 +121,7 @@ func (p *plan) receivers(but int32) (nodes []int32, room bool) {
 // indexCopies lists the partitions of which each node has a copy. From then on, the plan keeps these lists up to date.
 // Without them, a search would go through all partitions for each node that it reaches. That takes seconds in a large
 // cluster.
-func (p *plan) indexCopies() {
+func (p *placer) indexCopies() {
 	if p.held != nil {
 		return
 	}
@@ -137,7 +137,7 @@ func (p *plan) indexCopies() {
 }
 
 // noteCopy updates the lists of indexCopies after node has received or lost its copy of the partition.
-func (p *plan) noteCopy(id PartitionID, node int32, has bool) {
+func (p *placer) noteCopy(id PartitionID, node int32, has bool) {
 	if p.held == nil {
 		return
 	}
@@ -152,7 +152,7 @@ func (p *plan) noteCopy(id PartitionID, node int32, has bool) {
 
 // canGive reports whether node holds a copy of part that may move. The primary's copy may move only if partitions have
 // a single copy.
-func (p *plan) canGive(part *planPartition, node int32) bool {
+func (p *placer) canGive(part *placedPartition, node int32) bool {
 	if part.offline || part.primary == node && p.copies > 1 {
 		return false
 	}
@@ -165,7 +165,7 @@ func (p *plan) canGive(part *planPartition, node int32) bool {
 }
 
 // onChain reports whether the chain to node already moves part. A partition may move only once.
-func onChain(came []handover, node int32, part *planPartition) bool {
+func onChain(came []handover, node int32, part *placedPartition) bool {
 	for came[node].part != nil {
 		if came[node].part == part {
 			return true
@@ -175,7 +175,7 @@ func onChain(came []handover, node int32, part *planPartition) bool {
 	return false
 }
 
-func (p *plan) moveAlong(last, first int32, came []handover) {
+func (p *placer) moveAlong(last, first int32, came []handover) {
 	for at := last; at != first; at = came[at].from {
 		p.replace(came[at].part, came[at].from, at, ReasonBalance)
 	}

@@ -117,7 +117,7 @@ func Plan(t *Table, options PlanOptions) (*Target, error) {
 	if !t.Formed() {
 		return nil, ErrNotFormed
 	}
-	p, err := newPlan(t.Settings, t.Members, options, false)
+	p, err := newPlacer(t.Settings, t.Members, options, false)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
 	if !t.Formed() {
 		return nil, ErrNotFormed
 	}
-	p, err := newPlan(t.Settings, t.Members, options, false)
+	p, err := newPlacer(t.Settings, t.Members, options, false)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func Initial(settings Settings, members []Member) ([]Partition, error) {
 	if len(up) < int(settings.MinInSync) {
 		return nil, fmt.Errorf("%w: %d up, min_insync is %d", ErrTooFewMembers, len(up), settings.MinInSync)
 	}
-	p, err := newPlan(settings, up, PlanOptions{}, true)
+	p, err := newPlacer(settings, up, PlanOptions{}, true)
 	if err != nil {
 		return nil, err
 	}

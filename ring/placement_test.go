@@ -79,7 +79,7 @@ func checkPlacement(t testing.TB, table *Table, options PlanOptions, p *Partitio
 // checkRest checks what must hold once all nodes are up and nothing is left to move.
 func checkRest(t testing.TB, table *Table) {
 	t.Helper()
-	p, err := newPlan(table.Settings, table.Members, PlanOptions{}, false)
+	p, err := newPlacer(table.Settings, table.Members, PlanOptions{}, false)
 	require.NoError(t, err)
 	copies, primaries := loads(table)
 	for i := range p.nodes {

@@ -1,7 +1,7 @@
 package ring
 
 // choosePrimaries gives every partition a primary among the holders that have its data.
-func (p *plan) choosePrimaries() {
+func (p *placer) choosePrimaries() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		if part.primary != none && !p.nodes[part.primary].receives && p.fewestPrimaries(part) != none {
@@ -11,12 +11,12 @@ func (p *plan) choosePrimaries() {
 			p.nodes[part.primary].primaries++
 		}
 	}
-	p.eachWithoutPrimary(func(part *planPartition) {
+	p.eachWithoutPrimary(func(part *placedPartition) {
 		if owner := part.owner; owner != none && p.canBePrimary(part, owner) && p.nodes[owner].primaries < p.nodes[owner].primaryHigh {
 			p.setPrimary(part, owner)
 		}
 	})
-	p.eachWithoutPrimary(func(part *planPartition) {
+	p.eachWithoutPrimary(func(part *placedPartition) {
 		if node := p.fewestPrimaries(part); node != none {
 			p.setPrimary(part, node)
 			return
@@ -32,7 +32,7 @@ func (p *plan) choosePrimaries() {
 	p.levelPrimaries()
 }
 
-func (p *plan) eachWithoutPrimary(f func(*planPartition)) {
+func (p *placer) eachWithoutPrimary(f func(*placedPartition)) {
 	for i := range p.partitions {
 		if part := &p.partitions[i]; part.primary == none && !part.offline {
 			f(part)
@@ -40,7 +40,7 @@ func (p *plan) eachWithoutPrimary(f func(*planPartition)) {
 	}
 }
 
-func (p *plan) setPrimary(part *planPartition, node int32) {
+func (p *placer) setPrimary(part *placedPartition, node int32) {
 	if part.primary != none {
 		p.nodes[part.primary].primaries--
 	}
@@ -49,7 +49,7 @@ func (p *plan) setPrimary(part *planPartition, node int32) {
 }
 
 // canBePrimary reports whether node has part's data in the plan and may become primary.
-func (p *plan) canBePrimary(part *planPartition, node int32) bool {
+func (p *placer) canBePrimary(part *placedPartition, node int32) bool {
 	if !p.nodes[node].receives {
 		return false
 	}
@@ -63,7 +63,7 @@ func (p *plan) canBePrimary(part *planPartition, node int32) bool {
 
 // fewestPrimaries returns the holder that can be primary of part and is primary of the fewest partitions for its share, or
 // none.
-func (p *plan) fewestPrimaries(part *planPartition) int32 {
+func (p *placer) fewestPrimaries(part *placedPartition) int32 {
 	best, ratio := none, 0.0
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
@@ -80,7 +80,7 @@ func (p *plan) fewestPrimaries(part *planPartition) int32 {
 
 // returnToOwners makes the preferred owner primary if both nodes then stay within their slack. One return can
 // make room for another, so it repeats until none is possible.
-func (p *plan) returnToOwners() {
+func (p *placer) returnToOwners() {
 	for returned := true; returned; { // terminates: each return gives one more partition to its owner
 		returned = false
 		for i := range p.partitions {
@@ -99,8 +99,8 @@ func (p *plan) returnToOwners() {
 
 // levelPrimaries moves primaries away from nodes that have more than their cap. If necessary it does so over several
 // nodes: a hands b a partition that b also holds, and b hands another one to c.
-func (p *plan) levelPrimaries() {
-	primaryOf := make([][]*planPartition, len(p.nodes))
+func (p *placer) levelPrimaries() {
+	primaryOf := make([][]*placedPartition, len(p.nodes))
 	for i := range p.partitions {
 		if part := &p.partitions[i]; !part.offline {
 			primaryOf[part.primary] = append(primaryOf[part.primary], part)
@@ -118,12 +118,12 @@ func (p *plan) levelPrimaries() {
 // handover is how a search reached a node: node from gives part to it.
 type handover struct {
 	from int32
-	part *planPartition
+	part *placedPartition
 }
 
 // passOn takes one primary from node, along the shortest chain of co-holders. The chain ends at a
 // node below its share or, if need is set, below its cap. passOn reports whether there is such a chain.
-func (p *plan) passOn(node int32, primaryOf [][]*planPartition, need bool) bool {
+func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool) bool {
 	came := make([]handover, len(p.nodes))
 	queue := []int32{node}
 	for len(queue) > 0 {
@@ -149,7 +149,7 @@ func (p *plan) passOn(node int32, primaryOf [][]*planPartition, need bool) bool 
 	return false
 }
 
-func (p *plan) shift(first, last int32, came []handover, primaryOf [][]*planPartition) {
+func (p *placer) shift(first, last int32, came []handover, primaryOf [][]*placedPartition) {
 	for at := last; at != first; at = came[at].from {
 		p.setPrimary(came[at].part, at)
 		primaryOf[at] = append(primaryOf[at], came[at].part) // its giver lists it too, and passOn skips it there

@@ -6,14 +6,14 @@ import (
 )
 
 // refill gives every partition its missing copies. Partitions with the fewest copies come first.
-func (p *plan) refill() {
-	order := make([]*planPartition, 0, len(p.partitions))
+func (p *placer) refill() {
+	order := make([]*placedPartition, 0, len(p.partitions))
 	for i := range p.partitions {
 		if part := &p.partitions[i]; !part.offline && len(part.holders) < p.copies {
 			order = append(order, part)
 		}
 	}
-	slices.SortStableFunc(order, func(a, b *planPartition) int { return cmp.Compare(len(a.holders), len(b.holders)) })
+	slices.SortStableFunc(order, func(a, b *placedPartition) int { return cmp.Compare(len(a.holders), len(b.holders)) })
 	for len(order) > 0 {
 		alike := 1
 		for alike < len(order) && len(order[alike].holders) == len(order[0].holders) {
@@ -26,7 +26,7 @@ func (p *plan) refill() {
 
 // refillAlike refills partitions that have the same number of copies. It first gives the preferred owners of all these
 // partitions their copies. Rendezvous hashing can choose any node, so it comes second and works around them.
-func (p *plan) refillAlike(partitions []*planPartition) {
+func (p *placer) refillAlike(partitions []*placedPartition) {
 	for _, part := range partitions {
 		if len(part.holders) < p.copies && p.suits(part, part.owner) {
 			p.add(part, part.owner, ReasonRepair)
@@ -49,7 +49,7 @@ func (p *plan) refillAlike(partitions []*planPartition) {
 // suits reports whether node should get a copy of part. node must be below its cap, in the zone with the fewest copies,
 // and not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
-func (p *plan) suits(part *planPartition, node int32) bool {
+func (p *placer) suits(part *placedPartition, node int32) bool {
 	if node == none || !p.nodes[node].receives || p.nodes[node].load >= p.nodes[node].high || part.holds(node) {
 		return false
 	}
@@ -72,7 +72,7 @@ func (p *plan) suits(part *planPartition, node int32) bool {
 
 // rank computes for pick how well each node suits part. The preferred owner comes first unless another node lacks far
 // more. The others follow in the order of rendezvous hashing.
-func (p *plan) rank(part *planPartition) {
+func (p *placer) rank(part *placedPartition) {
 	preferred := p.initial || p.suits(part, part.owner)
 	for i := range p.nodes {
 		switch {
@@ -86,7 +86,7 @@ func (p *plan) rank(part *planPartition) {
 }
 
 // cost returns how well node suits part; lower is better.
-func (p *plan) cost(part *planPartition, node int32) float64 {
+func (p *placer) cost(part *placedPartition, node int32) float64 {
 	if part.owner == node {
 		return -1
 	}
@@ -97,7 +97,7 @@ func (p *plan) cost(part *planPartition, node int32) float64 {
 // with the fewest copies come first. The copy on node leaving does not count, because it is about to move. Next are the
 // emptiest nodes, then those with the best rank. pick exceeds a cap only if all candidates in the zone are at their
 // caps.
-func (p *plan) pick(part *planPartition, leaving int32) int32 {
+func (p *placer) pick(part *placedPartition, leaving int32) int32 {
 	best, bestInZone, bestTier, bestCost := none, 0, 0, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
@@ -123,7 +123,7 @@ func (p *plan) pick(part *planPartition, leaving int32) int32 {
 }
 
 // tier returns how urgently n needs copies: 0 below its lower bound, 1 below its share, 2 below its cap, 3 at its cap.
-func (n *planNode) tier() int {
+func (n *placedNode) tier() int {
 	switch {
 	case n.load < n.low:
 		return 0
@@ -135,7 +135,7 @@ func (n *planNode) tier() int {
 	return 3
 }
 
-func (part *planPartition) holds(node int32) bool {
+func (part *placedPartition) holds(node int32) bool {
 	for _, h := range part.holders {
 		if h.node == node {
 			return true
@@ -145,7 +145,7 @@ func (part *planPartition) holds(node int32) bool {
 }
 
 // inZone counts the copies of part in zone, without the one on node except.
-func (p *plan) inZone(part *planPartition, zone, except int32) int {
+func (p *placer) inZone(part *placedPartition, zone, except int32) int {
 	count := 0
 	for _, h := range part.holders {
 		if h.node != except && p.nodes[h.node].zone == zone {
@@ -155,7 +155,7 @@ func (p *plan) inZone(part *planPartition, zone, except int32) int {
 	return count
 }
 
-func (p *plan) add(part *planPartition, node int32, why Reason) {
+func (p *placer) add(part *placedPartition, node int32, why Reason) {
 	part.holders = append(part.holders, holder{node: node, data: p.initial})
 	p.noteCopy(part.id, node, true)
 	p.nodes[node].load++
@@ -164,7 +164,7 @@ func (p *plan) add(part *planPartition, node int32, why Reason) {
 
 // replace moves a copy of part from node from to node to. If partitions have a single copy, the old one stays until the
 // new one has the data. A later plan then drops it as surplus. The load of from counts as if the copy had left.
-func (p *plan) replace(part *planPartition, from, to int32, why Reason) {
+func (p *placer) replace(part *placedPartition, from, to int32, why Reason) {
 	if p.copies == 1 && !p.initial && part.hasData(from) {
 		part.evicted = true
 		p.nodes[from].load--
@@ -174,7 +174,7 @@ func (p *plan) replace(part *planPartition, from, to int32, why Reason) {
 	p.add(part, to, why)
 }
 
-func (part *planPartition) hasData(node int32) bool {
+func (part *placedPartition) hasData(node int32) bool {
 	for _, h := range part.holders {
 		if h.node == node {
 			return h.data
@@ -183,7 +183,7 @@ func (part *planPartition) hasData(node int32) bool {
 	return false
 }
 
-func (p *plan) remove(part *planPartition, node int32, why Reason) {
+func (p *placer) remove(part *placedPartition, node int32, why Reason) {
 	for i, h := range part.holders {
 		if h.node == node {
 			part.evicted = part.evicted || h.data && !p.initial
@@ -199,7 +199,7 @@ func (p *plan) remove(part *planPartition, node int32, why Reason) {
 	part.because(why)
 }
 
-func (part *planPartition) because(why Reason) {
+func (part *placedPartition) because(why Reason) {
 	if part.reason == ReasonNone || why < part.reason {
 		part.reason = why
 	}
@@ -207,13 +207,13 @@ func (part *planPartition) because(why Reason) {
 
 // movable reports whether the plan may take h from part. It may always take a copy that it has added itself. It may
 // take a surviving copy only if the set is complete and has not lost one in this plan. Joiners stay.
-func (p *plan) movable(part *planPartition, h holder) bool {
+func (p *placer) movable(part *placedPartition, h holder) bool {
 	return p.initial || !h.data && !h.coming || h.data && part.complete && !part.evicted
 }
 
 // keepsSpread reports whether moving a copy of part from one node to the other keeps the zones at least as even as they
 // are.
-func (p *plan) keepsSpread(part *planPartition, from, to int32) bool {
+func (p *placer) keepsSpread(part *placedPartition, from, to int32) bool {
 	zoneFrom, zoneTo := p.nodes[from].zone, p.nodes[to].zone
 	return zoneFrom == zoneTo || p.inZone(part, zoneTo, none) < p.inZone(part, zoneFrom, none)
 }

@@ -15,7 +15,7 @@ type rendezvous struct {
 	even   bool // all shares are the same, so the hashes alone give the order
 }
 
-func newRendezvous(nodes []planNode) *rendezvous {
+func newRendezvous(nodes []placedNode) *rendezvous {
 	r := &rendezvous{even: true}
 	first := 0.0
 	for i := range nodes {

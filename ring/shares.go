@@ -42,7 +42,7 @@ func zoneLevels(sizes []int, copies int) (low, high []int) {
 //
 // The method is water-filling: the level rises until all copies are placed. The share of nodes that take no copies is
 // zero.
-func fillShares(nodes []planNode, zones, copies, partitions int) {
+func fillShares(nodes []placedNode, zones, copies, partitions int) {
 	sizes, weights := make([]int, zones), make([][]int, zones)
 	for i := range nodes {
 		if n := &nodes[i]; n.counts {
@@ -77,7 +77,7 @@ func fillShares(nodes []planNode, zones, copies, partitions int) {
 }
 
 // pour divides amount among the listed nodes by weight. No node gets more than limit.
-func pour(nodes []planNode, list []int, amount, limit float64) {
+func pour(nodes []placedNode, list []int, amount, limit float64) {
 	heaviest := slices.Clone(list)
 	slices.SortStableFunc(heaviest, func(a, b int) int { return cmpFloat(nodes[b].weight, nodes[a].weight) })
 	weight := 0.0

@@ -29,7 +29,7 @@ func TestZoneLevels(t *testing.T) {
 
 func TestShares(t *testing.T) {
 	share := func(partitions, copies int, members []Member) map[NodeID]float64 {
-		p, err := newPlan(testSettings(uint32(partitions), uint32(copies)), members, PlanOptions{}, false)
+		p, err := newPlacer(testSettings(uint32(partitions), uint32(copies)), members, PlanOptions{}, false)
 		require.NoError(t, err)
 		shares := make(map[NodeID]float64)
 		for i := range p.nodes {
@@ -62,7 +62,7 @@ func TestSharesAddUpAndFit(t *testing.T) {
 			members[i].Weight = rapid.SampledFrom([]uint32{0, 1, 50, 100, 200, 1000}).Draw(t, "weight")
 		}
 		copies := rapid.IntRange(1, MaxReplicas).Draw(t, "copies")
-		p, err := newPlan(testSettings(256, uint32(copies)), members, PlanOptions{}, false)
+		p, err := newPlacer(testSettings(256, uint32(copies)), members, PlanOptions{}, false)
 		require.NoError(t, err)
 		total, byZone := 0.0, make([]float64, p.zones)
 		zoneSizes := make([]int, p.zones)

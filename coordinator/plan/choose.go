@@ -48,7 +48,7 @@ func (s *slots) free(from, to ring.NodeID) bool {
 // the limits.
 func (m *Plan) choose(in *Input) {
 	t := in.Table
-	m.changes, m.leads, m.state = nil, nil, Counts{}
+	m.changes, m.wishes, m.state = nil, nil, Counts{}
 	used := newSlots(in.Rebalance)
 	var queues [ranks][]ring.PartitionID
 	for i := range m.seen {
@@ -64,8 +64,8 @@ func (m *Plan) choose(in *Input) {
 			used.take(p.Primary.Node, r.Node)
 		}
 		m.state.UnderWay += len(v.coming)
-		if v.lead != (PrimaryWish{}) {
-			m.leads = append(m.leads, v.lead)
+		if v.wish != (PrimaryWish{}) {
+			m.wishes = append(m.wishes, v.wish)
 		}
 		if v.sheds != shedNothing {
 			if !m.doubtful && len(m.changes) < maxChanges {
@@ -88,7 +88,7 @@ func (m *Plan) choose(in *Input) {
 			m.begin(in, &t.Partitions[id], rank(at), used)
 		}
 	}
-	m.acted = m.acted || len(m.changes) > 0 || len(m.leads) > 0
+	m.acted = m.acted || len(m.changes) > 0 || len(m.wishes) > 0
 }
 
 // begin starts the joiners of one partition that are due, within the limits, and counts the others.

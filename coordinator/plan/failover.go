@@ -23,7 +23,7 @@ import (
 // preferred may be nil.
 func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangePartitionCommand {
 	living := v.living(t)
-	leads := countPrimaries(t, v, living)
+	counts := countPrimaries(t, v, living)
 	var changes []*kringv1.ChangePartitionCommand
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
@@ -38,7 +38,7 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 			if i < len(preferred) {
 				owner = preferred[i]
 			}
-			primary, ok := leads.choose(t, v, p, owner)
+			primary, ok := counts.choose(t, v, p, owner)
 			if !ok {
 				continue
 			}
@@ -112,31 +112,31 @@ func demote(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (
 	return first
 }
 
-// leadership counts the primaries on each node.
-type leadership struct {
-	leads  map[ring.NodeID]int
+// primaryCounts counts the primaries on each node.
+type primaryCounts struct {
+	counts map[ring.NodeID]int
 	shares map[ring.NodeID]float64 // planned number of primaries by weight, for nodes that may be primaries
 }
 
 // countPrimaries counts the primaries. It omits lost ones, because Failover replaces them.
-func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *leadership {
-	l := &leadership{leads: map[ring.NodeID]int{}, shares: map[ring.NodeID]float64{}}
+func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *primaryCounts {
+	c := &primaryCounts{counts: map[ring.NodeID]int{}, shares: map[ring.NodeID]float64{}}
 	for i := range t.Partitions {
 		if r := t.Partitions[i].Primary; living[r] {
-			l.leads[r.Node]++
+			c.counts[r.Node]++
 		}
 	}
 	total := 0.0
 	for i := range t.Members {
 		if m := &t.Members[i]; v.MayBePrimary(m) {
-			l.shares[m.Node] = weightOf(m)
+			c.shares[m.Node] = weightOf(m)
 			total += weightOf(m)
 		}
 	}
-	for id := range l.shares {
-		l.shares[id] *= float64(len(t.Partitions)) / total
+	for id := range c.shares {
+		c.shares[id] *= float64(len(t.Partitions)) / total
 	}
-	return l
+	return c
 }
 
 func weightOf(m *ring.Member) float64 {
@@ -148,19 +148,19 @@ func weightOf(m *ring.Member) float64 {
 
 // choose returns the in-sync replica that becomes p's primary. Nodes that may be primaries come before suspect,
 // stopping and draining ones. A lost replica is never chosen.
-func (l *leadership) choose(t *ring.Table, v View, p *ring.Partition, owner ring.NodeID) (chosen ring.Replica, ok bool) {
+func (c *primaryCounts) choose(t *ring.Table, v View, p *ring.Partition, owner ring.NodeID) (chosen ring.Replica, ok bool) {
 	bestTier, bestRatio := 0, 0.0
 	for _, r := range p.InSync {
 		if v.lost(t, r) {
 			continue
 		}
 		m := t.Member(r.Node)
-		share := l.shares[r.Node]
-		tier, ratio := 1, float64(l.leads[r.Node]+1)/max(share, 1)
+		share := c.shares[r.Node]
+		tier, ratio := 1, float64(c.counts[r.Node]+1)/max(share, 1)
 		switch {
 		case !v.MayBePrimary(m):
 			tier = 2
-		case r.Node == owner && float64(l.leads[r.Node]) < math.Floor(share):
+		case r.Node == owner && float64(c.counts[r.Node]) < math.Floor(share):
 			tier = 0
 		}
 		if !ok || tier < bestTier || tier == bestTier && ratio < bestRatio {
@@ -168,7 +168,7 @@ func (l *leadership) choose(t *ring.Table, v View, p *ring.Partition, owner ring
 		}
 	}
 	if ok {
-		l.leads[chosen.Node]++
+		c.counts[chosen.Node]++
 	}
 	return chosen, ok
 }

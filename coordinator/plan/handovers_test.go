@@ -53,16 +53,16 @@ func TestLeadershipComesBack(t *testing.T) {
 	plan, err := Make(in)
 	require.NoError(t, err)
 	require.Zero(t, plan.state.Ill)
-	require.NotEmpty(t, plan.leads)
+	require.NotEmpty(t, plan.wishes)
 	h := NewHandovers()
-	h.Ask(table, plan.leads, true, after(0))
+	h.Ask(table, plan.wishes, true, after(0))
 	require.Empty(t, h.asked, "it may be well for a moment only")
 	now := epochStart.Add(WellBeforeHandovers)
 	rounds := 0
 	for ; ; rounds++ {
 		in.Table = table
 		plan.look(in)
-		h.Ask(table, plan.leads, plan.state.Ill == 0, now)
+		h.Ask(table, plan.wishes, plan.state.Ill == 0, now)
 		all := 0
 		for i := range table.Members {
 			asked := h.Of(table.Members[i].Replica())
@@ -89,7 +89,7 @@ func TestLeadershipComesBack(t *testing.T) {
 	}
 	require.Greater(t, rounds, 2)
 	require.InDelta(t, led, primariesOf(table)["n2"], float64(led)/10)
-	require.Empty(t, planOf(t, table, in.View, nil).leads, "and then rests")
+	require.Empty(t, planOf(t, table, in.View, nil).wishes, "and then rests")
 }
 
 func TestHandoversThatComeToNothing(t *testing.T) {

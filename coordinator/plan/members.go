@@ -8,17 +8,17 @@ import (
 
 // planMember holds everything about a member that affects the targets.
 type planMember struct {
-	node     ring.NodeID
-	store    ring.StoreID
-	zone     string
-	weight   uint32
-	draining bool
-	failed   bool
-	gone     bool // its copies no longer count: it is out, or draining and failed
-	full     bool
-	receives bool // may receive copies
-	leads    bool // may become a primary
-	fit      bool // healthy and not stopping
+	node         ring.NodeID
+	store        ring.StoreID
+	zone         string
+	weight       uint32
+	draining     bool
+	failed       bool
+	gone         bool // its copies no longer count: it is out, or draining and failed
+	full         bool
+	receives     bool // may receive copies
+	mayBePrimary bool
+	fit          bool // healthy and not stopping
 }
 
 // membersOf returns in's members in the order of the partition map.
@@ -30,7 +30,8 @@ func membersOf(in *Input) []planMember {
 		draining, failed := m.State == ring.MemberDraining, c.Health == Failed
 		out[i] = planMember{
 			node: m.Node, store: m.Store, zone: m.Zone, weight: m.Weight, draining: draining, failed: failed, full: c.Full,
-			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m), leads: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving,
+			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m),
+			mayBePrimary: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving,
 		}
 	}
 	return out
@@ -168,7 +169,7 @@ func (m *Plan) aimPrimaries(in *Input, planning *ring.Table) error {
 		switch c := &m.members[i]; {
 		case c.gone:
 			options.Out = append(options.Out, c.node)
-		case !c.leads && !c.draining:
+		case !c.mayBePrimary && !c.draining:
 			options.Closed = append(options.Closed, c.node)
 		}
 	}

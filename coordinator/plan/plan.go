@@ -18,7 +18,7 @@ import (
 //     instead of choosing again.
 //   - Repairs come first, starting with the partitions that have the fewest copies. Drains, zones and balance follow.
 //     The limits apply to all moves except urgent repairs: those are for partitions that accept no writes.
-//   - A primary whose copy must leave hands over first. Leadership moves to its planned node once the copy there is in
+//   - A primary whose copy must leave hands over first. The primary moves to its planned node once the copy there is in
 //     sync.
 
 // Input holds all data for a plan. None of it may be modified.
@@ -59,7 +59,7 @@ type PrimaryWish struct {
 type Plan struct {
 	version uint64                            // version of the partition map for which the targets were computed
 	changes []*kringv1.ChangePartitionCommand // to decide now
-	leads   []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
+	wishes  []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
 	state   Counts
 	nodes   []ring.NodeTarget // the final copies of each node, sorted by node
 	stale   staleness         // whether the targets still fit
@@ -147,7 +147,7 @@ func (m *Plan) remember(settings ring.Settings, members []planMember) {
 // rests reports whether the plan is complete: no copy is joining or about to join or leave, and no handover is planned.
 // Copies held by a pause do not count.
 func (m *Plan) rests() bool {
-	return len(m.changes) == 0 && len(m.leads) == 0 && m.state.UnderWay == 0 && m.state.Waiting == 0 && m.state.toDrop == 0
+	return len(m.changes) == 0 && len(m.wishes) == 0 && m.state.UnderWay == 0 && m.state.Waiting == 0 && m.state.toDrop == 0
 }
 
 // aim computes the targets.

@@ -170,7 +170,7 @@ func TestRepairHoldsForAnyTable(t *testing.T) {
 
 // handOverNeeded returns table after all handovers that a copy's removal waits for.
 func handOverNeeded(t *rapid.T, table *ring.Table, v View, out map[ring.NodeID]bool) *ring.Table {
-	for _, w := range planOf(t, table, v, out).leads {
+	for _, w := range planOf(t, table, v, out).wishes {
 		if p := table.Partitions[w.partition].Clone(); w.needed {
 			p.Primary = w.to
 			next, err := table.Change(p.Epoch, p)
@@ -246,18 +246,18 @@ func TestAPrimaryHandsOverBeforeItsCopyMoves(t *testing.T) {
 	v := verdict(table)
 	require.Equal(t, reps(rD), v.adds)
 	require.Zero(t, v.begin)
-	require.True(t, v.lead.needed)
-	require.Contains(t, reps(rB, rC), v.lead.to)
+	require.True(t, v.wish.needed)
+	require.Contains(t, reps(rB, rC), v.wish.to)
 
 	v = verdict(drained(table, "a"))
 	require.Equal(t, 1, v.begin)
-	require.Zero(t, v.lead)
+	require.Zero(t, v.wish)
 
 	p := table.Partitions[0].Clone()
 	p.Primary = rB
 	v = verdict(table.WithPartition(10, p))
 	require.Equal(t, 1, v.begin)
-	require.Zero(t, v.lead)
+	require.Zero(t, v.wish)
 }
 
 // TestRepairOfAFullPartition checks a partition with the maximum number of replicas: only a joiner that has been

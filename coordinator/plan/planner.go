@@ -38,7 +38,7 @@ func (p *Planner) Forget() {
 func (p *Planner) Steps() ([]*kringv1.ChangePartitionCommand, []PrimaryWish, Counts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.plan.changes, p.plan.leads, p.plan.state
+	return p.plan.changes, p.plan.wishes, p.plan.state
 }
 
 // Tell adds the remaining steps of the plan to l. It adds nothing if there is no plan: on other coordinators and on a

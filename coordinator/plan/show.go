@@ -114,7 +114,7 @@ func ToEnd(in *Input) (*Outcome, error) {
 			w.After[i].Share = share[w.After[i].Node]
 			w.Before[i].Share = w.After[i].Share
 		}
-		if round > 0 && len(moves) == 0 && len(m.leads) == 0 {
+		if round > 0 && len(moves) == 0 && len(m.wishes) == 0 {
 			return w, nil
 		}
 		next.Table = m.arrived(next.Table)

@@ -311,7 +311,7 @@ func TestBrokenPlansAreNoticed(t *testing.T) {
 			w.ruin = func(m *Plan) { m.stale, m.acted, w.planner.at = fresh, false, time.Time{} }
 		},
 		"nobody hands over": func(w *world) {
-			w.ruin = func(m *Plan) { m.leads = nil }
+			w.ruin = func(m *Plan) { m.wishes = nil }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

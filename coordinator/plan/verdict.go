@@ -20,7 +20,7 @@ type verdict struct {
 	sheds  shedding
 	// ill: copies are missing or on unhealthy nodes, so handovers for balance must wait.
 	ill   bool
-	lead  PrimaryWish // zero: none
+	wish  PrimaryWish // zero: none
 	stale staleness
 }
 
@@ -84,11 +84,11 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 	}
 	switch primaryFirst := len(v.adds) > 0 && m.primaryFirst(p, target); {
 	case covered:
-		v.lead = m.primaryWishOf(p, target, target.holders)
+		v.wish = m.primaryWishOf(p, target, target.holders)
 	case primaryFirst:
-		v.lead, v.begin = m.primaryWishOf(p, target, Filter(target.holders, func(r ring.Replica) bool { return p.IsInSync(r) && m.lives(r) })), 0
+		v.wish, v.begin = m.primaryWishOf(p, target, Filter(target.holders, func(r ring.Replica) bool { return p.IsInSync(r) && m.lives(r) })), 0
 	}
-	v.rests = len(v.coming) == 0 && len(v.adds) == 0 && len(v.leaves) == 0 && v.sheds == shedNothing && v.lead == PrimaryWish{}
+	v.rests = len(v.coming) == 0 && len(v.adds) == 0 && len(v.leaves) == 0 && v.sheds == shedNothing && v.wish == PrimaryWish{}
 	return v
 }
 
@@ -114,7 +114,7 @@ func (m *Plan) primaryFirst(p *ring.Partition, target *partitionTarget) bool {
 func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, among []ring.Replica) PrimaryWish {
 	needed := !slices.Contains(target.holders, p.Primary)
 	to := target.primary
-	may := func(r ring.Replica) bool { c := m.member(r); return c != nil && c.leads }
+	may := func(r ring.Replica) bool { c := m.member(r); return c != nil && c.mayBePrimary }
 	if needed && (!may(to) || !slices.Contains(among, to)) {
 		fit := Filter(among, may)
 		if len(fit) == 0 && !may(p.Primary) { // for example, all are draining: then any healthy one will do

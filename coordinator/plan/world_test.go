@@ -143,7 +143,7 @@ func (w *world) lookAround() (idle bool) {
 		w.decide(c)
 	}
 	w.handovers.RemoveFinished(w.table, w.now())
-	w.handovers.Ask(w.table, m.leads, m.state.Ill == 0, w.now())
+	w.handovers.Ask(w.table, m.wishes, m.state.Ill == 0, w.now())
 	w.handOver()
 	w.catchUp()
 	return w.table == before && len(w.catching) == 0 && len(w.handovers.asked) == 0
@@ -239,7 +239,7 @@ func (w *world) takeIn(p *ring.Partition, r ring.Replica) {
 
 // settle runs looks until nothing changes, and returns their number.
 func (w *world) settle(most int) int {
-	return w.settleTo(most, func(m *Plan) bool { return m.stale == fresh && len(m.leads) == 0 })
+	return w.settleTo(most, func(m *Plan) bool { return m.stale == fresh && len(m.wishes) == 0 })
 }
 
 // quieten is settle for a cluster with failures, where some steps may wait forever.

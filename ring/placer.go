@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// planNode is a member in the working state of Plan.
-type planNode struct {
+// placedNode is a member in the working state of Plan.
+type placedNode struct {
 	replica  Replica
 	zone     int32
 	weight   float64
@@ -27,7 +27,7 @@ type planNode struct {
 }
 
 // ratio is the node's load after adding more copies, relative to its share.
-func (n *planNode) ratio(more int) float64 {
+func (n *placedNode) ratio(more int) float64 {
 	if n.share == 0 {
 		return math.Inf(1)
 	}
@@ -41,13 +41,13 @@ type holder struct {
 	coming bool // it is joining today; if neither is set, the plan adds it
 }
 
-// planPartition is a partition in the working state of Plan.
-type planPartition struct {
+// placedPartition is a partition in the working state of Plan.
+type placedPartition struct {
 	id       PartitionID
 	holders  []holder
 	primary  int32 // node, or none
 	owner    int32 // preferred node, or none
-	enough   bool  // at least plan.copies in-sync copies are alive
+	enough   bool  // at least placer.copies in-sync copies are alive
 	complete bool  // the same, and none is joining: one copy may move
 	evicted  bool  // a copy with data has moved in this plan
 	offline  bool
@@ -56,13 +56,13 @@ type planPartition struct {
 
 const none = int32(-1)
 
-// plan is the working state of Plan. Nodes are numbered in the order of their names, and partitions are visited in a
+// placer is the working state of Plan. Nodes are numbered in the order of their names, and partitions are visited in a
 // fixed order. So equal inputs give equal plans.
-type plan struct {
-	nodes      []planNode
+type placer struct {
+	nodes      []placedNode
 	index      map[NodeID]int32
 	zones      int
-	partitions []planPartition
+	partitions []placedPartition
 	held       [][]int32 // sorted partitions of each node, see indexCopies; nil until a step needs them
 	copies     int       // of each partition: Settings.Replicas, or fewer if there are fewer nodes
 	preferred  []NodeID
@@ -71,8 +71,8 @@ type plan struct {
 	costs      []float64
 }
 
-func newPlan(settings Settings, members []Member, options PlanOptions, initial bool) (*plan, error) {
-	p := &plan{preferred: options.Preferred, initial: initial}
+func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
+	p := &placer{preferred: options.Preferred, initial: initial}
 	if err := p.addNodes(members, options); err != nil {
 		return nil, err
 	}
@@ -101,24 +101,24 @@ func newPlan(settings Settings, members []Member, options PlanOptions, initial b
 	p.setShares(int(settings.Replicas), int(settings.Partitions))
 	p.rendezvous = newRendezvous(p.nodes)
 	p.costs = make([]float64, len(p.nodes))
-	p.partitions = make([]planPartition, settings.Partitions)
+	p.partitions = make([]placedPartition, settings.Partitions)
 	for i := range p.partitions {
 		owner := none
 		if p.preferred != nil {
 			owner = p.find(p.preferred[i])
 		}
-		p.partitions[i] = planPartition{id: PartitionID(i), primary: none, owner: owner, enough: true, complete: true}
+		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, owner: owner, enough: true, complete: true}
 	}
 	return p, nil
 }
 
-func (p *plan) addNodes(members []Member, options PlanOptions) error {
+func (p *placer) addNodes(members []Member, options PlanOptions) error {
 	members = slices.Clone(members)
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
 	if len(members) > MaxMembers {
 		return fmt.Errorf("%w: %d members, at most %d", ErrMembers, len(members), MaxMembers)
 	}
-	p.nodes = make([]planNode, len(members))
+	p.nodes = make([]placedNode, len(members))
 	p.index = make(map[NodeID]int32, len(members))
 	zones := make(map[string]int32)
 	for i, m := range members {
@@ -138,7 +138,7 @@ func (p *plan) addNodes(members []Member, options PlanOptions) error {
 			weight = DefaultWeight
 		}
 		keeps := !slices.Contains(options.Out, m.Node)
-		p.nodes[i] = planNode{
+		p.nodes[i] = placedNode{
 			replica:  m.Replica(),
 			zone:     zones[zone],
 			weight:   float64(weight),
@@ -152,7 +152,7 @@ func (p *plan) addNodes(members []Member, options PlanOptions) error {
 	return nil
 }
 
-func (p *plan) find(id NodeID) int32 {
+func (p *placer) find(id NodeID) int32 {
 	if i, ok := p.index[id]; ok {
 		return i
 	}
@@ -160,7 +160,7 @@ func (p *plan) find(id NodeID) int32 {
 }
 
 // setShares derives the bounds of every node from its share.
-func (p *plan) setShares(copies, partitions int) {
+func (p *placer) setShares(copies, partitions int) {
 	fillShares(p.nodes, p.zones, copies, partitions)
 	receiving := 0.0
 	for i := range p.nodes {
@@ -189,7 +189,7 @@ func bounds(share, slack float64) (low, tight, high int) {
 }
 
 // load reads the surviving copies and the joiners of all partitions into the plan.
-func (p *plan) load(partitions []Partition) {
+func (p *placer) load(partitions []Partition) {
 	for i := range partitions {
 		from, to := &partitions[i], &p.partitions[i]
 		alive := 0
@@ -224,7 +224,7 @@ func (p *plan) load(partitions []Partition) {
 }
 
 // run takes the steps of a plan. Each step builds on the results of the earlier ones.
-func (p *plan) run() {
+func (p *placer) run() {
 	p.refill()
 	p.dropSurplus()
 	p.drainLeaving()
@@ -235,7 +235,7 @@ func (p *plan) run() {
 }
 
 // target converts the plan to a Target.
-func (p *plan) target(now []Partition) *Target {
+func (p *placer) target(now []Partition) *Target {
 	t := &Target{Placements: make([]Placement, len(p.partitions)), Nodes: make([]NodeTarget, len(p.nodes))}
 	arena := make([]Replica, 0, len(p.partitions)*p.copies)
 	for i := range p.partitions {
