@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	crashSeed = flag.Uint64("crash.seed", 0, "replay TestCrash from this seed (also KRING_CRASH_SEED)")
+	crashSeed = flag.Uint64("crash.seed", 1, "the first seed of TestCrash; 0 takes a random one (also KRING_CRASH_SEED)")
 	crashFor  = flag.Duration("crash.for", 8*time.Second, "how long TestCrash goes on")
 )
 
