@@ -79,6 +79,10 @@ func TestHangup(t *testing.T) {
 	if os.Getenv(child) != "" {
 		hangup(t, os.Getenv(child) == "terminal")
 	}
+	// If this test runs under nohup, its children would inherit that SIGHUP is ignored. A handler is not inherited.
+	handled := make(chan os.Signal, 1)
+	signal.Notify(handled, syscall.SIGHUP)
+	defer signal.Stop(handled)
 	for _, kind := range []string{"terminal", "none", "nohup"} {
 		command := []string{os.Args[0], "-test.run=^" + t.Name() + "$", "-test.timeout=1m"}
 		how := kind
