@@ -37,6 +37,7 @@ const (
 // watchers has all watchers of a gateway.
 type watchers struct {
 	encoder changeEncoder
+	large   largeChanges
 	waiting atomic.Int64 // requests with wait=
 
 	mu      sync.Mutex
@@ -51,6 +52,7 @@ type watcher struct {
 	gateway *Gateway
 	keys    client.Range
 	lines   bool // NDJSON; otherwise server-sent events
+	partial bool // it is sending the present state
 	token   access.Finder
 	stop    context.CancelFunc
 	out     watchOutput // nil until the header is sent; set with watchers.mu held
@@ -276,16 +278,37 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 	case len(batch) == 0:
 		text = append(text, '\n') // keeps proxies from closing the connection
 	}
+	counted := w.partial
+	if counted {
+		held, err := w.gateway.holdState(batch)
+		if err != nil {
+			return w.refuse(err)
+		}
+		defer w.gateway.answerBytes.Add(-held)
+	}
 	for _, change := range batch {
-		if len(text) >= streamWrites {
+		if change.Position != "" {
+			w.partial = change.Position == client.NoPosition
+		}
+		large := !counted && len(change.Value) > streamWrites
+		if large || len(text) >= streamWrites {
 			if err := w.write(text); err != nil {
 				return err
 			}
 			text = text[:0]
 		}
-		text = w.gateway.watchers.encoder.append(text, change, w.lines)
+		if !large {
+			text = w.gateway.watchers.encoder.append(text, change, w.lines)
+		} else if err := w.sendLarge(change); err != nil {
+			return err
+		}
 	}
 	return w.write(text)
+}
+
+// refuse tells the client why the watch ends within a batch. It always returns an error.
+func (w *watcher) refuse(why error) error {
+	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.lines)))
 }
 
 // write fails if the client takes longer than streamPatient for any piece.
