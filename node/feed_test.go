@@ -28,6 +28,7 @@ type pulled struct {
 	pull func() (client.Change, error, bool)
 	stop func()
 	at   client.Position
+	last client.Change // that next has returned
 }
 
 func startWatch(t *testing.T, cl *client.Client, r client.Range, o client.WatchOptions) *pulled {
@@ -45,7 +46,7 @@ func (w *pulled) next() string {
 	for {
 		c, err, _ := w.pull()
 		require.NoError(w.t, err)
-		if c.Position != "" {
+		if w.last = c; c.Position != "" {
 			w.at = c.Position
 		}
 		text := strings.TrimSpace(c.Kind.String() + " " + string(c.Key))

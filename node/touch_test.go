@@ -2,6 +2,8 @@ package node
 
 import (
 	"errors"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -126,4 +129,48 @@ func TestTouchWaitsForTheLevel(t *testing.T) {
 	}
 	answer := c.request(&kringv1.Request{Op: kringv1.Op_OP_TOUCH, Key: key, RequestId: []byte("01234567"), Attempt: 1})
 	require.Equal(t, kverr.UpgradeFirst, answer.Code)
+}
+
+// TestVirtualTouches touches a key while its primary loses power. The touch must be applied exactly once, keep the value,
+// and reach a watch as one put. In the end, the next primary must expire the key at the touched time.
+func TestVirtualTouches(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		rng := rand.New(rand.NewPCG(5, 5))
+		v := newVirtual(t, 3, watchable(1, 3))
+		cl, key := v.client(), []byte("session")
+		mustPut(t, cl, "session", "value", client.TTL(time.Hour))
+		w := startWatch(t, cl, client.Range{Values: true}, client.WatchOptions{}).expect("synced")
+		primary := func() *member {
+			v.healthy()
+			id := cl.Table().Partitions[0].Primary.Node
+			return v.members[slices.IndexFunc(v.members, func(m *member) bool { return m.id == id })]
+		}
+		for _, ttl := range []time.Duration{9 * time.Hour, 0, 20 * time.Second} {
+			m := primary()
+			history := m.store.(store.Historian)
+			before := history.LastApplied(0)
+			v.fabric.setCut(string(m.id), clientHost, true) // the answer is lost, so the client asks the next primary
+			var touched client.Result
+			var err error
+			var call sync.WaitGroup
+			call.Go(func() { touched, err = cl.Touch(t.Context(), key, ttl) })
+			await.Until(t, "the touch is applied", func() bool { return history.LastApplied(0) > before })
+			v.powerCut(m, rng)
+			call.Wait()
+			require.NoError(t, err)
+			require.NotEqual(t, m.id, touched.Node)
+
+			got, err := cl.Get(t.Context(), key)
+			require.NoError(t, err)
+			require.Equal(t, touched.Version, got.Version)
+			require.Equal(t, ttl == 0, got.Attributes.Expires.IsZero())
+			require.InDelta(t, ttl.Seconds(), got.TTL.Seconds(), 15)
+			require.Equal(t, "put session=value", w.next())
+			require.Equal(t, got.Version, w.last.Version)
+			require.Equal(t, got.Attributes, w.last.Attributes)
+			v.fabric.setCut(string(m.id), clientHost, false)
+			v.start(m)
+		}
+		w.expect("delete session expired")
+	})
 }
