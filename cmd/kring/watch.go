@@ -87,7 +87,9 @@ func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	defer late.Stop()
 	_, err := untilDone(watching, func() (changes uint64, err error) {
 		err = c.Watch(watching, query, func(change *api.Change) error {
-			late.Stop()
+			if change.Event != api.ChangePosition || change.Position != api.NoPosition { // that line needs no node
+				late.Stop()
+			}
 			if err := f.report(watching, cmd, change); err != nil || change.Key == nil {
 				return err
 			}
