@@ -20,7 +20,7 @@ import (
 func testRecipes(t *testing.T, f *fixture) {
 	functions := strings.ReplaceAll(strings.Join(blocks(t, "docs/recipes.md", "sh"), "\n"), documented, f.bases[0])
 	run := func(code string) []string {
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", functions+code)
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "sleep() { :; }\n"+functions+code)
 		cmd.Dir = t.TempDir()
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", out)
@@ -42,6 +42,14 @@ func testRecipes(t *testing.T, f *fixture) {
 step() { echo $who$(curl -sf $KV/leader); n=$((n+1)); [ $n -lt 3 ]; }
 for who in a b; do lead leader $who step & done; wait`), " "))
 	require.Equal(t, []string{"once"}, run(`step() { echo once; curl -sf -X PUT -d b $KV/deposed; }; lead deposed a step`))
+
+	// Only the owner removes a lock: neither a deposed leader does, nor a process that has never had it.
+	require.Equal(t, []string{"b"}, run(`step() { curl -sf -X PUT -d b $KV/taken; }; lead taken a step; unlock taken; curl -s $KV/taken`))
+	require.Equal(t, []string{"b"}, run(`curl -sf -X PUT -d b $KV/other; unlock other; curl -s $KV/other`))
+	// The gateway refuses this key at once. The third request ends the shell, unless a pause comes first.
+	require.Equal(t, []string{"paused"}, run(`sleep() { echo paused; exit; }
+curl() { [ -e second ] && kill $$; [ -e first ] && : >second; : >first; command curl "$@"; }
+lock %zz a`))
 
 	require.Equal(t, []string{"yes", "yes", "no", "1"},
 		run(`for i in 1 2 3; do allowed u 2 && echo yes || echo no; done; curl -sI $KV/rate/u | grep -ci kring-ttl`))
