@@ -108,6 +108,24 @@ func TestWatch(t *testing.T) {
 	}
 }
 
+// TestWatchBetweenStartAndEnd: nodes send the whole prefix. A gateway relies on the client to drop keys that a token may not
+// read.
+func TestWatchBetweenStartAndEnd(t *testing.T) {
+	cl := newCluster(t, 1, watchable(1, 1)).client()
+	write := func() {
+		for _, key := range []string{"a", "c", "b"} {
+			mustPut(t, cl, key, "")
+		}
+	}
+	write()
+	r := client.Range{Start: []byte("b"), End: []byte("c")}
+	w := startWatch(t, cl, r, client.WatchOptions{Initial: true}).expect("put b", "synced")
+	before := w.at
+	write()
+	w.expect("put b")
+	startWatch(t, cl, r, client.WatchOptions{Since: before}).expect("put b", "synced")
+}
+
 func TestWatchWaitsForItsLevel(t *testing.T) {
 	settings := watchable(1, 1)
 	settings.Level--

@@ -96,6 +96,23 @@ func TestHistory(t *testing.T) {
 	require.NoError(t, h.Close())
 }
 
+func TestHistoryEndsWithItsAge(t *testing.T) {
+	for age, kept := range map[time.Duration]bool{time.Hour: true, time.Nanosecond: false} {
+		options := storetest.Small()
+		options.FS, options.FlushEvery, options.RetainFor, options.RetainBytes = newQuotaFS(1<<30), time.Hour, 1, 1
+		options.HistoryBytes, options.HistoryFor = 1<<20, age
+		s, err := store.New("node", options)
+		require.NoError(t, err)
+		h := storetest.NewHandle(t, s)
+		for seq := uint64(1); seq <= 100; seq++ {
+			h.Write(5, storetest.Put(seq, 1, "key", strings.Repeat("v", 1000)))
+		}
+		require.NoError(t, h.Flush())
+		require.Equal(t, kept, oldest(t, s) == 0, age)
+		require.NoError(t, h.Close())
+	}
+}
+
 // TestHistoryBeginsAtAJump: old log files have a truncated entry with the number at which a jump ends. It was never
 // committed, so the history must not return it.
 func TestHistoryBeginsAtAJump(t *testing.T) {
