@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -44,7 +45,7 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 	if err := w.begin(ctx, at.GetClusterId(), len(at.GetPartitions()), &o); err != nil {
 		return nil, err
 	}
-	before, err := w.prune(ctx, o.Keep) // a lower Keep makes room in a full target
+	before, err := w.prune(ctx, o.Keep, noteOnce(ctx, c, &kringv1.NoteBackupRequest{})) // a lower Keep makes room in a full target
 	if err != nil {
 		o.Say(fmt.Sprintf("old backups stay for now: %v", err))
 	}
@@ -54,19 +55,29 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe backup is not complete. Run the same command again to resume it", err)
 	}
-	noting, cancel := context.WithTimeout(ctx, noteTimeout)
-	defer cancel()
-	if _, err := c.Note(noting, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()}); err != nil {
-		o.Say(fmt.Sprintf("the backup is complete, but kring status and the metrics do not show it: %v", err))
+	notes := noteOnce(ctx, c, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()})
+	if _, err := notes(); err != nil {
+		o.Say(fmt.Sprintf("the backup is complete, but the coordinators have not noted it (%v): kring status and the metrics do not "+
+			"show it, and old backups stay", err))
+		o.Keep = 0
 	}
 	if err := t.Delete(ctx, checkpointName); err != nil {
 		o.Say(fmt.Sprintf("later backups ignore a file that stays: %v", err))
 	}
-	after, err := w.prune(ctx, o.Keep)
+	after, err := w.prune(ctx, o.Keep, notes)
 	if err != nil {
 		err = fmt.Errorf("the backup is complete, but old ones stay: %w", err)
 	}
 	return &Taken{Info: w.m.info(), HeldMicros: at.GetHeldMicros(), Deleted: before + after}, err
+}
+
+// noteOnce returns a function that sends req at its first call. A backup needs no coordinators, so the wait is short.
+func noteOnce(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) func() (*kringv1.BackupNotes, error) {
+	return sync.OnceValues(func() (*kringv1.BackupNotes, error) {
+		ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+		defer cancel()
+		return c.Note(ctx, req)
+	})
 }
 
 // copyTo runs a copier beside the writer, and returns the exact positions that the pages reach.
