@@ -66,8 +66,10 @@ func (r *reader) changes(ctx context.Context, pages []*page) ([]*record, error) 
 		if rec == nil {
 			return slices.SortedFunc(maps.Values(last), func(a, b *record) int { return bytes.Compare(a.Key, b.Key) }), nil
 		}
-		// Without the copies, one record would keep its whole page in memory.
-		last[string(rec.Key)] = &record{Key: bytes.Clone(rec.Key), Value: bytes.Clone(rec.Value), Attributes: rec.Attributes, Kind: rec.Kind}
+		// Without the copy, one record would keep its whole page in memory.
+		if last[string(rec.Key)], err = detach(rec); err != nil {
+			return nil, err
+		}
 	}
 }
 

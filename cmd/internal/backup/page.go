@@ -95,6 +95,16 @@ func decodeIndex(f file, b []byte, partitions int) ([]page, error) {
 	return pages, nil
 }
 
+// detach returns a copy of a record that shares no memory with its page. CloneVT would share the strings of the attributes.
+func detach(r *record) (*record, error) {
+	b, err := r.MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	own := new(record)
+	return own, own.UnmarshalVTUnsafe(b)
+}
+
 // decode checks and decodes the bytes of p. The records share one buffer.
 func (p *page) decode(b []byte) ([]record, error) {
 	if crc32.Checksum(b, castagnoli) != p.CRC {

@@ -107,6 +107,10 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 				expired++
 				return nil
 			}
+			rec, err := detach(rec) // with a prefix, each key of a batch may be of another page
+			if err != nil {
+				return err
+			}
 			if batch, size = append(batch, rec), size+rec.SizeVT(); len(batch) < l.batchKeys && size < batchBytes {
 				return nil
 			}
