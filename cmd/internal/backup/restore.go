@@ -73,7 +73,7 @@ func (r *restoring) prepare(ctx context.Context, t target.Target) ([]int64, erro
 	if err != nil {
 		return nil, err
 	}
-	if moment, err = r.resume(ctx, sizes, moment); err != nil {
+	if moment, err = r.resume(ctx, t, sizes, moment); err != nil {
 		return nil, err
 	}
 	m, err := readManifest(ctx, t, manifestName(moment))
@@ -112,7 +112,7 @@ func (r *restoring) prepare(ctx context.Context, t target.Target) ([]int64, erro
 
 // resume continues an unfinished restore with the same options, and returns its moment. Otherwise it checks that the
 // range may be written, and returns chosen.
-func (r *restoring) resume(ctx context.Context, sizes map[string]int64, chosen time.Time) (time.Time, error) {
+func (r *restoring) resume(ctx context.Context, t target.Target, sizes map[string]int64, chosen time.Time) (time.Time, error) {
 	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return chosen, err
@@ -127,9 +127,18 @@ func (r *restoring) resume(ctx context.Context, sizes map[string]int64, chosen t
 			continue
 		}
 		moment := time.UnixMilli(n.GetMomentUnixMillis())
-		if _, there := sizes[manifestName(moment)]; !there || !bytes.Equal(n.GetOptions(), r.hash()) || !r.At.IsZero() && !moment.Equal(chosen) {
-			return chosen, fmt.Errorf("another restore of these keys, from a backup of %s, is not finished: repeat its command, or run "+
-				"'kring restore --abandon --to-prefix %q'", Stamp(moment), r.ToPrefix)
+		var advice string
+		switch _, there := sizes[manifestName(moment)]; {
+		case !there:
+			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", t)
+		case !bytes.Equal(n.GetOptions(), r.hash()):
+			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
+		case !r.At.IsZero() && !moment.Equal(chosen):
+			advice = "resume it with --at " + Stamp(moment)
+		}
+		if advice != "" {
+			return chosen, fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s, or run "+
+				"'kring restore --abandon --to-prefix %q'", Stamp(moment), advice, r.ToPrefix)
 		}
 		r.resumes, r.first = true, int(n.GetDone())
 		r.Say(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", Stamp(moment), n.GetDone(), n.GetPartitions()))

@@ -56,8 +56,12 @@ func (r *restoring) load(ctx context.Context, counts []int64) (*Restored, error)
 		if r.note(last, l.done(), false) != nil {
 			r.Say("the coordinators did not note the last progress: the next run repeats some keys")
 		}
-		return nil, fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done. Run the same command again to resume it",
-			err, l.done(), len(counts))
+		var at string
+		if moment := l.result.Moment; !r.At.IsZero() && !r.At.Equal(moment) { // an age selects another backup later
+			at = ", with --at " + Stamp(moment)
+		}
+		return nil, fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+
+			"Run the same command again to resume it%s", err, l.done(), len(counts), l.result.Written, at)
 	}
 	if err := r.note(ctx, len(counts), true); err != nil {
 		return nil, fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. Run the same command again", err)

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -119,4 +120,29 @@ func TestRestoreRefuses(t *testing.T) {
 		require.ErrorContains(t, err, text)
 		require.Empty(t, into.values())
 	}
+}
+
+// TestResumeNamesItsBackup: an age in --at selects a later backup as time passes, so the same command cannot resume.
+func TestResumeNamesItsBackup(t *testing.T) {
+	c, from := backedUp(t)
+	into, o, moment := newModel("source", 2, 1), restoringAll(), time.UnixMilli(c.millis)
+	o.At = moment.Add(time.Millisecond)
+	err := interruptRestore(t, into, from, o)
+	require.ErrorContains(t, err, "--at "+Stamp(moment))
+	require.ErrorContains(t, err, fmt.Sprintf("this run has written at least %d keys", len(into.values())))
+
+	o.At = take(t, c, from).Moment
+	_, err = Restore(t.Context(), into, from, o)
+	require.ErrorContains(t, err, "--at "+Stamp(moment))
+
+	_, other := backedUp(t)
+	take(t, c, other)
+	delete(other.files, manifestName(moment))
+	_, err = Restore(t.Context(), into, other, restoringAll())
+	require.ErrorContains(t, err, "memory does not have that backup")
+
+	o.At = moment
+	_, err = Restore(t.Context(), into, from, o)
+	require.NoError(t, err)
+	require.Equal(t, c.values(), into.values())
 }
