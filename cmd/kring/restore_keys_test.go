@@ -24,6 +24,7 @@ func TestBackupUsage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, line := range []string{
 		"backup", "backup d --keep -1", "backup d --parallel 0", "backup gs://bucket", "backup lst", "backup restore", "restore",
+		"backup s3:/bucket/prefix", "backup S3:bucket", "backup s3//bucket", "backup -",
 		"restore d --at 2026", "restore d --at yesterday", "restore d --versions up", "restore --abandon --dry-run",
 	} {
 		require.Equal(t, exit.Usage, run(strings.Fields(line+" --addr 127.0.0.1:1"), nil, io.Discard, io.Discard), line)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -32,12 +33,18 @@ type Options struct {
 	Role     bool          // ask the cloud for S3 credentials
 }
 
+// mistyped matches locations that are meant as a bucket or as standard output. A backup would create a local directory
+// of that name, and report success.
+var mistyped = regexp.MustCompile(`^(?i:s3:.*|s3//.*|-)$`)
+
 // Open returns the target at a directory or at s3://BUCKET/PREFIX. It does not access the target yet.
 func Open(location string, o Options) (Target, error) {
 	scheme, rest, isURL := strings.Cut(location, "://")
 	switch {
 	case location == "" || isURL && !strings.EqualFold(scheme, "s3"):
 		return nil, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server in --s3-endpoint", location)
+	case !isURL && mistyped.MatchString(location):
+		return nil, fmt.Errorf("%q is no target: write s3://BUCKET/PREFIX, or ./%[1]s for a directory", location)
 	case !isURL:
 		return patient{directory(location), o.Timeout}, nil
 	}
