@@ -137,3 +137,19 @@ func TestPages(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []uint32{0, 1}, resp.Postponed)
 }
+
+// TestRestoreAttributesOfOlderReleases: those stored control characters, which clients now refuse. The restore must not
+// depend on how many keys share a transaction.
+func TestRestoreAttributesOfOlderReleases(t *testing.T) {
+	ctx, _, cl, b := backupCluster(t, 1, 1)
+	old := &kringv1.BackupRecord{Key: []byte("old"), Attributes: &kringv1.Attributes{Metadata: map[string]string{"note": "a\nb"}}}
+	req := &kringv1.RestoreKeysRequest{ClusterId: cl.Table().Settings.ClusterID, Records: []*kringv1.BackupRecord{old}}
+	for existed := range uint32(2) {
+		resp, err := b.RestoreKeys(ctx, req)
+		require.NoError(t, err)
+		require.Equal(t, existed, resp.Existed)
+	}
+	got, err := cl.Get(ctx, old.Key)
+	require.NoError(t, err)
+	require.Equal(t, old.Attributes.Metadata, got.Attributes.Metadata)
+}

@@ -150,7 +150,8 @@ func (r *restoring) write(ctx context.Context, parts []*kringv1.Request_Part) (e
 	for len(parts) > 0 {
 		first := parts[0]
 		q := call{op: kringv1.Op_OP_TRANSACT, key: first.Key, parts: parts, mutation: !r.req.GetDryRun()}
-		if len(parts) == 1 && q.mutation { // the largest values do not fit into a transaction
+		// The largest values do not fit into a transaction. But a put refuses some attributes that older releases have stored.
+		if len(parts) == 1 && q.mutation && checkAttributes(first.Attributes) == nil {
 			q = call{op: first.Op, key: first.Key, value: first.Value, attributes: first.Attributes, condition: first.Condition, mutation: true}
 		}
 		resp, err := r.client.do(ctx, &q)
