@@ -29,6 +29,8 @@ const (
 	backupTimeout  = 30 * time.Second
 	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
 	maxMessageFields = api.MaxRestoreKeys + 16
+	// messageSlack is the room for what kring restore sends beside a large value: its key, its attributes, and 1 MiB of other keys.
+	messageSlack = 2 << 20
 )
 
 var errNoBackups = kverr.New(kverr.Unavailable, "this gateway cannot serve backups and restores now")
@@ -94,7 +96,7 @@ func backupRoute[T any, Request interface {
 		if g.backupCalls.Add(1) > maxBackupCalls {
 			return kverr.Retry(kverr.Busy, time.Second, "this gateway serves as many calls of backups and restores as it can")
 		}
-		body, release, err := g.readBodyUpTo(x, r, codec.MaxMessageBytes, errTooLarge(client.MaxValueBytes))
+		body, release, err := g.readMessage(x, r)
 		defer release()
 		if err != nil {
 			return err
@@ -119,6 +121,20 @@ func backupRoute[T any, Request interface {
 		}
 		return x.sendMessage(resp)
 	})
+}
+
+// readMessage is readBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
+// messageSlack, if the gateway holds no other body.
+func (g *Gateway) readMessage(x *exchange, r *http.Request) (body []byte, release func(), err error) {
+	limit := min(g.config.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
+	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
+	excess := r.ContentLength - g.config.MaxBodyBytes
+	if excess <= 0 || r.ContentLength > limit {
+		return g.readBodyUpTo(x, r, limit, tooLarge)
+	}
+	g.bodyBytes.Add(-excess)
+	defer g.bodyBytes.Add(excess)
+	return g.readBodyUpTo(x, r, limit, tooLarge)
 }
 
 func (g *Gateway) callBackups(r *http.Request, call func(context.Context, client.Backups) (message, error)) (message, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -42,4 +43,16 @@ func FuzzDecodeMessage(f *testing.F) {
 			require.LessOrEqual(t, len(req.Records), maxMessageFields)
 		}
 	})
+}
+
+// TestRestoreOfTheLargestValue: a gateway with little memory has room for one value, but a restore also sends keys.
+func TestRestoreOfTheLargestValue(t *testing.T) {
+	const largest = 1000
+	h := start(t, func(c *Config) { c.MaxValueBytes, c.MaxBodyBytes = largest, largest })
+	for bytes, want := range map[int]string{largest: errNoBackups.Message, 4 << 20: "--max-value-bytes"} {
+		body, err := (&kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{{Key: []byte("k"), Value: make([]byte, bytes)}}}).MarshalVT()
+		require.NoError(t, err)
+		require.Contains(t, h.do(http.MethodPost, api.RestoreKeysPath, body).problem(t).Detail, want)
+		await.Until(t, "the gateway has released the body", func() bool { return h.gateway.bodyBytes.Load() == 0 })
+	}
 }
