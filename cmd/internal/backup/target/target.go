@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 	"strings"
 	"time"
@@ -72,7 +73,11 @@ func (p patient) Put(ctx context.Context, name string, data []byte) error {
 }
 
 func (p patient) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	return within(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
+	b, err := within(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
+	if errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("%w: only the user who took a backup may read it. Run the command as that user, or chown the files", err)
+	}
+	return b, err
 }
 
 func (p patient) List(ctx context.Context) (map[string]int64, error) {

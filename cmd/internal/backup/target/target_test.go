@@ -1,6 +1,7 @@
 package target
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"io/fs"
@@ -86,4 +87,17 @@ func TestS3ThatHangs(t *testing.T) {
 	require.NoError(t, err)
 	_, err = b.List(t.Context())
 	require.ErrorContains(t, err, "cannot list s3://bucket/prefix within 20ms")
+}
+
+// denied is a directory in which another user has written a backup.
+type denied struct{ directory }
+
+func (denied) Get(context.Context, string, int64, int64) ([]byte, error) {
+	return nil, fs.ErrPermission
+}
+
+func TestFileOfAnotherUser(t *testing.T) {
+	_, err := patient{denied{"dir"}, time.Minute}.Get(t.Context(), "f", 0, 1)
+	require.ErrorIs(t, err, fs.ErrPermission)
+	require.ErrorContains(t, err, "chown")
 }
