@@ -92,7 +92,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) (err error) {
 		if err != nil {
 			return err
 		}
-		return f.print(cmd.OutOrStdout(), result, describeRestored(result))
+		return f.print(cmd.OutOrStdout(), result, describeRestored(result, &o))
 	})
 }
 
@@ -119,7 +119,7 @@ func (f *keysRestoreFlags) print(w io.Writer, result any, text string) error {
 	return err
 }
 
-func describeRestored(r *backup.Restored) string {
+func describeRestored(r *backup.Restored, o *backup.RestoreOptions) string {
 	text := fmt.Sprintf("restored the backup of %s\nkeys written: %d", backup.Stamp(r.Moment), r.Written)
 	if r.DryRun {
 		text = fmt.Sprintf("would restore the backup of %s\nkeys to write: %d", backup.Stamp(r.Moment), r.Written)
@@ -131,7 +131,16 @@ func describeRestored(r *backup.Restored) string {
 		text += fmt.Sprintf("\nkeys that exist and keep their values: %d", r.Kept)
 	}
 	if r.Expired > 0 {
-		text += fmt.Sprintf("\nkeys that have expired: %d (--extend-ttl restores them)", r.Expired)
+		text += fmt.Sprintf("\nkeys that have expired: %d", r.Expired)
+		if !o.ExtendTTL {
+			text += " (--extend-ttl restores them)"
+		}
+	}
+	if len(o.Prefix) > 0 {
+		text += fmt.Sprintf("\nonly keys with the prefix %q", o.Prefix)
+	}
+	if !slices.Equal(o.Prefix, o.ToPrefix) {
+		text += fmt.Sprintf("\nnew prefix: %q", o.ToPrefix)
 	}
 	return text
 }

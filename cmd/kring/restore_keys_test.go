@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -30,4 +31,14 @@ func TestBackupUsage(t *testing.T) {
 		require.Equal(t, exit.Usage, run(strings.Fields(line+" --addr 127.0.0.1:1"), nil, io.Discard, io.Discard), line)
 	}
 	require.Equal(t, exit.NotFound, run([]string{"backup", "verify", "d"}, nil, io.Discard, io.Discard))
+}
+
+// TestRestoreNamesItsRange: the settings file or KRING_PREFIX may set --prefix without the operator's knowledge.
+func TestRestoreNamesItsRange(t *testing.T) {
+	result := &backup.Restored{Expired: 1}
+	require.Contains(t, describeRestored(result, &backup.RestoreOptions{}), "--extend-ttl")
+	text := describeRestored(result, &backup.RestoreOptions{Prefix: []byte("a/"), ToPrefix: []byte("b/"), ExtendTTL: true})
+	require.Contains(t, text, `only keys with the prefix "a/"`)
+	require.Contains(t, text, `new prefix: "b/"`)
+	require.NotContains(t, text, "--extend-ttl")
 }
