@@ -104,7 +104,8 @@ func (r *restoring) prepare(ctx context.Context, t target.Target) ([]int64, erro
 		return counts, nil
 	case raise:
 		if err := r.raise(ctx, m.highestVersion()); err != nil {
-			return nil, fmt.Errorf("%w\nThe versions are not raised yet: run the command again, or give --versions keep", err)
+			return nil, fmt.Errorf("%w\nThe versions are not raised yet. Raising needs an administrator and all nodes: run the command "+
+				"again with those, or give --versions keep (old ETags may match)", err)
 		}
 	}
 	return counts, r.note(ctx, r.first, false)

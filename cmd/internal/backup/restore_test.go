@@ -146,3 +146,16 @@ func TestResumeNamesItsBackup(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, c.values(), into.values())
 }
+
+// withoutAdmin is a cluster as a token sees it that may only write.
+type withoutAdmin struct{ *model }
+
+func (withoutAdmin) RaiseVersions(context.Context, *kringv1.RaiseVersionsRequest) error {
+	return errCut
+}
+
+func TestRaiseNamesWhatItNeeds(t *testing.T) {
+	_, from := backedUp(t)
+	_, err := Restore(t.Context(), withoutAdmin{newModel("other", 2, 1)}, from, restoringAll())
+	require.ErrorContains(t, err, "needs an administrator and all nodes")
+}
