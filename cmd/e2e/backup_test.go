@@ -74,6 +74,13 @@ func rehearse(t *testing.T, o *operated, dir string) {
 	require.NoError(t, err, "%.2000s", out)
 	require.Contains(t, string(out), "keys written: 10000")
 	require.Empty(t, o.ok(t, "export", "old/"))
+
+	// In a terminal, the lines after a refused restore run too.
+	o.ok(t, "put", "old/users/own", "1")
+	pasted := exec.CommandContext(t.Context(), "bash", "-c", cmd.Args[2]+"\ntrue")
+	pasted.Env = cmd.Env
+	require.NoError(t, pasted.Run())
+	require.Equal(t, "1", o.ok(t, "get", "old/users/own"))
 }
 
 func undoDelete(t *testing.T, o *operated, dir string) {
