@@ -23,6 +23,9 @@ func (d directory) Put(_ context.Context, name string, data []byte) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the target is full: free some space, or lower --keep (%w)", err)
 	}
+	if errors.Is(err, fs.ErrNotExist) { // --keep deletes partial files
+		return fmt.Errorf("the file has vanished: check whether another kring backup uses this target (%w)", err)
+	}
 	return err
 }
 

@@ -101,3 +101,8 @@ func TestFileOfAnotherUser(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.ErrorContains(t, err, "chown")
 }
+
+// TestFileThatVanishes: the rename fails as it does after another backup has pruned the partial file.
+func TestFileThatVanishes(t *testing.T) {
+	require.ErrorContains(t, directory(t.TempDir()).Put(t.Context(), "missing/f", nil), "another kring backup")
+}
