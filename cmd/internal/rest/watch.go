@@ -26,7 +26,7 @@ const (
 // gateway if necessary, and drops the changes that arrive again. It stops when ctx ends, take returns an error, a gateway
 // returns an error that is not retryable, or the first request fails.
 func (c *Client) Watch(ctx context.Context, query url.Values, take func(*api.Change) error) error {
-	w := &watch{query: maps.Clone(query), take: take, seen: map[[2]string]uint64{}}
+	w := newWatch(query, take)
 	for wait := (backoff.Backoff{Base: eventsPause, Max: eventsPause}); ; {
 		err := c.watchOnce(ctx, w)
 		var p *Problem
@@ -49,10 +49,26 @@ type watch struct {
 	failed error // that take returned
 	begun  bool  // a gateway has accepted the watch
 
-	synced bool // this stream has caught up
-	whole  bool // the position is one from which a stream resumes without a reset
+	synced    bool // this stream has caught up
+	resumable bool // a stream resumes at the position without a reset
 	// The versions of the keys that changed since the last position, and in the interval before.
 	seen, older map[[2]string]uint64
+	// earlier has those versions of the streams before. A gateway that lags repeats them after any number of positions.
+	earlier map[[2]string]uint64
+}
+
+func newWatch(query url.Values, take func(*api.Change) error) *watch {
+	return &watch{query: maps.Clone(query), take: take, seen: map[[2]string]uint64{}}
+}
+
+// begin notes that a gateway has accepted a stream.
+func (w *watch) begin() {
+	w.begun, w.synced = true, false
+	if w.earlier == nil || len(w.earlier) >= maxRemembered {
+		w.earlier = map[[2]string]uint64{}
+	}
+	maps.Copy(w.earlier, w.older)
+	maps.Copy(w.earlier, w.seen)
 }
 
 func (c *Client) watchOnce(ctx context.Context, w *watch) error {
@@ -68,7 +84,7 @@ func (c *Client) watchOnce(ctx context.Context, w *watch) error {
 		return err
 	}
 	defer response.Body.Close()
-	w.begun, w.synced = true, false
+	w.begin()
 	lines := bufio.NewScanner(response.Body)
 	lines.Buffer(nil, maxChangeBytes)
 	for lines.Scan() {
@@ -96,10 +112,10 @@ func (w *watch) line(text []byte) error {
 		w.advance(&change)
 	case change.Key != nil:
 		key := [2]string{change.Key.Key, change.KeyBase64}
-		if change.Version <= max(w.seen[key], w.older[key]) {
+		if change.Version <= max(w.seen[key], w.older[key], w.earlier[key]) {
 			return nil
 		}
-		if w.whole && len(w.seen) < maxRemembered {
+		if w.resumable && len(w.seen) < maxRemembered {
 			w.seen[key] = change.Version
 		}
 	}
@@ -110,10 +126,10 @@ func (w *watch) line(text []byte) error {
 // advance notes a position. Until a stream has caught up, its positions may lie before changes of an earlier stream.
 func (w *watch) advance(change *api.Change) {
 	w.query.Set("since", change.Position)
-	w.whole = change.Position != api.NoPosition
+	w.resumable = change.Position != api.NoPosition
 	switch {
 	case change.Event == api.ChangeReset:
-		w.older, w.seen, w.synced = nil, map[[2]string]uint64{}, false
+		w.earlier, w.older, w.seen, w.synced = nil, nil, map[[2]string]uint64{}, false
 	case change.Event == api.ChangeSynced:
 		w.synced = true
 	case w.synced:
