@@ -39,7 +39,7 @@ func (g *Gateway) backupRoutes(mux *chi.Mux) {
 	mux.Post(api.BackupPositionsPath, backupRoute(g, mayBackUp, client.Backups.Positions))
 	mux.Post(api.BackupPagePath, backupRoute(g, mayBackUp, client.Backups.ReadPage))
 	mux.Post(api.BackupNotesPath, backupRoute(g, mayNote, client.Backups.Note))
-	mux.Post(api.RestoreKeysPath, backupRoute(g, mayRestore, client.Backups.RestoreKeys))
+	mux.Post(api.RestoreKeysPath, backupRoute(g, g.mayRestore, client.Backups.RestoreKeys))
 	mux.Post(api.RestoreVersionsPath, backupRoute(g, mayRaise, client.Backups.RaiseVersions))
 }
 
@@ -66,10 +66,16 @@ func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
 	return nil
 }
 
-func mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
+// mayRestore requires the right to write each key. Only an administrator may exceed MaxValueBytes: other tokens could
+// otherwise store values here that a PUT refuses.
+func (g *Gateway) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
 	for _, r := range req.GetRecords() {
 		if err := h.Write(r.GetKey()); err != nil {
 			return err
+		}
+		if int64(len(r.GetValue())) > g.config.MaxValueBytes && h.Admin() != nil {
+			return kverr.Newf(kverr.ValueTooLarge, "the value of %.100q has more than %d bytes: restore as an administrator, or raise "+
+				"the gateway's --max-value-bytes", r.GetKey(), g.config.MaxValueBytes)
 		}
 	}
 	return nil

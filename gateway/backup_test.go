@@ -17,6 +17,7 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 	h, tokens := start(t), newHolders(t)
 	tokens.use(h.gateway)
 	own, other := &kringv1.BackupRecord{Key: []byte("shop/1")}, &kringv1.BackupRecord{Key: []byte("other")}
+	large := &kringv1.BackupRecord{Key: own.Key, Value: make([]byte, h.gateway.config.MaxValueBytes+1)}
 	for i, c := range []struct {
 		status int
 		path   string
@@ -24,6 +25,7 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 	}{
 		{503, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own}}},
 		{403, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own, other}, DryRun: true}},
+		{413, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own, large}}},
 		{503, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{ToPrefix: []byte("shop/")}}},
 		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{}, Forget: true}},
 		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{BackupUnixMillis: 1}},
