@@ -33,11 +33,11 @@ func (e *engine) expireLoop(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 		}
-		found, err := e.expireRound()
+		busy, err := e.expireRound()
 		if err != nil {
 			return err
 		}
-		if idle++; found > 0 {
+		if idle++; busy {
 			idle = 0
 		}
 		if idle < expireLinger {
@@ -48,10 +48,12 @@ func (e *engine) expireLoop(ctx context.Context) error {
 	}
 }
 
-// expireRound reports some expired keys to the protocol, and returns their number.
-func (e *engine) expireRound() (found int, err error) {
+// expireRound reports some expired keys to the protocol. It is busy if it has found any, or if more partitions may be
+// due: after a start, all of them are.
+func (e *engine) expireRound() (busy bool, err error) {
 	e.expiring.Lock()
 	defer e.expiring.Unlock()
+	found := 0
 	defer func() {
 		if found > 0 {
 			e.expiryRounds++
@@ -63,10 +65,10 @@ func (e *engine) expireRound() (found int, err error) {
 	for _, p := range due {
 		n, err := e.expire(p, before)
 		if found += n; err != nil {
-			return found, err
+			return false, err
 		}
 	}
-	return found, nil
+	return found > 0 || len(due) == expirePartitions, nil
 }
 
 // expire reports the expired keys of a partition to the protocol. On a backup, its only effect is that the store

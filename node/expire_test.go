@@ -45,3 +45,22 @@ func TestExpiryKeepsUp(t *testing.T) {
 	defer e.expiring.Unlock()
 	require.Less(t, e.expiryRounds-before, keys/200, "rounds in which something was found")
 }
+
+// TestVirtualExpiryAfterARestart: a restarted node must search all its partitions for expired keys. That must not delay
+// the expiry of a key by seconds.
+func TestVirtualExpiryAfterARestart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		v := newVirtual(t, 1, ring.Settings{Partitions: 1024, Replicas: 1, MinInSync: 1})
+		v.healthy()
+		cl := v.client()
+		const ttl = 3 * time.Second
+		expires := time.Now().Add(ttl)
+		mustPut(t, cl, "late", "value", client.TTL(ttl))
+		v.stop(v.members[0])
+		v.start(v.members[0])
+		v.healthy()
+		require.EqualValues(t, 1, v.keys())
+		v.pass(time.Until(expires) + 1500*time.Millisecond)
+		require.Zero(t, v.keys())
+	})
+}
