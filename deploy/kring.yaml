@@ -5,6 +5,10 @@ insecure: true
 log-format: json
 join: [10.0.0.1:7102, 10.0.0.2:7102, 10.0.0.3:7102] # gossip addresses of the coordinators
 
+# For commands such as `kring backup` and `kring restore`, with --config, and for kring-backup.timer:
+addr: [http://10.0.0.1:8080, http://10.0.0.2:8080]
+backup-target: /var/lib/kring-backup # mount another machine's disk here, or write s3://BUCKET/PREFIX
+
 coordinator:
   id: c1
   listen: 10.0.0.1:7100
@@ -24,7 +28,5 @@ gateway:
   http: 10.0.0.1:8080
   gossip: 10.0.0.1:7302
 
-backup: # for kring-backup.timer
-  addr: [http://10.0.0.1:8080, http://10.0.0.2:8080]
-  backup-target: /var/lib/kring-backup # mount another machine's disk here, or write s3://BUCKET/PREFIX
+backup:
   keep: 48

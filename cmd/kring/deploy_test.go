@@ -42,3 +42,14 @@ func TestUnitsOfDeploy(t *testing.T) {
 	}
 	require.Equal(t, map[string]bool{"coordinator": true, "node": true, "gateway": true, "backup": true}, started)
 }
+
+// TestSettingsOfDeployFindTheBackups: the commands that read backups use the target of the timer.
+func TestSettingsOfDeployFindTheBackups(t *testing.T) {
+	for _, line := range []string{"backup list", "backup verify", "restore"} {
+		command, _, err := newRoot().Find(strings.Fields(line))
+		require.NoError(t, err)
+		require.NoError(t, command.ParseFlags([]string{"--config", "../../deploy/kring.yaml"}))
+		require.NoError(t, config.Apply(command, func(string) (string, bool) { return "", false }))
+		require.Equal(t, "/var/lib/kring-backup", command.Flags().Lookup("backup-target").Value.String(), line)
+	}
+}
