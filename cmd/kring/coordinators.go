@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -61,45 +62,88 @@ func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Co
 	defer stop()
 	ctx, cancel := context.WithTimeout(interruptible, f.timeout)
 	defer cancel()
-	addresses := f.addresses
-	if !cmd.Flags().Changed("coordinator") {
-		addresses = f.find(ctx)
-	}
 	options, err := f.dialOptions()
 	if err != nil {
 		return exit.With(exit.Usage, err)
+	}
+	waiting := func(err error) { fmt.Fprintf(cmd.ErrOrStderr(), "waiting: %s\n", output.Printable(err.Error())) }
+	addresses := f.addresses
+	if !cmd.Flags().Changed("coordinator") {
+		switch found, err := f.find(ctx); {
+		case err == nil:
+			addresses = found
+		case cmd.Flags().Changed("timeout"): // a script may wait for a coordinator that starts on this machine
+			waiting(err)
+		default:
+			return err
+		}
 	}
 	c, err := coordinators.Open(addresses, options...)
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	c.Waiting = func(err error) { fmt.Fprintf(cmd.ErrOrStderr(), "waiting: %s\n", output.Printable(err.Error())) }
-	err = do(ctx, c)
+	c.Waiting = func(err error) { waiting(f.explain(err)) }
+	err = f.explain(do(ctx, c))
 	if cerr := c.Close(); err == nil {
 		err = cerr
 	}
 	return err
 }
 
-// askGateway limits the search for coordinators. If it finds none, the command uses the default address.
-const askGateway = 2 * time.Second
+// explain adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.
+// Coordinators with an identity do that. gRPC reports the case only as text.
+func (f *coordinatorClientFlags) explain(err error) error {
+	if err == nil || f.identity != "" || f.ca != "" || !strings.Contains(err.Error(), "error reading server preface") {
+		return err
+	}
+	return fmt.Errorf("%w (if the members have identities, set KRING_CA and KRING_TOKEN, or give admin.pem with --identity)", err)
+}
 
-// find returns the default address if a coordinator listens there, or else the addresses that a gateway reports.
-func (f *coordinatorClientFlags) find(ctx context.Context) []string {
+const (
+	askGateway = 2 * time.Second        // limits the search for coordinators
+	findEvery  = 100 * time.Millisecond // between two attempts at the default address
+)
+
+// find returns the default address if a coordinator listens there, or else the addresses that a gateway reports. If the
+// gateway reports none, find tries the default address for the rest of askGateway: a coordinator may be starting there.
+func (f *coordinatorClientFlags) find(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askGateway)
 	defer cancel()
-	if conn, err := new(net.Dialer).DialContext(ctx, "tcp", f.addresses[0]); err == nil {
-		_ = conn.Close() // nothing was sent
-		return f.addresses
+	var failed error
+	for {
+		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", f.addresses[0]); err == nil {
+			_ = conn.Close() // nothing was sent
+			return f.addresses, nil
+		}
+		if failed == nil {
+			var addresses []string
+			if addresses, failed = f.fromGateway(ctx); failed == nil {
+				return addresses, nil
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil, fmt.Errorf("name a coordinator with --coordinator IP:7100: none listens at %s, and no gateway names one: %w",
+				f.addresses[0], failed)
+		case <-time.After(findEvery):
+		}
 	}
-	c, err := rest.New(f.gateways)
+}
+
+// fromGateway returns the coordinators' addresses that a gateway reports, those of live coordinators first.
+func (f *coordinatorClientFlags) fromGateway(ctx context.Context) ([]string, error) {
+	options, err := rest.ReadOptions(f.ca, f.tokenFile)
 	if err != nil {
-		return f.addresses
+		return nil, err
+	}
+	c, err := rest.NewWith(f.gateways, options)
+	if err != nil {
+		return nil, err
 	}
 	defer c.Close()
 	members, err := c.Members(ctx)
 	if err != nil {
-		return f.addresses
+		return nil, err
 	}
 	var up, down []string
 	for _, m := range members.Coordinators {
@@ -112,9 +156,9 @@ func (f *coordinatorClientFlags) find(ctx context.Context) []string {
 		}
 	}
 	if len(up)+len(down) == 0 {
-		return f.addresses
+		return nil, errors.New("the gateway reaches no coordinator")
 	}
-	return append(up, down...)
+	return append(up, down...), nil
 }
 
 const coordinatorsHelp = `List the coordinators, their votes and their progress. Decisions need a majority of the voters.

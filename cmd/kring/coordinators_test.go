@@ -1,12 +1,19 @@
 package main
 
 import (
+	"bytes"
+	"context"
+	"encoding/pem"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 )
 
@@ -23,9 +30,75 @@ func TestCoordinatorsAreFound(t *testing.T) {
 	local := []string{l.Addr().String()}
 
 	flags := coordinatorClientFlags{addresses: local, gateways: []string{gateway.URL}}
-	require.Equal(t, local, flags.find(t.Context()))
+	found, err := flags.find(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, local, found)
 	require.NoError(t, l.Close())
-	require.Equal(t, []string{"10.0.0.2:7100", "10.0.0.1:7100"}, flags.find(t.Context()), "the live one first")
-	gateway.Close()
-	require.Equal(t, local, flags.find(t.Context()), "nobody knows better")
+	found, err = flags.find(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []string{"10.0.0.2:7100", "10.0.0.1:7100"}, found, "the live one first")
+}
+
+// withoutLocalCoordinator runs 'kring coordinators' with a default of --coordinator at which nothing listens.
+func withoutLocalCoordinator(t *testing.T, args ...string) (stderr string, err error) {
+	t.Helper()
+	cmd := newCoordinators()
+	defaults, ok := cmd.Flags().Lookup("coordinator").Value.(pflag.SliceValue)
+	require.True(t, ok)
+	require.NoError(t, defaults.Replace([]string{"127.0.0.1:0"}))
+	var out bytes.Buffer
+	cmd.SetArgs(args)
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(&out)
+	err = cmd.ExecuteContext(t.Context())
+	return out.String(), err
+}
+
+// TestNoCoordinatorIsFound: the command asks the gateway with its --ca and --token-file. If the gateway refuses, the
+// command fails and names the remedy.
+func TestNoCoordinatorIsFound(t *testing.T) {
+	t.Parallel()
+	gateway := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusUnauthorized)
+		_, _ = fmt.Fprintf(w, `{"status": 401, "code": "unauthenticated", "detail": "%s is revoked"}`, r.Header.Get("Authorization"))
+	}))
+	defer gateway.Close()
+	ca, token := filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: gateway.Certificate().Raw}), 0o600))
+	require.NoError(t, os.WriteFile(token, []byte("old"), 0o600))
+
+	stderr, err := withoutLocalCoordinator(t, "--addr", gateway.URL, "--ca", ca, "--token-file", token)
+	require.ErrorContains(t, err, "name a coordinator with --coordinator")
+	require.ErrorContains(t, err, "Bearer old is revoked")
+	require.NotContains(t, stderr, "waiting")
+}
+
+// cancelOnWrite ends a command at its first message.
+type cancelOnWrite context.CancelFunc
+
+func (c cancelOnWrite) Write(b []byte) (int, error) {
+	c()
+	return len(b), nil
+}
+
+// TestPlainConnectionIsExplained: a coordinator with an identity closes plain connections without an answer.
+func TestPlainConnectionIsExplained(t *testing.T) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	require.NoError(t, err)
+	defer l.Close()
+	go func() {
+		for conn, err := l.AcceptTCP(); err == nil; conn, err = l.AcceptTCP() {
+			_ = conn.CloseWrite()
+			_, _ = io.Copy(io.Discard, conn) // so that the client fails in a read, not in a write
+			_ = conn.Close()
+		}
+	}()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cmd := newCoordinators()
+	cmd.SetArgs([]string{"--coordinator", l.Addr().String()})
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(cancelOnWrite(cancel))
+	require.ErrorContains(t, cmd.ExecuteContext(ctx), "set KRING_CA and KRING_TOKEN")
 }
