@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -44,7 +46,31 @@ func newSalvage() *cobra.Command {
 	return cmd
 }
 
+// checkSalvage refuses directories that were named by mistake. The store would create files in from. After it, to holds
+// only what this run writes, so an error may advise deleting it.
+func checkSalvage(from, to string) error {
+	source, err := datadir.Names(from)
+	if err != nil {
+		return err
+	}
+	target, err := datadir.Names(to)
+	switch {
+	case err != nil:
+		return err
+	case datadir.Belongs(datadir.Coordinator, source) && !datadir.Belongs(datadir.Node, source):
+		return fmt.Errorf("%s is the data directory of a coordinator: name that of a node, or its quarantine-N", from)
+	case !slices.Contains(source, "data") && !slices.Contains(source, "log"):
+		return fmt.Errorf("%s holds no data of a node: name its data directory, or its quarantine-N", from)
+	case len(target) > 0:
+		return fmt.Errorf("%s is not empty: name a new directory", to)
+	}
+	return nil
+}
+
 func salvage(w io.Writer, from, to string, id ring.NodeID) error {
+	if err := checkSalvage(from, to); err != nil {
+		return err
+	}
 	found, damage, err := store.Salvage(from, to, store.Options{Node: id, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return fmt.Errorf("%w; delete %s before another attempt", err, to)
