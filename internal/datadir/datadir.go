@@ -80,7 +80,7 @@ func Check(role Role, dir string, names, log []string) error {
 	if Belongs(role, names) {
 		return nil
 	}
-	remedy := fmt.Sprintf("nothing was changed; give the %s a directory of its own, such as %s", role, filepath.Join(dir, string(role)))
+	remedy := fmt.Sprintf("nothing was changed; give the %s a directory of its own, such as %s", role, suggest(role, dir))
 	for other := range marks {
 		if other != role && (Belongs(other, names) || slices.ContainsFunc(log, func(name string) bool { return inLog(other, name) })) {
 			return fmt.Errorf("%w: %s is the data directory of a %s: %s", ErrForeign, dir, other, remedy)
@@ -102,6 +102,16 @@ func Check(role Role, dir string, names, log []string) error {
 	}
 	slices.Sort(unknown)
 	return fmt.Errorf("%w: %s holds no data of a %s and is not empty, there is %s in it: %s", ErrForeign, dir, role, some(unknown), remedy)
+}
+
+// suggest returns a directory for role in place of dir. If dir is named after a role, the suggestion lies beside it: an
+// operator who replaces that member's disk deletes everything inside.
+func suggest(role Role, dir string) string {
+	dir = filepath.Clean(dir)
+	if named := Role(filepath.Base(dir)); named != role && marks[named] != nil {
+		dir = filepath.Dir(dir)
+	}
+	return filepath.Join(dir, string(role))
 }
 
 func inLog(role Role, name string) bool {

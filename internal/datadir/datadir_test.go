@@ -47,6 +47,12 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+// TestAdviceStaysOutsideTheOtherRole: an operator who replaces the node's disk deletes everything in its directory.
+func TestAdviceStaysOutsideTheOtherRole(t *testing.T) {
+	err := Check(Coordinator, "/var/lib/kring/node/", []string{"IDENTITY"}, nil)
+	require.ErrorContains(t, err, "such as /var/lib/kring/coordinator")
+}
+
 // TestLockExcludesEveryRelease: coordinators of older releases lock the file with flock, nodes with fcntl. A process
 // does not conflict with its own fcntl locks, so another process tries both.
 func TestLockExcludesEveryRelease(t *testing.T) {

@@ -1,12 +1,14 @@
 package member
 
 import (
+	"errors"
 	"path/filepath"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/internal/datadir"
 )
 
 // diskFault makes the coordinator's disk fail. Only builds with the tag "faults" set it (faults.go).
@@ -36,6 +38,11 @@ type CoordinatorConfig struct {
 func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	m := newMember(&c.Common)
 	defer m.unlessOpened(&err)
+	// Gossip writes to the directory, and announces this member. The coordinator reports other errors when it opens the
+	// directory, because the disk may fail only for now.
+	if err := datadir.CheckDir(datadir.Coordinator, c.Data); errors.Is(err, datadir.ErrForeign) {
+		return nil, err
+	}
 	// The listeners open before gossip, which announces their addresses.
 	grpcListener, grpcAddress, err := m.listenTCP("listen", c.Listen, c.AdvertiseListen, c.open())
 	if err != nil {

@@ -36,3 +36,18 @@ func TestNodeLeavesOtherDirectoriesAlone(t *testing.T) {
 	require.NoError(t, lock.Close())
 	require.NoError(t, open(used))
 }
+
+// TestCoordinatorLeavesOtherDirectoriesAlone: a coordinator refuses the directory of a node before it joins gossip, which
+// would write the members' addresses there.
+func TestCoordinatorLeavesOtherDirectoriesAlone(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "IDENTITY"), nil, 0o600))
+	m, err := NewCoordinator(CoordinatorConfig{
+		Common: Common{ID: "c1", ClusterName: "test", Gossip: loopback, Logger: slog.New(slog.DiscardHandler)},
+		Data:   dir, Listen: loopback, Raft: loopback, BootstrapCoordinators: 1, BootstrapNodes: 1, Partitions: 16, Replicas: 1, MinInSync: 1,
+	})
+	if err == nil {
+		require.NoError(t, m.Abandon())
+	}
+	require.ErrorIs(t, err, datadir.ErrForeign)
+}
