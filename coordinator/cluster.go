@@ -83,10 +83,21 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 		resp.Level = c.level(s.Table, now)
 		resp.Backups = publicNotes(c.machine.backups())
 	}
-	if s.Restored != nil { // the partition map may be old
-		resp.Formed, resp.Problems = false, nil
+	if s.Restored != nil {
+		c.showRestoring(resp)
 	}
 	return resp, nil
+}
+
+// showRestoring corrects resp while restored coordinators wait for the nodes. Their partition map may be old, and the
+// sizes of a new cluster do not apply. They accept no heartbeats, so only a node whose records are missing is suspect.
+func (c *Coordinator) showRestoring(resp *kringv1.GetClusterResponse) {
+	resp.Formed, resp.Problems = false, nil
+	resp.ExpectedCoordinators, resp.ExpectedNodes = 0, 0
+	awaited := c.awaited.Load()
+	for _, n := range resp.GetNodes() {
+		n.Suspect = awaited != nil && slices.Contains(*awaited, ring.NodeID(n.GetMember().GetNodeId()))
+	}
 }
 
 // coordinatorInfos lists the coordinators in raft's configuration. Before the bootstrap it lists those that gossip

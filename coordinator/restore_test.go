@@ -369,6 +369,13 @@ func TestRestoreWithoutANode(t *testing.T) {
 	}
 	p.start()
 	await.Until(t, "it waits for n3", func() bool { return bytes.Contains([]byte(l.waitingFor(p)), []byte("the records of n3")) })
+	status, err := p.client().GetCluster(timeout(t), &kringv1.GetClusterRequest{})
+	require.NoError(t, err)
+	require.Zero(t, status.GetExpectedCoordinators(), "a restored coordinator runs alone")
+	require.Zero(t, status.GetExpectedNodes())
+	for _, n := range status.GetNodes() {
+		require.Equal(t, n.GetMember().GetNodeId() == "n3", n.GetSuspect(), n.GetMember().GetNodeId())
+	}
 	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3", "n33"}})
 	require.Equal(t, kverr.BadRequest, kverr.CodeOf(kverr.FromGRPC(err)))
 	require.ErrorContains(t, err, "do not wait for n33")
