@@ -147,3 +147,18 @@ func TestPaceForgets(t *testing.T) {
 	m.pace.look(m.table, m.now)
 	require.Zero(t, m.remaining().MillisLeft())
 }
+
+// TestProgressBeforeThePlan: a plan that is older than an operation has no moves for it. That is no progress.
+func TestProgressBeforeThePlan(t *testing.T) {
+	m := newMover(4)
+	op := &kringv1.Operation{Id: 8, Kind: state.OpUndrain, NodeId: "n3", State: state.OpRunning, CopiesTotal: 3, BytesTotal: 300}
+	progress := func(planned uint64) *kringv1.OperationProgress {
+		p := Planner{in: &Input{Table: m.table}, plan: &Plan{version: planned, stale: outdated}}
+		l := &Remaining{Table: m.table}
+		p.Tell(l)
+		return l.Progress(op)
+	}
+	require.EqualValues(t, 3, progress(7).GetCopiesLeft())
+	require.EqualValues(t, 300, progress(7).GetBytesLeft())
+	require.Zero(t, progress(8).GetCopiesLeft())
+}

@@ -19,6 +19,7 @@ type Remaining struct {
 	targets []ring.NodeTarget
 	// settled: the plan is up to date with Table, so a step that it does not contain is done.
 	settled bool
+	planned uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
 	Bytes   func(ring.PartitionID) uint64
 	Under   map[ring.PartitionID]Share // transfers in progress; Bytes counts the received bytes
 	View    View
@@ -137,6 +138,9 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 		return p
 	}
 	s := l.Of(op)
+	if s.Copies == 0 && l.predates(op) {
+		s = Share{Copies: op.GetCopiesTotal(), Bytes: op.GetBytesTotal()}
+	}
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
 	p.EtaMillis = l.millisOf(op, s)
 	shown := proto.CloneOf(op)
@@ -152,6 +156,12 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	shown.CopiesTotal, shown.BytesTotal = max(shown.GetCopiesTotal(), s.Copies), max(shown.GetBytesTotal(), s.Bytes)
 	p.Operation = shown
 	return p
+}
+
+// predates reports whether the plan was computed before op started, and so lacks its moves. The id of an operation and
+// the version of a partition map are both log indexes.
+func (l *Remaining) predates(op *kringv1.Operation) bool {
+	return !l.settled && l.planned > 0 && l.planned < op.GetId()
 }
 
 // heldBy returns the in-sync copies of a node. It uses only the partition map, so the next leader returns the same.
