@@ -76,7 +76,7 @@ func (v *view) logStranger(m *Member) {
 	}
 	v.strangers[m.cluster] = true
 	v.logger.Warn("gossip: the members of another cluster with the same name are ignored: give each cluster a --cluster-name of its own, "+
-		"and check --join", "role", m.Role, "id", m.ID, "address", m.Address)
+		"and check --join", "role", m.Role.String(), "id", m.ID, "address", m.Address)
 }
 
 // setCluster hides the members of other clusters from now on.

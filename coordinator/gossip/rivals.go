@@ -305,7 +305,7 @@ func (v *view) meet(own *Member, boots []Member, pulses map[uint64]pulse) {
 		if !v.met[m.BootID] && len(v.met) < maxClashes {
 			v.met[m.BootID] = true
 			v.logger.Warn("gossip: another process runs as this member: stop one of them, or give it an ID and a data directory of its own",
-				"role", m.Role, "id", m.ID, "address", own.Address, "other", m.Address)
+				"role", m.Role.String(), "id", m.ID, "address", own.Address, "other", m.Address)
 		}
 		// What gossip first tells of the other one may be old, and lack its cluster. So this is repeated.
 		young := m.Since.Sub(own.Since) < youngFor
