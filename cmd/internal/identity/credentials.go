@@ -75,7 +75,8 @@ func (c *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 		err = t.securedBy(info)
 	}
 	if err != nil {
-		return nil, nil, errors.Join(err, t.Close())
+		_ = t.Close() // a failed handshake has closed it already, and err says why
+		return nil, nil, err
 	}
 	return conn, info, nil
 }

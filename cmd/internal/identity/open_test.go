@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/kringdb/kring/gateway"
 )
@@ -187,4 +188,16 @@ func TestHostsInCertificates(t *testing.T) {
 		require.NoError(t, certificate.Leaf.VerifyHostname(host))
 	}
 	require.ElementsMatch(t, []string{"localhost", "kv.example.org", "kv2.example.org"}, certificate.Leaf.DNSNames)
+}
+
+// TestRefusedHandshakeHasOneReason: gRPC closes the connection after a failed handshake. The second Close is no error.
+func TestRefusedHandshakeHasOneReason(t *testing.T) {
+	address := server(t, Security{File: opened(t, written(t, "prod", year), Node)})
+	file := opened(t, written(t, "prod", year), Admin)
+	raw, err := net.Dial("tcp", address)
+	require.NoError(t, err)
+	c := clientCredentials{TransportCredentials: credentials.NewTLS(file.client(Node)), file: file}
+	_, _, err = c.ClientHandshake(t.Context(), address, raw)
+	require.ErrorContains(t, err, "another authority")
+	require.NotErrorIs(t, err, net.ErrClosed)
 }
