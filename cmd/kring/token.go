@@ -193,20 +193,31 @@ const (
 	knownEvery  = 100 * time.Millisecond
 )
 
-// untilKnown waits until all members use the newest list of tokens.
+// untilKnown waits until all members use the newest list of tokens. If the change has ended the caller's own rights, the
+// coordinators refuse to say so. Then untilKnown waits for all of knownWithin.
 func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, knownWithin)
 	defer cancel()
-	var behind []string
+	var (
+		behind []string
+		failed error // the first failure; the last one is usually the time limit
+	)
 	for {
 		resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
 		if err == nil {
 			if behind = resp.GetBehind(); len(behind) == 0 {
 				return nil
 			}
+		} else if failed == nil {
+			failed = err
 		}
 		select {
 		case <-ctx.Done():
+			if len(behind) == 0 {
+				fmt.Fprintf(errors, "the change is made, but this command cannot check whether all members know of it: %s\n",
+					output.Printable(failed.Error()))
+				return nil
+			}
 			fmt.Fprintf(errors, "these members do not know of the change yet: %s\n", strings.Join(behind, ", "))
 			return nil
 		case <-time.After(knownEvery):
