@@ -209,7 +209,7 @@ func show(w io.Writer, offline *api.Offline) error {
 		fmt.Fprintf(w, "%s does not report its copies: %s\n", s.Node, output.Printable(s.Error))
 	}
 	if nothing > 0 {
-		fmt.Fprintf(w, "No reachable node has a copy of %d of them: they stay offline unless you give --accept-empty.\n", nothing)
+		fmt.Fprintf(w, "No reachable node has a copy of %d of them. With --accept-empty they start empty. Without it they stay offline.\n", nothing)
 	}
 	_, err := fmt.Fprint(w, `
 The first copy of each partition replaces all others. Writes acknowledged after that copy's last entry are LOST, and perhaps some

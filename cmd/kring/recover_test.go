@@ -152,6 +152,7 @@ func TestRecoverBeginsAnewOnlyWhenTold(t *testing.T) {
 	require.Empty(t, g.asked())
 	code, out, errs := kring("recover", "--addr", addr, "--partition", "6,7", "--yes", "--accept-empty", "-o", "json")
 	require.Equal(t, exit.OK, code, errs)
+	require.Contains(t, errs, "With --accept-empty they start empty")
 	require.Equal(t, [][]api.Override{{
 		{Partition: 7, Epoch: "1.5", Node: "n3", Store: "33"}, {Partition: 6, Epoch: "2", Node: "n3", Store: "33"},
 	}}, g.asked(), "by a node that is up")
