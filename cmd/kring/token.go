@@ -24,7 +24,8 @@ const tokenHelp = `Decide what applications and people may do. A token has right
 A cluster that began with identities allows nothing without a token. Create the first one with admin.pem, which also
 helps if nobody has a valid token any more:
 
-  kring token create root --admin --identity prod/admin.pem
+  kring token create root --admin --identity prod/admin.pem \
+      --coordinator 10.0.0.1:7100
 
 An older cluster allows everything to everybody, until you revoke the token 'anonymous'.`
 
