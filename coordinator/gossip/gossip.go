@@ -38,6 +38,7 @@ type Gossip struct {
 	address atomic.Pointer[string]
 	events  *listEvents // of list; guarded by mu after New
 	joined  atomic.Bool
+	calls   *joinCalls
 	former  []string    // addresses from an earlier run
 	writing atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
 	// remembered is the text that was last written to Config.Remember.
@@ -97,7 +98,7 @@ func New(config Config) (*Gossip, error) {
 		return nil, errors.Join(err, g.Close())
 	}
 	g.config.keepPort(g.Addr())
-	g.former = g.recall()
+	g.former, g.calls = g.recall(), newJoinCalls()
 	return g, nil
 }
 
@@ -145,10 +146,15 @@ func (g *Gossip) Subscribe() *Subscription { return g.view.subscribe() }
 func (g *Gossip) Joined() bool { return g.joined.Load() || len(g.otherJoins()) == 0 }
 
 // Seeds returns the gRPC addresses of the coordinators. Live ones come first. The others follow, since gossip may be
-// wrong about them. If no coordinator is known, Seeds returns its last non-empty result.
+// wrong about them. If no coordinator is known, Seeds returns its last non-empty result. If this process has no cluster
+// yet, Seeds returns those of the cluster that has the most addresses in Join, and none while that is open.
 func (g *Gossip) Seeds() []string {
+	members, decided := g.candidates()
+	if !decided {
+		return nil
+	}
 	var alive, silent []string
-	for _, m := range g.Members() {
+	for _, m := range members {
 		switch {
 		case m.Role != RoleCoordinator || m.GRPCAddress == "":
 		case m.Alive && !m.Leaving:
@@ -386,6 +392,7 @@ func (g *Gossip) call(ctx context.Context, address string) {
 	if ctx.Err() != nil {
 		return
 	}
+	defer g.calls.finish(address)
 	found, err := g.config.lookup(ctx, address)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -393,6 +400,7 @@ func (g *Gossip) call(ctx context.Context, address string) {
 		}
 		return
 	}
+	g.calls.resolve(address, found)
 	for _, ip := range found {
 		if ip != g.Addr() && !g.aliveAt(ip) && !g.view.strangerAt(ip) && ctx.Err() == nil {
 			g.join(ip)

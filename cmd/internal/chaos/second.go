@@ -21,6 +21,7 @@ type second struct {
 	cluster *local.Cluster
 	rest    *rest.Client
 	bridged bool     // the members in bridges also join the first cluster
+	misled  bool     // the gateway also joins one address of the first cluster
 	written []string // keys; each has itself as its value
 }
 
@@ -28,7 +29,7 @@ type second struct {
 const keysAtOnce = 50
 
 // bridges are the members of the second cluster that also join the addresses of the first one. They know their cluster
-// from their directories. A gateway has none, so it would belong to the cluster that answers first.
+// from their directories. A gateway has none, so it follows most of its addresses.
 var bridges = []string{"c1", "n1"}
 
 // StartSecond implements faults.Strangers.
@@ -61,7 +62,9 @@ func (s *Strangers) StartSecond(ctx context.Context) error {
 			return fmt.Errorf("write to the second cluster: %w", err)
 		}
 	}
-	// A gateway has no directory, so it must find its cluster again.
+	// A gateway has no directory, so it must find its cluster again. Its coordinators run now, and outvote a wrong address.
+	two.misled = true
+	defer func() { two.misled = false }()
 	return two.restart(ctx, two.layout.First(local.Gateway).ID)
 }
 
@@ -81,10 +84,14 @@ func (s *Strangers) layOut() error {
 	return err
 }
 
-// joinBoth adds the first cluster's addresses to --join of the bridges.
+// joinBoth adds addresses of the first cluster to --join of the bridges and the gateway.
 func (s *Strangers) joinBoth(m local.Member, c *local.Command) {
-	if at := slices.Index(c.Args, "--join"); s.second.bridged && slices.Contains(bridges, m.ID) {
-		c.Args[at+1] = strings.Join(append(s.first.cluster.Topology().Join(), c.Args[at+1]), ",")
+	at, first := slices.Index(c.Args, "--join")+1, s.first.cluster.Topology().Join()
+	switch {
+	case s.second.bridged && slices.Contains(bridges, m.ID):
+		c.Args[at] = strings.Join(append(first, c.Args[at]), ",")
+	case s.second.misled && m.Role == local.Gateway:
+		c.Args[at] = first[0] + "," + c.Args[at]
 	}
 	if s.runner.Adapt != nil {
 		s.runner.Adapt(m, c)
