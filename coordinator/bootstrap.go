@@ -146,7 +146,7 @@ func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	// The census of a single coordinator is complete immediately. If this coordinator has addresses to join, it must
 	// look for others there before it founds a cluster.
 	if census.waiting == "" && c.cfg.BootstrapCoordinators == 1 && !c.cfg.Gossip.Joined() && waited < aloneJoinGrace {
-		census.waiting = "looking for others at the addresses to join"
+		census.waiting = "an answer from the addresses in --join"
 	}
 	c.setWaiting(census.waiting)
 	if census.waiting != "" || census.members[0].ID != c.cfg.ID {

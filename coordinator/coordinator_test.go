@@ -58,14 +58,14 @@ func TestWaitingSaysWhatIsMissing(t *testing.T) {
 	c.processes[1].start()
 	c.allReady()
 	await.Until(t, "no node yet", func() bool {
-		return waiting(c.processes[2]) == "0 of 2 nodes are registered and alive: start 2 more"
+		return waiting(c.processes[2]) == "nodes: 0 of 2 are registered and alive, start 2 more"
 	})
 	n := newNode(1)
 	_, err = n.register(t, c.processes[1])
 	require.NoError(t, err)
 	n.beat(t, c)
 	await.Until(t, "one node", func() bool {
-		return waiting(c.processes[1]) == "1 of 2 nodes are registered and alive (n1): start 1 more"
+		return waiting(c.processes[1]) == "nodes: 1 of 2 are registered and alive (n1), start 1 more"
 	})
 }
 

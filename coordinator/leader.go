@@ -204,7 +204,7 @@ func (c *Coordinator) form(now time.Time) error {
 	}
 	alive := c.beats.alive(t, now)
 	if missing := c.cfg.BootstrapNodes - len(alive); missing > 0 {
-		c.setWaiting(fmt.Sprintf("%d of %d nodes are registered and alive%s: start %d more", len(alive), c.cfg.BootstrapNodes,
+		c.setWaiting(fmt.Sprintf("nodes: %d of %d are registered and alive%s, start %d more", len(alive), c.cfg.BootstrapNodes,
 			names(alive), missing))
 		return nil
 	}
