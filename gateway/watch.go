@@ -311,7 +311,7 @@ func (w *watcher) refuse(why error) error {
 	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.lines)))
 }
 
-// write fails if the client takes longer than streamPatient for any piece.
+// write fails if the client takes longer than streamPatient (10 s) for any piece.
 func (w *watcher) write(text []byte) error {
 	for len(text) > 0 {
 		if err := w.out.SetWriteDeadline(time.Now().Add(streamPatient)); err != nil && !errors.Is(err, http.ErrNotSupported) {
