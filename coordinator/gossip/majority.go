@@ -42,8 +42,8 @@ func (j *joinCalls) finish(address string) {
 // candidates returns the members whose coordinators this process may ask. It returns false while it is open which
 // cluster those are.
 func (g *Gossip) candidates() ([]Member, bool) {
-	if g.ClusterID() != "" {
-		return g.Members(), true
+	if members, ok := g.view.membersWithoutChoice(); ok {
+		return members, true
 	}
 	j := g.calls
 	j.mu.Lock()
@@ -100,6 +100,18 @@ func (v *view) clustersAt(addresses map[string]bool) map[uint64]int {
 		}
 	}
 	return counts
+}
+
+// membersWithoutChoice returns the members if there is nothing to choose: this process has a cluster, or no member publishes one.
+func (v *view) membersWithoutChoice() (members []Member, ok bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range v.boots {
+		if v.cluster == 0 && m.cluster != 0 {
+			return nil, false
+		}
+	}
+	return collapse(v.boots, v.cluster), true
 }
 
 // membersOf returns the members as a process of this cluster sees them.
