@@ -14,7 +14,8 @@ import (
 )
 
 // Backups has the calls with which gateways serve kring backup and kring restore. In a secure cluster, they need the
-// identity of a gateway or a node. They retry until their context ends, so it must have a deadline.
+// identity of a gateway or a node, and RaiseVersions needs an administrator. They retry until their context ends, so it must
+// have a deadline.
 type Backups struct{ client *Client }
 
 const (
