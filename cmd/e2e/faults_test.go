@@ -59,16 +59,15 @@ func conclude(t *testing.T, name string, reports []*faults.Report) {
 	require.Empty(t, reports[len(reports)-1].Void)
 }
 
-// TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into three minutes. Each run
-// selects others.
+// TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into 100 s. The seed is
+// fixed, so that no run passes or fails by the faults that it draws. KRING_E2E_SEED and `make soak` select others.
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
 	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
 		return k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart // these take long
 	})...)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
-	// The seed stays below 2^53, so that every JSON reader can represent it.
-	c := b.config(seed(t, rand.Uint64()>>12))
+	c := b.config(seed(t, 1))
 	c.Duration = 100 * time.Second
 	c.RecoverWithin = 3 * time.Minute // on a busy machine
 	c.Plan = faults.Plan{HoldLeast: time.Second, HoldMost: 3 * time.Second, NoCoordinators: 5 * time.Second, Pause: 500 * time.Millisecond}
