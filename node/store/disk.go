@@ -45,10 +45,13 @@ type disk struct {
 	recovered   []entry.Recovered
 	salvaging   bool // damage is expected and does not stop the store (salvage.go)
 	// held is set once a Pebble goroutine is blocked until the process ends (pebbleLogger.Fatalf).
-	held    atomic.Bool
-	fatal   chan struct{} // closed when held is set
-	closing atomic.Bool
-	urgent  atomic.Bool // Pebble's flushes and compactions must not pause (background.go)
+	held     atomic.Bool
+	fatal    chan struct{} // closed when held is set
+	fatalErr error         // set before fatal is closed
+	closing  atomic.Bool
+	// releasing is set once the log closes. Errors of Pebble then no longer stop the store.
+	releasing atomic.Bool
+	urgent    atomic.Bool // Pebble's flushes and compactions must not pause (background.go)
 	// open is held shared by calls that use the files, and exclusively by Close.
 	open sync.RWMutex
 
@@ -321,10 +324,11 @@ func (d *disk) onFail(err error) {
 // failData stops the store because of an error in Pebble.
 func (d *disk) failData(err error) {
 	held := errors.As(err, new(fatalError)) && !d.held.Swap(true)
-	if !d.closing.Load() {
+	if !d.releasing.Load() {
 		d.log.fail(dataError(err))
 	}
 	if held {
+		d.fatalErr = dataError(err)
 		close(d.fatal)
 	}
 }
@@ -370,6 +374,7 @@ func (d *disk) Close() (err error) {
 func (d *disk) release() error {
 	var err error
 	d.closing.Store(true)
+	d.releasing.Store(true)
 	if d.log != nil {
 		if err = d.log.close(); errors.Is(err, ErrClosed) {
 			err = nil // the failure was reported when it happened
@@ -379,7 +384,14 @@ func (d *disk) release() error {
 		return err // Pebble cannot be closed, and the directory stays locked until the process ends
 	}
 	if d.db != nil {
-		err = errors.Join(err, dataError(d.db.Close()))
+		closed := make(chan error, 1)
+		go func() { closed <- d.db.Close() }()
+		select {
+		case closeErr := <-closed:
+			err = errors.Join(err, dataError(closeErr))
+		case <-d.fatal: // Pebble waits for a compaction that never ends
+			return errors.Join(err, d.fatalErr)
+		}
 	}
 	return errors.Join(err, d.lock.Close())
 }

@@ -1,15 +1,18 @@
 package store_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"path"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -314,7 +317,9 @@ func killedBeforeSync(t *testing.T) (found []entry.Recovered, after *vfs.MemFS) 
 	files.mu.Lock()
 	files.cut = nil
 	files.mu.Unlock()
-	require.NoError(t, h.Close())
+	if err := h.Close(); err != nil { // the second start has changed the files of this store
+		require.ErrorIs(t, err, store.ErrClosed)
+	}
 	return found, after
 }
 
@@ -375,6 +380,52 @@ func TestManifestFailsWhileDataIsFlushed(t *testing.T) {
 	require.ErrorContains(t, err, errDisk.Error()) // Pebble keeps only the text of the error
 	require.NoError(t, s.Close())
 	syscall.Exit(0)
+}
+
+// TestLastFlushFails fails the table that Close writes. Pebble retries a failed flush forever, but Close must return.
+func TestLastFlushFails(t *testing.T) {
+	h, arm := failing(t, func(op errorfs.Op) bool { return op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") })
+	arm()
+	require.ErrorIs(t, h.Close(), errDisk)
+}
+
+// TestCompactionFailsDuringClose fails a directory sync while Close waits for the compaction that makes it. Pebble's
+// goroutine then never returns, but Close must.
+func TestCompactionFailsDuringClose(t *testing.T) {
+	if !inChild(t) {
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		var compacting atomic.Bool
+		fail := make(chan struct{})
+		options := storetest.Small()
+		options.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != errorfs.OpFileSync || op.Path != "node/data" || !bytes.Contains(debug.Stack(), []byte("(*DB).compact(")) {
+				return nil
+			}
+			compacting.Store(true)
+			<-fail
+			return errDisk
+		}))
+		s, err := store.New("node", options)
+		require.NoError(t, err)
+		h := storetest.NewHandle(t, s)
+		for seq := uint64(1); !compacting.Load(); seq++ {
+			require.Less(t, seq, uint64(12), "no compaction began")
+			h.Write(5, storetest.Put(seq, 1, "key", "value"))
+			require.NoError(t, h.Flush())
+			synctest.Wait()
+		}
+		closed := make(chan error, 1)
+		go func() { closed <- h.Close() }()
+		synctest.Wait()
+		require.Empty(t, closed)
+		close(fail)
+		synctest.Wait()
+		require.Len(t, closed, 1, "Close still waits")
+		require.ErrorIs(t, <-closed, errDisk)
+		syscall.Exit(0)
+	})
 }
 
 func manifestPut(seq uint64) *entry.Entry {

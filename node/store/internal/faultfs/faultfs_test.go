@@ -36,7 +36,8 @@ func (b *bench) open() (store.Store, error) {
 	return store.New(filepath.Join(b.root, "node"), options)
 }
 
-// start opens a store on the operating system's disk and flushes ten keys to a table.
+// start opens a store on the operating system's disk and writes ten keys. It does not flush them, because a compaction
+// would follow. If a fault hits that, the directory stays locked until the process ends.
 func start(t *testing.T) (*bench, *storetest.Handle) {
 	t.Helper()
 	b := &bench{t: t, dir: t.TempDir(), root: t.TempDir()}
@@ -44,7 +45,6 @@ func start(t *testing.T) (*bench, *storetest.Handle) {
 	require.NoError(t, err)
 	h := storetest.NewHandle(t, s)
 	h.Write(5, storetest.Puts(1, 10, 1)...)
-	require.NoError(t, h.Flush())
 	return b, h
 }
 
