@@ -10,7 +10,8 @@ package ring
 //	2  nodes store transactions
 //	3  coordinators keep tokens
 //	4  nodes serve watches and backups, and change the TTL of a key
-const NewestLevel = 4
+//	5  nodes keep large values in value files
+const NewestLevel = 5
 
 // TransactionLevel is the cluster level from which nodes store transactions.
 const TransactionLevel = 2
@@ -26,3 +27,6 @@ const BackupLevel = 4
 
 // TouchLevel is the cluster level from which nodes change the TTL of a key, and give new counters a TTL.
 const TouchLevel = 4
+
+// ValueFilesLevel is the cluster level from which nodes keep large values in value files.
+const ValueFilesLevel = 5
