@@ -156,8 +156,12 @@ func decodeIdempotency(b []byte) (*Idempotency, []byte, error) {
 
 // EncodedBytes returns the length of e's encoding.
 func (e *Entry) EncodedBytes() int {
-	return headerBytes + len(e.Key) + e.Idempotency.encodedBytes() + e.Attributes.EncodedBytes() + len(e.Value) +
-		partsBytes(e.Parts) + crcBytes
+	return e.ValueOffset() + len(e.Value) + partsBytes(e.Parts) + crcBytes
+}
+
+// ValueOffset returns where the value begins in e's encoding. For a transaction, that is where its parts begin.
+func (e *Entry) ValueOffset() int {
+	return headerBytes + len(e.Key) + e.Idempotency.encodedBytes() + e.Attributes.EncodedBytes()
 }
 
 // Encode appends e's encoding to dst and returns the extended slice. It panics if e is not valid. A caller that builds

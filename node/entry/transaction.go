@@ -43,10 +43,16 @@ func (e *Entry) validateTransaction() error {
 	return e.Idempotency.validate()
 }
 
+// PartValueOffset returns where the value begins in the encoding of e as a part of a transaction. The next part follows
+// the value.
+func (e *Entry) PartValueOffset() int {
+	return partHeaderBytes + len(e.Key) + e.Attributes.EncodedBytes()
+}
+
 func partsBytes(parts []Entry) int {
 	n := 0
 	for i := range parts {
-		n += partHeaderBytes + len(parts[i].Key) + parts[i].Attributes.EncodedBytes() + len(parts[i].Value)
+		n += parts[i].PartValueOffset() + len(parts[i].Value)
 	}
 	return n
 }

@@ -30,6 +30,8 @@ var (
 // appended records, which includes every record that was reported durable. Its promises, entries and data must match
 // that prefix exactly.
 //
+// With an odd seed, most values are separated, and the collector runs between the other steps.
+//
 // A seed fixes the workloads and what each cut loses, but not how the store's goroutines are scheduled.
 func TestCrash(t *testing.T) {
 	seed := *crashSeed
@@ -89,6 +91,7 @@ func crashChain(t *testing.T, seed uint64, until time.Time) (cuts, flipped int) 
 // wreck is a disk after a power cut, with the records that must be on it and those that may be.
 type wreck struct {
 	fs       *vfs.MemFS
+	seed     uint64
 	before   model         // the state with which the store began
 	records  []modelRecord // all records that may have been appended
 	durable  int           // how many of them were reported durable
@@ -127,7 +130,7 @@ func checkWrecks(wrecks []*wreck) error {
 }
 
 func (w *wreck) check() (err error) {
-	options := crashOptions(w.fs)
+	options := crashOptions(w.fs, w.seed)
 	opened, err := store.New("node", options)
 	if err != nil {
 		return err
@@ -171,11 +174,17 @@ func (w *wreck) check() (err error) {
 	}
 }
 
-func crashOptions(fs vfs.FS) store.Options {
-	return store.Options{
+func separates(seed uint64) bool { return seed%2 == 1 }
+
+func crashOptions(fs vfs.FS, seed uint64) store.Options {
+	options := store.Options{
 		FS: fs, Node: "n1", SegmentBytes: 8 << 10, FlushBytes: 4 << 10, FlushEvery: time.Hour, RetainFor: 1,
 		RetainBytes: 24 << 10, HistoryBytes: 96 << 10, CacheBytes: 64 << 10, MemTableBytes: 64 << 10,
 	}
+	if separates(seed) { // the log is short, so that its segments soon become value files
+		options.SeparateBytes, options.RetainBytes, options.HistoryBytes = 100, 8<<10, 16<<10
+	}
+	return options
 }
 
 // workload drives one store from its start to its end.
@@ -229,14 +238,17 @@ func (w *workload) cut() {
 		applied[id] = seq
 	}
 	w.wrecks = append(w.wrecks, &wreck{
-		fs: clone, before: w.base, records: w.records[:len(w.records):len(w.records)], durable: durable,
+		fs: clone, seed: w.seed, before: w.base, records: w.records[:len(w.records):len(w.records)], durable: durable,
 		applied: applied, index: index, retained: retained,
 	})
 }
 
 func (w *workload) run(t *testing.T) []*wreck {
-	s, err := store.New("node", crashOptions(w.fs))
+	s, err := store.New("node", crashOptions(w.fs, w.seed))
 	require.NoError(t, err)
+	if separates(w.seed) {
+		require.NoError(t, s.SetSettings(withValueFiles))
+	}
 	s.Start(func(p store.Position, err error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -248,6 +260,9 @@ func (w *workload) run(t *testing.T) []*wreck {
 	})
 	for range 50 {
 		w.step(t, s)
+		if separates(w.seed) && w.rng.IntN(8) == 0 {
+			require.NoError(t, store.Collect(s))
+		}
 	}
 	w.await(len(w.records))
 	require.NoError(t, w.failure)

@@ -36,7 +36,7 @@ func (f *crashFS) wrap(file vfs.File, err error) (vfs.File, error) {
 // in which they were changed, as on journaling file systems. The file system in memory can lose any of them. The
 // store's own directories get no such help.
 func (f *crashFS) journal(name string, err error) error {
-	if err != nil || !strings.Contains(name, "/data/") {
+	if err != nil || !strings.Contains(name, "/data/") || strings.Contains(name, "/values/") {
 		return err
 	}
 	d, err := f.FS.OpenDir(f.FS.PathDir(name))

@@ -150,23 +150,28 @@ func hasIndexes(e *entry.Entry) bool {
 }
 
 // countData counts the applied records of a partition and computes their digest. It checks each record.
-func countData(iter *pebble.Iterator, c *Copy) error {
-	d := newDigest()
+func (d *disk) countData(iter *pebble.Iterator, c *Copy) error {
+	sum := newDigest()
+	var inline []byte
 	for valid := iter.First(); valid; valid = iter.Next() {
 		value, err := iter.ValueAndErr()
+		var f found
 		if err == nil {
-			var v Value
-			err = decodeValue(iter.Key(), value, &v)
+			err = f.decode(iter.Key(), value)
+		}
+		if err == nil && f.at.separated() {
+			inline, err = d.appendInline(inline[:0], value, f.at)
+			value = inline
 		}
 		if err != nil {
 			return firstError(dataError(err), iter.Close())
 		}
-		d.add(iter.Key()[dataKeyPrefixBytes:], value)
+		sum.add(iter.Key()[dataKeyPrefixBytes:], value)
 	}
 	if err := firstError(iter.Error(), iter.Close()); err != nil {
 		return dataError(err)
 	}
-	c.Keys, c.Digest = d.keys, d.sum()
+	c.Keys, c.Digest = sum.keys, sum.sum()
 	return nil
 }
 

@@ -28,6 +28,7 @@ import (
 //	RESERVE    disk space reserved for a start on a full disk (ballast.go)
 //	log/       the segments of the log (log.go, segment.go, frame.go)
 //	data/      Pebble
+//	data/values/   large values (separate.go)
 //
 // A log record is durable once the log has been synced. Everything else is derived from the log. Applied entries stay
 // in memory (staged.go) until a flush (flush.go) makes them durable. The flush also writes the M and L records, which
@@ -50,8 +51,9 @@ type disk struct {
 	fatalErr error         // set before fatal is closed
 	closing  atomic.Bool
 	// releasing is set once the log closes. Errors of Pebble then no longer stop the store.
-	releasing atomic.Bool
-	urgent    atomic.Bool // Pebble's flushes and compactions must not pause (background.go)
+	releasing  atomic.Bool
+	separating atomic.Bool // the cluster level allows value files
+	urgent     atomic.Bool // Pebble's flushes and compactions must not pause (background.go)
 	// open is held shared by calls that use the files, and exclusively by Close.
 	open sync.RWMutex
 
@@ -66,6 +68,9 @@ type disk struct {
 
 	flusher   flusher
 	reclaimer reclaimer
+	collector collector
+	files     valueFiles
+	sizes     valueSizes
 	space     space
 	ballast   ballast
 	// applying is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
@@ -142,6 +147,9 @@ func newDisk(dir string, options Options) *disk {
 	}
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher.init()
+	d.collector.due = make(chan struct{}, 1)
+	d.files.init(d.options.FS, d.logDir(), d.dataDir())
+	d.sizes.init()
 	d.flushBytes = halfToWhole(d.options.FlushBytes)
 	d.values.init(d.options.ValueCacheBytes)
 	return d
@@ -196,6 +204,7 @@ func (d *disk) load() error {
 	}
 	d.log = newLog(d.options.FS, d.logDir(), d.options.SegmentBytes, id.Store)
 	d.log.onFail, d.log.onFile = d.onFail, d.space.ask
+	d.log.hasValues, d.log.onValues = d.files.has, d.keepValues
 	if err := d.removeTables(); err != nil {
 		return err
 	}
@@ -214,6 +223,9 @@ func (d *disk) load() error {
 		return err
 	}
 	if d.settings, err = readSettings(d.options.FS, d.dir); err != nil {
+		return err
+	}
+	if err := d.followLevel(d.settings); err != nil {
 		return err
 	}
 	if d.above, err = readRestored(d.options.FS, d.dir); err != nil {
@@ -305,6 +317,7 @@ func (d *disk) start() {
 	d.flusher.done.Add(1)
 	go d.flushLoop()
 	d.startReclaim()
+	d.startCollector()
 }
 
 func (d *disk) reportSynced(position Position, err error) {
@@ -356,6 +369,7 @@ func (d *disk) Close() (err error) {
 		}()
 	}
 	d.urgent.Store(true)
+	d.collector.close()
 	d.flusher.close()
 	d.reclaimer.close()
 	d.open.Lock()
@@ -393,5 +407,5 @@ func (d *disk) release() error {
 			return errors.Join(err, d.fatalErr)
 		}
 	}
-	return errors.Join(err, d.lock.Close())
+	return errors.Join(err, d.files.close(), d.lock.Close())
 }

@@ -28,14 +28,17 @@ type diskInstall struct {
 	partition  ring.PartitionID
 	generation uint32
 
-	mu        sync.Mutex // taken after disk.open and before disk.mu
-	order     itemOrder
-	items     *pebble.Batch // nil if empty or if tables is set
-	index     *pebble.Batch // nil if empty
-	tables    *tableWriter  // nil until items reaches installTableBytes
-	unflushed int64         // committed to Pebble since the last flush
-	ended     error         // why nothing more can be added; nil: it can
-	key       []byte
+	mu         sync.Mutex // taken after disk.open and before disk.mu
+	order      itemOrder
+	items      *pebble.Batch // nil if empty or if tables is set
+	index      *pebble.Batch // nil if empty
+	tables     *tableWriter  // nil until items reaches installTableBytes
+	unflushed  int64         // committed to Pebble since the last flush
+	ended      error         // why nothing more can be added; nil: it can
+	key        []byte
+	values     valueWriter
+	valueBytes int64 // added to values
+	record     []byte
 }
 
 var _ Install = (*diskInstall)(nil)
@@ -52,7 +55,7 @@ func (d *disk) Install(id ring.PartitionID) (Install, error) {
 	defer d.open.RUnlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n := &diskInstall{disk: d, partition: id, generation: d.partitions.make(id).nextGeneration()}
+	n := &diskInstall{disk: d, partition: id, generation: d.partitions.make(id).nextGeneration(), values: valueWriter{disk: d}}
 	d.installs[n] = struct{}{}
 	return n, nil
 }
@@ -98,7 +101,7 @@ func (n *diskInstall) Add(items []Item) error {
 }
 
 func (n *diskInstall) add(item *Item) error {
-	millis, err := checkItem(item)
+	millis, value, err := checkItem(item)
 	if err == nil {
 		err = n.order.follow(item)
 	}
@@ -108,17 +111,31 @@ func (n *diskInstall) add(item *Item) error {
 	if err := n.addIndex(item, millis); err != nil {
 		return err
 	}
+	n.key = appendRecordKey(n.key[:0], n.partition, n.generation, item.Key)
+	if len(value) < n.disk.options.SeparateBytes || !n.disk.separating.Load() {
+		return n.addRecord(item.Value)
+	}
+	at, err := n.values.add(value)
+	if err != nil {
+		return err
+	}
+	n.valueBytes += int64(at.stored)
+	head := item.Value[:len(item.Value)-len(value)-crcBytes]
+	n.record = appendPointer(append(n.record[:0], head...), 0, n.key, at)
+	return n.addRecord(n.record)
+}
+
+// addRecord adds a record under n.key.
+func (n *diskInstall) addRecord(record []byte) error {
 	if n.tables != nil {
-		n.key = appendRecordKey(n.key[:0], n.partition, n.generation, item.Key)
-		return n.tables.add(n.key, item.Value)
+		return n.tables.add(n.key, record)
 	}
 	if n.items == nil {
 		n.items = n.disk.db.NewBatch()
 	}
-	n.key = appendRecordKey(n.key[:0], n.partition, n.generation, item.Key)
-	op := n.items.SetDeferred(len(n.key), len(item.Value))
+	op := n.items.SetDeferred(len(n.key), len(record))
 	copy(op.Key, n.key)
-	copy(op.Value, item.Value)
+	copy(op.Value, record)
 	resum(op.Key, op.Value)
 	if err := op.Finish(); err != nil {
 		return dataError(err)
@@ -221,6 +238,9 @@ func (n *diskInstall) Finish() error {
 
 // flushRest writes everything that is left to Pebble. It is durable on return.
 func (n *diskInstall) flushRest() error {
+	if err := n.markValues(); err != nil {
+		return err
+	}
 	if err := firstError(n.commit(&n.items), n.commit(&n.index)); err != nil {
 		return err
 	}
@@ -229,10 +249,24 @@ func (n *diskInstall) flushRest() error {
 			return err
 		}
 	}
-	if n.unflushed == 0 {
-		return nil
+	if n.valueBytes > 0 {
+		n.disk.sizes.add(place(n.partition, n.generation), n.valueBytes)
+	}
+	if err := n.values.seal(); err != nil || n.unflushed == 0 {
+		return err
 	}
 	return n.flush()
+}
+
+// markValues makes the value files durable, and adds their V records to the index.
+func (n *diskInstall) markValues() error {
+	if err := n.values.sync(); err != nil || len(n.values.numbers) == 0 {
+		return err
+	}
+	if n.index == nil {
+		n.index = n.disk.db.NewBatch()
+	}
+	return markFiles(n.index, n.values.numbers)
 }
 
 func (n *diskInstall) Abort() error {
@@ -251,7 +285,10 @@ func (n *diskInstall) Abort() error {
 
 // release drops everything that is not in Pebble yet. mu must be held.
 func (n *diskInstall) release() error {
-	var err error
+	err := n.values.seal()
+	if n.valueBytes > 0 {
+		n.disk.collector.wake()
+	}
 	for _, batch := range []**pebble.Batch{&n.items, &n.index} {
 		if *batch != nil {
 			err, *batch = firstError(err, dataError((*batch).Close())), nil

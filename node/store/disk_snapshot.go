@@ -25,7 +25,7 @@ type diskSnapshot struct {
 	number     uint64 // of this snapshot, in order of opening
 
 	mu    sync.Mutex // taken after disk.open and before disk.mu
-	db    *pebble.Snapshot
+	db    *view
 	space int    // index in itemSpaces of the key space being read
 	from  []byte // key to continue at; nil: begin the key space
 }
@@ -55,7 +55,7 @@ func (d *disk) beginSnapshot(id ring.PartitionID) (*diskSnapshot, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := &diskSnapshot{disk: d, partition: id, generation: firstGeneration, pin: d.log.tail(), db: d.db.NewSnapshot()}
+	s := &diskSnapshot{disk: d, partition: id, generation: firstGeneration, pin: d.log.tail(), db: d.newView()}
 	if p := d.partitions.get(id); p != nil {
 		s.generation, s.seq, s.epoch, s.hybrid = p.generation, p.applied, p.run.epochOf(p.applied), p.hybrid
 		if p.run.holds(s.seq + 1) {
@@ -115,11 +115,17 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 		if err != nil {
 			return dst, false, firstError(dataError(err), iter.Close())
 		}
-		if maxBytes -= len(iter.Key()) + len(value); maxBytes < 0 && !first {
+		var f found
+		if isSeparated(value) {
+			if err := f.decode(iter.Key(), value); err != nil {
+				return dst, false, firstError(err, iter.Close())
+			}
+		}
+		if maxBytes -= len(iter.Key()) + len(value) + f.length; maxBytes < 0 && !first {
 			s.from = bytes.Clone(iter.Key())
 			return dst, false, dataError(iter.Close())
 		}
-		item, err := toItem(iter.Key(), value)
+		item, err := s.disk.toItem(iter.Key(), value, f.at)
 		if err != nil {
 			return dst, false, firstError(err, iter.Close())
 		}
@@ -180,7 +186,7 @@ func (d *disk) Size(id ring.PartitionID) uint64 {
 
 // size estimates the disk space of a generation.
 func (d *disk) size(id ring.PartitionID, generation uint32) (uint64, error) {
-	all := uint64(0)
+	all := d.sizes.of(place(id, generation))
 	for _, space := range generationSpaces {
 		prefix := appendPrefix(nil, space, id, generation)
 		n, err := d.db.EstimateDiskUsage(prefix, prefixEnd(prefix))

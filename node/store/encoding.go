@@ -18,6 +18,8 @@ import (
 //	T partition(4) generation(4) time(8) idempotency-key    empty: index of R by Unix milliseconds
 //	M partition(4)                                  what flushes store about a partition (meta.go)
 //	L                                               what flushes store about the log (meta.go)
+//	V file(8)                                       empty: D records may point into this file (separate.go)
+//	S                                               bytes of separated values in each partition (value_sizes.go)
 //
 // An X record is a hint, because it stays when its key is overwritten. Its reader compares it with the D record and
 // deletes it if it is stale (expiry.go). The same holds for T and R.
@@ -28,6 +30,8 @@ const (
 	spaceAnswerTime = 'T'
 	spaceMeta       = 'M'
 	spaceLog        = 'L'
+	spaceFile       = 'V'
+	spaceSizes      = 'S'
 
 	dataKeyPrefixBytes   = 1 + 4 + 4
 	expiryKeyPrefixBytes = dataKeyPrefixBytes + 8
@@ -70,25 +74,30 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func valueBytes(e *entry.Entry) int {
-	return valueHeaderBytes + 2 + e.Attributes.EncodedBytes() + len(e.Value) + crcBytes
-}
+// headBytes returns the length of what appendHead appends.
+func headBytes(e *entry.Entry) int { return valueHeaderBytes + 2 + e.Attributes.EncodedBytes() }
 
 // appendValue appends the encoded value that e writes under dataKey.
 func appendValue(dst, dataKey []byte, e *entry.Entry) []byte {
 	start := len(dst)
+	dst = append(appendHead(dst, e), e.Value...)
+	return binary.LittleEndian.AppendUint32(dst, valueChecksum(dataKey, dst[start:]))
+}
+
+// appendHead appends what stands before the value in the record that e writes.
+func appendHead(dst []byte, e *entry.Entry) []byte {
 	le := binary.LittleEndian
 	dst = append(dst, formatValue)
 	dst = le.AppendUint64(dst, e.Seq)
 	dst = le.AppendUint64(dst, uint64(e.Epoch))
 	dst = le.AppendUint64(dst, e.HybridTime)
-	dst = entry.AppendAttributes(dst, &e.Attributes)
-	dst = append(dst, e.Value...)
-	return le.AppendUint32(dst, valueChecksum(dataKey, dst[start:]))
+	return entry.AppendAttributes(dst, &e.Attributes)
 }
 
 // decodeValue decodes b, which was found under dataKey. v.Value aliases b. The error wraps ErrCorrupt.
-func decodeValue(dataKey, b []byte, v *Value) error {
+func decodeValue(dataKey, b []byte, v *Value) error { return decodeFormat(formatValue, dataKey, b, v) }
+
+func decodeFormat(format byte, dataKey, b []byte, v *Value) error {
 	if len(b) < valueHeaderBytes+2+crcBytes {
 		return fmt.Errorf("%w: value of key %x has %d bytes", ErrCorrupt, dataKey, len(b))
 	}
@@ -97,8 +106,8 @@ func decodeValue(dataKey, b []byte, v *Value) error {
 	if got, want := valueChecksum(dataKey, body), le.Uint32(b[len(body):]); got != want {
 		return fmt.Errorf("%w: value of key %x has checksum %08x, should be %08x", ErrCorrupt, dataKey, got, want)
 	}
-	if b[0] != formatValue {
-		return fmt.Errorf("%w: value of key %x has format %d, this version knows %d", ErrCorrupt, dataKey, b[0], formatValue)
+	if b[0] != format {
+		return fmt.Errorf("%w: value of key %x has format %d, this version knows %d", ErrCorrupt, dataKey, b[0], format)
 	}
 	*v = Value{
 		Version:    le.Uint64(b[1:]),

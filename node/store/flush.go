@@ -154,12 +154,18 @@ func (d *disk) flush(always bool) error {
 	if err := d.log.waitDurable(tail); err != nil {
 		return firstError(err, batch.Close())
 	}
+	d.awaitApplies()
 	if err := d.flushStaged(false); err != nil {
 		return firstError(err, batch.Close())
 	}
 	meta := logMeta{first: keep.number, synced: d.log.head()}
 	if err := batch.Set(logMetaKey, meta.encode(), nil); err != nil {
 		return firstError(dataError(err), batch.Close())
+	}
+	if d.separating.Load() {
+		if err := d.sizes.save(batch); err != nil {
+			return firstError(err, batch.Close())
+		}
 	}
 	if err := batch.Commit(pebble.NoSync); err != nil {
 		return dataError(err)
@@ -172,8 +178,16 @@ func (d *disk) flush(always bool) error {
 	}
 	d.judgeUrgency()
 	d.reclaimDeleted()
+	d.collector.wake()
 	d.log.beginRecent(keep)
 	return d.dropPast()
+}
+
+// awaitApplies returns when the applies in progress have staged their data. One of them may have found its entry in a
+// segment before the entry was repeated (relocate.go). Its pointer must be in Pebble before that segment is dropped.
+func (d *disk) awaitApplies() {
+	d.applying.Lock()
+	defer d.applying.Unlock()
 }
 
 // prepareFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also

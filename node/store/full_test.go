@@ -87,6 +87,14 @@ func (q *quotaFS) Rename(from, to string) error {
 	return q.FS.Rename(from, to)
 }
 
+// Link moves the space to the new name, because the store removes the old one next.
+func (q *quotaFS) Link(from, to string) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.used[to], q.used[from] = q.used[from], 0
+	return q.FS.Link(from, to)
+}
+
 type quotaFile struct {
 	vfs.File
 	fs     *quotaFS
@@ -101,6 +109,10 @@ func (f *quotaFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.offset += int64(n)
 	return n, err
+}
+
+func (f *quotaFile) Preallocate(offset, length int64) error {
+	return f.fs.extend(f.name, offset+length)
 }
 
 func quotaOptions(q *quotaFS) store.Options {

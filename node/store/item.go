@@ -25,12 +25,17 @@ func appendRecordKey(dst []byte, p ring.PartitionID, generation uint32, itemKey 
 }
 
 // toItem checks the checksum of a record from Pebble and converts the record to an item. The item shares no memory with
-// dataKey and value.
-func toItem(dataKey, value []byte) (Item, error) {
+// dataKey and value. at is the pointer in the record, if it has one.
+func (d *disk) toItem(dataKey, value []byte, at pointer) (item Item, err error) {
 	if err := checkRecord(dataKey, value); err != nil {
 		return Item{}, fmt.Errorf("%w; %s", err, corruptAdvice)
 	}
-	item := Item{Key: appendItemKey(make([]byte, 0, len(dataKey)), dataKey), Value: bytes.Clone(value)}
+	item.Key = appendItemKey(make([]byte, 0, len(dataKey)), dataKey)
+	if !at.separated() {
+		item.Value = bytes.Clone(value)
+	} else if item.Value, err = d.appendInline(nil, value, at); err != nil {
+		return Item{}, err
+	}
 	resum(item.Key, item.Value)
 	return item, nil
 }
@@ -65,25 +70,25 @@ func (o *itemOrder) follow(item *Item) error {
 }
 
 // checkItem returns an error if an item from another node is invalid. indexMillis is the time in its index record, in
-// Unix milliseconds; 0: it has no index record.
-func checkItem(item *Item) (indexMillis uint64, err error) {
+// Unix milliseconds; 0: it has no index record. value is the part of the item that a client wrote.
+func checkItem(item *Item) (indexMillis uint64, value []byte, err error) {
 	if len(item.Key) < 2 || len(item.Key) > MaxItemKeyBytes {
-		return 0, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
+		return 0, nil, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
 	}
 	switch item.Key[0] {
 	case spaceData:
 		var v Value
 		if err := decodeValue(item.Key, item.Value, &v); err != nil {
 			// Not wrapped: ErrCorrupt would mean that this disk is damaged.
-			return 0, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
+			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}
-		return v.Attributes.ExpiresMillis, nil
+		return v.Attributes.ExpiresMillis, v.Value, nil
 	case spaceAnswer:
 		var a Answer
 		if err := decodeAnswer(item.Key, item.Value, &a); err != nil {
-			return 0, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
+			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}
-		return a.Millis, nil
+		return a.Millis, nil, nil
 	}
-	return 0, fmt.Errorf("%w: it is of unknown space %#x", ErrMalformed, item.Key[0])
+	return 0, nil, fmt.Errorf("%w: it is of unknown space %#x", ErrMalformed, item.Key[0])
 }

@@ -100,7 +100,7 @@ func (d *disk) reapplyOne(p *partition, id ring.PartitionID, encoded [][]byte) e
 		if err := addIndexes(b, id, p.generation, &e, 0, scratch); err != nil {
 			return firstError(dataError(err), b.Close())
 		}
-		d.staged.put(id, p.generation, &e)
+		d.staged.put(id, p.generation, &e, origin{})
 		p.hybrid = max(p.hybrid, e.HybridTime)
 	}
 	return firstError(dataError(b.Commit(pebble.NoSync)), b.Close())

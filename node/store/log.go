@@ -46,12 +46,14 @@ func newLocation(address uint64, bytes int) location {
 // A full segment is sealed. A second goroutine has prepared the next one, so the log goroutine need not create a file.
 // Every frame of a segment is synced before the first frame of the next segment is written.
 type log struct {
-	files    segmentFiles
-	salt     uint32
-	onSynced func(Position, error)
-	onFail   func(error) // called once, before onSynced(0, err)
-	onFile   func()      // called after a file was created
-	latency  latencies
+	files     segmentFiles
+	salt      uint32
+	onSynced  func(Position, error)
+	onFail    func(error)              // called once, before onSynced(0, err)
+	onFile    func()                   // called after a file was created
+	hasValues func(number uint64) bool // asked for each file that a start finds: do pointers refer to it?
+	onValues  func(*segment) error     // takes over a dropped segment that holds values
+	latency   latencies
 
 	wake     chan struct{} // capacity 1: frames wait, or the log has failed or is closing
 	want     chan struct{} // capacity 1: prepare should make a segment ready
@@ -79,12 +81,13 @@ type log struct {
 	recentFrom uint64     // segments with lower numbers are the past (history.go)
 	keepsPast  bool       // replay keeps the past
 	spare      []*segment // files to recycle
-	number     uint64     // highest segment number used
+	number     uint64     // highest number of a segment or a value file
 
 	// Only the log goroutine uses these.
 	offset     int64 // in the last segment: where the next frame goes
 	syncedTo   int64 // in the last segment: how far it is synced
 	askedReady bool
+	traffic    traffic
 }
 
 // frame is a batch of records to be written to disk.
@@ -224,6 +227,7 @@ func (l *log) write(frames []*frame) error {
 			return fmt.Errorf("store: write %s at %d: %w", seg.name, l.offset, err)
 		}
 		l.offset += int64(len(f.buf))
+		l.traffic.bytes, l.traffic.records = l.traffic.bytes+len(f.buf), l.traffic.records+int(f.records)
 		if l.offset > seg.size/4 {
 			l.askReady()
 		}
@@ -240,6 +244,7 @@ func (l *log) sync(seg *segment) error {
 		return fmt.Errorf("store: sync %s: %w", seg.name, err)
 	}
 	l.latency.add(time.Since(begun))
+	l.traffic.syncs++
 	l.syncedTo = l.offset
 	return nil
 }

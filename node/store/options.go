@@ -24,6 +24,7 @@ const (
 	DefaultValueCacheBytes = 32 << 20
 	DefaultMemTableBytes   = 32 << 20
 	DefaultReclaimAfter    = 2 * time.Minute
+	DefaultSeparateBytes   = 2 << 10
 )
 
 // minSegmentBytes leaves room for a frame's header and a record or two.
@@ -40,7 +41,7 @@ type Options struct {
 	// SegmentBytes is the size of a log file, which is written in advance. A larger record gets a file of its own.
 	SegmentBytes int64
 	// FlushBytes is how much may be applied before the data is flushed, and so the most that New replays after a crash.
-	// Each flush picks a random threshold between half of it and all of it.
+	// Each flush picks a random threshold between half of it and all of it. Separated values count a quarter.
 	FlushBytes int64
 	// FlushEvery is how long applied data waits for a flush if FlushBytes is not reached. Each flush picks a random
 	// time between half of it and all of it. It limits how long the log keeps a small number of entries.
@@ -64,10 +65,14 @@ type Options struct {
 	ValueCacheBytes int64
 	// MemTableBytes is the size of a Pebble memtable. Up to four exist at a time.
 	MemTableBytes int64
+	// SeparateBytes is the length from which a value is kept in a value file and not in Pebble, once the cluster has
+	// ring.ValueFilesLevel (Store.SetSettings).
+	SeparateBytes int
 	// ReclaimAfter is the least time from the deletion of a partition's old data to the compaction that frees its disk
 	// space. The wait is random, up to twice as long, so that nodes do not compact at the same time. Each further
 	// deletion starts it again, so that deletions in a row cost one compaction. In total it is at most thirty times as
-	// long. If disk space is short, there is no wait.
+	// long. If disk space is short, there is no wait. A twelfth of it is the least time between two searches for garbage
+	// in value files.
 	ReclaimAfter time.Duration
 	// ReserveBytes is how much of the disk should stay free. With less, the store is full (Store.Full). Default: four
 	// segments and two memtables.
@@ -104,6 +109,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.CacheBytes, DefaultCacheBytes)
 	setDefault(&o.ValueCacheBytes, DefaultValueCacheBytes)
 	setDefault(&o.MemTableBytes, DefaultMemTableBytes)
+	setDefault(&o.SeparateBytes, DefaultSeparateBytes)
 	setDefault(&o.ReclaimAfter, DefaultReclaimAfter)
 	setDefault(&o.ReserveBytes, 4*o.SegmentBytes+2*o.MemTableBytes)
 	return o
@@ -123,7 +129,7 @@ func (o Options) Validate() error {
 	case o.SegmentBytes < minSegmentBytes || o.SegmentBytes > 1<<30:
 		return fmt.Errorf("store: SegmentBytes %d, must be %d to 1 GiB", o.SegmentBytes, minSegmentBytes)
 	case o.ReserveBytes < 0 || o.FlushBytes < 0 || o.FlushEvery < 0 || o.RetainFor < 0 || o.ReclaimAfter < 0 ||
-		o.RetainBytes < 0 || o.CacheBytes < 0 || o.HistoryBytes < 0 || o.HistoryFor < 0:
+		o.RetainBytes < 0 || o.CacheBytes < 0 || o.HistoryBytes < 0 || o.HistoryFor < 0 || o.SeparateBytes < 0:
 		return errors.New("store: sizes and times must not be negative")
 	case o.RetainMoreBytes < o.RetainBytes:
 		return fmt.Errorf("store: RetainMoreBytes %d, must be at least RetainBytes, %d", o.RetainMoreBytes, o.RetainBytes)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"sort"
 
 	"github.com/kringdb/kring/node/entry"
 )
@@ -26,11 +25,7 @@ func (l *log) pin(locations []location) []reading {
 			copy(out[i].bytes, f.buf[loc.address()-f.address:])
 			continue
 		}
-		n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > loc.address() })
-		if n == 0 {
-			panic(fmt.Sprintf("store: address %d is below the log's first, %d", loc.address(), l.segments[0].first))
-		}
-		out[i].segment = l.segments[n-1]
+		out[i].segment = l.segmentAt(loc.address())
 		out[i].segment.readers++
 	}
 	return out
@@ -59,7 +54,7 @@ func (l *log) load(readings []reading) ([][]byte, error) {
 		if r.segment == nil || failed != nil {
 			continue
 		}
-		offset := startFrameBytes + int64(r.location.address()-r.segment.first)
+		offset := r.segment.offsetOf(r.location.address())
 		if _, err := r.segment.file.ReadAt(r.bytes, offset); err != nil {
 			failed = fmt.Errorf("store: read %s at %d: %w", r.segment.name, offset, err)
 		} else if err := entry.Verify(r.bytes); err != nil {
@@ -81,7 +76,7 @@ func (l *log) unpin(readings []reading, err error) error {
 	}
 	l.mu.Unlock()
 	for _, seg := range remove {
-		if rerr := l.files.remove(seg); rerr != nil && err == nil {
+		if rerr := l.dispose(seg); rerr != nil && err == nil {
 			err = rerr
 		}
 	}

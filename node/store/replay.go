@@ -27,6 +27,9 @@ func (d *disk) replay() error {
 	if d.partitions, err = readMeta(d.db); err != nil {
 		return err
 	}
+	if err := d.loadValueFiles(); err != nil {
+		return err
+	}
 	// During the replay, the state of a partition is that of its trim. Afterwards, applied is restored.
 	flushed := make([]partition, len(d.partitions))
 	for id, p := range d.partitions {
@@ -40,14 +43,34 @@ func (d *disk) replay() error {
 	if err := d.log.replay(meta.first, meta.synced, r.replay); err != nil {
 		return err
 	}
+	var inLog []uint64
 	for _, seg := range d.log.segments {
-		if seg.number < meta.first {
+		if inLog = append(inLog, seg.number); seg.number < meta.first {
 			d.unindexed = append(d.unindexed, seg)
 		}
+	}
+	if err := d.files.sealFound(inLog); err != nil {
+		return err
 	}
 	if err := d.reapply(r.jumped); err != nil {
 		return err
 	}
+	if err := d.recoverPartitions(&r); err != nil {
+		return err
+	}
+	if err := d.sweepGenerations(); err != nil {
+		return err
+	}
+	d.space.ask()
+	if err := d.dropPast(); err != nil { // on a full disk, the next segment needs the space
+		return err
+	}
+	return d.log.begin()
+}
+
+// recoverPartitions restores applied after the replay, and lists the partitions for Recovered.
+func (d *disk) recoverPartitions(r *replayer) error {
+	flushed := r.flushed
 	for i, p := range d.partitions {
 		if p == nil {
 			continue
@@ -71,14 +94,7 @@ func (d *disk) replay() error {
 		}
 		d.recovered = append(d.recovered, p.recovered(id))
 	}
-	if err := d.sweepGenerations(); err != nil {
-		return err
-	}
-	d.space.ask()
-	if err := d.dropPast(); err != nil { // on a full disk, the next segment needs the space
-		return err
-	}
-	return d.log.begin()
+	return nil
 }
 
 // replay replays one record. It skips what the M record already includes. It also skips records of generations that

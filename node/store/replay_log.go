@@ -71,6 +71,7 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 		if err != nil {
 			return nil, nil, err
 		}
+		seg.holdsValues = l.hasValues(number)
 		l.segments = append(l.segments, seg) // so that close closes it
 		start := make([]byte, startFrameBytes)
 		if _, err := seg.file.ReadAt(start, 0); err != nil && !errors.Is(err, io.EOF) {
@@ -228,9 +229,9 @@ func (l *log) setAside(others []*segment, newest uint64) error {
 				return corruptLog(seg.name, 0, fmt.Sprintf("the segment was synced to %d, its beginning is broken", synced))
 			}
 		}
-		if l.keepSpare(seg) {
-			if err := l.files.remove(seg); err != nil {
-				return fmt.Errorf("store: remove %s: %w", seg.name, err)
+		if seg.holdsValues || l.keepSpare(seg) {
+			if err := l.dispose(seg); err != nil {
+				return err
 			}
 		}
 	}

@@ -50,6 +50,8 @@ func (l *log) makeReady() (*segment, error) {
 func (l *log) askReady() {
 	if !l.askedReady {
 		l.askedReady = true
+		l.files.bulk.Store(l.traffic.bulk())
+		l.traffic = traffic{}
 		l.want <- struct{}{}
 	}
 }
@@ -139,15 +141,26 @@ func (l *log) drop(first *segment) error {
 		switch {
 		case seg.readers > 0:
 			seg.retired = true // the last reader removes it
-		case l.keepSpare(seg):
+		case seg.holdsValues || l.keepSpare(seg):
 			remove = append(remove, seg)
 		}
 	}
 	l.mu.Unlock()
 	for _, seg := range remove {
-		if err := l.files.remove(seg); err != nil {
-			return fmt.Errorf("store: remove %s: %w", seg.name, err)
+		if err := l.dispose(seg); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// dispose removes a file that is no part of the log and is not being read. If it holds values, it becomes a value file.
+func (l *log) dispose(seg *segment) error {
+	if seg.holdsValues {
+		return l.onValues(seg)
+	}
+	if err := l.files.remove(seg); err != nil {
+		return fmt.Errorf("store: remove %s: %w", seg.name, err)
 	}
 	return nil
 }

@@ -212,6 +212,7 @@ func (d *disk) replayDamaged() (damage, err error) {
 	if d.partitions, err = readMeta(d.db); err != nil {
 		return nil, err
 	}
+	d.files.anyNumber = true
 	flushed := make([]partition, len(d.partitions))
 	for id, p := range d.partitions {
 		if p != nil {

@@ -76,7 +76,7 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 // view returns a Pebble snapshot of all data that is applied to the partitions, and the prefix of each partition's
 // keys. Applies wait only while the last of the staged data is flushed. The snapshot must be closed soon, because it
 // keeps deleted data on the disk.
-func (d *disk) view(partitions []ring.PartitionID) (*pebble.Snapshot, [][]byte, error) {
+func (d *disk) view(partitions []ring.PartitionID) (*view, [][]byte, error) {
 	d.staged.flushing.Lock()
 	defer d.staged.flushing.Unlock()
 	for _, id := range partitions {
@@ -93,13 +93,38 @@ func (d *disk) view(partitions []ring.PartitionID) (*pebble.Snapshot, [][]byte, 
 		}
 		prefixes[i] = appendPrefix(nil, spaceData, id, d.generation(id))
 	}
-	return d.db.NewSnapshot(), prefixes, nil
+	return d.newView(), prefixes, nil
+}
+
+// view is a Pebble snapshot that also keeps the value files of its records.
+type view struct {
+	*pebble.Snapshot
+	files  *valueFiles
+	number uint64
+}
+
+func (d *disk) newView() *view {
+	number := d.files.beginView()
+	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number}
+}
+
+func (v *view) Close() error {
+	v.files.endView(v.number)
+	return v.Snapshot.Close()
+}
+
+// valueOf returns the value of a decoded record in memory of its own.
+func (v *view) valueOf(f *found) ([]byte, error) {
+	if f.at.separated() {
+		return v.files.appendValue(nil, f.at)
+	}
+	return cloneBytes(f.Value.Value), nil
 }
 
 // scan merges the keys of many partitions. It is a heap of those partitions that have a key left, ordered by that key.
 type scan struct {
 	ScanRange
-	view         *pebble.Snapshot
+	view         *view
 	iter         *pebble.Iterator
 	chunk, share int // keys and bytes that are read of a partition at a time
 	sources      []*scanSource
@@ -250,14 +275,15 @@ func (s *scan) fill(src *scanSource) error {
 		if err != nil {
 			return dataError(err)
 		}
-		k := ScannedKey{Key: bytes.Clone(s.iter.Key()[len(src.prefix):])}
-		if err := decodeValue(s.iter.Key(), b, &k.Value); err != nil {
+		var f found
+		if err := f.decode(s.iter.Key(), b); err != nil {
 			return err
 		}
-		if k.Size = len(k.Value.Value); s.Values && k.Size <= scanLargest {
-			k.Value.Value = cloneBytes(k.Value.Value)
-		} else {
-			k.Value.Value = nil
+		k := ScannedKey{Key: bytes.Clone(s.iter.Key()[len(src.prefix):]), Value: f.Value, Size: f.length}
+		if k.Value.Value = nil; s.Values && k.Size <= scanLargest {
+			if k.Value.Value, err = s.view.valueOf(&f); err != nil {
+				return err
+			}
 		}
 		size += len(k.Key) + len(k.Value.Value) + entryOverhead
 		if src.keys == nil {
@@ -279,8 +305,9 @@ func (s *scan) complete(src *scanSource, k *ScannedKey) error {
 	if err != nil {
 		return dataError(err)
 	}
-	if err = decodeValue(dataKey, b, &k.Value); err == nil {
-		k.Value.Value = cloneBytes(k.Value.Value)
+	var f found
+	if err = f.decode(dataKey, b); err == nil {
+		k.Value.Value, err = s.view.valueOf(&f)
 	}
 	return firstError(err, dataError(closer.Close()))
 }

@@ -18,7 +18,7 @@ type segment struct {
 	number uint64
 	name   string // full path; changes when the file is recycled
 	file   vfs.File
-	size   int64 // of the file; written in full once, so that a later sync never records a new size
+	size   int64 // of the file; set once, so that a later sync never records a new size
 	length int64 // of its frames, set when it is sealed
 	// first is the address of the first batch frame, which lies at startFrameBytes. Addresses count the bytes of all
 	// batch frames since the oldest segment that New found.
@@ -28,6 +28,8 @@ type segment struct {
 	// readers counts the reads in progress, during which the file must not be recycled. log.mu guards it.
 	readers int
 	retired bool
+	// holdsValues is set if pointers may refer to the file (separate.go). log.mu guards it.
+	holdsValues bool
 }
 
 const segmentSuffix = ".log"
@@ -50,6 +52,8 @@ type segmentFiles struct {
 	bytes int64 // size of a file
 	// waited counts the goroutines that wait for a file to be created.
 	waited atomic.Int32
+	// bulk is set while the log gets large writes. New files are then not filled with zeros.
+	bulk atomic.Bool
 }
 
 // list returns the numbers of the existing files, ascending.
@@ -88,7 +92,7 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = s.writeZeros(f, size); err == nil {
+	if err = s.fill(f, size); err == nil {
 		err = f.Sync()
 	}
 	if cerr := f.Close(); err == nil {
@@ -101,6 +105,35 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 		return nil, err
 	}
 	return seg, s.syncDir()
+}
+
+// fill gives a new file its size. A sync into space that is only reserved must also commit the file system's journal.
+// For small writes, that takes longer than the write itself, so the file is filled with zeros. For large writes, the
+// zeros would cost more: they double what the disk has to write.
+func (s *segmentFiles) fill(f vfs.File, size int64) error {
+	if !s.bulk.Load() {
+		return s.writeZeros(f, size)
+	}
+	if err := f.Preallocate(0, size); isNoSpace(err) {
+		return err
+	} else if err != nil {
+		return s.writeZeros(f, size) // the file system cannot reserve space
+	}
+	_, err := f.WriteAt([]byte{0}, size-1)
+	return err
+}
+
+// traffic is what the log has written since it last asked for a file.
+type traffic struct{ bytes, records, syncs int }
+
+// Traffic is bulk from these averages on.
+const (
+	bulkRecordBytes = 1 << 10
+	bulkSyncBytes   = 12 << 10
+)
+
+func (t traffic) bulk() bool {
+	return t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
 }
 
 func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {

@@ -130,13 +130,14 @@ func (d *disk) Apply(batch []Applied) error {
 	}
 	d.applying.RLock()
 	defer d.applying.RUnlock()
-	d.stage(batch)
+	origins := d.locate(batch)
+	d.stage(batch, origins)
 	if indexes != nil {
 		if err := firstError(dataError(indexes.Commit(pebble.NoSync)), dataError(indexes.Close())); err != nil {
 			return err
 		}
 	}
-	d.noteApplied(batch)
+	d.noteApplied(batch, origins)
 	return nil
 }
 
@@ -161,7 +162,10 @@ func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
 }
 
 // noteApplied raises applied once the data is visible.
-func (d *disk) noteApplied(batch []Applied) {
+func (d *disk) noteApplied(batch []Applied, origins origins) {
+	if d.scarce() {
+		origins = nil // only a flush lets the log shrink
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range batch {
@@ -172,10 +176,7 @@ func (d *disk) noteApplied(batch []Applied) {
 		}
 		p.noteApplied(e)
 		d.markDirty(id)
-		d.dirtyBytes += int64(len(e.Key) + len(e.Value) + entryOverhead)
-		for j := range e.Parts {
-			d.dirtyBytes += int64(len(e.Parts[j].Key) + len(e.Parts[j].Value) + entryOverhead)
-		}
+		d.dirtyBytes += flushWeight(e, origins.of(i))
 	}
 	if d.dirtyBytes >= d.flushBytes {
 		select {
@@ -202,71 +203,6 @@ func (d *disk) get(p ring.PartitionID, key []byte, wantValue bool) (v Value, len
 	return d.lookup(p, key, wantValue)
 }
 
-// lookup is get for callers that have called enter.
-func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, length int, ok bool, err error) {
-	generation, changes := d.generation(p), d.values.changes(p)
-	scratch := d.scratch.Get().(*[]byte)
-	defer d.scratch.Put(scratch)
-	*scratch = appendDataKey((*scratch)[:0], p, generation, key)
-	v, known, err := d.recall(p, generation, key, *scratch)
-	switch {
-	case err != nil:
-		return Value{}, 0, false, err
-	case known:
-		d.values.hits.Add(1)
-		length, ok = len(v.Value), v.Value != nil
-	default:
-		d.values.misses.Add(1)
-		if v, length, ok, err = d.read(p, *scratch, wantValue); err == nil && ok {
-			d.values.fill(p, borrowed(p, generation, key), &v, changes)
-		}
-	}
-	if !wantValue {
-		v.Value = nil
-	}
-	return v, length, ok, err
-}
-
-// recall looks for a key in memory. It looks in the staged data first, which is newer and may move to the cache or to
-// Pebble a moment later. known means that the result is final. If the key was deleted, the value is nil.
-func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte) (v Value, known bool, err error) {
-	b, staged := d.staged.get(p, generation, key)
-	switch {
-	case !staged:
-		v, known = d.values.get(borrowed(p, generation, key))
-		return v, known, nil
-	case b == nil:
-		return Value{}, true, nil
-	}
-	if err := decodeValue(dataKey, b, &v); err != nil {
-		return Value{}, false, d.distrustRecord(p, err)
-	}
-	return v, true, nil
-}
-
-// read reads a key from Pebble. It omits the value if that is large and not wanted.
-func (d *disk) read(p ring.PartitionID, dataKey []byte, wantValue bool) (v Value, length int, ok bool, err error) {
-	b, closer, err := d.db.Get(dataKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return Value{}, 0, false, nil
-	}
-	if err != nil {
-		return Value{}, 0, false, d.distrust(dataError(err))
-	}
-	if err = decodeValue(dataKey, b, &v); err == nil {
-		length = len(v.Value)
-		if wantValue || length <= maxCachedValue {
-			v.Value = cloneBytes(v.Value)
-		} else {
-			v.Value = nil
-		}
-	}
-	if err = firstError(err, dataError(closer.Close())); err != nil {
-		return Value{}, 0, false, d.distrustRecord(p, err)
-	}
-	return v, length, true, nil
-}
-
 func (d *disk) distrustRecord(p ring.PartitionID, err error) error {
 	return d.distrust(fmt.Errorf("partition %d: %w; %s", p, err, corruptAdvice))
 }
@@ -276,11 +212,12 @@ func (d *disk) Count(id ring.PartitionID) (Copy, error) {
 		return Copy{}, err
 	}
 	defer d.open.RUnlock()
+	defer d.files.endView(d.files.beginView())
 	c, iter, err := d.beginCount(id)
 	if err != nil {
 		return Copy{}, err
 	}
-	if err := countData(iter, &c); err != nil {
+	if err := d.countData(iter, &c); err != nil {
 		return Copy{}, d.distrust(fmt.Errorf("partition %d: %w", id, err))
 	}
 	return c, nil
@@ -317,7 +254,8 @@ func (d *disk) Stats() Stats {
 	s.CacheHits, s.CacheMisses = d.values.hits.Load(), d.values.misses.Load()
 	s.FreeBytes = d.space.freeBytes()
 	if d.enter() == nil {
-		s.DataBytes = d.db.Metrics().DiskSpaceUsage()
+		_, valueBytes := d.files.usage()
+		s.DataBytes = d.db.Metrics().DiskSpaceUsage() + uint64(valueBytes)
 		d.open.RUnlock()
 	}
 	return s

@@ -11,8 +11,8 @@ import (
 )
 
 // The settings file is text (text.go). It holds the cluster settings that this node received last. Coordinators that
-// have lost all their data get them from the nodes: without the number of partitions, no key can be found. The node
-// itself does not use them.
+// have lost all their data get them from the nodes: without the number of partitions, no key can be found. The store
+// itself uses only the level.
 //
 // Format 2 adds the cluster level. It is written only from level 1 on, because releases without levels cannot read it.
 // A cluster with a level refuses those releases anyway.
@@ -87,6 +87,9 @@ func (d *disk) SetSettings(s ring.Settings) error {
 	defer d.identityMu.Unlock()
 	if s == d.settings {
 		return nil
+	}
+	if err := d.followLevel(s); err != nil {
+		return err
 	}
 	if err := writeText(d.options.FS, d.dir, settingsFile, encodeSettings(s)); err != nil {
 		return err

@@ -42,6 +42,7 @@ type stagedPartition struct {
 	generation uint32            // that the values belong to
 	expected   uint32            // number of values at the last flush
 	readHere   bool              // Applied.ReadHere was set for at least one value
+	separated  bool              // at least one value is a pointer
 	// older is being flushed, or belongs to an earlier generation. That generation is obsolete only once the flip is
 	// durable in the log.
 	older *stagedPartition
@@ -50,14 +51,22 @@ type stagedPartition struct {
 const stagedChunkBytes = 64 << 10
 
 // put adds an applied entry.
-func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry) {
-	if e.Op == entry.OpNoop {
-		return
+func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
+	o.offset += int64(e.ValueOffset())
+	if e.Op != entry.OpTransaction {
+		s.putChange(id, generation, e, o)
 	}
-	if e.Op == entry.OpTransaction {
-		for i := range e.Parts {
-			s.put(id, generation, &e.Parts[i])
-		}
+	for i := range e.Parts {
+		part := &e.Parts[i]
+		o.offset += int64(part.PartValueOffset())
+		s.putChange(id, generation, part, o)
+		o.offset += int64(len(part.Value))
+	}
+}
+
+// putChange adds the change of one key. The offset of o is that of the value.
+func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
+	if e.Op == entry.OpNoop {
 		return
 	}
 	for int(id) >= len(s.partitions) {
@@ -77,7 +86,14 @@ func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry) {
 		return
 	}
 	s.key = appendDataKey(s.key[:0], id, generation, e.Key)
-	b := appendValue(append(s.alloc(len(e.Key)+valueBytes(e)), e.Key...), s.key, e)
+	var b []byte
+	if o.separates(e) {
+		b = appendHead(append(s.alloc(len(e.Key)+headBytes(e)+pointerBytes+crcBytes), e.Key...), e)
+		b = appendPointer(b, len(e.Key), s.key, pointTo(e.Value, o.file, o.offset))
+		p.separated = true
+	} else {
+		b = appendValue(append(s.alloc(len(e.Key)+headBytes(e)+len(e.Value)+crcBytes), e.Key...), s.key, e)
+	}
 	p.values[unsafe.String(unsafe.SliceData(b), len(e.Key))] = b[len(e.Key):]
 }
 
@@ -138,12 +154,12 @@ func (s *staged) forget(id ring.PartitionID, aside *stagedPartition) {
 }
 
 // stage makes a batch visible, all at once.
-func (d *disk) stage(batch []Applied) {
+func (d *disk) stage(batch []Applied, origins origins) {
 	d.staged.mu.Lock()
 	defer d.staged.mu.Unlock()
 	for i := range batch {
 		a := &batch[i]
-		d.staged.put(a.Partition, d.generation(a.Partition), a.Entry)
+		d.staged.put(a.Partition, d.generation(a.Partition), a.Entry, origins.of(i))
 		if a.ReadHere && a.Entry.Op != entry.OpNoop {
 			d.staged.partitions[a.Partition].readHere = true
 		}
@@ -254,6 +270,9 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 		if err := op.Finish(); err != nil {
 			return firstError(dataError(err), b.Close())
 		}
+	}
+	if err := d.notePointers(b, id, p); err != nil {
+		return firstError(err, b.Close())
 	}
 	return d.commitStaged(b)
 }

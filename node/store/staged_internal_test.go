@@ -43,27 +43,27 @@ func TestEarlierGenerationsStayStaged(t *testing.T) {
 	defer func() { require.NoError(t, d.Close()) }()
 	for generation := uint32(1); generation <= 3; generation++ {
 		e := &entry.Entry{Op: entry.OpPut, Seq: 1, Epoch: 1, Key: []byte("key"), Value: fmt.Append(nil, generation)}
-		d.staged.put(3, generation, e)
+		d.staged.put(3, generation, e, origin{})
 	}
-	found := func() (values []string) {
+	visible := func() (values []string) {
 		for generation := uint32(1); generation <= 4; generation++ {
-			v, known, err := d.recall(3, generation, []byte("key"), appendDataKey(nil, 3, generation, []byte("key")))
+			var f found
+			known, err := d.recall(3, generation, []byte("key"), appendDataKey(nil, 3, generation, []byte("key")), &f)
 			require.NoError(t, err)
 			if !known {
-				v, _, _, err = d.read(3, appendDataKey(nil, 3, generation, []byte("key")), true)
-				require.NoError(t, err)
+				require.NoError(t, d.read(appendDataKey(nil, 3, generation, []byte("key")), true, &f))
 			}
-			values = append(values, string(v.Value))
+			values = append(values, string(f.Value.Value))
 		}
 		return values
 	}
-	require.Equal(t, []string{"1", "2", "3", ""}, found())
+	require.Equal(t, []string{"1", "2", "3", ""}, visible())
 	d.staged.flushing.Lock()
 	require.NoError(t, d.flushPartition(3))
 	d.staged.flushing.Unlock()
 	_, ok := d.staged.get(3, 3, []byte("key"))
 	require.False(t, ok)
-	require.Equal(t, []string{"1", "2", "3", ""}, found())
+	require.Equal(t, []string{"1", "2", "3", ""}, visible())
 }
 
 // TestAppliesContinueWhileAPartitionIsFlushed applies entries while earlier ones of the partition are being flushed to

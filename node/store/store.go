@@ -85,7 +85,7 @@ type Copy struct {
 // Stats are gauges, and counters since the store was opened.
 type Stats struct {
 	LogBytes    uint64 // in segment files
-	DataBytes   uint64 // in Pebble
+	DataBytes   uint64 // in Pebble and in value files
 	Syncs       uint64
 	Records     uint64  // appended
 	CacheHits   uint64  // reads that found their key in memory

@@ -31,6 +31,21 @@ func TestConformance(t *testing.T) {
 			},
 		})
 	})
+	t.Run("all values separated", func(t *testing.T) {
+		files := map[string]vfs.FS{}
+		storetest.Run(t, storetest.Factory{
+			Open: func(t *testing.T, directory string, options store.Options) store.Store {
+				if files[t.Name()] == nil {
+					files[t.Name()] = vfs.NewMem()
+				}
+				options.FS, options.SeparateBytes = files[t.Name()], 1
+				s, err := store.New(directory, options)
+				require.NoError(t, err)
+				require.NoError(t, s.SetSettings(withValueFiles))
+				return s
+			},
+		})
+	})
 	t.Run("disk in memory", func(t *testing.T) {
 		files := map[string]vfs.FS{}
 		storetest.Run(t, storetest.Factory{

@@ -139,7 +139,7 @@ func (d *disk) removeTables() error {
 		return fmt.Errorf("store: %w", err)
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, tablePrefix) {
+		if strings.HasPrefix(name, tablePrefix) && name != barrierDir {
 			if err := fs.Remove(fs.PathJoin(d.dataDir(), name)); err != nil {
 				return fmt.Errorf("store: %w", err)
 			}

@@ -123,12 +123,12 @@ func (c *values) flushed(p ring.PartitionID, generation uint32, records map[stri
 		switch {
 		case ok:
 			at = old.Key
-		case all && record != nil:
+		case all && record != nil && !isSeparated(record):
 			at.key = strings.Clone(key)
 		default:
 			continue
 		}
-		if len(record) == 0 || len(record) > maxCachedValue {
+		if len(record) == 0 || len(record) > maxCachedValue || isSeparated(record) {
 			c.cache.Invalidate(at)
 			continue
 		}

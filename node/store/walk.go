@@ -31,20 +31,26 @@ func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *V
 	return nil
 }
 
-func walkView(view *pebble.Snapshot, prefix, from []byte, visit func(key []byte, v *Value) bool) (err error) {
+func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) bool) (err error) {
 	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: slices.Concat(prefix, from), UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return dataError(err)
 	}
 	defer func() { err = firstError(err, dataError(iter.Close())) }()
 	var v Value
+	var separated []byte
 	for valid := iter.First(); valid; valid = iter.Next() {
 		b, err := iter.ValueAndErr()
 		if err != nil {
 			return dataError(err)
 		}
 		v = Value{}
-		if err := decodeValue(iter.Key(), b, &v); err != nil {
+		at, err := decodeRecord(iter.Key(), b, &v)
+		if err == nil && at.separated() {
+			separated, err = view.files.appendValue(separated[:0], at)
+			v.Value = separated
+		}
+		if err != nil {
 			return err
 		}
 		if !visit(iter.Key()[len(prefix):], &v) {

@@ -1,0 +1,153 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	// pointersAtOnce is how many records one iterator reads. An iterator keeps memtables and tables from being freed.
+	pointersAtOnce = 4096
+	// A census learns how well a file compresses from this many values, or from fewer if they have sampleBytes.
+	sampleValues = 8
+	sampleBytes  = 256 << 10
+)
+
+// fileUse is what a census finds out about a sealed file.
+type fileUse struct {
+	file         *valueFile
+	live         int64 // bytes that pointers refer to
+	uncompressed int64 // the part of live that is not compressed
+	sample       []pointer
+	candidates   int // for the sample
+}
+
+// needed estimates what a rewrite would leave of the file.
+func (u *fileUse) needed() int64 {
+	return u.live - u.uncompressed + int64(float64(u.uncompressed)*u.file.shrinksTo)
+}
+
+func (u *fileUse) share() float64 { return float64(u.needed()) / float64(u.file.size) }
+
+func (u *fileUse) add(at pointer) {
+	u.live += int64(at.stored)
+	if at.compressed() {
+		return
+	}
+	u.uncompressed += int64(at.stored)
+	if u.file.shrinksTo != 0 {
+		return
+	}
+	if u.candidates++; len(u.sample) < sampleValues {
+		u.sample = append(u.sample, at)
+	} else if i := rand.IntN(u.candidates); i < sampleValues {
+		u.sample[i] = at
+	}
+}
+
+// census counts the live bytes of the files that are sealed when it begins, and corrects the partitions' sizes. It
+// needs no snapshot: no pointer to a sealed file appears, so a count can only be too high.
+func (d *disk) census(ctx context.Context) (_ []*fileUse, worked time.Duration, err error) {
+	uses := make(map[uint64]*fileUse)
+	for _, file := range d.files.inState(fileSealed) {
+		uses[file.number] = &fileUse{file: file}
+	}
+	sizes := make(map[uint64]int64)
+	d.sizes.beginCensus()
+	pause := d.newPauser(ctx)
+	for from := []byte{spaceData}; from != nil; {
+		from, err = d.readPointers(from, func(dataKey, _ []byte, at pointer) {
+			sizes[placeOf(dataKey)] += int64(at.stored)
+			if u := uses[at.file]; u != nil {
+				u.add(at)
+			}
+		})
+		if err = firstError(err, pause.pause()); err != nil {
+			return nil, 0, err
+		}
+	}
+	d.sizes.endCensus(sizes)
+	worked = pause.worked
+	for _, u := range uses {
+		if err := firstError(d.tryCompression(u), pause.pause()); err != nil {
+			return nil, 0, err
+		}
+	}
+	return slices.Collect(maps.Values(uses)), worked, nil
+}
+
+// tryCompression compresses the sample of a file. The log compresses nothing, so a rewrite can shrink a file that has
+// no garbage.
+func (d *disk) tryCompression(u *fileUse) error {
+	var value, scratch []byte
+	var before, after int
+	for _, at := range u.sample {
+		var err error
+		if value, err = d.files.appendValue(value[:0], at); err != nil {
+			return err
+		}
+		before, after = before+len(value), after+len(compress(value, &scratch))
+		if u.file.shrinksTo = float64(after) / float64(before); before >= sampleBytes {
+			break
+		}
+	}
+	return nil
+}
+
+// readPointers reads some D records from the key from on, and calls visit for those with a pointer. visit must not keep
+// the slices. next is where to continue; nil: there are no more.
+func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at pointer)) (next []byte, err error) {
+	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceData + 1}})
+	if err != nil {
+		return nil, dataError(err)
+	}
+	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	var v Value
+	for valid, read := iter.First(), 0; valid; valid, read = iter.Next(), read+1 {
+		if read == pointersAtOnce {
+			return bytes.Clone(iter.Key()), nil
+		}
+		record, err := iter.ValueAndErr()
+		if err != nil {
+			return nil, dataError(err)
+		}
+		if !isSeparated(record) {
+			continue
+		}
+		at, err := decodeRecord(iter.Key(), record, &v)
+		if err != nil {
+			return nil, err
+		}
+		visit(iter.Key(), record, at)
+	}
+	return nil, dataError(iter.Error())
+}
+
+// pauser makes the collector pause as Pebble's compactions do (background.go), unless space is scarce.
+type pauser struct {
+	disk    *disk
+	stopped func() error
+	resumed time.Time
+	worked  time.Duration // without the pauses
+}
+
+func (d *disk) newPauser(ctx context.Context) *pauser {
+	return &pauser{disk: d, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), d.log.failure()) }}
+}
+
+// pause returns an error if the work must end.
+func (p *pauser) pause() error {
+	if worked := time.Since(p.resumed); worked >= workAtOnce {
+		if !p.disk.scarce() {
+			time.Sleep(min(worked, 2*workAtOnce))
+		}
+		p.worked, p.resumed = p.worked+worked, time.Now()
+	}
+	return p.stopped()
+}

@@ -1,0 +1,229 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// collector frees the space of separated values that were overwritten or deleted. Writes do not look for the values
+// that they replace, so a round finds them:
+//
+//  1. A census reads all pointers and counts the live bytes of each sealed file (census.go).
+//  2. Files without live bytes are retired.
+//  3. If the other files take too much space, the emptiest are rewritten (rewrite.go) and retired.
+//
+// To retire files, the collector deletes their V records and flushes Pebble. So whatever has replaced their pointers is
+// durable before the files are removed.
+//
+// A round follows a flush or a new file. After it, the collector rests for many times as long as the census took.
+type collector struct {
+	running sync.Mutex    // held during a round; taken before all other locks
+	due     chan struct{} // capacity 1: pointers may have changed
+	stop    context.CancelFunc
+	done    sync.WaitGroup
+}
+
+const (
+	// spaceTarget is the size of the value files, as a multiple of what a rewrite would leave of them. If keys are
+	// overwritten at random, the collector then writes about 1.1 bytes for each new one.
+	spaceTarget = 1.35
+	// A file is rewritten in any case if no more than this share of it is needed, because that is cheap.
+	sparseShare = 1.0 / 8
+	// If a round rewrites anything, it also merges the files below this share of a segment.
+	smallShare = 1.0 / 16
+	// rewriteSegments limits a round, because its files are freed only at its end. In a large store, the limit is an
+	// eighth of all value files.
+	rewriteSegments = 64
+
+	// The rest after a round, as a multiple of the census's work. It is short if space is scarce, or if the values
+	// have grown by an eighth.
+	longRest  = 100
+	shortRest = 10
+	// roundsPerReclaim sets the least time between rounds, as a part of Options.ReclaimAfter.
+	roundsPerReclaim = 12
+	// collectAgain is how often the collector looks at the free space while it rests, and at files that views hold.
+	collectAgain = time.Second
+)
+
+func (c *collector) wake() {
+	select {
+	case c.due <- struct{}{}:
+	default:
+	}
+}
+
+func (c *collector) close() {
+	c.stop()
+	c.done.Wait()
+}
+
+func (d *disk) startCollector() {
+	ctx, stop := context.WithCancel(context.Background())
+	d.collector.stop = stop
+	d.collector.wake()
+	d.collector.done.Go(func() {
+		if err := d.collectLoop(ctx); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
+			d.log.fail(err)
+		}
+	})
+}
+
+func (d *disk) collectLoop(ctx context.Context) error {
+	var ended time.Time
+	var worked time.Duration
+	for due, held := false, false; ; {
+		var again <-chan time.Time
+		if due || held {
+			again = time.After(collectAgain)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-d.log.failed:
+			return d.log.failure()
+		case <-d.collector.due:
+			count, _ := d.files.usage()
+			due = count > 0
+		case <-again:
+		}
+		var err error
+		if due && time.Since(ended) >= d.collectRest(worked) {
+			if worked, due, err = d.collect(ctx); err != nil {
+				return err
+			}
+			ended = time.Now()
+		}
+		if held, err = d.removeRetired(); err != nil {
+			return err
+		}
+	}
+}
+
+// collectRest returns the time between two rounds. worked is the work of the last census.
+func (d *disk) collectRest(worked time.Duration) time.Duration {
+	least := d.options.ReclaimAfter / roundsPerReclaim
+	_, bytes := d.files.usage()
+	switch {
+	case d.scarce():
+		return max(min(least, collectAgain), shortRest*worked)
+	case d.sizes.growth() > bytes/8:
+		return max(least, shortRest*worked)
+	}
+	return max(least, longRest*worked)
+}
+
+// collect does one round. It returns the work of the census, and whether there is more to rewrite.
+func (d *disk) collect(ctx context.Context) (worked time.Duration, more bool, err error) {
+	d.collector.running.Lock()
+	defer d.collector.running.Unlock()
+	uses, worked, err := d.census(ctx)
+	if err != nil {
+		return 0, false, err
+	}
+	var dead []*valueFile
+	uses = slices.DeleteFunc(uses, func(u *fileUse) bool {
+		if u.live == 0 {
+			dead = append(dead, u.file)
+		}
+		return u.live == 0
+	})
+	if err := d.retire(dead); err != nil {
+		return 0, false, err
+	}
+	victims, more := pickVictims(uses, d.options.SegmentBytes, d.rewriteBudget())
+	if len(victims) == 0 {
+		return worked, false, nil
+	}
+	err = d.rewrite(ctx, victims)
+	if isNoSpace(err) && d.log.failure() == nil {
+		d.options.Logger.Warn("the disk has no space to rewrite value files, so their garbage stays for now", "error", err)
+		return worked, true, nil
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	return worked, more, d.retire(victims)
+}
+
+// rewriteBudget returns how many bytes a round may write.
+func (d *disk) rewriteBudget() int64 {
+	_, bytes := d.files.usage()
+	budget := max(rewriteSegments*d.options.SegmentBytes, bytes/8)
+	d.space.ask()
+	if free := d.space.free.Load(); free > 0 || d.space.full.Load() {
+		budget = min(budget, int64(free/4))
+	}
+	return budget
+}
+
+// pickVictims returns the files to rewrite, which need at most budget bytes. more means that the budget has left some
+// out.
+func pickVictims(uses []*fileUse, segmentBytes, budget int64) (victims []*valueFile, more bool) {
+	slices.SortFunc(uses, func(a, b *fileUse) int { return cmp.Compare(a.share(), b.share()) })
+	var size, needed int64
+	for _, u := range uses {
+		size, needed = size+u.file.size, needed+u.needed()
+	}
+	for _, u := range uses {
+		wanted := float64(size) > spaceTarget*float64(needed) || u.share() <= sparseShare
+		small := len(victims) > 0 && float64(u.file.size) < smallShare*float64(segmentBytes)
+		switch {
+		case !wanted && !small:
+		case u.needed() > budget:
+			return victims, wanted
+		default:
+			victims = append(victims, u.file)
+			budget -= u.needed()
+			size -= u.file.size - u.needed()
+		}
+	}
+	return victims, false
+}
+
+// retire retires files to which Pebble has no pointer, and removes those that no view holds.
+func (d *disk) retire(files []*valueFile) error {
+	if len(files) == 0 {
+		return nil
+	}
+	b := d.db.NewBatch()
+	for _, file := range files {
+		if err := b.Delete(fileKey(file.number), pebble.NoSync); err != nil {
+			return firstError(dataError(err), b.Close())
+		}
+	}
+	if err := d.commitStaged(b); err != nil {
+		return err
+	}
+	if err := d.flushData(); err != nil {
+		return err
+	}
+	d.files.retire(files)
+	_, err := d.removeRetired()
+	return err
+}
+
+// removeRetired removes the retired files. held means that views or reads keep some of them.
+func (d *disk) removeRetired() (held bool, err error) {
+	retired := d.files.inState(fileRetired)
+	for _, file := range retired {
+		ok, err := d.files.forget(file)
+		if ok && err == nil {
+			err = d.discardValueFile(file)
+		}
+		if err != nil {
+			return false, fmt.Errorf("store: remove a value file: %w", err)
+		}
+		held = held || !ok
+	}
+	if len(retired) > 0 {
+		d.space.ask()
+	}
+	return held, nil
+}

@@ -1,0 +1,19 @@
+package store
+
+import "context"
+
+// Collect runs one round of the collector now.
+func Collect(s Store) error {
+	d := s.(*disk)
+	if _, _, err := d.collect(context.Background()); err != nil {
+		return err
+	}
+	_, err := d.removeRetired()
+	return err
+}
+
+// ValueFileBytes returns the size of the value files.
+func ValueFileBytes(s Store) int64 {
+	_, bytes := s.(*disk).files.usage()
+	return bytes
+}

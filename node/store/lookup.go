@@ -1,0 +1,99 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// found is the record of a key. Value.Value is nil if the value is separated, or large and not wanted.
+type found struct {
+	Value
+	length int
+	at     pointer
+	exists bool
+}
+
+// lookup is get for callers that have called enter.
+func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, length int, ok bool, err error) {
+	var f found
+	for gone := (pointer{}); ; gone = f.at {
+		// Each further attempt has a newer pointer, whose file was removed by another round of the collector.
+		if err = d.lookupOnce(p, key, wantValue, &f); !errors.Is(err, errFileGone) || f.at == gone {
+			break
+		}
+	}
+	if err != nil {
+		return Value{}, 0, false, d.distrust(fmt.Errorf("partition %d: %w", p, err))
+	}
+	if !wantValue {
+		f.Value.Value = nil
+	}
+	return f.Value, f.length, f.exists, nil
+}
+
+func (d *disk) lookupOnce(p ring.PartitionID, key []byte, wantValue bool, f *found) error {
+	generation, changes := d.generation(p), d.values.changes(p)
+	scratch := d.scratch.Get().(*[]byte)
+	defer d.scratch.Put(scratch)
+	*scratch = appendDataKey((*scratch)[:0], p, generation, key)
+	*f = found{}
+	known, err := d.recall(p, generation, key, *scratch, f)
+	if known {
+		d.values.hits.Add(1)
+	} else {
+		d.values.misses.Add(1)
+		err = d.read(*scratch, wantValue, f)
+	}
+	if err == nil && wantValue && f.at.separated() {
+		f.Value.Value, err = d.files.appendValue(nil, f.at)
+	}
+	if err == nil && !known {
+		d.values.fill(p, borrowed(p, generation, key), &f.Value, changes)
+	}
+	return err
+}
+
+// recall looks for a key in memory. It looks in the staged data first, which is newer and may move to the cache or to
+// Pebble a moment later. known means that the result is final.
+func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte, f *found) (known bool, err error) {
+	record, staged := d.staged.get(p, generation, key)
+	switch {
+	case !staged:
+		f.Value, f.exists = d.values.get(borrowed(p, generation, key))
+		f.length = len(f.Value.Value)
+		return f.exists, nil
+	case record == nil:
+		return true, nil
+	}
+	return true, f.decode(dataKey, record)
+}
+
+// read reads a record from Pebble.
+func (d *disk) read(dataKey []byte, wantValue bool, f *found) error {
+	record, closer, err := d.db.Get(dataKey)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return dataError(err)
+	}
+	if err = f.decode(dataKey, record); err == nil && !f.at.separated() && (wantValue || f.length <= maxCachedValue) {
+		f.Value.Value = cloneBytes(f.Value.Value)
+	} else {
+		f.Value.Value = nil
+	}
+	return firstError(err, dataError(closer.Close()))
+}
+
+// decode decodes a record. The value aliases it.
+func (f *found) decode(dataKey, record []byte) (err error) {
+	if f.at, err = decodeRecord(dataKey, record, &f.Value); err != nil {
+		return fmt.Errorf("%w; %s", err, corruptAdvice)
+	}
+	f.exists, f.length = true, len(f.Value.Value)+int(f.at.length)
+	return nil
+}

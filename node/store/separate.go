@@ -1,0 +1,187 @@
+package store
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// Compactions write everything in Pebble several times. So from ring.ValueFilesLevel on, a large value stays where the
+// log has written it, and Pebble gets a pointer (pointer.go). The idea is from WiscKey (Lu et al., 2016).
+//
+//  1. Apply stages a pointer into the log. The record still has the version, the length and the attributes, so only a
+//     read of the value itself follows the pointer.
+//  2. The batch that takes a pointer to Pebble also sets the V record of its file.
+//  3. When the log drops a segment that pointers refer to, the segment becomes a value file (value_files.go). By then,
+//     all these pointers are durable in Pebble, and no new one can be made.
+//  4. The collector deletes value files that no pointer refers to, and rewrites those with much garbage (collect.go).
+//
+// A pointer refers only to synced bytes. If an entry is applied before its sync, its value goes to Pebble like a small
+// one. Snapshots contain the values themselves, and an install writes value files of its own (value_writer.go).
+//
+// Pebble can separate values itself, but version 2.1 panics if it rewrites a damaged blob file. A listing would also
+// have to read each value for its version and attributes.
+
+// separatedWeight is how many bytes of separated values count as one towards Options.FlushBytes. They take no memory,
+// and each flush causes compactions of all pointers.
+const separatedWeight = 4
+
+// origin is where an applied entry is in the log. The zero origin keeps all its values in their records.
+type origin struct {
+	file   uint64
+	offset int64
+	least  int // length from which a value is separated
+}
+
+func (o origin) separates(e *entry.Entry) bool { return o.file != 0 && len(e.Value) >= o.least }
+
+// origins are the origins of a batch; nil: all are zero.
+type origins []origin
+
+func (o origins) of(i int) origin {
+	if o == nil {
+		return origin{}
+	}
+	return o[i]
+}
+
+// hasValueOf reports whether e writes a value of at least this length.
+func hasValueOf(e *entry.Entry, length int) bool {
+	for i := range e.Parts {
+		if len(e.Parts[i].Value) >= length {
+			return true
+		}
+	}
+	return len(e.Value) >= length
+}
+
+// locate returns the origins of the entries with large values. applying must be held until the batch is staged.
+func (d *disk) locate(batch []Applied) origins {
+	least := d.options.SeparateBytes
+	if !d.separating.Load() || !slices.ContainsFunc(batch, func(a Applied) bool { return hasValueOf(a.Entry, least) }) {
+		return nil
+	}
+	found := make(origins, len(batch))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.log.mu.Lock()
+	defer d.log.mu.Unlock()
+	for i, a := range batch {
+		p := d.partitions.get(a.Partition)
+		if p == nil || !p.run.holds(a.Entry.Seq) || !hasValueOf(a.Entry, least) {
+			continue
+		}
+		address := p.run.at(a.Entry.Seq).address()
+		if address >= d.log.durable {
+			continue
+		}
+		seg := d.log.segmentAt(address)
+		if !seg.holdsValues {
+			seg.holdsValues = true
+			d.files.add(seg.number)
+		}
+		found[i] = origin{file: seg.number, offset: seg.offsetOf(address), least: least}
+	}
+	return found
+}
+
+// segmentAt returns the segment that contains a written address. mu must be held.
+func (l *log) segmentAt(address uint64) *segment {
+	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > address })
+	if n == 0 {
+		panic(fmt.Sprintf("store: address %d is below the log's first, %d", address, l.segments[0].first))
+	}
+	return l.segments[n-1]
+}
+
+func (s *segment) offsetOf(address uint64) int64 { return startFrameBytes + int64(address-s.first) }
+
+// flushWeight returns what an applied entry counts towards Options.FlushBytes.
+func flushWeight(e *entry.Entry, o origin) int64 {
+	value := len(e.Value)
+	if o.separates(e) {
+		value /= separatedWeight
+	}
+	weight := int64(len(e.Key) + value + entryOverhead)
+	for i := range e.Parts {
+		weight += flushWeight(&e.Parts[i], o)
+	}
+	return weight
+}
+
+// notePointers adds the V records for staged records to b, and counts their values.
+func (d *disk) notePointers(b *pebble.Batch, id ring.PartitionID, p *stagedPartition) error {
+	if !p.separated {
+		return nil
+	}
+	var files []uint64
+	bytes := int64(0)
+	for _, record := range p.values {
+		if !isSeparated(record) {
+			continue
+		}
+		at := pointerOf(record)
+		bytes += int64(at.stored)
+		if !slices.Contains(files, at.file) {
+			files = append(files, at.file)
+		}
+	}
+	d.sizes.add(place(id, p.generation), bytes)
+	return markFiles(b, files)
+}
+
+func fileKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{spaceFile}, number) }
+
+// markFiles adds the V records of files to b.
+func markFiles(b *pebble.Batch, files []uint64) error {
+	for _, number := range files {
+		if err := b.Set(fileKey(number), nil, nil); err != nil {
+			return dataError(err)
+		}
+	}
+	return nil
+}
+
+// markedFiles returns the numbers of all files with a V record.
+func markedFiles(db *pebble.DB) (numbers []uint64, err error) {
+	iter, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceFile}, UpperBound: []byte{spaceFile + 1}})
+	if err != nil {
+		return nil, dataError(err)
+	}
+	for valid := iter.First(); valid && err == nil; valid = iter.Next() {
+		if key := iter.Key(); len(key) == len(fileKey(0)) {
+			numbers = append(numbers, binary.BigEndian.Uint64(key[1:]))
+		} else {
+			err = fmt.Errorf("%w: record %x of a value file is malformed; %s", ErrCorrupt, key, corruptAdvice)
+		}
+	}
+	return numbers, firstError(err, dataError(iter.Error()), dataError(iter.Close()))
+}
+
+// appendInline appends a separated record as if it contained its value. The checksum at its end is zero.
+func (d *disk) appendInline(dst, record []byte, at pointer) ([]byte, error) {
+	head := headOf(record)
+	start := len(dst)
+	dst = append(slices.Grow(dst, len(head)+int(at.length)+crcBytes), head...)
+	dst[start] = formatValue
+	dst, err := d.files.appendValue(dst, at)
+	return append(dst, make([]byte, crcBytes)...), err
+}
+
+// followLevel begins to separate values if the cluster level allows it.
+func (d *disk) followLevel(s ring.Settings) error {
+	if s.Level < ring.ValueFilesLevel || d.separating.Load() {
+		return nil
+	}
+	if err := d.files.prepareDirectory(); err != nil {
+		return fmt.Errorf("store: %w", err)
+	}
+	d.separating.Store(true)
+	return nil
+}

@@ -1,0 +1,109 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// valueSizes estimates the bytes of separated values in each generation of each partition (place). A write does not
+// look for the value that it replaces. So the estimate is too high until the collector's next census.
+//
+// The S record keeps the estimates over a restart. Its value, little endian: place and bytes, 8 bytes each, for every
+// place; CRC-32C of the key and everything before, 4.
+type valueSizes struct {
+	mu    sync.Mutex // no other lock is taken while it is held
+	bytes map[uint64]int64
+	added map[uint64]int64 // since the last census began
+}
+
+var sizesKey = []byte{spaceSizes}
+
+const sizeBytes = 16
+
+func (s *valueSizes) init() { s.bytes, s.added = make(map[uint64]int64), make(map[uint64]int64) }
+
+func (s *valueSizes) add(place uint64, bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes[place] += bytes
+	s.added[place] += bytes
+}
+
+// correct changes an estimate after a value was compressed.
+func (s *valueSizes) correct(place uint64, bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes[place] = max(s.bytes[place]+bytes, 0)
+}
+
+func placeOf(dataKey []byte) uint64 { return binary.BigEndian.Uint64(dataKey[1:]) }
+
+func (s *valueSizes) of(place uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return uint64(s.bytes[place])
+}
+
+// growth returns the bytes that were added since the last census began.
+func (s *valueSizes) growth() (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, added := range s.added {
+		bytes += added
+	}
+	return bytes
+}
+
+func (s *valueSizes) beginCensus() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.added)
+}
+
+// endCensus replaces the estimates by the counted bytes and those that were added meanwhile.
+func (s *valueSizes) endCensus(counted map[uint64]int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes = maps.Clone(counted)
+	for place, added := range s.added {
+		s.bytes[place] += added
+	}
+}
+
+// save adds the S record to b.
+func (s *valueSizes) save(b *pebble.Batch) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	le := binary.LittleEndian
+	record := make([]byte, 0, len(s.bytes)*sizeBytes+crcBytes)
+	for place, bytes := range s.bytes {
+		record = le.AppendUint64(le.AppendUint64(record, place), uint64(bytes))
+	}
+	return dataError(b.Set(sizesKey, le.AppendUint32(record, valueChecksum(sizesKey, record)), nil))
+}
+
+func (s *valueSizes) load(db *pebble.DB) error {
+	record, closer, err := db.Get(sizesKey)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return dataError(err)
+	}
+	return firstError(s.decode(record), dataError(closer.Close()))
+}
+
+func (s *valueSizes) decode(record []byte) error {
+	if checkRecord(sizesKey, record) != nil || len(record)%sizeBytes != crcBytes {
+		return fmt.Errorf("%w: the record of the partitions' sizes is malformed; %s", ErrCorrupt, corruptAdvice)
+	}
+	for le := binary.LittleEndian; len(record) > crcBytes; record = record[sizeBytes:] {
+		s.bytes[le.Uint64(record)] = int64(le.Uint64(record[8:]))
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// valueBufferBytes is how much a valueWriter collects before it writes.
+const valueBufferBytes = 256 << 10
+
+// valueWriter writes value files for an install or for the collector. Such a file contains nothing but values, each
+// compressed if that pays. The caller uses it in this order: add, sync, commit the pointers and the V records, seal.
+// After an error, it calls only seal, and the collector removes the files.
+type valueWriter struct {
+	disk    *disk
+	numbers []uint64 // of the files that are not sealed yet; the last is open if file is set
+	sizes   []int64
+	file    vfs.File
+	buffer  []byte
+	scratch []byte
+}
+
+// add appends a value. It begins a new file when one has reached the size of a segment.
+func (w *valueWriter) add(value []byte) (pointer, error) {
+	if w.file == nil {
+		if err := w.create(); err != nil {
+			return pointer{}, err
+		}
+	}
+	last := len(w.numbers) - 1
+	stored := compress(value, &w.scratch)
+	at := pointTo(value, w.numbers[last], w.sizes[last])
+	at.stored = uint32(len(stored))
+	w.buffer = append(w.buffer, stored...)
+	w.sizes[last] += int64(len(stored))
+	switch {
+	case w.sizes[last] >= w.disk.options.SegmentBytes:
+		return at, w.end()
+	case len(w.buffer) >= valueBufferBytes:
+		return at, w.write()
+	}
+	return at, nil
+}
+
+func (w *valueWriter) create() error {
+	d := w.disk
+	number := d.log.nextNumber()
+	file, err := d.options.FS.Create(d.files.name(number), categoryData)
+	if err != nil {
+		return fmt.Errorf("store: %w", err)
+	}
+	d.files.add(number)
+	d.space.ask()
+	w.numbers, w.sizes = append(w.numbers, number), append(w.sizes, 0)
+	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes, NoSyncOnClose: true})
+	return nil
+}
+
+func (w *valueWriter) write() error {
+	_, err := w.file.Write(w.buffer)
+	w.buffer = w.buffer[:0]
+	if err != nil {
+		return fmt.Errorf("store: write a value file: %w", err)
+	}
+	return nil
+}
+
+// end completes and syncs the open file, if there is one.
+func (w *valueWriter) end() error {
+	if w.file == nil {
+		return nil
+	}
+	if err := w.write(); err != nil {
+		return err
+	}
+	err := errors.Join(w.file.Sync(), w.file.Close())
+	if w.file = nil; err != nil {
+		return fmt.Errorf("store: sync a value file: %w", err)
+	}
+	return nil
+}
+
+// sync makes all added values durable.
+func (w *valueWriter) sync() error {
+	if err := w.end(); err != nil || len(w.numbers) == 0 {
+		return err
+	}
+	if err := syncDir(w.disk.options.FS, w.disk.files.dir()); err != nil {
+		return fmt.Errorf("store: %w", err)
+	}
+	return nil
+}
+
+// seal hands the files over to the collector. No pointer to them may be committed afterwards.
+func (w *valueWriter) seal() error {
+	err := closeIfOpen(w.file)
+	for i, number := range w.numbers {
+		size := w.sizes[i]
+		if w.file != nil && i == len(w.numbers)-1 {
+			size = 0 // the file is incomplete, so the log must not take it for one of a segment's size
+		}
+		w.disk.files.seal(number, size)
+	}
+	w.file, w.numbers, w.sizes, w.buffer = nil, nil, nil, w.buffer[:0]
+	return err
+}
+
+// nextNumber returns a number that no segment and no value file has.
+func (l *log) nextNumber() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.number++
+	return l.number
+}
