@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +28,9 @@ type backupServer struct {
 type backupLoad struct {
 	pages  atomic.Int64 // being read
 	active atomic.Bool  // since the last heartbeat; the coordinators then guard the client latency
+
+	drawRun sync.Once
+	run     uint64
 }
 
 // admit returns a gRPC error unless this node may take part in the caller's backup.

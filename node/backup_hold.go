@@ -91,11 +91,13 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 	}
 	e.backup.retainUntil = now + replica.Time(backupRetains)
 	for _, p := range e.core.LeasedPositions(now) {
-		resp.Partitions = append(resp.Partitions, fromPosition(p, p.Taken))
+		resp.Partitions = append(resp.Partitions, s.fromPosition(p, p.Taken))
 	}
 	return resp, nil
 }
 
-func fromPosition(p replica.Position, seq uint64) *kringv1.BackupPosition {
-	return &kringv1.BackupPosition{Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners}
+func (s backupServer) fromPosition(p replica.Position, seq uint64) *kringv1.BackupPosition {
+	return &kringv1.BackupPosition{
+		Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners, Run: s.run(),
+	}
 }

@@ -59,12 +59,11 @@ func (s backupServer) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 		return nil, kverr.Newf(kverr.Unavailable, "it is not the open primary of partition %d with entry %d", id, req.GetUntil())
 	}
 	p := new(page)
-	p.Position = fromPosition(before, before.Applied)
-	read := p.readKeys
-	if req.GetLog() {
-		read = p.readLog
-	}
-	if err := read(s.node.cfg.Store, req); err != nil {
+	p.Position = s.fromPosition(before, before.Applied)
+	if err := p.fill(s.node.cfg.Store, req); err != nil {
+		if errors.Is(err, errHistoryPending) {
+			return nil, kverr.Retry(kverr.Unavailable, scanBusyAfter, err.Error())
+		}
 		var failure kringv1.Response
 		fillError(&failure, err)
 		return nil, kverr.New(failure.Code, failure.Message)
@@ -87,6 +86,28 @@ func (s backupServer) position(id ring.PartitionID) (replica.Position, bool) {
 type page struct {
 	kringv1.ReadPageResponse
 	read int // bytes from the store
+}
+
+// fill checks the caller's mark, reads the records, and makes a new mark. p.Position must be set.
+func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
+	history, ok := disk.(store.Historian)
+	if !ok {
+		return errors.New("this node's store has no history")
+	}
+	proven, err := continuesMark(history, p.Position, req.GetMark())
+	if p.Unproven = !proven; p.Unproven || err != nil {
+		return err
+	}
+	if req.GetLog() {
+		err = p.readLog(history, req)
+	} else {
+		err = p.readKeys(disk, req)
+	}
+	if err != nil {
+		return err
+	}
+	p.Mark, err = newMark(history, p.Position)
+	return err
 }
 
 // add appends a record as field 1 of BackupRecords.
@@ -127,11 +148,7 @@ func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
 }
 
 // readLog adds the last change of each key in some entries.
-func (p *page) readLog(disk store.Store, req *kringv1.ReadPageRequest) error {
-	historian, ok := disk.(store.Historian)
-	if !ok {
-		return errors.New("this node's store has no history")
-	}
+func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) error {
 	encoded, err := historian.History(ring.PartitionID(req.GetPartition()), req.GetSince(), req.GetUntil(), pageBytes)
 	// Shortly after a start, the store has not found old entries yet. The backup then scans instead of waiting.
 	if p.Trimmed = errors.Is(err, store.ErrTrimmed) || err == nil && len(encoded) == 0; p.Trimmed {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
@@ -152,4 +153,37 @@ func TestRestoreAttributesOfOlderReleases(t *testing.T) {
 	got, err := cl.Get(ctx, old.Key)
 	require.NoError(t, err)
 	require.Equal(t, old.Attributes.Metadata, got.Attributes.Metadata)
+}
+
+func TestMarks(t *testing.T) {
+	ctx, _, cl, b := backupCluster(t, 1, 1)
+	read := func(mark *kringv1.BackupMark) *kringv1.ReadPageResponse {
+		resp, err := b.ReadPage(ctx, &kringv1.ReadPageRequest{ClusterId: cl.Table().Settings.ClusterID, Mark: mark})
+		require.NoError(t, err)
+		return resp
+	}
+	put, err := cl.Put(ctx, []byte("a"), nil)
+	require.NoError(t, err)
+	mark := read(nil).Mark
+	require.Equal(t, put.Version, mark.Seq)
+	_, err = cl.Put(ctx, []byte("a"), nil)
+	require.NoError(t, err)
+	for name, c := range map[string]struct {
+		change func(*kringv1.BackupMark)
+		proven bool
+	}{
+		"the same":                      {func(*kringv1.BackupMark) {}, true},
+		"of another primary":            {func(m *kringv1.BackupMark) { m.Run, m.Epoch = 2, 0 }, true},
+		"another entry with its number": {func(m *kringv1.BackupMark) { m.Seq++ }, false},
+		"a lost entry":                  {func(m *kringv1.BackupMark) { m.Seq, m.Fingerprint = m.Seq+2, 0 }, false},
+		"trimmed":                       {func(m *kringv1.BackupMark) { m.Fingerprint = 0 }, true},
+		"trimmed, of another process":   {func(m *kringv1.BackupMark) { m.Fingerprint, m.Run = 0, 2 }, false},
+		"trimmed, of another epoch":     {func(m *kringv1.BackupMark) { m.Fingerprint, m.Epoch = 0, 0 }, false},
+	} {
+		changed := proto.CloneOf(mark)
+		c.change(changed)
+		resp := read(changed)
+		require.Equal(t, c.proven, !resp.Unproven, name)
+		require.Equal(t, c.proven, resp.Count == 1, name)
+	}
 }

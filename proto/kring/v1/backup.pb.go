@@ -67,7 +67,7 @@ func (x BackupRecord_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BackupRecord_Kind.Descriptor instead.
 func (BackupRecord_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9, 0}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type HoldWritesRequest struct {
@@ -322,6 +322,7 @@ type BackupPosition struct {
 	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	SeqFloor      uint64                 `protobuf:"varint,4,opt,name=seq_floor,json=seqFloor,proto3" json:"seq_floor,omitempty"`
 	Joiners       bool                   `protobuf:"varint,5,opt,name=joiners,proto3" json:"joiners,omitempty"` // some copies are catching up
+	Run           uint64                 `protobuf:"fixed64,6,opt,name=run,proto3" json:"run,omitempty"`        // random ID of the primary's process; 0: its release has no marks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,23 +392,100 @@ func (x *BackupPosition) GetJoiners() bool {
 	return false
 }
 
+func (x *BackupPosition) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+// BackupMark identifies one entry of a log. If disks are set back, the log uses sequence numbers and epochs again.
+type BackupMark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Fingerprint   uint64                 `protobuf:"fixed64,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // of the entry; 0: the log no longer had it
+	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`              // of the primary that made the mark
+	Run           uint64                 `protobuf:"fixed64,4,opt,name=run,proto3" json:"run,omitempty"`                 // of that primary
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupMark) Reset() {
+	*x = BackupMark{}
+	mi := &file_kring_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupMark) ProtoMessage() {}
+
+func (x *BackupMark) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupMark.ProtoReflect.Descriptor instead.
+func (*BackupMark) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *BackupMark) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *BackupMark) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *BackupMark) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *BackupMark) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
 type ReadPageRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// The caller has the changes up to this entry. Keys that have not changed since are returned without their values.
-	Since         uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
-	Until         uint64 `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`   // the primary must have applied this entry
-	Log           bool   `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`       // read the entries after since, up to until, instead of keys
-	From          []byte `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`      // keys: the first one
-	Urgent        bool   `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"` // log: do not wait for the limit for transfers
+	Since         uint64      `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
+	Until         uint64      `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`   // the primary must have applied this entry
+	Log           bool        `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`       // read the entries after since, up to until, instead of keys
+	From          []byte      `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`      // keys: the first one
+	Urgent        bool        `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"` // log: do not wait for the limit for transfers
+	Mark          *BackupMark `protobuf:"bytes,8,opt,name=mark,proto3" json:"mark,omitempty"`      // of the caller's last page; the primary checks that its log continues it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadPageRequest) Reset() {
 	*x = ReadPageRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[6]
+	mi := &file_kring_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +497,7 @@ func (x *ReadPageRequest) String() string {
 func (*ReadPageRequest) ProtoMessage() {}
 
 func (x *ReadPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[6]
+	mi := &file_kring_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +510,7 @@ func (x *ReadPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPageRequest.ProtoReflect.Descriptor instead.
 func (*ReadPageRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReadPageRequest) GetClusterId() string {
@@ -484,6 +562,13 @@ func (x *ReadPageRequest) GetUrgent() bool {
 	return false
 }
 
+func (x *ReadPageRequest) GetMark() *BackupMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
 type ReadPageResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Position      *BackupPosition        `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"` // keys: the page has at least the changes up to seq. log: seq is its last entry
@@ -494,13 +579,15 @@ type ReadPageResponse struct {
 	More          bool                   `protobuf:"varint,6,opt,name=more,proto3" json:"more,omitempty"`           // keys: there are some after last_key
 	Trimmed       bool                   `protobuf:"varint,7,opt,name=trimmed,proto3" json:"trimmed,omitempty"`     // log: it no longer reaches back to since; only position is set
 	Postponed     bool                   `protobuf:"varint,8,opt,name=postponed,proto3" json:"postponed,omitempty"` // the limit for transfers allows nothing now: ask again; nothing else is set
+	Mark          *BackupMark            `protobuf:"bytes,9,opt,name=mark,proto3" json:"mark,omitempty"`            // the page has no change after this entry; not set by releases without marks
+	Unproven      bool                   `protobuf:"varint,10,opt,name=unproven,proto3" json:"unproven,omitempty"`  // the primary cannot prove that its log continues the request's mark; only position is set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadPageResponse) Reset() {
 	*x = ReadPageResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[7]
+	mi := &file_kring_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +599,7 @@ func (x *ReadPageResponse) String() string {
 func (*ReadPageResponse) ProtoMessage() {}
 
 func (x *ReadPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[7]
+	mi := &file_kring_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +612,7 @@ func (x *ReadPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPageResponse.ProtoReflect.Descriptor instead.
 func (*ReadPageResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadPageResponse) GetPosition() *BackupPosition {
@@ -584,6 +671,20 @@ func (x *ReadPageResponse) GetPostponed() bool {
 	return false
 }
 
+func (x *ReadPageResponse) GetMark() *BackupMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *ReadPageResponse) GetUnproven() bool {
+	if x != nil {
+		return x.Unproven
+	}
+	return false
+}
+
 // BackupRecords is sorted by key, and has no key twice.
 type BackupRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -594,7 +695,7 @@ type BackupRecords struct {
 
 func (x *BackupRecords) Reset() {
 	*x = BackupRecords{}
-	mi := &file_kring_v1_backup_proto_msgTypes[8]
+	mi := &file_kring_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +707,7 @@ func (x *BackupRecords) String() string {
 func (*BackupRecords) ProtoMessage() {}
 
 func (x *BackupRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[8]
+	mi := &file_kring_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +720,7 @@ func (x *BackupRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecords.ProtoReflect.Descriptor instead.
 func (*BackupRecords) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BackupRecords) GetRecords() []*BackupRecord {
@@ -641,7 +742,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	mi := &file_kring_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +754,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	mi := &file_kring_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +767,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BackupRecord) GetKey() []byte {
@@ -706,7 +807,7 @@ type ReserveBytesRequest struct {
 
 func (x *ReserveBytesRequest) Reset() {
 	*x = ReserveBytesRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	mi := &file_kring_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +819,7 @@ func (x *ReserveBytesRequest) String() string {
 func (*ReserveBytesRequest) ProtoMessage() {}
 
 func (x *ReserveBytesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	mi := &file_kring_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +832,7 @@ func (x *ReserveBytesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveBytesRequest.ProtoReflect.Descriptor instead.
 func (*ReserveBytesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReserveBytesRequest) GetBytes() uint32 {
@@ -750,7 +851,7 @@ type ReserveBytesResponse struct {
 
 func (x *ReserveBytesResponse) Reset() {
 	*x = ReserveBytesResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	mi := &file_kring_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +863,7 @@ func (x *ReserveBytesResponse) String() string {
 func (*ReserveBytesResponse) ProtoMessage() {}
 
 func (x *ReserveBytesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	mi := &file_kring_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +876,7 @@ func (x *ReserveBytesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveBytesResponse.ProtoReflect.Descriptor instead.
 func (*ReserveBytesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReserveBytesResponse) GetPostponed() bool {
@@ -798,7 +899,7 @@ type RestoreKeysRequest struct {
 
 func (x *RestoreKeysRequest) Reset() {
 	*x = RestoreKeysRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	mi := &file_kring_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +911,7 @@ func (x *RestoreKeysRequest) String() string {
 func (*RestoreKeysRequest) ProtoMessage() {}
 
 func (x *RestoreKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	mi := &file_kring_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +924,7 @@ func (x *RestoreKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeysRequest.ProtoReflect.Descriptor instead.
 func (*RestoreKeysRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RestoreKeysRequest) GetClusterId() string {
@@ -864,7 +965,7 @@ type RestoreKeysResponse struct {
 
 func (x *RestoreKeysResponse) Reset() {
 	*x = RestoreKeysResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[13]
+	mi := &file_kring_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +977,7 @@ func (x *RestoreKeysResponse) String() string {
 func (*RestoreKeysResponse) ProtoMessage() {}
 
 func (x *RestoreKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[13]
+	mi := &file_kring_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +990,7 @@ func (x *RestoreKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeysResponse.ProtoReflect.Descriptor instead.
 func (*RestoreKeysResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestoreKeysResponse) GetExisted() uint32 {
@@ -917,7 +1018,7 @@ type BackupNotes struct {
 
 func (x *BackupNotes) Reset() {
 	*x = BackupNotes{}
-	mi := &file_kring_v1_backup_proto_msgTypes[14]
+	mi := &file_kring_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +1030,7 @@ func (x *BackupNotes) String() string {
 func (*BackupNotes) ProtoMessage() {}
 
 func (x *BackupNotes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[14]
+	mi := &file_kring_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1043,7 @@ func (x *BackupNotes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupNotes.ProtoReflect.Descriptor instead.
 func (*BackupNotes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupNotes) GetNewestUnixMillis() int64 {
@@ -981,7 +1082,7 @@ type RestoreNote struct {
 
 func (x *RestoreNote) Reset() {
 	*x = RestoreNote{}
-	mi := &file_kring_v1_backup_proto_msgTypes[15]
+	mi := &file_kring_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1094,7 @@ func (x *RestoreNote) String() string {
 func (*RestoreNote) ProtoMessage() {}
 
 func (x *RestoreNote) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[15]
+	mi := &file_kring_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1107,7 @@ func (x *RestoreNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreNote.ProtoReflect.Descriptor instead.
 func (*RestoreNote) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoreNote) GetToPrefix() []byte {
@@ -1062,7 +1163,7 @@ type NoteBackupRequest struct {
 
 func (x *NoteBackupRequest) Reset() {
 	*x = NoteBackupRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[16]
+	mi := &file_kring_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1175,7 @@ func (x *NoteBackupRequest) String() string {
 func (*NoteBackupRequest) ProtoMessage() {}
 
 func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[16]
+	mi := &file_kring_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1188,7 @@ func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBackupRequest.ProtoReflect.Descriptor instead.
 func (*NoteBackupRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NoteBackupRequest) GetBackupUnixMillis() int64 {
@@ -1123,7 +1224,7 @@ type RaiseVersionsRequest struct {
 
 func (x *RaiseVersionsRequest) Reset() {
 	*x = RaiseVersionsRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[17]
+	mi := &file_kring_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1236,7 @@ func (x *RaiseVersionsRequest) String() string {
 func (*RaiseVersionsRequest) ProtoMessage() {}
 
 func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[17]
+	mi := &file_kring_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1249,7 @@ func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsRequest.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseVersionsRequest) GetClusterId() string {
@@ -1180,7 +1281,7 @@ type RaiseVersionsResponse struct {
 
 func (x *RaiseVersionsResponse) Reset() {
 	*x = RaiseVersionsResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[18]
+	mi := &file_kring_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1293,7 @@ func (x *RaiseVersionsResponse) String() string {
 func (*RaiseVersionsResponse) ProtoMessage() {}
 
 func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[18]
+	mi := &file_kring_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1306,7 @@ func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsResponse.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 var File_kring_v1_backup_proto protoreflect.FileDescriptor
@@ -1230,13 +1331,20 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"partitions\x18\x03 \x03(\v2\x18.kring.v1.BackupPositionR\n" +
 	"partitions\x12\x1f\n" +
 	"\vheld_micros\x18\x04 \x01(\x04R\n" +
-	"heldMicros\"\x8d\x01\n" +
+	"heldMicros\"\x9f\x01\n" +
 	"\x0eBackupPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x1b\n" +
 	"\tseq_floor\x18\x04 \x01(\x04R\bseqFloor\x12\x18\n" +
-	"\ajoiners\x18\x05 \x01(\bR\ajoiners\"\xb8\x01\n" +
+	"\ajoiners\x18\x05 \x01(\bR\ajoiners\x12\x10\n" +
+	"\x03run\x18\x06 \x01(\x06R\x03run\"h\n" +
+	"\n" +
+	"BackupMark\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12 \n" +
+	"\vfingerprint\x18\x02 \x01(\x06R\vfingerprint\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x10\n" +
+	"\x03run\x18\x04 \x01(\x06R\x03run\"\xe2\x01\n" +
 	"\x0fReadPageRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -1245,7 +1353,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x05until\x18\x04 \x01(\x04R\x05until\x12\x10\n" +
 	"\x03log\x18\x05 \x01(\bR\x03log\x12\x12\n" +
 	"\x04from\x18\x06 \x01(\fR\x04from\x12\x16\n" +
-	"\x06urgent\x18\a \x01(\bR\x06urgent\"\xfc\x01\n" +
+	"\x06urgent\x18\a \x01(\bR\x06urgent\x12(\n" +
+	"\x04mark\x18\b \x01(\v2\x14.kring.v1.BackupMarkR\x04mark\"\xc2\x02\n" +
 	"\x10ReadPageResponse\x124\n" +
 	"\bposition\x18\x01 \x01(\v2\x18.kring.v1.BackupPositionR\bposition\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\fR\arecords\x12\x14\n" +
@@ -1254,7 +1363,10 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\blast_key\x18\x05 \x01(\fR\alastKey\x12\x12\n" +
 	"\x04more\x18\x06 \x01(\bR\x04more\x12\x18\n" +
 	"\atrimmed\x18\a \x01(\bR\atrimmed\x12\x1c\n" +
-	"\tpostponed\x18\b \x01(\bR\tpostponed\"A\n" +
+	"\tpostponed\x18\b \x01(\bR\tpostponed\x12(\n" +
+	"\x04mark\x18\t \x01(\v2\x14.kring.v1.BackupMarkR\x04mark\x12\x1a\n" +
+	"\bunproven\x18\n" +
+	" \x01(\bR\bunproven\"A\n" +
 	"\rBackupRecords\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.kring.v1.BackupRecordR\arecords\"\xe1\x01\n" +
 	"\fBackupRecord\x12\x10\n" +
@@ -1331,7 +1443,7 @@ func file_kring_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_kring_v1_backup_proto_goTypes = []any{
 	(BackupRecord_Kind)(0),         // 0: kring.v1.BackupRecord.Kind
 	(*HoldWritesRequest)(nil),      // 1: kring.v1.HoldWritesRequest
@@ -1340,48 +1452,51 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*BackupPositionsRequest)(nil), // 4: kring.v1.BackupPositionsRequest
 	(*BackupPositions)(nil),        // 5: kring.v1.BackupPositions
 	(*BackupPosition)(nil),         // 6: kring.v1.BackupPosition
-	(*ReadPageRequest)(nil),        // 7: kring.v1.ReadPageRequest
-	(*ReadPageResponse)(nil),       // 8: kring.v1.ReadPageResponse
-	(*BackupRecords)(nil),          // 9: kring.v1.BackupRecords
-	(*BackupRecord)(nil),           // 10: kring.v1.BackupRecord
-	(*ReserveBytesRequest)(nil),    // 11: kring.v1.ReserveBytesRequest
-	(*ReserveBytesResponse)(nil),   // 12: kring.v1.ReserveBytesResponse
-	(*RestoreKeysRequest)(nil),     // 13: kring.v1.RestoreKeysRequest
-	(*RestoreKeysResponse)(nil),    // 14: kring.v1.RestoreKeysResponse
-	(*BackupNotes)(nil),            // 15: kring.v1.BackupNotes
-	(*RestoreNote)(nil),            // 16: kring.v1.RestoreNote
-	(*NoteBackupRequest)(nil),      // 17: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),   // 18: kring.v1.RaiseVersionsRequest
-	(*RaiseVersionsResponse)(nil),  // 19: kring.v1.RaiseVersionsResponse
-	(*Attributes)(nil),             // 20: kring.v1.Attributes
+	(*BackupMark)(nil),             // 7: kring.v1.BackupMark
+	(*ReadPageRequest)(nil),        // 8: kring.v1.ReadPageRequest
+	(*ReadPageResponse)(nil),       // 9: kring.v1.ReadPageResponse
+	(*BackupRecords)(nil),          // 10: kring.v1.BackupRecords
+	(*BackupRecord)(nil),           // 11: kring.v1.BackupRecord
+	(*ReserveBytesRequest)(nil),    // 12: kring.v1.ReserveBytesRequest
+	(*ReserveBytesResponse)(nil),   // 13: kring.v1.ReserveBytesResponse
+	(*RestoreKeysRequest)(nil),     // 14: kring.v1.RestoreKeysRequest
+	(*RestoreKeysResponse)(nil),    // 15: kring.v1.RestoreKeysResponse
+	(*BackupNotes)(nil),            // 16: kring.v1.BackupNotes
+	(*RestoreNote)(nil),            // 17: kring.v1.RestoreNote
+	(*NoteBackupRequest)(nil),      // 18: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),   // 19: kring.v1.RaiseVersionsRequest
+	(*RaiseVersionsResponse)(nil),  // 20: kring.v1.RaiseVersionsResponse
+	(*Attributes)(nil),             // 21: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
 	6,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
-	6,  // 1: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
-	10, // 2: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	20, // 3: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
-	0,  // 4: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
-	10, // 5: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
-	16, // 6: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
-	16, // 7: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
-	6,  // 8: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	1,  // 9: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 10: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	7,  // 11: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	11, // 12: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	17, // 13: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	18, // 14: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 15: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 16: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	8,  // 17: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	12, // 18: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	15, // 19: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	19, // 20: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	15, // [15:21] is the sub-list for method output_type
-	9,  // [9:15] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	7,  // 1: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
+	6,  // 2: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
+	7,  // 3: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
+	11, // 4: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
+	21, // 5: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	0,  // 6: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
+	11, // 7: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
+	17, // 8: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
+	17, // 9: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
+	6,  // 10: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
+	1,  // 11: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 12: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	8,  // 13: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	12, // 14: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	18, // 15: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	19, // 16: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 17: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 18: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	9,  // 19: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	13, // 20: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	16, // 21: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	20, // 22: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	17, // [17:23] is the sub-list for method output_type
+	11, // [11:17] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -1396,7 +1511,7 @@ func file_kring_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_backup_proto_rawDesc), len(file_kring_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -1,0 +1,78 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// Marks prove to a backup that a log continues the one from which its earlier pages came. Sequence numbers and epochs
+// cannot prove that: after all disks were set back, both are used again.
+
+// errHistoryPending means that the store cannot say yet whether its log has an entry.
+var errHistoryPending = errors.New("it is still indexing its log")
+
+// run returns the random ID of this process, which is never 0.
+func (s backupServer) run() uint64 {
+	b := &s.node.backups
+	b.drawRun.Do(func() { b.run = rand.Uint64() | 1 })
+	return b.run
+}
+
+// newMark returns the mark of the last applied entry. A page that was read before has no later change.
+func newMark(history store.Historian, at *kringv1.BackupPosition) (*kringv1.BackupMark, error) {
+	id := ring.PartitionID(at.GetPartition())
+	mark := &kringv1.BackupMark{Seq: history.LastApplied(id), Epoch: at.GetEpoch(), Run: at.GetRun()}
+	var err error
+	mark.Fingerprint, err = entryFingerprint(history, id, mark.Seq)
+	return mark, err
+}
+
+// continuesMark reports whether the log of the primary at a position provably has the entry of a mark. If the log no longer
+// holds that entry, only the primary that made the mark knows, and only within the same epoch. A nil mark needs no proof.
+func continuesMark(history store.Historian, at *kringv1.BackupPosition, mark *kringv1.BackupMark) (bool, error) {
+	if mark == nil {
+		return true, nil
+	}
+	id := ring.PartitionID(at.GetPartition())
+	if mark.GetSeq() > history.LastApplied(id) {
+		return false, nil
+	}
+	found, err := entryFingerprint(history, id, mark.GetSeq())
+	if err != nil {
+		return false, err
+	}
+	if found != 0 && mark.GetFingerprint() != 0 {
+		return found == mark.GetFingerprint(), nil
+	}
+	return mark.GetRun() == at.GetRun() && mark.GetEpoch() == at.GetEpoch(), nil
+}
+
+// entryFingerprint returns a hash that is the same on all replicas of an applied entry; 0: the log no longer holds it.
+// The hybrid time and the request's ID distinguish it from another entry with the same sequence number and epoch.
+func entryFingerprint(history store.Historian, id ring.PartitionID, seq uint64) (uint64, error) {
+	if seq == 0 {
+		return 0, nil
+	}
+	encoded, err := history.History(id, seq-1, seq, 1)
+	switch {
+	case errors.Is(err, store.ErrTrimmed):
+		return 0, nil
+	case err != nil:
+		return 0, err
+	case len(encoded) == 0:
+		return 0, errHistoryPending
+	}
+	var e entry.Entry
+	if err := entry.Decode(encoded[0], &e); err != nil {
+		return 0, err
+	}
+	return xxhash.Sum64(fmt.Appendf(nil, "%d %d %x", uint64(e.Epoch), e.HybridTime, e.Request[:])) | 1, nil
+}
