@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/go-chi/chi/v5"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wire"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -36,16 +37,24 @@ const (
 var errNoBackups = kverr.New(kverr.Unavailable, "this gateway cannot serve backups and restores now")
 
 func (g *Gateway) backupRoutes(mux *chi.Mux) {
-	mux.Post(api.BackupPositionsPath, backupRoute(g, mayBackUp, client.Backups.Positions))
-	mux.Post(api.BackupPagePath, backupRoute(g, mayBackUp, client.Backups.ReadPage))
-	mux.Post(api.BackupNotesPath, backupRoute(g, mayNote, client.Backups.Note))
-	mux.Post(api.RestoreKeysPath, backupRoute(g, g.mayRestore, client.Backups.RestoreKeys))
-	mux.Post(api.RestoreVersionsPath, backupRoute(g, mayRaise, client.Backups.RaiseVersions))
+	notes := new(noteLimit)
+	mux.Post(api.BackupPositionsPath, backupRoute(g, mayBackUp, onBackups(g, client.Backups.Positions)))
+	mux.Post(api.BackupPagePath, backupRoute(g, mayBackUp, onBackups(g, client.Backups.ReadPage)))
+	mux.Post(api.BackupNotesPath, backupRoute(g, mayNote, notes.guard(onBackups(g, client.Backups.Note))))
+	mux.Post(api.BackupTokensPath, backupRoute(g, mayAdminister, onTokens(g, Tokens.ListTokens)))
+	mux.Post(api.RestoreKeysPath, backupRoute(g, g.mayRestore, onBackups(g, client.Backups.RestoreKeys)))
+	mux.Post(api.RestoreVersionsPath, backupRoute(g, mayAdminister, onBackups(g, client.Backups.RaiseVersions)))
+	mux.Post(api.RestoreTokenPath, backupRoute(g, mayAdminister, onTokens(g, Tokens.PutToken)))
 }
 
-// judgedByBody reports whether path is that of a backup call whose handler checks the rights.
+// judgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
+// tokens, so a refusal of that call does not belong in the audit log.
 func judgedByBody(path string) bool {
-	return path == api.BackupPositionsPath || path == api.BackupPagePath || path == api.BackupNotesPath || path == api.RestoreKeysPath
+	switch path {
+	case api.BackupPositionsPath, api.BackupPagePath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
+		return true
+	}
+	return false
 }
 
 // mayBackUp requires the right to read every key.
@@ -81,21 +90,47 @@ func (g *Gateway) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) 
 	return nil
 }
 
-func mayRaise(h *access.Holder, _ *kringv1.RaiseVersionsRequest) error { return h.Admin() }
+func mayAdminister[Request any](h *access.Holder, _ Request) error { return h.Admin() }
 
-// message is a message of backup.proto.
-type message interface {
-	MarshalVT() ([]byte, error)
-	UnmarshalVTUnsafe([]byte) error
+// message is a message of backup.proto or access.proto.
+type message = proto.Message
+
+// backupCall is the work of one route. h is the caller, whose rights are checked.
+type backupCall[Request, Response any] func(ctx context.Context, h *access.Holder, req Request) (Response, error)
+
+func onBackups[Request, Response any](
+	g *Gateway, method func(client.Backups, context.Context, Request) (Response, error),
+) backupCall[Request, Response] {
+	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
+		calls, ok := g.config.Client.(BackupCalls)
+		if !ok {
+			return none, errNoBackups
+		}
+		b, err := calls.Backups()
+		if err != nil {
+			return none, err
+		}
+		return method(b, ctx, req)
+	}
+}
+
+func onTokens[Request, Response any](
+	g *Gateway, method func(Tokens, context.Context, Request) (Response, error),
+) backupCall[Request, Response] {
+	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
+		tokens, ok := g.config.Control.(Tokens)
+		if !ok {
+			return none, errNoBackups
+		}
+		return method(tokens, ctx, req)
+	}
 }
 
 // backupRoute returns a handler that decodes a message, checks the rights, makes one call and encodes the answer.
 func backupRoute[T any, Request interface {
 	*T
 	message
-}, Response message](
-	g *Gateway, may func(*access.Holder, Request) error, call func(client.Backups, context.Context, Request) (Response, error),
-) http.HandlerFunc {
+}, Response message](g *Gateway, may func(*access.Holder, Request) error, call backupCall[Request, Response]) http.HandlerFunc {
 	return g.handle(func(x *exchange, r *http.Request) error {
 		x.streams = true // waits for the limit for transfers are no client latency
 		defer g.backupCalls.Add(-1)
@@ -118,12 +153,14 @@ func backupRoute[T any, Request interface {
 		if err := may(h, req); err != nil {
 			return err
 		}
-		resp, err := g.callBackups(r, func(ctx context.Context, b client.Backups) (message, error) { return call(b, ctx, req) })
+		ctx, cancel, err := g.backupContext(r)
 		if err != nil {
 			return err
 		}
-		if notes, ok := resp.(*kringv1.BackupNotes); ok { // prefixes may be confidential
-			notes.Restores = slices.DeleteFunc(notes.Restores, func(n *kringv1.RestoreNote) bool { return h.Read(n.GetToPrefix()) != nil })
+		defer cancel()
+		resp, err := call(ctx, h, req)
+		if err != nil {
+			return err
 		}
 		return x.sendMessage(resp)
 	})
@@ -143,26 +180,17 @@ func (g *Gateway) readMessage(x *exchange, r *http.Request) (body []byte, releas
 	return g.readBodyUpTo(x, r, limit, tooLarge)
 }
 
-func (g *Gateway) callBackups(r *http.Request, call func(context.Context, client.Backups) (message, error)) (message, error) {
+func (g *Gateway) backupContext(r *http.Request) (context.Context, context.CancelFunc, error) {
 	q, err := parseQuery(r.URL.RawQuery, "timeout")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	timeout, err := g.timeoutOf(r, &q)
 	if err != nil {
-		return nil, err
-	}
-	calls, ok := g.config.Client.(BackupCalls)
-	if !ok {
-		return nil, errNoBackups
-	}
-	b, err := calls.Backups()
-	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(g.forwarding(r), cmp.Or(timeout, backupTimeout))
-	defer cancel()
-	return call(ctx, b)
+	return ctx, cancel, nil
 }
 
 func decodeMessage(body []byte, into message) error {
@@ -173,14 +201,14 @@ func decodeMessage(body []byte, into message) error {
 		}
 		rest = rest[n:]
 	}
-	if err := into.UnmarshalVTUnsafe(body); err != nil {
+	if err := wire.Unmarshal(body, into); err != nil {
 		return kverr.Newf(kverr.BadRequest, "the body is not the message that this call takes: %v", err)
 	}
 	return nil
 }
 
 func (x *exchange) sendMessage(m message) error {
-	body, err := m.MarshalVT()
+	body, err := wire.Marshal(m)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/await"
@@ -29,8 +30,10 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 		{503, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{ToPrefix: []byte("shop/")}}},
 		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{}, Forget: true}},
 		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{BackupUnixMillis: 1}},
+		{403, api.BackupTokensPath, &kringv1.ListTokensRequest{}},
+		{403, api.RestoreTokenPath, &kringv1.PutTokenRequest{}},
 	} {
-		body, err := c.body.MarshalVT()
+		body, err := proto.Marshal(c.body)
 		require.NoError(t, err)
 		require.Equal(t, c.status, h.do(http.MethodPost, c.path, body, "Authorization: Bearer "+tokens.secrets["narrow"]).StatusCode, i)
 	}

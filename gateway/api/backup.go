@@ -2,13 +2,16 @@ package api
 
 import "time"
 
-// Paths that kring backup and kring restore send POST requests to. The bodies are messages of backup.proto.
+// Paths that kring backup and kring restore send POST requests to. The bodies are messages of backup.proto and
+// access.proto.
 const (
 	BackupPositionsPath = "/v1/backup/positions"
 	BackupPagePath      = "/v1/backup/page"
 	BackupNotesPath     = "/v1/backup/notes"
+	BackupTokensPath    = "/v1/backup/tokens"
 	RestoreKeysPath     = "/v1/restore/keys"
 	RestoreVersionsPath = "/v1/restore/versions"
+	RestoreTokenPath    = "/v1/restore/token"
 )
 
 // ProtobufType is the media type of these bodies.
