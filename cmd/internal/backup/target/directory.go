@@ -21,10 +21,18 @@ func (d directory) String() string { return string(d) }
 func (d directory) Put(_ context.Context, name string, data []byte) error {
 	err := d.put(name, data)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("the target is full: free some space, or lower --keep (%w)", err)
+		return full(err)
 	}
 	if errors.Is(err, fs.ErrNotExist) { // --keep deletes partial files
 		return fmt.Errorf("the file has vanished: check whether another kring backup uses this target (%w)", err)
+	}
+	return refusal(err)
+}
+
+// refusal marks the errors of a file system that forbids a change.
+func refusal(err error) error {
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.EROFS) {
+		return ofKind{err, ErrRefused}
 	}
 	return err
 }
@@ -64,12 +72,20 @@ func makeDurably(dir string) error {
 	return syncDirectory(parent)
 }
 
+// syncDirectory accepts a file system that cannot sync directories, such as some SMB and FUSE mounts.
 func syncDirectory(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	if err = f.Sync(); cannotSync(err) {
+		err = nil
+	}
+	return errors.Join(err, f.Close())
+}
+
+func cannotSync(err error) bool {
+	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.ENOTTY)
 }
 
 func (d directory) Get(_ context.Context, name string, offset, length int64) (_ []byte, err error) {
@@ -96,8 +112,10 @@ func (d directory) List(context.Context) (map[string]int64, error) {
 	for _, e := range entries {
 		switch info, err := os.Stat(filepath.Join(string(d), e.Name())); {
 		case errors.Is(err, fs.ErrNotExist): // deleted meanwhile
-		case err != nil:
+		case errors.Is(err, fs.ErrPermission): // concerns the directory
 			return nil, err
+		case err != nil:
+			sizes[e.Name()] = UnknownSize
 		case !info.IsDir():
 			sizes[e.Name()] = info.Size()
 		}
@@ -107,7 +125,7 @@ func (d directory) List(context.Context) (map[string]int64, error) {
 
 func (d directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(filepath.Join(string(d), name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return refusal(err)
 	}
 	return nil
 }

@@ -2,144 +2,213 @@ package target
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/sha256"
-	"crypto/tls"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
-	"net/url"
-	"os"
+	"path"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
 // bucket is a Target below a prefix in S3.
 type bucket struct {
-	core   *minio.Core
-	name   string
-	prefix string // empty, or with a slash at its end
+	name    string
+	host    string
+	options minio.Options
+	sse     encrypt.ServerSide // nil: none
+
+	// Prefixes are empty, or have a slash at their end. Earlier releases stored a prefix such as a//b as it was written.
+	clean, written string
+	prefix         atomic.Pointer[string] // one of them; nil: not chosen yet
+
+	client     atomic.Pointer[regionalClient]
+	onlyCreate atomic.Bool // the bucket's policy demands If-None-Match
 }
 
-func openBucket(path string, o Options) (*bucket, error) {
-	name, prefix, _ := strings.Cut(path, "/")
-	if err := s3utils.CheckValidBucketName(name); err != nil {
-		return nil, fmt.Errorf("write s3://BUCKET/PREFIX: %w", err)
+type regionalClient struct {
+	*minio.Core
+	region string // empty: the client asks the server
+}
+
+func openBucket(place Place, o Options) (_ *bucket, err error) {
+	b := &bucket{name: place.Bucket, clean: withSlash(path.Clean("/" + place.Path)[1:]), written: withSlash(place.Path)}
+	if b.clean == b.written {
+		b.prefix.Store(&b.clean)
 	}
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
-		prefix += "/"
+	if b.sse, err = serverSide(o); err != nil {
+		return nil, err
 	}
-	u, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
-		return nil, errors.New("write the S3 endpoint as https://HOST or http://HOST:PORT, without a path or a password")
+	if b.host, b.options, err = clientOptions(o); err != nil {
+		return nil, err
 	}
-	keys, err := findCredentials(o.Role)
+	return b, b.useRegion(b.options.Region)
+}
+
+func withSlash(prefix string) string {
+	if prefix == "" {
+		return ""
+	}
+	return prefix + "/"
+}
+
+func (b *bucket) useRegion(region string) error {
+	options := b.options
+	options.Region = region
+	core, err := minio.NewCore(b.host, &options)
+	if err == nil {
+		b.client.Store(&regionalClient{core, region})
+	}
+	return err
+}
+
+func (b *bucket) String() string {
+	prefix := &b.clean
+	if chosen := b.prefix.Load(); chosen != nil {
+		prefix = chosen
+	}
+	return strings.TrimSuffix("s3://"+b.name+"/"+*prefix, "/")
+}
+
+// call makes one request. It repeats the request if the server names another region, and with credentials that are read
+// again if the server refuses them.
+func (b *bucket) call(request func(*minio.Core) error) error {
+	for moved, renewed := false, false; ; {
+		client := b.client.Load()
+		err := request(client.Core)
+		refusal := minio.ToErrorResponse(err)
+		switch region := namedRegion(refusal); {
+		case !moved && region != "" && region != client.region:
+			moved = true
+			if err := b.useRegion(region); err != nil {
+				return err
+			}
+		case !renewed && aboutCredentials(refusal):
+			renewed = true
+			b.options.Creds.Expire()
+		default:
+			return explain(err)
+		}
+	}
+}
+
+// key returns the key of a file. It uses the clean prefix, unless the prefix as it was written has files.
+func (b *bucket) key(ctx context.Context, name string) (string, error) {
+	if b.prefix.Load() == nil {
+		switch sizes, err := b.list(ctx, b.written); {
+		case errors.As(err, new(transient)):
+			return "", err
+		case err == nil && len(sizes) > 0:
+			b.prefix.CompareAndSwap(nil, &b.written)
+		default: // some servers refuse such a prefix
+			b.prefix.CompareAndSwap(nil, &b.clean)
+		}
+	}
+	return *b.prefix.Load() + name, nil
+}
+
+func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
+	key, err := b.key(ctx, name)
+	if err != nil {
+		return err
+	}
+	onlyCreate := b.onlyCreate.Load()
+	err = b.put(ctx, key, data, onlyCreate)
+	if !errors.Is(err, ErrRefused) {
+		return err
+	}
+	// Amazon forbids overwrites with a policy that demands If-None-Match. Some other servers refuse that header.
+	if !onlyCreate && !errors.As(err, new(transient)) && b.put(ctx, key, data, true) == nil {
+		b.onlyCreate.Store(true)
+		return nil
+	}
+	// An earlier attempt may have stored the file, although its answer was lost.
+	if stored, failure := b.Get(ctx, name, 0, int64(len(data))+1); failure == nil && bytes.Equal(stored, data) {
+		return nil
+	}
+	return err
+}
+
+// put sends one request with checksums, so the server refuses a damaged upload, and no parts stay behind.
+func (b *bucket) put(ctx context.Context, key string, data []byte, onlyCreate bool) error {
+	short, long := md5.Sum(data), sha256.Sum256(data)
+	o := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: b.sse}
+	if onlyCreate {
+		o.SetMatchETagExcept("*")
+	}
+	return b.call(func(c *minio.Core) error {
+		_, err := c.PutObject(ctx, b.name, key, bytes.NewReader(data), int64(len(data)),
+			base64.StdEncoding.EncodeToString(short[:]), hex.EncodeToString(long[:]), o)
+		return err
+	})
+}
+
+func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (data []byte, _ error) {
+	key, err := b.key(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	core, err := minio.NewCore(u.Host, &minio.Options{
-		Creds: keys, Secure: u.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		MaxRetries: 1, // patient retries, and keeps the reason
-	})
-	return &bucket{core: core, name: name, prefix: prefix}, err
-}
-
-// findCredentials asks the cloud's metadata service only if role is set. Outside a cloud, that request hangs or reaches
-// a stranger.
-func findCredentials(role bool) (*credentials.Credentials, error) {
-	if role {
-		return credentials.NewIAM(""), nil
-	}
-	var reason string
-	for _, keys := range []*credentials.Credentials{credentials.NewEnvAWS(), credentials.NewFileAWSCredentials("", "")} {
-		v, err := keys.GetWithContext(nil)
-		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
-			return keys, nil
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			reason = " (" + err.Error() + ")"
-		}
-	}
-	return nil, fmt.Errorf("no credentials for S3%s: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; --s3-role uses the "+
-		"role of this machine or pod", reason)
-}
-
-func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/") }
-
-// Put sends one request with checksums, so the server refuses a damaged upload, and no parts stay behind.
-func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
-	short, long := md5.Sum(data), sha256.Sum256(data)
-	_, err := b.core.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)),
-		base64.StdEncoding.EncodeToString(short[:]), hex.EncodeToString(long[:]), minio.PutObjectOptions{DisableContentSha256: true})
-	return explain(err)
-}
-
-func (b *bucket) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	var o minio.GetObjectOptions
 	if err := o.SetRange(offset, offset+length-1); err != nil {
 		return nil, err
 	}
-	body, info, _, err := b.core.GetObject(ctx, b.name, b.prefix+name, o)
-	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, explain(err)
-	}
-	defer body.Close()
-	data := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), length)+bytes.MinRead))
-	_, err = data.ReadFrom(io.LimitReader(body, length))
-	return data.Bytes(), explain(err)
+	err = b.call(func(c *minio.Core) error {
+		body, info, _, err := c.GetObject(ctx, b.name, key, o)
+		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		buffer := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), length)+bytes.MinRead))
+		_, err = buffer.ReadFrom(io.LimitReader(body, length))
+		data = buffer.Bytes()
+		return err
+	})
+	return data, err
 }
 
 func (b *bucket) List(ctx context.Context) (map[string]int64, error) {
-	sizes := make(map[string]int64)
-	for object := range b.core.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
-		if object.Err != nil {
-			return nil, explain(object.Err)
-		}
-		if !strings.HasSuffix(object.Key, "/") {
-			sizes[strings.TrimPrefix(object.Key, b.prefix)] = object.Size
-		}
+	prefix, err := b.key(ctx, "")
+	if err != nil {
+		return nil, err
 	}
-	return sizes, ctx.Err() // a listing that is cut off may end without an error
+	return b.list(ctx, prefix)
+}
+
+func (b *bucket) list(ctx context.Context, prefix string) (sizes map[string]int64, _ error) {
+	err := b.call(func(c *minio.Core) error {
+		sizes = make(map[string]int64)
+		for object := range c.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			if !strings.HasSuffix(object.Key, "/") {
+				sizes[strings.TrimPrefix(object.Key, prefix)] = object.Size
+			}
+		}
+		return ctx.Err() // a listing that is cut off may end without an error
+	})
+	return sizes, err
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	if err := explain(b.core.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})); !errors.Is(err, fs.ErrNotExist) {
+	key, err := b.key(ctx, name)
+	if err != nil {
 		return err
 	}
-	return nil
-}
-
-// explain says what to do about an error, and marks those that may pass.
-func explain(err error) error {
-	switch e := minio.ToErrorResponse(err); {
-	case err == nil:
+	err = b.call(func(c *minio.Core) error { return c.RemoveObject(ctx, b.name, key, minio.RemoveObjectOptions{}) })
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return fmt.Errorf("%w: set SSL_CERT_FILE to the certificate of the server's authority", err)
-	case e.Code == minio.NoSuchKey:
-		return fs.ErrNotExist
-	case e.Code == minio.NoSuchBucket:
-		return errors.New("the bucket does not exist: create it first")
-	case e.StatusCode == http.StatusInsufficientStorage, strings.Contains(e.Code, "Quota"):
-		return fmt.Errorf("the target is full: free some space, or lower --keep (%s: %w)", e.Code, err)
-	case e.StatusCode == http.StatusUnauthorized, e.StatusCode == http.StatusForbidden:
-		return fmt.Errorf("the server refuses the credentials: check the keys and their rights to the bucket (%s: %w)", e.Code, err)
-	case e.StatusCode == 0, e.StatusCode >= http.StatusInternalServerError, e.StatusCode == http.StatusTooManyRequests,
-		e.Code == "RequestTimeout", e.Code == "BadDigest":
-		return transient{err}
-	default:
-		return fmt.Errorf("%s: %w", e.Code, err)
 	}
+	return err
 }

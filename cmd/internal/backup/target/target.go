@@ -5,12 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"regexp"
-	"strings"
+	"net"
 	"time"
-
-	"github.com/kringdb/kring/internal/backoff"
 )
 
 // Target is a flat set of files. It is safe for concurrent use.
@@ -19,109 +15,72 @@ type Target interface {
 	Put(ctx context.Context, name string, data []byte) error
 	// Get reads at most length bytes from offset on; fewer if the file ends. Without the file, it returns fs.ErrNotExist.
 	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
-	// List returns the size of every file.
+	// List returns the size of every file, or UnknownSize.
 	List(ctx context.Context) (map[string]int64, error)
 	// Delete removes a file if it exists.
 	Delete(ctx context.Context, name string) error
-	// String returns the location, for messages.
+	// String returns the location. Equivalent spellings of a location give the same text.
 	String() string
 }
 
-// Options say how a target is reached.
-type Options struct {
-	Timeout  time.Duration // of one operation with its retries
-	Endpoint string        // URL of an S3 server; empty: from the environment, or Amazon's
-	Role     bool          // ask the cloud for S3 credentials
-}
+// UnknownSize stands in a listing for a file that the file system cannot examine.
+const UnknownSize = -1
 
-// mistyped matches locations that are meant as a bucket or as standard output. A backup would create a local directory
-// of that name, and report success.
-var mistyped = regexp.MustCompile(`^(?i:s3:.*|s3//.*|-)$`)
+// Errors of a Target that callers treat specially.
+var (
+	ErrFull     = errors.New("the target is full")
+	ErrRefused  = errors.New("the target refuses this") // because of rights, or of a rule against overwrites or deletes
+	ErrArchived = errors.New("the file is in an archive class")
+	ErrTimeout  = errors.New("the time is over")
+)
+
+// Values of Options.Addressing.
+const (
+	AddressingPath    = "path"    // https://HOST/BUCKET
+	AddressingVirtual = "virtual" // https://BUCKET.HOST
+	AddressingAuto    = "auto"    // virtual for the clouds that are known to need it
+)
+
+// Options say how a target is reached. An empty S3 option comes from the environment or the AWS profile.
+type Options struct {
+	Timeout time.Duration // of one operation with its retries
+	// Existing says that the caller only uses files that exist. A directory that is there may then have any name.
+	Existing bool
+
+	Endpoint   string // URL of an S3 server; by default Amazon's
+	Region     string
+	Addressing string
+	Role       bool   // ask the cloud for S3 credentials
+	SSE        string // encryption by the server: AES256 or aws:kms; empty: as the bucket says
+	KMSKey     string // for aws:kms
+
+	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil: the default
+}
 
 // Open returns the target at a directory or at s3://BUCKET/PREFIX. It does not access the target yet.
 func Open(location string, o Options) (Target, error) {
-	scheme, rest, isURL := strings.Cut(location, "://")
-	switch {
-	case location == "" || isURL && !strings.EqualFold(scheme, "s3"):
-		return nil, fmt.Errorf("%q is no target: give a directory or s3://BUCKET/PREFIX, and the URL of a server in --s3-endpoint", location)
-	case !isURL && mistyped.MatchString(location):
-		return nil, fmt.Errorf("%q is no target: write s3://BUCKET/PREFIX, or ./%[1]s for a directory", location)
-	case !isURL:
-		return patient{directory(location), o.Timeout}, nil
+	place, err := Parse(location, o.Existing)
+	if err != nil {
+		return nil, err
 	}
-	b, err := openBucket(rest, o)
+	if place.Bucket == "" {
+		return patient{directory(place.Path), o.Timeout}, nil
+	}
+	b, err := openBucket(place, o)
 	if err != nil {
 		return nil, err
 	}
 	return patient{b, o.Timeout}, nil
 }
 
-// transient marks an error after which a retry may succeed.
-type transient struct{ error }
-
-func (e transient) Unwrap() error { return e.error }
-
-// patient adds retries and a time limit to each operation.
-type patient struct {
-	Target
-	timeout time.Duration
+// ofKind is an error that also matches one of the errors above, without a change of its text.
+type ofKind struct {
+	error
+	kind error
 }
 
-func (p patient) Put(ctx context.Context, name string, data []byte) error {
-	_, err := within(ctx, p, "write "+name+" to", func(ctx context.Context) (any, error) { return nil, p.Target.Put(ctx, name, data) })
-	return err
-}
+func (e ofKind) Unwrap() []error { return []error{e.error, e.kind} }
 
-func (p patient) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	b, err := within(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
-	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w: only the user who took a backup may read it. Run the command as that user, or chown the files", err)
-	}
-	return b, err
-}
-
-func (p patient) List(ctx context.Context) (map[string]int64, error) {
-	return within(ctx, p, "list", p.Target.List)
-}
-
-func (p patient) Delete(ctx context.Context, name string) error {
-	_, err := within(ctx, p, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, p.Target.Delete(ctx, name) })
-	return err
-}
-
-const firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second
-
-// within runs each attempt in a goroutine, because nothing interrupts a call to a file system that hangs.
-func within[T any](parent context.Context, p patient, what string, attempt func(context.Context) (T, error)) (none T, _ error) {
-	ctx, cancel := context.WithTimeout(parent, p.timeout)
-	defer cancel()
-	type result struct {
-		value T
-		err   error
-	}
-	last := errors.New("the target is too slow, or does not answer")
-	for wait := (backoff.Backoff{Base: firstPause, Max: longestPause}); ctx.Err() == nil; backoff.Pause(ctx, wait.Next()) {
-		done := make(chan result, 1)
-		go func() {
-			value, err := attempt(ctx)
-			done <- result{value, err}
-		}()
-		select {
-		case <-ctx.Done():
-		case r := <-done:
-			switch {
-			case r.err == nil:
-				return r.value, nil
-			case ctx.Err() != nil:
-			case !errors.As(r.err, new(transient)):
-				return none, fmt.Errorf("cannot %s %s: %w", what, p, r.err)
-			default:
-				last = r.err
-			}
-		}
-	}
-	if parent.Err() != nil {
-		return none, context.Cause(parent)
-	}
-	return none, fmt.Errorf("cannot %s %s within %s (--timeout allows more): %w", what, p, p.timeout, last)
+func full(err error) error {
+	return fmt.Errorf("%w: free some space, lower --keep, or run 'kring backup prune' (%w)", ErrFull, err)
 }

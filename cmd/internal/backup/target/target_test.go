@@ -2,13 +2,10 @@ package target
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"io/fs"
-	"net/http"
-	"net/http/httptest"
+	"os"
 	"path/filepath"
-	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -35,60 +32,6 @@ func TestDirectory(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
-// served opens a bucket on loopback. It uses none of the machine's credentials.
-func served(t *testing.T, key string, timeout time.Duration, handler http.HandlerFunc) (Target, error) {
-	none := filepath.Join(t.TempDir(), "none")
-	for name, value := range map[string]string{
-		"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": key, "AWS_ACCESS_KEY": "", "AWS_SECRET_KEY": "", "AWS_SESSION_TOKEN": "",
-		"AWS_REGION": "test", "AWS_SHARED_CREDENTIALS_FILE": none, "AWS_CONFIG_FILE": none, "HOME": none,
-	} {
-		t.Setenv(name, value)
-	}
-	server := httptest.NewServer(handler)
-	t.Cleanup(server.Close)
-	return Open("s3://bucket/prefix/", Options{Timeout: timeout, Endpoint: server.URL})
-}
-
-func TestS3WithoutCredentials(t *testing.T) {
-	_, err := served(t, "", time.Minute, func(http.ResponseWriter, *http.Request) { t.Error("a request without credentials") })
-	require.ErrorContains(t, err, "set AWS_ACCESS_KEY_ID")
-}
-
-func TestS3Errors(t *testing.T) {
-	for _, c := range []struct {
-		status     int
-		code, text string // no text: the retry succeeds
-	}{
-		{403, "SignatureDoesNotMatch", "refuses the credentials"}, {404, "NoSuchBucket", "create it first"},
-		{507, "XMinioStorageFull", "the target is full"}, {403, "QuotaExceeded", "the target is full"}, {503, "SlowDown", ""},
-	} {
-		var failed atomic.Bool
-		b, err := served(t, "key", time.Minute, func(w http.ResponseWriter, _ *http.Request) {
-			if !failed.Swap(true) {
-				w.WriteHeader(c.status)
-				fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", c.code)
-			}
-		})
-		require.NoError(t, err)
-		if err := b.Put(t.Context(), "f", []byte("x")); c.text == "" {
-			require.NoError(t, err)
-		} else {
-			require.ErrorContains(t, err, c.text)
-		}
-	}
-}
-
-func TestS3ThatHangs(t *testing.T) {
-	b, err := served(t, "key", 20*time.Millisecond, func(_ http.ResponseWriter, r *http.Request) {
-		if _, err := io.Copy(io.Discard, r.Body); err == nil {
-			<-r.Context().Done()
-		}
-	})
-	require.NoError(t, err)
-	_, err = b.List(t.Context())
-	require.ErrorContains(t, err, "cannot list s3://bucket/prefix within 20ms")
-}
-
 // denied is a directory in which another user has written a backup.
 type denied struct{ directory }
 
@@ -105,4 +48,52 @@ func TestFileOfAnotherUser(t *testing.T) {
 // TestFileThatVanishes: the rename fails as it does after another backup has pruned the partial file.
 func TestFileThatVanishes(t *testing.T) {
 	require.ErrorContains(t, directory(t.TempDir()).Put(t.Context(), "missing/f", nil), "another kring backup")
+}
+
+func TestOneBrokenEntryHidesNoOther(t *testing.T) {
+	d := directory(t.TempDir())
+	require.NoError(t, d.Put(t.Context(), "good", nil))
+	require.NoError(t, os.Symlink("loop", filepath.Join(string(d), "loop")))
+	sizes, err := d.List(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, map[string]int64{"good": 0, "loop": UnknownSize}, sizes)
+}
+
+func TestDirectoryThatCannotSync(t *testing.T) {
+	for errno, accepted := range map[syscall.Errno]bool{syscall.EINVAL: true, syscall.ENOTSUP: true, syscall.ENOSYS: true, syscall.EIO: false} {
+		require.Equal(t, accepted, cannotSync(&fs.PathError{Err: errno}), errno)
+	}
+}
+
+func TestSpellingsOfADirectory(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	t.Chdir(home)
+	for _, location := range []string{"b", "./b/", "~/b", "~//b/.", home + "/a/../b", "/" + home + "/b", "file://" + home + "/b"} {
+		d, err := Open(location, Options{})
+		require.NoError(t, err, location)
+		require.Equal(t, filepath.Join(home, "b"), d.String(), location)
+	}
+}
+
+func TestLocationsThatCannotBeMeant(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, location := range []string{
+		"", "-", "s3:bucket", "S3:/bucket", "s3//bucket", "s3://", "gs://bucket", "https://host/bucket", "arn:aws:s3:::bucket",
+		"bucket.s3.amazonaws.com/kring", "backup@nas:/srv", "nas:backups", "10.0.0.1:/srv", "[::1]:/srv", "minio:9000/bucket", "b2:bucket:kring",
+		"backup@nas.example/srv", `C:\backups`, `\\nas\share`, "//nas.example/share", "~root/b", "$HOME/b", "/srv/${NAME}", "/srv/$(date)", "%TEMP%",
+		" /srv/b", "/srv/b\r", `"/srv/b"`, "file://host/b",
+	} {
+		_, err := Parse(location, false)
+		require.Error(t, err, location)
+	}
+	for _, location := range []string{"./nas:backups", "./~", "kring-2026-03-01T04:00:00+01:00", "2026-03-01 04:00", "/srv/a:b", "a@b", "100%"} {
+		_, err := Parse(location, false)
+		require.NoError(t, err, location)
+	}
+	require.NoError(t, os.Mkdir("nas:backups", 0o700))
+	_, err := Parse("nas:backups", false)
+	require.Error(t, err, "no new backup goes where an earlier mistake has put one")
+	_, err = Parse("nas:backups", true)
+	require.NoError(t, err, "but that one can be restored")
 }

@@ -1,0 +1,88 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+)
+
+// transient marks an error after which a retry may succeed.
+type transient struct{ error }
+
+func (e transient) Unwrap() error { return e.error }
+
+// patient adds retries and a time limit to each operation.
+type patient struct {
+	Target
+	timeout time.Duration
+}
+
+func (p patient) Put(ctx context.Context, name string, data []byte) error {
+	_, err := within(ctx, p, "write "+name+" to", func(ctx context.Context) (any, error) { return nil, p.Target.Put(ctx, name, data) })
+	return err
+}
+
+func (p patient) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	b, err := within(ctx, p, "read "+name+" from", func(ctx context.Context) ([]byte, error) { return p.Target.Get(ctx, name, offset, length) })
+	if errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("%w: only the user who took a backup may read it. Run the command as that user, or chown the files", err)
+	}
+	return b, err
+}
+
+func (p patient) List(ctx context.Context) (map[string]int64, error) {
+	return within(ctx, p, "list", p.Target.List)
+}
+
+func (p patient) Delete(ctx context.Context, name string) error {
+	_, err := within(ctx, p, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, p.Target.Delete(ctx, name) })
+	return err
+}
+
+const (
+	firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second
+	maxConflicts             = 5 // retries after which a conflict counts as a refusal
+)
+
+// within runs each attempt in a goroutine, because nothing interrupts a call to a file system that hangs.
+func within[T any](parent context.Context, p patient, what string, attempt func(context.Context) (T, error)) (none T, _ error) {
+	ctx, cancel := context.WithTimeout(parent, p.timeout)
+	defer cancel()
+	type result struct {
+		value T
+		err   error
+	}
+	conflicts := 0
+	last := errors.New("the target is too slow, or does not answer")
+	for wait := (backoff.Backoff{Base: firstPause, Max: longestPause}); ctx.Err() == nil; backoff.Pause(ctx, wait.Next()) {
+		done := make(chan result, 1)
+		go func() {
+			value, err := attempt(ctx)
+			done <- result{value, err}
+		}()
+		select {
+		case <-ctx.Done():
+		case r := <-done:
+			if errors.Is(r.err, ErrRefused) {
+				conflicts++
+			}
+			switch {
+			case r.err == nil:
+				return r.value, nil
+			case ctx.Err() != nil:
+			case !errors.As(r.err, new(transient)), conflicts > maxConflicts:
+				return none, fmt.Errorf("cannot %s %s: %w", what, p, r.err)
+			default:
+				last = r.err
+			}
+		}
+	}
+	if parent.Err() != nil {
+		return none, context.Cause(parent)
+	}
+	return none, ofKind{fmt.Errorf("cannot %s %s within %s (--timeout allows more): %w", what, p, p.timeout, last), ErrTimeout}
+}
