@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -18,7 +19,10 @@ type LoadConfig struct {
 	Target Target
 	Keys   Keys
 	// First is the number of the first key: the load writes the keys First to First+Keys.Count-1.
-	First   uint64
+	First uint64
+	// Stride scatters the order of the writes: it is the distance from one key to the next, modulo Keys.Count. The two
+	// must have no common divisor. Default 1.
+	Stride  uint64
 	Sizes   Sizes  // of values
 	Seed    uint64 // determines the size of each value, if sizes differ
 	Workers int    // default 64
@@ -37,6 +41,8 @@ type Loaded struct {
 	Elapsed time.Duration `json:"elapsed_ns"`
 }
 
+const loadAttempts = 10
+
 // loadCounter is the base of the counters in the values of a load phase. It is above every counter that a workload
 // reaches.
 const loadCounter = 1 << 62
@@ -47,7 +53,7 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 	if c.Target == nil || c.Keys.Count == 0 || c.Rate < 0 {
 		return Loaded{}, errors.New("a load needs a target, at least one key and a rate of 0 or more")
 	}
-	c.Workers, c.Attempts = orDefault(c.Workers, 64), orDefault(c.Attempts, 10)
+	c.Workers, c.Attempts = orDefault(c.Workers, 64), orDefault(c.Attempts, loadAttempts)
 	start := time.Now()
 	var written, bytes atomic.Uint64
 	stop := everySecond(func() {
@@ -70,7 +76,8 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 			return kverr.As(context.Cause(ctx))
 		}
 		b := &perWorker[worker]
-		i += c.First
+		high, low := bits.Mul64(i, max(c.Stride, 1))
+		i = c.First + bits.Rem64(high, low, c.Keys.Count)
 		b.seed.Seed(c.Seed, i)
 		b.key = c.Keys.Append(b.key[:0], i)
 		b.value = AppendValue(b.value[:0], b.key, loadCounter+i, c.Sizes.next(rand.New(&b.seed)))
@@ -86,6 +93,24 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 		return nil
 	})
 	return Loaded{Keys: written.Load(), Bytes: bytes.Load(), Elapsed: time.Since(start)}, err
+}
+
+// Thin deletes all keys but the first of each every.
+func Thin(ctx context.Context, t Target, keys Keys, every uint64, workers int) error {
+	return each(ctx, keys.Count, workers, func(ctx context.Context, _ int, i uint64) error {
+		if i%every == 0 {
+			return nil
+		}
+		key := keys.Append(nil, i)
+		err := retry(ctx, loadAttempts, func() error {
+			_, err := t.Delete(ctx, key)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("delete key %q: %w", key, err)
+		}
+		return nil
+	})
 }
 
 func orDefault(v, d int) int {

@@ -178,3 +178,14 @@ func (m *meter) fill(res *Result) {
 		res.DiskPerUserByte = float64(disk) / float64(res.UserBytes)
 	}
 }
+
+// UseDuring returns what the processes use while work runs, in the order of their names.
+func UseDuring(ctx context.Context, find func() map[string]ProcessRef, work func() error) ([]ProcessUse, error) {
+	m := newMeter(find, time.Now())
+	stop := m.run(ctx)
+	err := work()
+	stop()
+	var r Result
+	m.fill(&r)
+	return r.Processes, err
+}

@@ -60,6 +60,20 @@ func readMachineTime() (busy, idle time.Duration) {
 	return busy, idle
 }
 
+// LoadAverage returns the machine's load average of the last minute; 0: the system does not report it.
+func LoadAverage() float64 {
+	b, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return 0
+	}
+	first, _, _ := strings.Cut(string(b), " ")
+	average, err := strconv.ParseFloat(first, 64)
+	if err != nil {
+		return 0
+	}
+	return average
+}
+
 // Machine describes the machine on which a result was measured.
 type Machine struct {
 	OS          string `json:"os"`

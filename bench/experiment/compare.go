@@ -74,9 +74,11 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 			err = closing
 		}
 	}()
-	opened, err := t.Begin(ctx, Setup{
-		System: s.Name, Dir: dir, Binaries: c.Binaries, Keys: c.Keys, ValueSize: c.ValueSize, Seed: c.Seed,
-	})
+	setup := Setup{System: s.Name, Dir: dir, Binaries: c.Binaries, Keys: c.Keys, ValueSize: c.ValueSize, Seed: c.Seed}
+	if s.Name == Baseline {
+		setup.System = Kring // as the other build calls itself
+	}
+	opened, err := t.Begin(ctx, setup)
 	if err != nil {
 		return err
 	}

@@ -55,11 +55,14 @@ type TurnFigures struct {
 	Disk      float64  `json:"disk_bytes_per_user_byte,omitempty"`
 	Generator float64  `json:"generator_cpu_share"`
 	Notes     []string `json:"notes,omitempty"`
+	// LoadAverage is the machine's load average after the step. It shows whether other work has disturbed the run.
+	LoadAverage float64 `json:"load_average,omitempty"`
 }
 
 func newTurnFigures(round int, r *bench.Result) TurnFigures {
 	f := TurnFigures{
 		Round: round, Speed: speedOf(r), Disk: r.DiskPerUserByte, Generator: r.Generator.CPUShare, Notes: r.Generator.Notes,
+		LoadAverage: bench.LoadAverage(),
 	}
 	for _, p := range r.Processes {
 		f.CPU += p.PerMillion
@@ -116,7 +119,9 @@ func (r *Compare) opened(s System, o *Opened) {
 }
 
 func (r *Compare) add(s System, step Step, f TurnFigures, result *bench.Result) {
-	r.Machine, r.Versions = result.Machine, result.Versions
+	if s.Name != Baseline {
+		r.Machine, r.Versions = result.Machine, result.Versions
+	}
 	m := r.system(s.Name)
 	measured := m.step(step.Name)
 	if measured == nil {

@@ -17,6 +17,8 @@ type Step struct {
 	Duration time.Duration `json:"duration_ns"`
 	// WatchClients is the number of clients that the watchers are spread over; 0: there are no watchers.
 	WatchClients int `json:"watch_clients,omitempty"`
+	// ValueSize is set for a step with keys and values of its own; 0: it uses those of the Setup.
+	ValueSize int `json:"value_size_bytes,omitempty"`
 
 	// halfOf names the steps that determine Rate: half of the highest throughput that the reference reached in them.
 	halfOf []string
@@ -26,6 +28,7 @@ type Step struct {
 const (
 	Put64   = "put-64" // a closed loop of 64 callers
 	Put256  = "put-256"
+	Put1    = "put-1"
 	Get64   = "get-64"
 	A64     = "a-64" // YCSB A
 	B64     = "b-64"
@@ -37,7 +40,15 @@ const (
 	Watch       = "watch"        // 64 writers, and 100 watchers with a client each
 	WatchShared = "watch-shared" // the same, but the watchers share one client
 	WatchDelay  = "watch-delay"  // 50 writes a second, and 100 watchers with a client each
+
+	Put4K   = "put-4k" // 64 callers, with values of 4 KiB
+	Put16K  = "put-16k"
+	Put256K = "put-256k"
+	Get256K = "get-256k"
 )
+
+// largeSteps are the steps with large values.
+var largeSteps = []string{Put4K, Put16K, Put256K, Get256K}
 
 // reference is the system whose peak rates determine the rates of open loops.
 const reference = "etcd"
@@ -47,6 +58,7 @@ const reference = "etcd"
 var steps = []Step{
 	{Name: Put64, Workload: "put", Workers: 64},
 	{Name: Put256, Workload: "put", Workers: 256},
+	{Name: Put1, Workload: "put", Workers: 1},
 	{Name: Get64, Workload: "get", Workers: 64},
 	{Name: A64, Workload: "a", Workers: 64},
 	{Name: B64, Workload: "b", Workers: 64},
@@ -58,6 +70,10 @@ var steps = []Step{
 	{Name: WatchDelay, Workload: "put", Rate: 50, WatchClients: watchers},
 	{Name: Watch, Workload: "put", Workers: 64, WatchClients: watchers},
 	{Name: WatchShared, Workload: "put", Workers: 64, WatchClients: 1},
+	{Name: Put4K, Workload: "put", Workers: 64, ValueSize: 4 << 10},
+	{Name: Put16K, Workload: "put", Workers: 64, ValueSize: 16 << 10},
+	{Name: Put256K, Workload: "put", Workers: 64, ValueSize: 256 << 10},
+	{Name: Get256K, Workload: "get", Workers: 64, ValueSize: 256 << 10},
 }
 
 // StepNames returns the names of all steps.
@@ -81,6 +97,7 @@ const (
 	Kring         = "kring"            // the Go client
 	KringTwo      = "kring-two-copies" // the Go client, with two copies like Redis
 	KringREST     = "kring-rest"       // through a gateway
+	Baseline      = "kring-baseline"   // the Go client and the servers of another build
 	Handler       = "handler"          // net/http and chi, without a store
 	Etcd          = reference
 	NATS          = "nats"           // with a sync of every message
@@ -92,14 +109,16 @@ const (
 // systems lists all systems, in the order of the first round. Etcd is first, because its peak rates determine the rates
 // for all systems.
 var systems = []System{
-	{Name: Etcd, Peer: Etcd, Steps: []string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, WatchDelay, Watch, WatchShared}},
+	{Name: Etcd, Peer: Etcd, Steps: append(
+		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, WatchDelay, Watch, WatchShared}, largeSteps...)},
 	{Name: Redis, Peer: Redis, Steps: []string{Put64, Put256, Get64, A64, B64, Page, List}},
 	{Name: RedisDefaults, Peer: Redis, Steps: []string{Put64, Get64, A64, B64}},
 	{Name: NATS, Peer: NATS, Steps: []string{Put64, Put256, Get64}},
 	{Name: NATSDefaults, Peer: NATS, Steps: []string{Put64}},
 	{Name: Kring, Steps: StepNames()},
+	{Name: Baseline, Steps: []string{Put64, Put1, Get64}},
 	{Name: KringTwo, Steps: []string{Put64}},
-	{Name: KringREST, Steps: []string{Put64, Get64, Page, List}},
+	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List}, largeSteps...)},
 	{Name: Handler, Steps: []string{Get64}},
 }
 
@@ -109,6 +128,12 @@ func Peers() []string { return []string{Etcd, Redis, NATS} }
 // Select returns Kring's own systems and those of the peers. only selects the steps of each system; if it is empty, all
 // steps are selected. Select drops systems without a selected step.
 func Select(peers, only []string) ([]System, error) {
+	chosen, err := SelectWithBaseline(peers, only)
+	return slices.DeleteFunc(chosen, func(s System) bool { return s.Name == Baseline }), err
+}
+
+// SelectWithBaseline is Select with the system Baseline.
+func SelectWithBaseline(peers, only []string) ([]System, error) {
 	for _, p := range peers {
 		if !slices.Contains(Peers(), p) {
 			return nil, fmt.Errorf("unknown peer %q: write some of %s", p, strings.Join(Peers(), ","))
@@ -188,6 +213,17 @@ var goals = []Goal{
 	{"YCSB B, zipfian, Go client, 64 callers", Kring, Redis, B64, Throughput, 1.2, Reading | Writing},
 	{"REST GET, 64 connections", KringREST, Handler, Get64, Throughput, 0.6, Reading},
 	{"REST PUT, 64 connections", KringREST, Etcd, Put64, Throughput, 3, Writing},
+	{"PUT of 4 KiB, Go client", Kring, Etcd, Put4K, Throughput, 2, Writing},
+	{"PUT of 16 KiB, Go client", Kring, Etcd, Put16K, Throughput, 2, Writing},
+	{"PUT of 256 KiB, Go client", Kring, Etcd, Put256K, Throughput, 1.5, Writing},
+	{"GET of 256 KiB, Go client", Kring, Etcd, Get256K, Throughput, 2, Reading},
+	{"REST PUT of 4 KiB", KringREST, Etcd, Put4K, Throughput, 1.2, Writing},
+	{"REST PUT of 16 KiB", KringREST, Etcd, Put16K, Throughput, 1.2, Writing},
+	{"REST PUT of 256 KiB", KringREST, Etcd, Put256K, Throughput, 1.2, Writing},
+	{"REST GET of 256 KiB", KringREST, Etcd, Get256K, Throughput, 1, Reading},
+	{"PUT, Go client, 64 callers", Kring, Baseline, Put64, Throughput, 1, Writing},
+	{"PUT, Go client, 1 caller", Kring, Baseline, Put1, Throughput, 1, Writing},
+	{"GET, Go client, 64 callers", Kring, Baseline, Get64, Throughput, 1, Reading},
 	{"p99 of GET at half of etcd's peak rate", Kring, Etcd, GetHalf, P99, 0.5, Reading},
 	{"p99 of PUT at half of etcd's peak rate", Kring, Etcd, PutHalf, P99, 0.7, Writing},
 	{"CPU of all servers, PUT, two copies", KringTwo, Redis, Put64, CPU, 1.5, Writing},

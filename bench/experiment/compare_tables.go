@@ -26,7 +26,9 @@ func (r *Compare) heading() string {
 
 func (r *Compare) tables() []table.Table {
 	systems := table.Table{Header: []string{"system", "what", "copies", "with the write, and synced, when it is acknowledged", "sync", "reads", "client"}}
-	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte"}}
+	figures := table.Table{Header: []string{
+		"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte", "load average",
+	}}
 	for _, m := range r.Systems {
 		g := m.Guarantee
 		systems.Rows = append(systems.Rows, []string{
@@ -47,6 +49,7 @@ func (r *Compare) tables() []table.Table {
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P99 / 1e3 }).Text(2),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.CPU }).Text(0),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.Disk }).Text(1),
+				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.LoadAverage }).Text(1),
 			})
 		}
 	}

@@ -186,7 +186,7 @@ func TestARateThatWasNotHeldIsNotCompared(t *testing.T) {
 }
 
 func TestSelect(t *testing.T) {
-	all, err := Select(Peers(), nil)
+	all, err := SelectWithBaseline(Peers(), nil)
 	require.NoError(t, err)
 	require.Len(t, all, len(systems))
 	assert.Equal(t, reference, all[0].Name, "its peak is the others' measure")

@@ -1,6 +1,7 @@
 package experiment
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ type Data struct {
 	Seed      uint64        `json:"seed"`
 	Duration  time.Duration `json:"duration_ns"` // of the measured part of a step
 	WarmUp    time.Duration `json:"warm_up_ns"`  // before the measured part
+
+	prefix string // of the keys; empty: the default
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -61,7 +64,9 @@ func (d *Data) Validate() error {
 
 const loadWorkers = 256
 
-func (d *Data) keys() bench.Keys { return bench.Keys{Prefix: bench.DefaultKeyPrefix, Count: d.Keys} }
+func (d *Data) keys() bench.Keys {
+	return bench.Keys{Prefix: cmp.Or(d.prefix, bench.DefaultKeyPrefix), Count: d.Keys}
+}
 
 func (d *Data) mix(workload string) (*bench.Mix, error) {
 	return bench.NewMix(bench.MixConfig{Workload: workload, Keys: d.keys(), Sizes: bench.FixedSize(d.ValueSize), Seed: d.Seed})

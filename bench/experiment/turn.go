@@ -136,11 +136,23 @@ func (r *Running) load(ctx context.Context, s Setup) (*Opened, error) {
 	return o, err
 }
 
+// largeBytesPerKey sets the number of keys of a step with large values. Together they have this many bytes for each key
+// of the Setup: by default, 128 MB.
+const largeBytesPerKey = 1280
+
 func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Result, error) {
 	d := setup.data()
 	d.WarmUp, d.Duration = s.WarmUp, s.Duration
 	if s.WatchClients > 0 {
 		return r.measureWatching(ctx, d, s)
+	}
+	if s.ValueSize > 0 {
+		d.prefix, d.ValueSize, d.Keys = s.Name, s.ValueSize, max(1, d.Keys*largeBytesPerKey/uint64(s.ValueSize))
+	}
+	if s.ValueSize > 0 && s.Workload == "get" {
+		if _, err := d.load(ctx, r.Target, s.Workers, nil); err != nil {
+			return nil, err
+		}
 	}
 	return d.run(ctx, s.Workload, r.Processes, bench.Config{
 		Target: r.Target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}, Unverified: r.Unverified,

@@ -105,6 +105,10 @@ func (d *disk) flushAfter() time.Duration {
 	if d.space.full.Load() || left && d.scarce() {
 		return min(d.options.FlushEvery, flushEveryFull)
 	}
+	if files, _ := d.files.usage(); files > 0 {
+		// A few deletes can free much space, but the collector sees only what is flushed.
+		return halfToWhole(min(d.options.FlushEvery, max(d.options.ReclaimAfter/2, flushEveryFull)))
+	}
 	return halfToWhole(d.options.FlushEvery)
 }
 

@@ -30,6 +30,10 @@ Steps: put-64, put-256, get-64 (closed loops of so many callers), a-64, b-64 (YC
 open loops at half of the peak rate that etcd reached in the first round; page and list (one caller lists 100 keys, or all;
 Redis by SCAN, which has no order). --steps chooses some.
 
+put-4k, put-16k, put-256k and get-256k have 64 callers and values of their own size. They compare Kring with etcd.
+
+With --baseline, another build of kring takes its turn in put-64, put-1 (one caller) and get-64.
+
 Three steps compare watching with etcd. In each, 100 watchers follow one prefix, and a write ends when the last watcher has it.
 So the latency is the delay of that watcher, and the throughput counts events. In watch (64 writers) and watch-delay (50 writes a
 second), each watcher has a client of its own. In watch-shared, all use one client.
@@ -50,6 +54,7 @@ type compareFlags struct {
 	experimentFlags
 	peers, steps []string
 	binaries     string
+	baseline     string
 	config       experiment.CompareConfig
 }
 
@@ -67,11 +72,19 @@ func newCompare() *cobra.Command {
 	flags.IntVar(&f.config.Rounds, "rounds", 3, "times that each system is measured")
 	config.MayBeEmpty(flags, "peers")
 	flags.StringVar(&f.binaries, "binaries", "", "directory of "+peerBinary+", etcd and nats-server (peers or bin/peers, beside kring or here)")
+	flags.StringVar(&f.baseline, "baseline", "", "another build of kring to compare with, such as the last release")
 	return cmd
 }
 
 func (f *compareFlags) run(cmd *cobra.Command) (err error) {
-	if f.config.Systems, err = experiment.Select(f.peers, f.steps); err != nil {
+	selectSystems := experiment.Select
+	if f.baseline != "" {
+		selectSystems = experiment.SelectWithBaseline
+		if _, err := exec.LookPath(f.baseline); err != nil {
+			return exit.Usagef("--baseline: %v", err)
+		}
+	}
+	if f.config.Systems, err = selectSystems(f.peers, f.steps); err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	if err := f.findPeers(cmd.Context()); err != nil {
@@ -94,7 +107,7 @@ func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 // compareGiven returns the command with the flags that affect the figures, as they were given.
 func compareGiven(cmd *cobra.Command) string {
 	var b strings.Builder
-	for _, name := range []string{"peers", "steps", "rounds", "duration", "warm-up", "keys", "value-size", "seed"} {
+	for _, name := range []string{"peers", "baseline", "steps", "rounds", "duration", "warm-up", "keys", "value-size", "seed"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed || name == "peers" {
 			value := strings.Trim(flag.Value.String(), "[]")
 			if value == "" {
@@ -110,6 +123,9 @@ func compareGiven(cmd *cobra.Command) string {
 func (f *compareFlags) start(s experiment.System) (experiment.Turn, error) {
 	if s.Peer != "" {
 		return experiment.StartTurn(filepath.Join(f.binaries, peerBinary), "turn")
+	}
+	if s.Name == experiment.Baseline {
+		return experiment.StartTurn(f.baseline, "bench", compareTurn)
 	}
 	self, err := os.Executable()
 	if err != nil {

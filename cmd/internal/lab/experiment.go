@@ -26,12 +26,17 @@ type experimentFlags struct {
 }
 
 func (f *experimentFlags) register(cmd *cobra.Command, data *experiment.Data) {
+	f.registerWithoutKeys(cmd, data)
 	flags := cmd.Flags()
-	flags.DurationVar(&data.Duration, "duration", 5*time.Second, "of each measurement")
-	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
 	flags.Uint64Var(&data.Keys, "keys", 100_000, "number of keys")
 	flags.IntVar(&data.ValueSize, "value-size", 128, "bytes of a value")
 	config.Sizes(flags, "value-size")
+}
+
+func (f *experimentFlags) registerWithoutKeys(cmd *cobra.Command, data *experiment.Data) {
+	flags := cmd.Flags()
+	flags.DurationVar(&data.Duration, "duration", 5*time.Second, "of each measurement")
+	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
 	flags.Uint64Var(&data.Seed, "seed", 1, "the same seed chooses the same operations")
 	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (the system's temporary one)")
 	flags.StringVar(&f.json, "json", "", "also write all figures to this file")

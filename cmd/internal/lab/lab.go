@@ -34,7 +34,7 @@ func NewCommand() *cobra.Command {
 	}
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
 	cmd.AddCommand(newLoad(), newRun(), audit, newScenario(), newReport(), newDiff(), newRatio(), newHandler(),
-		newCompare(), newCompareTurn(), newStandard(), newCost())
+		newCompare(), newCompareTurn(), newStandard(), newCost(), newVolume())
 	return cmd
 }
 

@@ -1,0 +1,116 @@
+package experiment
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/table"
+)
+
+// VolumeFormat increases when a field of Volume changes its meaning.
+const VolumeFormat = 1
+
+// VolumePlace is the place for the table in a page.
+const VolumePlace Place = "kring bench volume"
+
+// Volume is the result of RunVolume: the output of --json.
+type Volume struct {
+	Format    int             `json:"format"`
+	Started   time.Time       `json:"started"`
+	Elapsed   float64         `json:"elapsed_seconds"`
+	ValueSize int             `json:"value_size_bytes"`
+	Machine   bench.Machine   `json:"machine"`
+	Versions  bench.Versions  `json:"versions"`
+	Volumes   []VolumeFigures `json:"volumes"`
+}
+
+// VolumeFigures holds the figures of one volume.
+type VolumeFigures struct {
+	Bytes          int64   `json:"bytes"`
+	Load           Writes  `json:"load"`
+	Get            Speed   `json:"get"`
+	GetLoadAverage float64 `json:"get_load_average"`
+	RestartSeconds float64 `json:"restart_seconds"`
+	Overwrite      Writes  `json:"overwrite"`
+	Deleted        Space   `json:"space_after_deleting"`
+}
+
+// Writes holds the node's figures for writing every key once.
+type Writes struct {
+	PerSecond   float64 `json:"values_per_second"`
+	Disk        float64 `json:"disk_bytes_per_byte"` // 0: not known
+	CPU         float64 `json:"cpu_seconds_per_gigabyte"`
+	Memory      uint64  `json:"peak_memory_bytes"`
+	LoadAverage float64 `json:"load_average"`
+	Space       Space   `json:"space"`
+}
+
+// Space is what a node takes on its disk, some seconds after the last write.
+type Space struct {
+	Data     float64 `json:"data_per_live_byte"` // without the log
+	LogBytes int64   `json:"log_bytes"`
+	Seconds  float64 `json:"seconds"`
+}
+
+func gigabytes(bytes int64) string { return fmt.Sprintf("%g GB", float64(bytes)/1e9) }
+
+// volumeRows are the rows of the table. Rows with a ratio compare the last volume with the first.
+var volumeRows = []struct {
+	title  string
+	digits int
+	of     func(*VolumeFigures) float64
+	ratio  bool
+	goal   string
+}{
+	{"load: values/s", 0, func(f *VolumeFigures) float64 { return f.Load.PerSecond }, true, "ratio ≥ 0.67"},
+	{"load: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Load.Disk }, false, "≤ 2.5"},
+	{"load: CPU s a GB", 1, func(f *VolumeFigures) float64 { return f.Load.CPU }, true, "-"},
+	{"load: peak memory, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Load.Memory >> 20) }, true, "ratio ≤ 1.5"},
+	{"GET: operations/s", 0, func(f *VolumeFigures) float64 { return f.Get.Throughput }, true, "-"},
+	{"GET: p99, ms", 2, func(f *VolumeFigures) float64 { return f.Get.P99 / 1e3 }, true, "ratio ≤ 1.5"},
+	{"restart after a kill, s", 1, func(f *VolumeFigures) float64 { return f.RestartSeconds }, true, "ratio ≤ 1.5"},
+	{"overwrite: values/s", 0, func(f *VolumeFigures) float64 { return f.Overwrite.PerSecond }, true, "-"},
+	{"overwrite: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Disk }, false, "≤ 2.5"},
+	{"overwritten: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Data }, false, "≤ 1.5"},
+	{"overwritten: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Seconds }, false, "≤ 600"},
+	{"90% deleted: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Deleted.Data }, false, "≤ 1.5"},
+	{"90% deleted: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Deleted.Seconds }, false, "≤ 600"},
+	{"log, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Deleted.LogBytes >> 20) }, false, "-"},
+	{"load average after the load", 1, func(f *VolumeFigures) float64 { return f.Load.LoadAverage }, false, "-"},
+	{"load average after the reads", 1, func(f *VolumeFigures) float64 { return f.GetLoadAverage }, false, "-"},
+	{"load average after the overwrite", 1, func(f *VolumeFigures) float64 { return f.Overwrite.LoadAverage }, false, "-"},
+}
+
+func (r *Volume) tables() []table.Table {
+	t := table.Table{Header: []string{""}}
+	for i := range r.Volumes {
+		t.Header = append(t.Header, gigabytes(r.Volumes[i].Bytes))
+	}
+	t.Header = append(t.Header, "ratio", "goal")
+	for _, row := range volumeRows {
+		cells, ratio := []string{row.title}, "-"
+		for i := range r.Volumes {
+			figure, first := row.of(&r.Volumes[i]), row.of(&r.Volumes[0])
+			cells = append(cells, fmt.Sprintf("%.*f", row.digits, figure))
+			if row.ratio && i > 0 && first > 0 {
+				ratio = fmt.Sprintf("%.2f", figure/first)
+			}
+		}
+		t.Rows = append(t.Rows, append(cells, ratio, row.goal))
+	}
+	return []table.Table{t}
+}
+
+// WriteMarkdown writes the table for a page. command is the command that measured it.
+func (r *Volume) WriteMarkdown(w io.Writer, command string) error {
+	heading := fmt.Sprintf("%s One node, values of %d bytes, %d callers.", taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.ValueSize, volumeWorkers)
+	return writeMarkdown(w, heading, command, r.tables())
+}
+
+// WriteText writes the table for a terminal.
+func (r *Volume) WriteText(w io.Writer) error { return writeText(w, r.tables()) }
+
+// WriteJSON writes the report as indented JSON.
+func (r *Volume) WriteJSON(w io.Writer) error { return writeJSON(w, r) }
