@@ -49,6 +49,8 @@ const (
 	maxFrameBytes  = 1 << 20 // of a frame with more than one answer
 	maxOutBytes    = 8 << 20 // of unsent answers; above that, the session waits before it handles more requests
 	maxFrameAnswer = 4096
+	// aloneBytes is the size from which an answer has its own frame. A client must copy a value out of a shared frame.
+	aloneBytes = 64 << 10
 )
 
 func newSession(n *Node, stream grpc.ServerStream) *session {
@@ -246,7 +248,7 @@ func (s *session) take() {
 	n, bytes := 0, 0
 	for n < len(s.out) && n < maxFrameAnswer {
 		size := s.out[n].size
-		if n > 0 && bytes+size > maxFrameBytes {
+		if n > 0 && (bytes+size > maxFrameBytes || max(size, s.out[0].size) >= aloneBytes) {
 			break
 		}
 		bytes += size

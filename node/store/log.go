@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,8 +23,8 @@ const (
 	// frameTargetBytes is the size at which a waiting frame is closed and the next one begun. It limits what one
 	// checksum covers and how much memory a reused buffer takes.
 	frameTargetBytes = 1 << 20
-	// freeFrames is how many buffers are kept for reuse.
-	freeFrames = 4
+	// frameFirstBytes is the first size of a buffer. If that is not enough, it grows to frameTargetBytes in one step.
+	frameFirstBytes = 64 << 10
 )
 
 // location is where an entry's bytes are in the log: an address (see segment.first) and a length, in 12 bytes.
@@ -67,11 +68,11 @@ type log struct {
 	syncing    sync.Cond // broadcast when durable rises or err is set
 	err        error
 	closing    bool
-	waiting    []*frame // the last one receives records
-	writing    []*frame // taken by the log goroutine and not yet known to be durable
-	free       []*frame
-	end        uint64 // address of the next byte
-	durable    uint64 // everything below this address is durable
+	waiting    []*frame  // the last one receives records
+	writing    []*frame  // taken by the log goroutine and not yet known to be durable
+	free       sync.Pool // of *frame
+	end        uint64    // address of the next byte
+	durable    uint64    // everything below this address is durable
 	appended   Position
 	synced     Position
 	syncs      uint64
@@ -109,6 +110,9 @@ func (l *log) add(r *entry.Record, generation uint32) location {
 		l.waiting = append(l.waiting, f)
 	}
 	before := len(f.buf)
+	if before+need > cap(f.buf) {
+		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before))
+	}
 	var payload int
 	f.buf, payload = appendRecord(f.buf, r, generation)
 	f.records++
@@ -122,11 +126,9 @@ func (l *log) add(r *entry.Record, generation uint32) location {
 }
 
 func (l *log) newFrame() *frame {
-	var f *frame
-	if n := len(l.free); n > 0 {
-		f, l.free = l.free[n-1], l.free[:n-1]
-	} else {
-		f = &frame{buf: make([]byte, 0, 16<<10)}
+	f, ok := l.free.Get().(*frame)
+	if !ok {
+		f = &frame{buf: make([]byte, 0, frameFirstBytes)}
 	}
 	*f = frame{buf: f.buf[:frameHeaderBytes], address: l.end}
 	l.end += frameHeaderBytes
@@ -258,8 +260,8 @@ func (l *log) finish(frames []*frame) (_ Position, news bool) {
 		l.synced = f.last
 		l.durable = f.address + uint64(len(f.buf))
 		l.unsynced -= uint64(len(f.buf) - frameHeaderBytes)
-		if len(l.free) < freeFrames && cap(f.buf) <= 2*frameTargetBytes {
-			l.free = append(l.free, f)
+		if cap(f.buf) <= 2*frameTargetBytes {
+			l.free.Put(f)
 		}
 		frames[i] = nil
 	}

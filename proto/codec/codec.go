@@ -63,18 +63,18 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if m, ok := v.(decoder); ok {
 		// This is the only copy of the frame. It belongs to the garbage collector, not to a pool, because fields of m
 		// point into it.
-		return m.UnmarshalVTUnsafe(data.Materialize())
+		return m.UnmarshalVTUnsafe(join(data))
 	}
 	m := messageOf(v)
 	if m == nil {
 		return fmt.Errorf("codec: cannot decode into a %T: it is no protobuf message", v)
 	}
-	buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	buf := data.MaterializeToBuffer(buffers)
 	defer buf.Free()
 	return proto.UnmarshalOptions{Merge: true}.Unmarshal(buf.ReadOnlyData(), m)
 }
 
-// Encode encodes m, a generated message of kring.v1, into a buffer from gRPC's pool. It is for callers that must know
+// Encode encodes m, a generated message of kring.v1, into a buffer from the pool. It is for callers that must know
 // when m is no longer read, since sending may block long after that. The caller must send the result exactly once, or
 // free it.
 func Encode(m encoder) (mem.BufferSlice, error) {
@@ -96,13 +96,12 @@ func encodeWith(size int, fill func([]byte) error) (mem.BufferSlice, error) {
 		}
 		return mem.BufferSlice{mem.SliceBuffer(buf)}, nil
 	}
-	pool := mem.DefaultBufferPool()
-	buf := pool.Get(size)
+	buf := buffers.Get(size)
 	if err := fill((*buf)[:size]); err != nil {
-		pool.Put(buf)
+		buffers.Put(buf)
 		return nil, err
 	}
-	return mem.BufferSlice{mem.NewBuffer(buf, pool)}, nil
+	return mem.BufferSlice{mem.NewBuffer(buf, buffers)}, nil
 }
 
 func messageOf(v any) proto.Message {

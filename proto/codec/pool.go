@@ -1,0 +1,55 @@
+package codec
+
+import (
+	"bytes"
+	"math/bits"
+	"sync"
+
+	"google.golang.org/grpc/mem"
+)
+
+// Buffers have a power of two as their capacity, between these exponents. Larger ones are not pooled.
+const (
+	leastPooledBits = 8
+	mostPooledBits  = 21
+)
+
+// pool holds the buffers of frames. gRPC's own pool has no size between 32 KiB and 1 MiB, and clears the whole buffer
+// for each frame. This one clears nothing, because encoders and readers overwrite every byte that they use.
+type pool struct {
+	sizes [mostPooledBits + 1]sync.Pool // by exponent
+}
+
+var buffers = new(pool)
+
+// Get implements mem.BufferPool.
+func (p *pool) Get(length int) *[]byte {
+	exponent := max(bits.Len(uint(max(length, 1)-1)), leastPooledBits)
+	if exponent > mostPooledBits {
+		b := make([]byte, length)
+		return &b
+	}
+	if b, ok := p.sizes[exponent].Get().(*[]byte); ok {
+		*b = (*b)[:length]
+		return b
+	}
+	b := make([]byte, length, 1<<exponent)
+	return &b
+}
+
+// Put implements mem.BufferPool.
+func (p *pool) Put(b *[]byte) {
+	if exponent := bits.Len(uint(cap(*b))) - 1; exponent >= leastPooledBits && cap(*b) <= 1<<mostPooledBits {
+		p.sizes[exponent].Put(b)
+	}
+}
+
+// join copies a frame into new memory. Unlike data.Materialize, it does not clear that memory first.
+func join(data mem.BufferSlice) []byte {
+	var few [32][]byte
+	pieces := few[:0]
+	for _, b := range data {
+		pieces = append(pieces, b.ReadOnlyData())
+	}
+	return bytes.Join(pieces, nil)
+}
