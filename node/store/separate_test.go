@@ -120,7 +120,7 @@ func TestValuesWaitForTheLevel(t *testing.T) {
 	require.NoError(t, l.SetSettings(withValueFiles))
 	l.fill(100, 2)
 	require.NotEmpty(t, list(t, fs, valuesDir, ".val"))
-	require.Error(t, fs.Remove(list(t, fs, "node/data", "level-5")[0]), "this is where older releases stop")
+	require.Error(t, fs.Remove(list(t, fs, "node/data", "newer-release")[0]), "this is where older releases stop")
 	require.NoError(t, l.Close())
 	l.open(largeOptions(fs))
 	l.requireAll(l, 5)

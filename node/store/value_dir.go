@@ -17,7 +17,7 @@ const (
 	// A release without value files would recycle log segments that pointers refer to. Before it changes anything, it
 	// removes all names with tablePrefix. It cannot remove a directory that is not empty, so it stops with this name in
 	// its error.
-	barrierDir  = tablePrefix + "release-too-old-for-cluster-level-5"
+	barrierDir  = tablePrefix + "do-not-remove-this-data-needs-a-newer-release"
 	barrierFile = "README"
 	barrierText = "This directory keeps older releases of Kring from opening the data, because they would destroy it. Do not remove it.\n"
 )

@@ -78,7 +78,7 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 func TestResultsHaveTheMarkers(t *testing.T) {
 	for name, place := range map[string]experiment.Place{
 		"compare.md": experiment.ComparePlace, "watch.md": experiment.ComparePlace,
-		"standard.md": experiment.StandardPlace, "cost.md": experiment.CostPlace,
+		"standard.md": experiment.StandardPlace, "cost.md": experiment.CostPlace, "values.md": experiment.VolumePlace,
 	} {
 		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", "bench", "results", name), place: place}.check())
 	}
