@@ -67,6 +67,7 @@ const (
 	maxCalls           = 16               // addresses that are contacted at the same time
 	joinBackoffFirst   = 100 * time.Millisecond
 	joinBackoffLast    = 2 * time.Second
+	askBackoffLast     = time.Second
 	maxRememberedDead  = 1024 // dead boots
 	broadcastQueueTick = time.Second
 )

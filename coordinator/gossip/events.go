@@ -170,8 +170,13 @@ func (v *view) NotifyMsg([]byte) {}
 // GetBroadcasts implements memberlist.Delegate; see NotifyMsg.
 func (v *view) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState implements memberlist.Delegate; see NotifyMsg.
-func (v *view) LocalState(bool) []byte { return nil }
+// LocalState implements memberlist.Delegate. It tells a process that joins who has answered; see Gossip.ask.
+func (v *view) LocalState(join bool) []byte {
+	if !join {
+		return nil
+	}
+	return v.NodeMeta(0)
+}
 
 // MergeRemoteState implements memberlist.Delegate; see NotifyMsg.
 func (v *view) MergeRemoteState([]byte, bool) {}

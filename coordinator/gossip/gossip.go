@@ -33,14 +33,14 @@ type Gossip struct {
 	keys   *memberlist.Keyring // nil: gossip is not encrypted
 	// list, bootID and address change together, in open. address is read once there: every update changes the result of
 	// LocalNode under memberlist's lock.
-	list    atomic.Pointer[memberlist.Memberlist]
-	bootID  atomic.Uint64
-	address atomic.Pointer[string]
-	events  *listEvents // of list; guarded by mu after New
-	joined  atomic.Bool
-	calls   *joinCalls
-	former  []string    // addresses from an earlier run
-	writing atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
+	list        atomic.Pointer[memberlist.Memberlist]
+	bootID      atomic.Uint64
+	address     atomic.Pointer[string]
+	events      *listEvents // of list; guarded by mu after New
+	joined      atomic.Bool
+	joinAnswers joinAnswers
+	former      []string    // addresses from an earlier run
+	writing     atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
 	// remembered is the text that was last written to Config.Remember.
 	remembered string
 
@@ -98,7 +98,7 @@ func New(config Config) (*Gossip, error) {
 		return nil, errors.Join(err, g.Close())
 	}
 	g.config.keepPort(g.Addr())
-	g.former, g.calls = g.recall(), newJoinCalls()
+	g.former, g.joinAnswers.answers = g.recall(), map[string]map[string]answer{}
 	return g, nil
 }
 
@@ -145,9 +145,15 @@ func (g *Gossip) Subscribe() *Subscription { return g.view.subscribe() }
 // address.
 func (g *Gossip) Joined() bool { return g.joined.Load() || len(g.otherJoins()) == 0 }
 
+// found reports whether this process has reached another one, and knows which cluster to join.
+func (g *Gossip) found() bool {
+	_, decided := g.candidates()
+	return decided && g.Joined()
+}
+
 // Seeds returns the gRPC addresses of the coordinators. Live ones come first. The others follow, since gossip may be
 // wrong about them. If no coordinator is known, Seeds returns its last non-empty result. If this process has no cluster
-// yet, Seeds returns those of the cluster that has the most addresses in Join, and none while that is open.
+// yet, Seeds returns those of the cluster that answers at the most addresses in Join, and none while that is open.
 func (g *Gossip) Seeds() []string {
 	members, decided := g.candidates()
 	if !decided {
@@ -327,6 +333,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	defer cancel()
 	failed := make(chan error, 1)
 	beside.Go(func() { g.probeRivals(ctx) })
+	beside.Go(func() { g.askJoins(ctx) })
 	beside.Go(func() {
 		if err := g.followName(ctx); err != nil {
 			failed <- err
@@ -337,7 +344,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	defer changes.Close()
 	told := time.Now()
 	for {
-		if alone := time.Since(told); alone > joinTells && !g.Joined() {
+		if alone := time.Since(told); alone > joinTells && !g.found() {
 			g.logger.Warn("no member of this cluster answers at the addresses in --join: check them, --cluster-name, and --identity, "+
 				"without which an encrypted cluster stays silent", "join", g.otherJoins(), "cluster_name", g.config.ClusterName)
 			told = time.Now()
@@ -392,7 +399,6 @@ func (g *Gossip) call(ctx context.Context, address string) {
 	if ctx.Err() != nil {
 		return
 	}
-	defer g.calls.finish(address)
 	found, err := g.config.lookup(ctx, address)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -400,7 +406,6 @@ func (g *Gossip) call(ctx context.Context, address string) {
 		}
 		return
 	}
-	g.calls.resolve(address, found)
 	for _, ip := range found {
 		if ip != g.Addr() && !g.aliveAt(ip) && !g.view.strangerAt(ip) && ctx.Err() == nil {
 			g.join(ip)

@@ -147,6 +147,7 @@ func TestJoinDeathAndSeeds(t *testing.T) {
 	require.Equal(t, n.BootID(), m.BootID)
 	require.Equal(t, n.Addr(), m.Address)
 	require.Equal(t, "127.0.0.1:7001", m.GRPCAddress)
+	await.Until(t, "an answer from --join", func() bool { return len(n.Seeds()) == 2 })
 	require.ElementsMatch(t, []string{"127.0.0.1:5001", "127.0.0.1:6001"}, n.Seeds())
 
 	a.kill()
@@ -237,6 +238,7 @@ func TestRolesMayShareAnID(t *testing.T) {
 			until(t, p.Gossip, "the "+role.String(), known(p, role, true))
 		}
 		require.Len(t, p.Members(), 3)
+		await.Until(t, "an answer from --join", func() bool { return len(p.Seeds()) > 0 })
 		require.Equal(t, []string{"127.0.0.1:5001"}, p.Seeds())
 		require.True(t, p.Joined())
 	}

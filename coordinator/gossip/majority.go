@@ -1,122 +1,184 @@
 package gossip
 
 import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // A process without a cluster keeps to the first cluster whose coordinator answers it. That happens at every start of a
-// gateway. But an address in Config.Join may have passed to another cluster with the same name. So such a process gets
-// only the coordinators of the cluster that has the most of these addresses.
+// gateway. But other clusters may have the same name: their members may call this process, and one of them may have taken
+// over an address in Config.Join. So such a process gets only the coordinators of the cluster that answers at the most of
+// these addresses. Until one has answered, it gets none.
 
-// majorityWait is how long a process without a cluster waits for addresses that neither answer nor refuse. It waits only
-// while they could change the result.
+// majorityWait is how long a process without a cluster waits, after the first answer, for addresses that neither answer nor
+// refuse. It waits only while they could change the result.
 const majorityWait = 2 * time.Second
 
-// joinCalls notes the contacts with the addresses in Config.Join.
-type joinCalls struct {
-	until time.Time // after it, unfinished contacts no longer count
-
-	mu       sync.Mutex
-	resolved map[string][]string // by address in Config.Join
-	finished map[string]bool     // the first contact has ended
-	warned   bool
+// joinAnswers holds the answers from the addresses in Config.Join.
+type joinAnswers struct {
+	mu      sync.Mutex
+	until   time.Time                    // after it, unfinished questions no longer count; zero: no answer yet
+	answers map[string]map[string]answer // by address in Config.Join, then by IP:PORT; set once the first question has ended
+	warned  bool
 }
 
-func newJoinCalls() *joinCalls {
-	return &joinCalls{until: time.Now().Add(majorityWait), resolved: map[string][]string{}, finished: map[string]bool{}}
-}
-
-func (j *joinCalls) resolve(address string, found []string) {
+// set stores the newest answers from the IP addresses of one address in Config.Join. If there are none, the
+// earlier ones stay.
+func (j *joinAnswers) set(address string, answers map[string]answer) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.resolved[address] = found
-}
-
-func (j *joinCalls) finish(address string) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.finished[address] = true
-}
-
-// candidates returns the members whose coordinators this process may ask. It returns false while it is open which
-// cluster those are.
-func (g *Gossip) candidates() ([]Member, bool) {
-	if members, ok := g.view.membersWithoutChoice(); ok {
-		return members, true
+	if len(answers) > 0 || j.answers[address] == nil {
+		j.answers[address] = answers
 	}
-	j := g.calls
+	if len(answers) > 0 && j.until.IsZero() {
+		j.until = time.Now().Add(majorityWait)
+	}
+}
+
+// askJoins asks the addresses in Config.Join again and again, until this process has a cluster or ctx ends.
+func (g *Gossip) askJoins(ctx context.Context) {
+	var asking sync.WaitGroup
+	for _, address := range g.otherJoins() {
+		asking.Go(func() {
+			retry := backoff.Backoff{Base: joinBackoffFirst, Max: askBackoffLast}
+			for g.ClusterID() == "" {
+				g.joinAnswers.set(address, g.askAll(ctx, address))
+				if !backoff.Pause(ctx, retry.Exact()) {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+}
+
+// askAll asks all IP addresses of an address in Config.Join. If this process does not know an answering member's cluster
+// yet, it joins there: Run calls addresses only rarely while any other member is alive.
+func (g *Gossip) askAll(ctx context.Context, address string) map[string]answer {
+	found, err := g.config.lookup(ctx, address)
+	if err != nil {
+		return nil // call logs it
+	}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	answers := map[string]answer{}
+	for _, ip := range found[:min(len(found), maxCalls)] {
+		asking.Go(func() {
+			a, err := g.ask(ip)
+			if err != nil {
+				if !errors.Is(err, errSelf) {
+					g.logger.Debug("gossip: no answer", "address", ip, "error", err)
+				}
+				return
+			}
+			if len(g.view.coordinatorsOf(a)) == 0 && ctx.Err() == nil {
+				g.join(ip)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			answers[ip] = a
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+// chosen returns the cluster that Config.Join names, and the coordinators without a cluster that its members know. It
+// returns false while that is open.
+func (g *Gossip) chosen() (choice answer, ok bool) {
+	j := &g.joinAnswers
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	addresses, pending := map[string]bool{}, 0
+	all, pending := map[string]answer{}, 0
 	for _, address := range g.otherJoins() {
-		for _, ip := range j.resolved[address] {
-			addresses[ip] = true
-		}
-		if !j.finished[address] && time.Now().Before(j.until) {
+		answers, finished := j.answers[address]
+		maps.Copy(all, answers)
+		if !finished && time.Now().Before(j.until) {
 			pending++
 		}
 	}
-	cluster, margin := majority(g.view.clustersAt(addresses))
+	counts := map[uint64]int{}
+	for _, a := range all {
+		if a.cluster != 0 {
+			counts[a.cluster]++
+		}
+	}
+	cluster, margin := plurality(counts)
 	switch {
-	case pending > 0 && margin <= pending:
-		return nil, false
+	case len(all) == 0, cluster != 0 && pending > 0 && margin <= pending:
+		return choice, false
 	case cluster != 0 && margin == 0:
 		if !j.warned {
 			j.warned = true
 			g.logger.Error("gossip: the addresses in --join belong to several clusters with the same name, and this member joins none: "+
 				"correct --join, and give each cluster a --cluster-name of its own", "join", g.otherJoins())
 		}
-		return nil, false
+		return choice, false
 	}
-	return g.view.membersOf(cluster), true
+	choice = answer{cluster: cluster, forming: map[uint64]bool{}}
+	for _, a := range all {
+		if a.cluster == cluster {
+			maps.Copy(choice.forming, a.forming)
+		}
+	}
+	return choice, true
 }
 
-// majority returns a cluster with the most addresses, and how many more it has than the next one. Without any, it returns 0.
-func majority(addresses map[uint64]int) (cluster uint64, margin int) {
+// candidates returns the members whose coordinators this process may ask. It returns false while it is open which
+// cluster those are.
+func (g *Gossip) candidates() ([]Member, bool) {
+	if g.ClusterID() != "" || len(g.otherJoins()) == 0 {
+		return g.Members(), true
+	}
+	choice, ok := g.chosen()
+	if !ok {
+		return nil, false
+	}
+	return g.view.coordinatorsOf(choice), true
+}
+
+// Invited reports whether a coordinator without a cluster may follow the leader of this cluster. Config.Join must name
+// the cluster, or no other address.
+func (g *Gossip) Invited(clusterID string) bool {
+	if len(g.otherJoins()) == 0 {
+		return true
+	}
+	digest := clusterDigest(clusterID)
+	choice, ok := g.chosen()
+	if !ok || choice.cluster != 0 {
+		return ok && choice.cluster == digest
+	}
+	// The cluster has got its ID since the last answer.
+	return slices.ContainsFunc(g.view.coordinatorsOf(choice), func(m Member) bool { return m.cluster == digest })
+}
+
+// plurality returns the cluster with the highest count, and its lead over the next one. Without any, it returns 0.
+func plurality(counts map[uint64]int) (cluster uint64, margin int) {
 	most, next := 0, 0
-	for digest, n := range addresses {
-		if next = max(next, min(most, n)); n > most {
+	for digest, n := range counts {
+		next = max(next, min(most, n))
+		if n > most {
 			cluster, most = digest, n
 		}
 	}
 	return cluster, most - next
 }
 
-// clustersAt counts the live members at these addresses by cluster. It omits those that publish no cluster.
-func (v *view) clustersAt(addresses map[string]bool) map[uint64]int {
+// coordinatorsOf returns the coordinators that belong to an answer.
+func (v *view) coordinatorsOf(a answer) []Member {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	newest := map[string]Member{} // only the newest boot at an address can run
-	for _, m := range v.boots {
-		if old, ok := newest[m.Address]; m.Alive && addresses[m.Address] && (!ok || old.before(&m)) {
-			newest[m.Address] = m
+	boots := map[string]Member{}
+	for key, m := range v.boots {
+		if m.Role == RoleCoordinator && (m.cluster != 0 && m.cluster == a.cluster || a.forming[m.BootID]) {
+			boots[key] = m
 		}
 	}
-	counts := map[uint64]int{}
-	for _, m := range newest {
-		if m.cluster != 0 {
-			counts[m.cluster]++
-		}
-	}
-	return counts
-}
-
-// membersWithoutChoice returns the members if there is nothing to choose: this process has a cluster, or no member publishes one.
-func (v *view) membersWithoutChoice() (members []Member, ok bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, m := range v.boots {
-		if v.cluster == 0 && m.cluster != 0 {
-			return nil, false
-		}
-	}
-	return collapse(v.boots, v.cluster), true
-}
-
-// membersOf returns the members as a process of this cluster sees them.
-func (v *view) membersOf(cluster uint64) []Member {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return collapse(v.boots, cluster)
+	return collapse(boots, a.cluster)
 }
