@@ -17,8 +17,8 @@ import (
 type AskAccess func(ctx context.Context, address string, request *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error)
 
 const (
-	askAccessTimeout = time.Second // for the answer of one node
-	askAccessAtOnce  = 32          // nodes asked at a time
+	askAccessTimeout = 3 * time.Second // for a new connection to one node, and its answer
+	askAccessAtOnce  = 32              // nodes asked at a time
 )
 
 // learnFromNodes asks the nodes for the list of tokens. Only the leading coordinator sends it with heartbeats. Without a

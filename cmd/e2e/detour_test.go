@@ -7,12 +7,14 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -133,4 +135,31 @@ func TestDetour(t *testing.T) {
 	value, err := c.Get(t.Context(), []byte("counter-0"))
 	require.NoError(t, err)
 	require.Equal(t, strconv.FormatInt(total, 10), string(value.Value))
+}
+
+// TestDistantNodeIsReachedAgain: a new connection to the only node takes longer than the first check of a path allows.
+// After a short break, the client must find that the path works.
+func TestDistantNodeIsReachedAgain(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
+	p := newPath(f.Topology().First(local.Node).Listen)
+	distant := func(ctx context.Context, address string) (net.Conn, error) {
+		if address == p.address && !backoff.Pause(ctx, 800*time.Millisecond) {
+			return nil, ctx.Err()
+		}
+		return p.dial(ctx, address)
+	}
+	c, err := client.Open(t.Context(), client.Config{
+		Seeds: client.StaticSeeds(f.Topology().First(local.Coordinator).Listen), DialOptions: []grpc.DialOption{grpc.WithContextDialer(distant)},
+		Timeout: healthyWithin,
+	})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, c.Close()) }()
+	_, err = c.Put(t.Context(), []byte("a"), []byte("1"))
+	require.NoError(t, err)
+	p.setCut(true)
+	await.Until(t, "the client notices the break", func() bool { return len(c.Detours()) == 1 })
+	p.setCut(false)
+	await.Until(t, "the path counts as working", func() bool { return len(c.Detours()) == 0 })
 }

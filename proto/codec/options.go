@@ -37,7 +37,7 @@ const (
 const (
 	reconnectBase  = 50 * time.Millisecond
 	reconnectMax   = time.Second
-	connectTimeout = 2 * time.Second
+	connectTimeout = 3 * time.Second // TCP, TLS and HTTP/2 take four round trips
 )
 
 // ServerOptions returns the options for every gRPC server of Kring. Options given after them take precedence.

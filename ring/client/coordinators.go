@@ -42,6 +42,8 @@ type CoordinatorsConfig struct {
 // exceeds its share of the remaining time, it tries the next seed. Coordinators is safe for concurrent use. Connections
 // open at the first call, and all calls share them.
 type Coordinators struct {
+	distance distance
+
 	cfg   CoordinatorsConfig
 	seeds *seedList
 
@@ -255,7 +257,10 @@ func failover[Request, Response any](
 		strangers := 0
 		for i, address := range seeds {
 			var resp Response
-			if resp, err = try(ctx, c, address, tryFor(ctx, len(seeds)-i), call, req); err == nil {
+			limit, began := max(tryFor(ctx, len(seeds)-i), c.distance.patience()), time.Now()
+			resp, err = try(ctx, c, address, limit, call, req)
+			c.distance.note(time.Since(began), err, len(seeds))
+			if err == nil {
 				c.prefer(address)
 				return resp, nil
 			}

@@ -20,8 +20,10 @@ import (
 const (
 	// echoBytes is more than fits in one packet. Some paths carry small packets only, so connections open and then hang.
 	echoBytes = 16 << 10
-	// pathTimeout is how long a path may take to answer a check.
-	pathTimeout = 500 * time.Millisecond
+	// pathTimeout is how long a path may take to answer the first check. A check opens a connection, which takes up to six
+	// round trips. So every further check of a path may take twice as long, up to pathTimeoutMax: a distant node passes too.
+	pathTimeout    = 500 * time.Millisecond
+	pathTimeoutMax = 8 * time.Second
 	// The pauses between checks of a direct path that has failed.
 	pathRetryBase = 500 * time.Millisecond
 	pathRetryMax  = 5 * time.Second
@@ -44,7 +46,7 @@ type Detour struct {
 // one node, while all others reach it. The cluster then sees no reason for a failover.
 //
 // For each such node, one goroutine checks the direct path until it works again, or until the coordinators declare the
-// node down. Meanwhile it asks other nodes to relay the connection. Requests that a change of path interrupts are retried
+// node down. Meanwhile another asks other nodes to relay the connection. Requests that a change of path interrupts are retried
 // as after any broken connection, so each mutation is still applied once.
 type detours struct {
 	pool    *pool
@@ -115,44 +117,73 @@ func (d *detours) list(least time.Duration) []Detour {
 
 // follow keeps a path to the node until the direct one works or the node is no longer up.
 func (d *detours) follow(one *detour) {
-	p, wait := d.pool, backoff.Backoff{Base: pathRetryBase, Max: pathRetryMax}
-	for search := true; ; {
-		m := p.up(one.Node, one.address)
-		if m == nil || d.answers(m, nil) {
-			p.use(one, m, nil)
+	p := d.pool
+	m := p.up(one.Node, one.address)
+	if m != nil && !d.answers(m, nil, pathTimeout) {
+		direct := make(chan struct{})
+		d.running.Go(func() {
+			defer close(direct)
+			d.awaitDirect(one)
+		})
+		d.relayUntil(one, m, direct)
+		if d.ctx.Err() != nil {
 			return
 		}
-		if search {
-			via := d.findRelay(m)
-			p.use(one, m, via)
-			d.mu.Lock()
-			one.Via = ""
-			if via != nil {
-				one.Via = via.id
-			}
-			d.mu.Unlock()
-		}
-		timer := time.NewTimer(wait.Next())
-		select {
-		case <-timer.C:
-			search = one.Via == ""
-		case <-one.again:
-			search = true
-		case <-d.ctx.Done():
-		}
-		timer.Stop()
-		if d.ctx.Err() != nil {
+		m = p.up(one.Node, one.address)
+	}
+	p.use(one, m, nil)
+}
+
+// awaitDirect returns when the direct path works, the node is no longer up, or the client closes.
+func (d *detours) awaitDirect(one *detour) {
+	wait, timeout := backoff.Backoff{Base: pathRetryBase, Max: pathRetryMax}, pathTimeout
+	for backoff.Pause(d.ctx, wait.Next()) {
+		timeout = min(2*timeout, pathTimeoutMax)
+		if m := d.pool.up(one.Node, one.address); m == nil || d.answers(m, nil, timeout) {
 			return
 		}
 	}
 }
 
-// findRelay returns a node that reaches m, or nil.
-func (d *detours) findRelay(m *ring.Member) *node {
+// relayUntil keeps a relay to m until done is closed.
+func (d *detours) relayUntil(one *detour, m *ring.Member, done <-chan struct{}) {
+	wait, timeout := backoff.Backoff{Base: pathRetryBase, Max: pathRetryMax}, pathTimeout
+	for {
+		via := d.findRelay(m, timeout, done)
+		select {
+		case <-done:
+			return
+		default:
+		}
+		d.pool.use(one, m, via)
+		var retry <-chan time.Time
+		d.mu.Lock()
+		if via == nil {
+			one.Via, retry, timeout = "", time.After(wait.Next()), min(2*timeout, pathTimeoutMax)
+		} else {
+			one.Via = via.id
+		}
+		d.mu.Unlock()
+		select {
+		case <-retry:
+		case <-one.again:
+		case <-done:
+			return
+		}
+	}
+}
+
+// findRelay returns a node that reaches m, or nil. It gives up when done is closed.
+func (d *detours) findRelay(m *ring.Member, timeout time.Duration, done <-chan struct{}) *node {
 	others := d.pool.direct(m.Node)
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for _, via := range others[:min(len(others), relayTries)] {
-		if d.answers(m, via) {
+		select {
+		case <-done:
+			return nil
+		default:
+		}
+		if d.answers(m, via, timeout) {
 			return via
 		}
 	}
@@ -161,8 +192,8 @@ func (d *detours) findRelay(m *ring.Member) *node {
 
 // answers reports whether m answers over a new connection, through via unless that is nil. Both directions must carry
 // large packets.
-func (d *detours) answers(m *ring.Member, via *node) bool {
-	ctx, cancel := context.WithTimeout(d.ctx, pathTimeout)
+func (d *detours) answers(m *ring.Member, via *node, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(d.ctx, timeout)
 	defer cancel()
 	extra := d.pool.extra
 	if via != nil {
