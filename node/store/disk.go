@@ -88,6 +88,7 @@ type disk struct {
 	isDirty    [ring.MaxPartitions / 64]uint64
 	dirtyBytes int64            // applied since the last flush
 	flushBytes int64            // dirtyBytes at which the next flush starts
+	replayLeft int64            // entries to apply before the flush that ends a long replay; 0: none is due
 	left       []leftGeneration // to be deleted with the next flush
 	deleted    []void           // by a flush that is still in progress
 	voids      []void           // deleted, oldest first; to be compacted after a wait
@@ -136,6 +137,7 @@ func New(dir string, options Options) (_ Store, err error) {
 		return nil, err
 	}
 	d.askSpace()
+	d.noteReplay()
 	d.start()
 	return d, nil
 }

@@ -178,7 +178,7 @@ func (d *disk) noteApplied(batch []Applied, origins origins) {
 		d.markDirty(id)
 		d.dirtyBytes += flushWeight(e, origins.of(i))
 	}
-	if d.dirtyBytes >= d.flushBytes {
+	if replayed := d.replayEnds(len(batch)); replayed || d.dirtyBytes >= d.flushBytes {
 		select {
 		case d.flusher.full <- struct{}{}:
 		default:
