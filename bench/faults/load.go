@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -87,6 +88,8 @@ type shared struct {
 	tally     *tally
 	gaps      *Gaps
 	primaries *primaries
+	// resetsUntil is the time of the clock until which a watch may get a reset, because versions were raised.
+	resetsUntil atomic.Int64
 }
 
 // NewLoad creates the load. Start starts it. All times are those of clock.

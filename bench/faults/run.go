@@ -26,6 +26,7 @@ type Config struct {
 	Logs      Logs
 	Addresses Addresses
 	Strangers Strangers
+	Versions  Versions
 
 	Plan Plan // empty Kinds: all possible ones; the run sets Nodes and HotKeys
 	Load LoadConfig

@@ -50,6 +50,8 @@ const (
 	CopiedMember  Kind = "copied-member"  // a process starts beside a member, with a copy of its directory
 	RepeatedID    Kind = "repeated-id"    // a process starts beside a member, with its ID and an empty directory
 	SecondCluster Kind = "second-cluster" // a cluster with the same name and IDs runs on the same network
+
+	RaisedVersions Kind = "raised-versions" // as by a restore: for a while, only the primary of a partition is in sync
 )
 
 // Kinds returns all kinds.
@@ -59,7 +61,7 @@ func Kinds() []Kind {
 		CutBoth, CutOneWay, CutOff, CutCoordinators, CutGateway, DiskFull, SyncError, SyncHang, FlipLog, FlipTable, EmptyDisk,
 		SwapDirectories, CopiedDirectory, RollingRestart, KillGateway, KillDuringRepair,
 		DiskError, CoordinatorDiskError, LeaderDiskError, LeaderDiskHang, ClockJump, RestoredDirectory, StuckLog, NewAddresses,
-		CopiedMember, RepeatedID, SecondCluster,
+		CopiedMember, RepeatedID, SecondCluster, RaisedVersions,
 	}
 }
 

@@ -61,7 +61,8 @@ func (r *REST) Watch(ctx context.Context, prefix, since string, take func(Change
 }
 
 // watchers put and delete keys, and watch them. Each must see every acknowledged change in order, and end with the state
-// of a listing. No fault loses the history of all replicas, so a reset is a violation, too.
+// of a listing. No fault loses the history of all replicas, so a reset is a violation, too. Only raised versions
+// cause one. The watch must then send the present state, and continue from there.
 type watchers struct {
 	*shared
 	watcher      Watcher
@@ -81,6 +82,7 @@ type watchClient struct {
 	keys     map[string]*watchedKey
 	position string
 	synced   bool  // it has been
+	resync   bool  // it receives the present state after a reset
 	broken   error // why the last stream ended
 }
 
@@ -88,6 +90,7 @@ type watchClient struct {
 type watchedKey struct {
 	acknowledged, seen []string
 	version            uint64 // of the last that was seen
+	stale              bool   // the watch has not sent it since a reset
 }
 
 const (
@@ -138,6 +141,7 @@ func (c *watchClient) step(ctx context.Context) {
 	name := c.prefix() + strconv.Itoa(c.writes%watchedKeys)
 	c.mu.Lock()
 	synced, k := c.synced, c.key(name)
+	exists := len(k.acknowledged) > 0 && k.acknowledged[len(k.acknowledged)-1] != ""
 	c.mu.Unlock()
 	if !synced {
 		return
@@ -145,13 +149,16 @@ func (c *watchClient) step(ctx context.Context) {
 	c.writes++
 	var err error
 	call, value := c.w.clock.Now(), ""
-	if n := len(k.acknowledged); c.writes%7 == 0 && n > 0 && k.acknowledged[n-1] != "" {
+	if c.writes%7 == 0 && exists {
 		_, err = c.w.store.Delete(ctx, name)
 	} else {
 		value = strconv.Itoa(c.writes)
 		_, err = c.w.store.Put(ctx, name, []byte(value), PutOptions{})
 	}
-	if c.w.tally.count(kindPut, err, call); err == nil {
+	c.w.tally.count(kindPut, err, call)
+	if err == nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
 		k.acknowledged = append(k.acknowledged, value)
 	}
 }
@@ -179,17 +186,37 @@ func (c *watchClient) take(change Change, versions map[string]uint64) {
 	switch change.Event {
 	case "synced":
 		c.synced = true
+		c.endResync()
 	case "reset":
-		if clear(versions); c.synced {
+		clear(versions)
+		if c.synced && int64(c.w.clock.Now()) >= c.w.resetsUntil.Load() {
 			c.w.every.violation("the watch of %q was reset at %v", c.prefix(), c.w.clock.Now())
+		}
+		c.resync = true
+		for _, k := range c.keys {
+			k.stale = true
 		}
 	case "put", "delete":
 		if change.Version <= versions[change.Key] {
 			c.w.every.violation("key %q: version %d follows %d in one stream", change.Key, change.Version, versions[change.Key])
 		}
-		versions[change.Key] = change.Version
+		versions[change.Key], c.key(change.Key).stale = change.Version, false
 		if k := c.key(change.Key); change.Version > k.version {
 			k.seen, k.version = append(k.seen, change.Value), change.Version
+		}
+	}
+}
+
+// endResync forgets the changes from before a reset. Keys that the present state lacks were deleted. mu must be held.
+func (c *watchClient) endResync() {
+	if !c.resync {
+		return
+	}
+	c.resync = false
+	for _, k := range c.keys {
+		k.acknowledged = nil
+		if k.stale {
+			k.seen = append(k.seen, "")
 		}
 	}
 }

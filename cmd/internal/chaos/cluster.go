@@ -24,6 +24,7 @@ import (
 type Cluster struct {
 	cluster *local.Cluster
 	rest    *rest.Client
+	backups *rest.Backups
 	http    *http.Client
 
 	mu    sync.Mutex
@@ -50,7 +51,7 @@ func NewCluster(c *local.Cluster) (*Cluster, error) {
 		return nil, err
 	}
 	return &Cluster{
-		cluster: c, rest: client, http: &http.Client{Transport: &http.Transport{}, Timeout: askTimeout},
+		cluster: c, rest: client, backups: client.Backups(raiseTimeout, 1), http: &http.Client{Transport: &http.Transport{}, Timeout: askTimeout},
 		ready: make(map[string]local.Handle),
 	}, nil
 }

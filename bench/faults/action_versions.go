@@ -1,0 +1,42 @@
+package faults
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+// Versions raises the versions of partitions, as a restore from another cluster does. It is optional.
+type Versions interface {
+	// RaiseVersions raises every partition for which chosen returns true, and returns how many the coordinators raised.
+	RaiseVersions(ctx context.Context, chosen func(partition uint32) bool) (raised int, err error)
+}
+
+// resetsFor is how long after a raise a watch may still get the reset that it causes.
+const resetsFor = 30 * time.Second
+
+var versionActions = map[Kind]action{
+	RaisedVersions: {
+		begin: beginRaise,
+		end: func(_ context.Context, s *strike) error {
+			s.load.shared.resetsUntil.Store(int64(s.clock.Now() + resetsFor))
+			return s.startEnded(s.targets)
+		},
+	},
+}
+
+// beginRaise raises the versions of a quarter of the partitions. With probability 1/2, it then kills a node, which is the only
+// in-sync replica of some of them.
+func beginRaise(ctx context.Context, s *strike) ([]string, error) {
+	s.load.shared.resetsUntil.Store(math.MaxInt64)
+	quarter := s.random.Uint32N(4)
+	raised, err := s.config.Versions.RaiseVersions(ctx, func(partition uint32) bool { return partition%4 == quarter })
+	if err != nil || raised == 0 {
+		return nil, err
+	}
+	s.proven("the versions of %d partitions were raised", raised)
+	if s.random.IntN(2) == 0 {
+		return nil, nil
+	}
+	return s.kill(s.plan.Nodes[0])
+}
