@@ -116,6 +116,16 @@ linters:
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
           deny: *decides
+        coordinator-health-is-pure:
+          files: ["${base-path}/coordinator/health/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/proto
+            - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/ring/concern
+            - github.com/kringdb/kring/coordinator/state$
+            - github.com/kringdb/kring/coordinator/plan$
+          deny: *decides
         entry-is-small:
           files: ["${base-path}/node/entry/**", "!$test"]
           list-mode: strict
@@ -241,7 +251,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|coordinator/state|coordinator/plan)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/replica|coordinator/state|coordinator/plan|coordinator/health)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

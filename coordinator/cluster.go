@@ -72,9 +72,11 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 	if err != nil {
 		return nil, err
 	}
+	verdict := c.judge(s, now)
 	resp := &kringv1.GetClusterResponse{
 		Settings: ringpb.FromSettings(s.Table.Settings), TableVersion: s.Table.Version, Formed: s.Table.Formed(),
-		Coordinators: coordinators, Nodes: c.nodeInfos(s, v, now), Gateways: c.gatewayInfos(now), Problems: plan.Problems(s, v, now),
+		Coordinators: coordinators, Nodes: c.nodeInfos(s, v, now), Gateways: c.gatewayInfos(now),
+		Problems: verdict.problems, Waits: verdict.waits, Concerns: verdict.concerns,
 		ExpectedCoordinators: uint32(c.cfg.BootstrapCoordinators), ExpectedNodes: uint32(c.cfg.BootstrapNodes),
 		OutAfterMillis: uint64(c.cfg.OutAfter.Milliseconds()), Identities: memberIdentities(c.cfg.Gossip.Members()),
 		Clashes: clashes(c.cfg.Gossip.Clashes()),
@@ -92,7 +94,7 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 // showRestoring corrects resp while restored coordinators wait for the nodes. Their partition map may be old, and the
 // sizes of a new cluster do not apply. They accept no heartbeats, so only a node whose records are missing is suspect.
 func (c *Coordinator) showRestoring(resp *kringv1.GetClusterResponse) {
-	resp.Formed, resp.Problems = false, nil
+	resp.Formed, resp.Problems, resp.Waits = false, nil, nil
 	resp.ExpectedCoordinators, resp.ExpectedNodes = 0, 0
 	awaited := c.awaited.Load()
 	for _, n := range resp.GetNodes() {

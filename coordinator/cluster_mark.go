@@ -14,7 +14,11 @@ import (
 // The ID follows the address of the sender in the header of a message. Raft uses that address only to compare it with
 // the one in another message of the same sender. So coordinators of older releases accept the messages. Their own
 // messages have no ID, and are accepted.
-type clusterMark struct{ id atomic.Pointer[string] }
+type clusterMark struct {
+	id atomic.Pointer[string]
+	// invited reports whether a coordinator without a cluster may follow this one; nil: any.
+	invited func(clusterID string) bool
+}
 
 const clusterSeparator = "#" // not part of any address
 
@@ -49,8 +53,12 @@ func (*clusterMark) decode(encoded raft.ServerAddress) raft.ServerAddress {
 // check returns an error if a message comes from another cluster.
 func (m *clusterMark) check(h raft.RPCHeader) error {
 	address, theirs, marked := strings.Cut(string(h.Addr), clusterSeparator)
-	if own := m.own(); marked && own != "" && theirs != own {
+	switch own := m.own(); {
+	case !marked:
+	case own != "" && theirs != own:
 		return fmt.Errorf("coordinator %s at %s belongs to cluster %s, this one to %s", h.ID, address, theirs, own)
+	case own == "" && m.invited != nil && !m.invited(theirs):
+		return fmt.Errorf("coordinator %s at %s belongs to cluster %s, which has not answered at the addresses in --join", h.ID, address, theirs)
 	}
 	return nil
 }

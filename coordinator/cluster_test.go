@@ -316,6 +316,7 @@ type fakeNode struct {
 	member      *kringv1.Member
 	clusterID   string
 	newestLevel uint32 // 0: as members of the first release
+	version     uint64 // of the partition map that it claims to have
 }
 
 func newNode(i int) *fakeNode {
@@ -353,7 +354,7 @@ func (n *fakeNode) beat(t *testing.T, c *cluster) (stop func()) {
 	req := &kringv1.HeartbeatRequest{
 		ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
 		StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(), Load: &kringv1.Load{ReadsPerSecond: 7},
-		NewestLevel: n.newestLevel,
+		NewestLevel: n.newestLevel, TableVersion: n.version,
 	}
 	go func() {
 		defer close(done)

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Defaults of Config.
@@ -49,6 +50,9 @@ type Config struct {
 	Partitions            uint32 // 1 to ring.MaxPartitions
 	Replicas              uint32 // copies of a partition, 1 to ring.MaxReplicas
 	MinInSync             uint32 // a partition with fewer in-sync copies takes no writes; 1 to Replicas
+	// BootstrapLevel is the highest cluster level at which a new cluster forms. It forms at a lower one if a founder does
+	// not support this one. Members that do not support the level are refused afterwards.
+	BootstrapLevel uint32
 
 	HeartbeatEvery time.Duration // heartbeat interval of nodes and gateways, only for Validate; at most SilentAfter / 3
 	// SilentAfter: a node has failed if it sent no heartbeat for this long, and gossip reports it dead or another node
@@ -71,6 +75,8 @@ type Config struct {
 	StopTimeout     time.Duration // how long calls in progress may take when the coordinator stops
 
 	DiskFault DiskFault // nil: none
+	// Concerns adds to what this coordinator reports about itself, such as certificates that expire. nil: nothing.
+	Concerns concern.Source
 
 	// Secure: a new cluster begins without rights for callers that have no token. Set it if all members have identities.
 	Secure bool
@@ -91,6 +97,7 @@ func DefaultConfig() Config {
 	return Config{
 		BootstrapCoordinators: 1,
 		BootstrapNodes:        ring.DefaultReplicas,
+		BootstrapLevel:        ring.NewestLevel,
 		Partitions:            DefaultPartitions,
 		Replicas:              ring.DefaultReplicas,
 		MinInSync:             DefaultMinInSync,
@@ -160,6 +167,9 @@ func (c *Config) validateCluster() error {
 	}
 	if c.MinInSync < 1 || c.MinInSync > c.Replicas {
 		bad("min-insync is %d: write 1 to the number of replicas, %d", c.MinInSync, c.Replicas)
+	}
+	if c.BootstrapLevel > ring.NewestLevel {
+		bad("bootstrap-level is %d: write 0 to %d", c.BootstrapLevel, ring.NewestLevel)
 	}
 	if c.BootstrapNodes < int(c.Replicas) || c.BootstrapNodes > ring.MaxMembers {
 		bad("bootstrap-nodes is %d: write %d (the number of replicas) to %d, or lower replicas", c.BootstrapNodes, c.Replicas,

@@ -32,11 +32,12 @@ const (
 
 // consensus is raft with its network and its log.
 type consensus struct {
-	raft   *raft.Raft
-	votes  *votes   // raft's network
-	log    *diskLog // raft's log
-	logger *slog.Logger
-	meet   func() // see peers
+	raft    *raft.Raft
+	votes   *votes   // raft's network
+	network *stream  // below votes
+	log     *diskLog // raft's log
+	logger  *slog.Logger
+	meet    func() // see peers
 }
 
 // errDiskStuck means that raft makes no progress, because it waits for the disk.
@@ -56,6 +57,9 @@ func startConsensus(cfg *Config, d *disk, m *machine) (*consensus, error) {
 		m, _ := cfg.Gossip.Member(gossip.RoleCoordinator, id)
 		return m.RaftAddress
 	}}
+	if d.fresh {
+		known.cluster.invited = cfg.Gossip.Invited
+	}
 	known.cluster.set(d.identity.Cluster)
 	v := newVotes(known, !d.isNew, func() bool { return mostAreNew(cfg.BootstrapCoordinators, cfg.Gossip.Members()) })
 	rc := raft.DefaultConfig()
@@ -70,7 +74,7 @@ func startConsensus(cfg *Config, d *disk, m *machine) (*consensus, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: raft: %w", err), v.Close())
 	}
-	c := &consensus{raft: r, votes: v, log: d.log, logger: cfg.Logger}
+	c := &consensus{raft: r, votes: v, network: network, log: d.log, logger: cfg.Logger}
 	c.meet = func() {
 		// Raft's main goroutine refuses an empty configuration in every state. Its answer shows that it has finished
 		// its earlier work.

@@ -37,6 +37,8 @@ type Coordinator struct {
 	moves       *plan.Moves
 	planner     plan.Planner
 	gatherer    gatherer
+	concerns    concerns
+	colleagues  colleagues
 	voting      sync.Mutex // serializes requests that change which coordinators there are
 
 	consensus *consensus             // set by Run before it serves anything
@@ -82,7 +84,7 @@ func New(cfg Config) (*Coordinator, error) {
 		connections: newConnections(cfg.DialOptions), handovers: plan.NewHandovers(), moves: plan.NewMoves(),
 		look: make(chan struct{}, 1), calls: make(chan struct{}, maxCallsInFlight),
 		watchers: make(chan struct{}, maxWatchers), stopping: make(chan struct{}),
-		refusals: rate.Sometimes{Interval: time.Second},
+		refusals: rate.Sometimes{Interval: time.Second}, colleagues: colleagues{found: map[string]colleague{}},
 	}
 	c.metrics = newMetrics(c)
 	if err := c.metrics.register(cfg.Registry); err != nil {
@@ -141,7 +143,7 @@ func (c *Coordinator) Run(ctx context.Context) (err error) {
 	case d.isNew:
 		state = gossip.DiskCatchingUp
 	}
-	if err := c.cfg.Gossip.SetDisk(state); err != nil {
+	if err := errors.Join(c.cfg.Gossip.SetDisk(state), c.publishCluster(d)); err != nil {
 		return errors.Join(err, c.cfg.RaftListener.Close(), c.cfg.Listener.Close())
 	}
 	if c.consensus, err = startConsensus(&c.cfg, d, c.machine); err != nil {
@@ -165,6 +167,7 @@ func (c *Coordinator) runAll(ctx context.Context, d *disk) error {
 	group.Go(func() error { return c.watchRemoval(ctx, d) })
 	group.Go(func() error { return c.keepCluster(ctx, d) })
 	group.Go(func() error { return c.watchDisplaced(ctx) })
+	group.Go(func() error { return c.watchColleagues(ctx) })
 	if d.isNew {
 		group.Go(func() error { return c.beginLife(ctx, d) })
 	}

@@ -308,7 +308,7 @@ func TestNewRolesAreForThoseThatCanTakeThem(t *testing.T) {
 		}
 		return out
 	}
-	require.Equal(t, []bool{false, true, true, true}, may(v.MayBePrimary))
+	require.Equal(t, []bool{false, false, false, true}, may(v.MayBePrimary))
 	require.Equal(t, []bool{false, false, false, true}, may(v.MayReceive))
 	require.False(t, v[table.Members[0].Node].Full, "not known is not full")
 

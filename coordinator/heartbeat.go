@@ -56,6 +56,10 @@ type beat struct {
 	aheadSince    time.Time                 // zero: there are none
 	stuck         time.Time                 // since when its disk has not synced waiting records; zero: it works
 	silent        map[ring.NodeID]time.Time // nodes that it cannot reach, and since when it reports that
+
+	concerns     []*kringv1.Concern
+	stalls       []*kringv1.Stall
+	stalledSince time.Time // since when it has had stalls or a full disk; zero: it has neither
 }
 
 type gatewayBeat struct {
@@ -64,6 +68,8 @@ type gatewayBeat struct {
 	newestLevel uint32
 
 	accessVersion uint64 // of the list of tokens that it uses
+	concerns      []*kringv1.Concern
+	clock         clockReading
 }
 
 func newHeartbeats(silentAfter, hungAfter time.Duration, minDiskFree uint64) *heartbeats {
@@ -161,12 +167,15 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
-		return h.heardGateway(req.GetId(), gatewayBeat{now, req.GetAddress(), req.GetNewestLevel(), req.GetAccessVersion()})
+		return h.heardGateway(req.GetId(), gatewayBeat{
+			at: now, address: req.GetAddress(), newestLevel: req.GetNewestLevel(), accessVersion: req.GetAccessVersion(),
+			concerns: req.GetConcerns(), clock: readClock(req.GetUnixNanos(), now),
+		})
 	}
 	b := beat{
 		at: now, deaf: h.deaf, boot: req.GetBootCount(), load: req.GetLoad(), tableVersion: req.GetTableVersion(),
 		diskProgress: req.GetDiskProgress(), leaving: req.GetLeaving(), newestLevel: req.GetNewestLevel(),
-		accessVersion: req.GetAccessVersion(),
+		accessVersion: req.GetAccessVersion(), concerns: req.GetConcerns(), stalls: req.GetStalls(),
 	}
 	if req.GetUnixNanos() != 0 {
 		b.skew, b.told = time.Duration(req.GetUnixNanos()-wallclock.UnixNano(now)), true
@@ -193,6 +202,9 @@ func (h *heartbeats) goOn(b *beat, req *kringv1.HeartbeatRequest) {
 		if b.stuck = before.stuck; b.stuck.IsZero() {
 			b.stuck = before.at
 		}
+	}
+	if len(b.stalls) > 0 || b.load.GetDiskFull() {
+		b.stalledSince = cmp.Or(before.stalledSince, b.at)
 	}
 	if b.ahead > 0 {
 		if b.aheadSince = before.aheadSince; b.aheadSince.IsZero() {

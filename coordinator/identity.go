@@ -14,6 +14,15 @@ import (
 // keepClusterAgain is the pause after the ID of the cluster could not be saved.
 const keepClusterAgain = time.Second
 
+// publishCluster tells gossip the cluster that the directory belongs to. A coordinator with an empty directory follows only
+// a cluster that answers it there.
+func (c *Coordinator) publishCluster(d *disk) error {
+	if d.identity.Cluster == "" {
+		return nil
+	}
+	return c.cfg.Gossip.SetCluster(d.identity.Cluster)
+}
+
 // keepCluster waits until the ID of the cluster is known. Then it saves the ID in the data directory, and this
 // coordinator accepts only members of that cluster.
 func (c *Coordinator) keepCluster(ctx context.Context, d *disk) error {

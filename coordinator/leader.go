@@ -111,6 +111,7 @@ func (c *Coordinator) endLead() {
 	c.handovers.Forget()
 	c.moves.Forget(time.Now())
 	c.planner.Forget()
+	c.concerns.forget()
 	c.metrics.noteMoves(plan.Counts{})
 	c.metrics.ahead.Set(0)
 	c.setWaiting("")
@@ -154,7 +155,7 @@ func (c *Coordinator) lookAround(ctx context.Context, now time.Time) {
 		do   func(time.Time) error
 	}{{"give the cluster its id", c.mint}, {"lay the cluster out", c.form}, {"fail over", c.failOver},
 		{"mark members", c.markMembers}, {"pace moves", c.pace}, {"plan moves", c.planMoves}, {"end operations", c.endOperations},
-		{"compare epochs", c.noticeSetBack}} {
+		{"compare epochs", c.noticeSetBack}, {"note concerns", c.noteConcerns}} {
 		if err := step.do(now); err != nil {
 			c.complain(step.name, err)
 			return
@@ -207,6 +208,9 @@ func (c *Coordinator) form(now time.Time) error {
 		c.setWaiting(fmt.Sprintf("nodes: %d of %d are registered and alive%s, start %d more", len(alive), c.cfg.BootstrapNodes,
 			names(alive), missing))
 		return nil
+	}
+	if err := c.raiseToFounders(t, now); err != nil {
+		return err
 	}
 	partitions, err := ring.Initial(t.Settings, alive)
 	if err != nil {

@@ -44,6 +44,42 @@ func (c *Coordinator) raiseLevel(_ context.Context, req *kringv1.RaiseLevelReque
 	return &kringv1.RaiseLevelResponse{Level: c.level(c.feed.table(), time.Now())}, nil
 }
 
+// raiseToFounders gives a cluster that is about to form the highest level that all its members support.
+func (c *Coordinator) raiseToFounders(t *ring.Table, now time.Time) error {
+	level, err := c.foundersLevel(t, now)
+	if err != nil || level <= t.Settings.Level {
+		return err
+	}
+	_, err = c.proposeRepeatable("raise_level", state.RaiseLevelTo(level))
+	return err
+}
+
+// foundersLevel returns the lowest of the levels that the members support, and of Config.BootstrapLevel. A coordinator or
+// a registered node whose release is unknown counts as the oldest.
+func (c *Coordinator) foundersLevel(t *ring.Table, now time.Time) (uint32, error) {
+	infos, err := c.coordinatorInfos(c.cfg.ID)
+	if err != nil {
+		return 0, err
+	}
+	level := c.cfg.BootstrapLevel
+	for _, i := range infos {
+		level = min(level, i.GetNewestLevel())
+	}
+	for i := range t.Members {
+		b, _ := c.beats.node(&t.Members[i])
+		level = min(level, b.newestLevel)
+	}
+	for _, g := range c.beats.gatewayList(now) {
+		level = min(level, g.GetNewestLevel())
+	}
+	for _, m := range c.gossips() { // also those that have not registered or sent a heartbeat yet
+		if m.Alive && !m.Leaving {
+			level = min(level, m.NewestLevel)
+		}
+	}
+	return level, nil
+}
+
 // RaiseLevel explains the error of a leader whose release does not know cluster levels.
 func (p peer) RaiseLevel(
 	ctx context.Context, req *kringv1.RaiseLevelRequest, options ...grpc.CallOption,

@@ -35,7 +35,7 @@ func TestProblemMetrics(t *testing.T) {
 		}
 		return out
 	}
-	require.Equal(t, map[string]float64{"under_replicated": 0, "leaderless": 0, "offline": 0}, counts())
+	require.Equal(t, map[string]float64{"blocked": 0, "under_replicated": 0, "leaderless": 0, "offline": 0}, counts())
 	stops[0]()
 	await.Until(t, "every partition lacks a copy", func() bool {
 		now := counts()

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -83,6 +84,26 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 		return nil, errors.Join(err, conn.Close())
 	}
 	return s.track(conn, nil)
+}
+
+// accepts reports whether a connection to the address can be opened. It sends no raft message.
+func (s *stream) accepts(ctx context.Context, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
+	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return false
+	}
+	defer raw.Close() // the attempt is all that counts
+	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+	conn := raw
+	if s.security != nil {
+		if conn, err = s.security.Dialed(raw); err != nil {
+			return false
+		}
+	}
+	// With a greeting and an orderly end, the other side logs no error.
+	return errors.Join(writeAll(conn, s.greeting), conn.Close()) == nil
 }
 
 // Accept does not wait for the greeting. The first Read of the connection does, so that a silent caller does not block

@@ -83,6 +83,7 @@ func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStat
 	}
 	resp := &kringv1.GetCoordinatorStateResponse{
 		Id: s.cfg.ID, ClusterId: s.machine.clusterID(), AppliedIndex: s.consensus.raft.AppliedIndex(), Removed: s.machine.gone(),
+		Concerns: s.ownConcerns(servers), UnixNanos: wallNow(time.Now()).UnixNano(),
 	}
 	for _, other := range servers {
 		resp.Members = append(resp.Members, string(other.ID))

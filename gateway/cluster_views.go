@@ -2,11 +2,13 @@ package gateway
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Epochs and store IDs are strings in JSON, because they may need more than the 53 bits that JSON readers keep.
@@ -101,13 +103,15 @@ func countNodes(v *api.Cluster, nodes []*kringv1.NodeInfo) (holdersAway int) {
 // countProblems counts and lists the problems of partitions. notServing is the number of problems that stop a partition
 // from serving.
 func countProblems(v *api.Cluster, problems []*kringv1.PartitionProblem) (notServing int) {
-	var under, leaderless, offline int
+	var under, blocked, leaderless, offline int
 	for _, p := range problems {
 		switch p.GetKind() {
 		case kringv1.PartitionProblem_KIND_LEADERLESS:
 			leaderless++
 		case kringv1.PartitionProblem_KIND_OFFLINE:
 			offline++
+		case kringv1.PartitionProblem_KIND_BLOCKED:
+			blocked++
 		default:
 			under++
 		}
@@ -116,13 +120,31 @@ func countProblems(v *api.Cluster, problems []*kringv1.PartitionProblem) (notSer
 		})
 	}
 	v.Partitions.UnderReplicated, v.Partitions.Leaderless, v.Partitions.Offline = &under, &leaderless, &offline
-	return leaderless + offline
+	v.Partitions.Blocked = &blocked
+	return blocked + leaderless + offline
+}
+
+// explain adds the leader's explanations.
+func explain(v *api.Cluster, c *kringv1.GetClusterResponse) {
+	for _, w := range c.GetWaits() {
+		v.Waits = append(v.Waits, api.Wait{Reason: w.GetReason(), Remedy: w.GetRemedy(), Partitions: w.GetPartitions()})
+	}
+	for _, one := range c.GetConcerns() {
+		if one.GetKind() == string(concern.NotServing) {
+			continue // Waits has the details
+		}
+		v.Concerns = append(v.Concerns, api.Concern{
+			Kind: one.GetKind(), Member: one.GetMember(), Reason: one.GetReason(), Remedy: one.GetRemedy(), Degrades: one.GetDegrades(),
+			Since: timeOf(one.GetSinceUnixMillis()),
+		})
+	}
 }
 
 var problemKinds = map[kringv1.PartitionProblem_Kind]string{
 	kringv1.PartitionProblem_KIND_UNDER_REPLICATED: "under_replicated",
 	kringv1.PartitionProblem_KIND_LEADERLESS:       "leaderless",
 	kringv1.PartitionProblem_KIND_OFFLINE:          "offline",
+	kringv1.PartitionProblem_KIND_BLOCKED:          "blocked",
 }
 
 func viewCluster(c *kringv1.GetClusterResponse) api.Cluster {
@@ -154,6 +176,7 @@ func viewCluster(c *kringv1.GetClusterResponse) api.Cluster {
 			v.Coordinators.Up++
 		}
 	}
+	explain(&v, c)
 	holdersAway := countNodes(&v, c.GetNodes())
 	v.Health = healthOf(&v, countProblems(&v, c.GetProblems()), holdersAway)
 	// Without a leader, one coordinator answers from memory, and a restart may have erased that. If it still knows how
@@ -170,7 +193,8 @@ func healthOf(v *api.Cluster, notServing, holdersAway int) string {
 		return api.HealthForming
 	case notServing > 0:
 		return api.HealthPartial
-	case len(v.Problems) > 0 || v.Coordinators.Up < v.Coordinators.Total || holdersAway > 0:
+	case len(v.Problems) > 0 || v.Coordinators.Up < v.Coordinators.Total || holdersAway > 0,
+		slices.ContainsFunc(v.Concerns, func(c api.Concern) bool { return c.Degrades }):
 		return api.HealthDegraded
 	}
 	return api.HealthHealthy

@@ -15,6 +15,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Fixed limits.
@@ -73,9 +74,11 @@ type Config struct {
 	Client           Backend
 	Heartbeat        Heartbeat // nil: the gateway sends none
 	HeartbeatEvery   time.Duration
-	AskAccess        AskAccess // nil: the gateway learns the tokens only from the leading coordinator
-	Control          Control   // nil: the gateway refuses operations and events
-	Secure           bool      // the gateway has an identity, and its connections to other members are encrypted
+	// Concerns adds to what the heartbeats report about this gateway, such as certificates that expire. nil: nothing.
+	Concerns  concern.Source
+	AskAccess AskAccess // nil: the gateway learns the tokens only from the leading coordinator
+	Control   Control   // nil: the gateway refuses operations and events
+	Secure    bool      // the gateway has an identity, and its connections to other members are encrypted
 	// ClusterName, JoinAddresses and Program are for the command that adds a node. They are the cluster's gossip name,
 	// gossip addresses of coordinators, and the path of the kring binary. GET /v1/cluster shows them, but Program only
 	// if Listener is on loopback. All are optional.

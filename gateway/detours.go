@@ -2,10 +2,13 @@ package gateway
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Detours is implemented by a Backend that finds other paths to nodes that it cannot reach directly, such as
@@ -27,6 +30,26 @@ func viewDetours(detours []client.Detour) []api.Detour {
 		all = append(all, api.Detour{Node: string(d.Node), Via: string(d.Via), Since: d.Since.UTC()})
 	}
 	return all
+}
+
+// detourConcerns returns one concern for the nodes that cannot be reached, and one for those that another node relays.
+func detourConcerns(detours []client.Detour) (out []*kringv1.Concern) {
+	var cut, relayed []string
+	for _, d := range detours {
+		if d.Via == "" {
+			cut = append(cut, string(d.Node))
+		} else {
+			relayed = append(relayed, string(d.Node)+" only through "+string(d.Via))
+		}
+	}
+	const remedy = "check the network between them"
+	if len(cut) > 0 {
+		out = append(out, concern.New(concern.GatewayPath, remedy, "cannot reach %s, and no node relays the requests", strings.Join(cut, ", ")))
+	}
+	if len(relayed) > 0 {
+		out = append(out, concern.New(concern.Detour, remedy, "reaches %s", strings.Join(relayed, ", ")))
+	}
+	return out
 }
 
 // isolated returns an error if this gateway reaches none of the nodes that are up. Then other gateways probably serve

@@ -52,6 +52,7 @@ func (g *Gateway) beatOnce(ctx context.Context) bool {
 		Id: g.config.ID, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Address: g.config.AdvertiseAddress,
 		UnixNanos: now.UnixNano(), Load: &kringv1.Load{InFlight: uint32(max(g.inFlight.Load(), 0))},
 		Latency: g.latencies.take(now), NewestLevel: ring.NewestLevel,
+		Concerns: append(g.config.Concerns.Get(), detourConcerns(detoursOf(g.config.Client))...),
 	}
 	if table := g.config.Client.Table(); table != nil {
 		request.ClusterId, request.TableVersion = table.Settings.ClusterID, table.Version

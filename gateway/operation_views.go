@@ -137,6 +137,8 @@ var eventTypes = map[kringv1.Event_Type]string{
 	kringv1.Event_TYPE_RECOVERED:     "recovered",
 	kringv1.Event_TYPE_SETTINGS:      "settings",
 	kringv1.Event_TYPE_COORDINATOR:   "coordinator",
+	kringv1.Event_TYPE_CONCERN:       "concern",
+	kringv1.Event_TYPE_RESOLVED:      "resolved",
 }
 
 func viewEvent(e *kringv1.Event) api.Event {

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Config configures a node. DefaultConfig sets every field that has a default.
@@ -30,6 +31,8 @@ type Config struct {
 	ServerOptions    []grpc.ServerOption    // TLS
 	// Services registers further services at the gRPC server. Package guard decides who may call them. nil: none.
 	Services func(grpc.ServiceRegistrar)
+	// Concerns adds to what this node reports about itself, such as certificates that expire. nil: nothing.
+	Concerns concern.Source
 
 	Lease          time.Duration // default 1 s
 	Drift          float64       // default 0.2

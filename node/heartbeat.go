@@ -72,6 +72,8 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		TransferBytesReceived: n.transferReceived.Load(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.active.Swap(false),
+		Concerns:              n.cfg.Concerns.Get(),
+		Stalls:                n.stalls(),
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {
@@ -140,6 +142,24 @@ func (n *Node) silentPeers() []string {
 	return slices.Compact(silent)
 }
 
+// stalls returns the partitions that take no writes here, grouped by cause.
+func (n *Node) stalls() []*kringv1.Stall {
+	n.engine.mu.Lock()
+	all := n.engine.core.Stalls()
+	n.engine.mu.Unlock()
+	var out []*kringv1.Stall
+	groups := map[replica.Stall]*kringv1.Stall{}
+	for _, s := range all {
+		cause := replica.Stall{Cause: s.Cause, Node: s.Node}
+		if groups[cause] == nil {
+			groups[cause] = &kringv1.Stall{Cause: kringv1.Stall_Cause(s.Cause), NodeId: string(s.Node)}
+			out = append(out, groups[cause])
+		}
+		groups[cause].Partitions = append(groups[cause].Partitions, uint32(s.Partition))
+	}
+	return out
+}
+
 func (n *Node) load(stats store.Stats) *kringv1.Load {
 	primaries, held := n.counts()
 	return &kringv1.Load{
@@ -150,6 +170,7 @@ func (n *Node) load(stats store.Stats) *kringv1.Load {
 		PartitionsHeld:    uint32(held),
 		SyncP99Millis:     stats.SyncP99,
 		DiskFreeBytes:     stats.FreeBytes,
+		DiskFull:          n.cfg.Store.Full(),
 	}
 }
 

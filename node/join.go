@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -161,7 +162,27 @@ func (n *Node) take(ctx context.Context, t *ring.Table) {
 	n.table.Store(t)
 	n.keepSettings(t)
 	n.updateLinks(ctx, t)
+	if retired := retiredIn(t); len(retired) > 0 {
+		n.engine.step(&replica.Configure{Retired: retired})
+	}
 	n.configure(changed)
+}
+
+// retiredIn returns the in-sync replicas of t whose data directory is no longer that of a member.
+func retiredIn(t *ring.Table) []ring.Replica {
+	current := make(map[ring.Replica]bool, len(t.Members))
+	for i := range t.Members {
+		current[t.Members[i].Replica()] = true
+	}
+	var retired []ring.Replica
+	for i := range t.Partitions {
+		for _, r := range t.Partitions[i].InSync {
+			if !current[r] && !slices.Contains(retired, r) {
+				retired = append(retired, r)
+			}
+		}
+	}
+	return retired
 }
 
 // configure passes decided configurations to the protocol, and to the fetcher and the arrivals.

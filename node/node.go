@@ -129,12 +129,6 @@ func New(cfg Config) (*Node, error) {
 	return n, err
 }
 
-// Ready reports whether the copies that this node had at its start have caught up, so that another node may stop. A copy
-// that cannot catch up because other nodes are down does not count: otherwise a restart of all nodes, one after the other,
-// would never continue. Once all copies have caught up, the node stays ready. Copies that it receives later are additional
-// ones until they have caught up.
-func (n *Node) Ready() bool { return n.formed() && n.catchUp.done(n.table.Load(), n.self()) }
-
 // formed reports whether this node has the partition map of a formed cluster. From then on it serves the partitions of
 // which it is the primary.
 func (n *Node) formed() bool {

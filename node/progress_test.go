@@ -66,32 +66,3 @@ func TestArrivals(t *testing.T) {
 	require.Equal(t, kringv1.TransferProgress_PHASE_WAITING, a.tell()[0].Phase, "both are over")
 	require.EqualValues(t, 298, a.joins.Load())
 }
-
-// TestCatchUpAfterStart: the copies of the first partition map must catch up. Copies that wait for a node that is down, and later
-// ones, do not delay readiness.
-func TestCatchUpAfterStart(t *testing.T) {
-	n1, n2, n3 := ring.Replica{Node: "n1", Store: 1}, ring.Replica{Node: "n2", Store: 2}, ring.Replica{Node: "n3", Store: 3}
-	table := func(second ring.MemberState, partitions ...ring.Partition) *ring.Table {
-		m := &ring.Table{Partitions: partitions, Members: []ring.Member{
-			{Node: "n1", Store: 1, State: ring.MemberUp}, {Node: "n2", Store: 2, State: second}, {Node: "n3", Store: 3, State: ring.MemberUp},
-		}}
-		for i := range m.Partitions {
-			m.Partitions[i].ID = ring.PartitionID(i)
-		}
-		return m
-	}
-	joining := ring.Partition{Primary: n1, InSync: []ring.Replica{n1, n2}, Joining: []ring.Replica{n3}}
-	whole := ring.Partition{Primary: n1, InSync: []ring.Replica{n1, n2, n3}}
-	others := ring.Partition{Primary: n1, InSync: []ring.Replica{n1, n2}}
-
-	var r catchUp
-	require.False(t, r.done(table(ring.MemberUp, joining, whole, others), n3))
-	require.False(t, r.done(table(ring.MemberUp, whole, joining, others), n3), "a copy that was in sync has fallen behind")
-	require.True(t, r.done(table(ring.MemberDown, whole, joining, others), n3), "it waits for n2")
-	require.False(t, r.done(table(ring.MemberUp, whole, joining, others), n3), "n2 has returned")
-	require.True(t, r.done(table(ring.MemberUp, whole, whole, joining), n3), "the copy of the third partition is new")
-	require.True(t, r.done(table(ring.MemberUp, joining, whole, joining), n3), "the catch-up was over")
-
-	var fresh catchUp
-	require.True(t, fresh.done(table(ring.MemberUp, others), n3), "a new node has nothing to catch up with")
-}

@@ -49,8 +49,8 @@ var (
 
 // Change is the compare-and-set by which a partition's configuration changes. If expected is current's epoch and the
 // rules below allow the step, Change returns desired under the next epoch. Otherwise it returns an error that wraps one
-// of those above, and current must stay. Change ignores the Epoch and SeqFloor of desired. The sets of desired may be
-// unsorted. Those of the result are sorted and share nothing with either argument.
+// of those above, and current must stay. Change ignores the Epoch, SeqFloor and Recovered of desired. The sets of
+// desired may be unsorted. Those of the result are sorted and share nothing with either argument.
 //
 // The rules together ensure that every in-sync replica has every acknowledged write:
 //
@@ -87,6 +87,7 @@ func Change(current Partition, expected Epoch, desired Partition, minInSync int)
 	}
 	next.Released = desired.Released && next.Primary != current.Primary
 	next.SeqFloor = current.SeqFloor // the requester may not know it
+	next.Recovered = current.Recovered && len(next.InSync) < minInSync
 	return raise(next, current.Epoch)
 }
 
@@ -215,3 +216,7 @@ func sortReplicas(set []Replica) {
 		return cmp.Compare(a.Store, b.Store)
 	})
 }
+
+// Short reports whether p takes no writes because fewer than minInSync replicas are in sync. No failure makes the set so
+// small, but raising the versions does, and so does a higher minInSync.
+func (p *Partition) Short(minInSync int) bool { return len(p.InSync) < minInSync && !p.Recovered }

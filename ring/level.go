@@ -10,8 +10,11 @@ package ring
 //	2  nodes store transactions
 //	3  coordinators keep tokens
 //	4  nodes serve watches and backups, and change the TTL of a key
-//	5  nodes keep large values in value files
+//	5  nodes keep large values in value files; coordinators store concerns as events, and mark recovered partitions
 const NewestLevel = 5
+
+// ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
+const ConcernLevel = 5
 
 // TransactionLevel is the cluster level from which nodes store transactions.
 const TransactionLevel = 2

@@ -82,6 +82,10 @@ type Partition struct {
 	// SeqFloor is not 0 once an operator has overridden the loss of all in-sync copies (see Override). Every entry
 	// logged after that has a higher seq, so no version is used twice. Every later change keeps SeqFloor.
 	SeqFloor uint64
+	// Recovered says that an operator has dropped the lost copies, and that fewer than Settings.MinInSync replicas have been
+	// in sync since. The operator has accepted that, so the partition takes writes. Nodes learn it only from the partition
+	// map.
+	Recovered bool
 }
 
 // IsInSync reports whether r is in the in-sync set.

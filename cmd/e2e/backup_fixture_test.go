@@ -25,7 +25,6 @@ import (
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // operated is a cluster with an operator who runs commands. They see no variable of the test's environment, and so no
@@ -37,8 +36,8 @@ type operated struct {
 
 func operate(t *testing.T, f *fixture) *operated {
 	t.Helper()
-	await.Until(t, "the cluster level", func() bool {
-		_, err := f.rest[0].RaiseLevel(t.Context(), ring.BackupLevel)
+	await.Until(t, "every gateway serves", func() bool {
+		var err error
 		for _, c := range f.rest {
 			_, failure := c.Backups(time.Minute, 4).Positions(t.Context(), false)
 			err = errors.Join(err, failure)

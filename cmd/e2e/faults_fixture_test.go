@@ -2,9 +2,6 @@ package e2e
 
 import (
 	"context"
-	"errors"
-	"io"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,9 +17,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/cmd/internal/resources"
-	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/await"
 )
 
 // smallDiskBytes is the size of a disk that a fault fills. It has room for the log files and the space that a store
@@ -131,7 +125,6 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	t.Cleanup(func() { require.NoError(t, target.Close()) })
 	b.store = faults.NewREST(target)
 	b.addStrangers(t, kring, filepath.Join(dir, "strangers"))
-	b.raiseLevel(t)
 	return b
 }
 
@@ -155,24 +148,6 @@ func (b *breakable) moveTo(namespace string, c *local.Command) {
 	inside := b.links.Command(namespace)
 	c.Args = slices.Concat(inside[1:], []string{c.Binary}, c.Args, []string{"--insecure"})
 	c.Binary = inside[0]
-}
-
-// raiseLevel raises the cluster level, so that the load can use every feature. The coordinators refuse that until they
-// have heard from every member.
-func (f *fixture) raiseLevel(t *testing.T) {
-	t.Helper()
-	c, err := rest.New(f.bases)
-	require.NoError(t, err)
-	defer c.Close()
-	await.Until(t, "the cluster level rises", func() bool {
-		_, err := c.RaiseLevel(t.Context(), 0)
-		return err == nil
-	})
-	for _, gateway := range f.rest {
-		await.Until(t, "each gateway knows the level", func() bool {
-			return errors.Is(gateway.Watch(t.Context(), url.Values{}, func(*api.Change) error { return io.EOF }), io.EOF)
-		})
-	}
 }
 
 // keepLogs copies the members' logs to the directory for reports if the test failed.
@@ -208,8 +183,8 @@ func connect(t *testing.T, layout *local.Topology) *netns.Network {
 func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
-		Strangers: b.strangers,
-		Load:      faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2},
+		Strangers: b.strangers, Versions: b.control,
+		Load: faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2},
 	}
 	if b.syncs != nil {
 		c.Syncs, c.Errors, c.Clocks = b.syncs, b.syncs, b.syncs

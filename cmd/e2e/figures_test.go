@@ -40,6 +40,7 @@ func TestFigures(t *testing.T) {
 		run  func(t *testing.T)
 	}{
 		{"Kill", figureKill},
+		{"KillAll", figureKillAll},
 		{"Stop", figureStop},
 		{"FullLoad", figureFullLoad},
 		{"NoCoordinators", figureNoCoordinators},

@@ -25,7 +25,6 @@ func TestRecover(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
-	f.raiseLevel(t)
 	const n = 300
 	put := func(i, round int) error { return f.putInTheEnd(t.Context(), i, round) }
 	require.NoError(t, each(t, n, func(_ context.Context, i int) error { return put(i, 0) }))

@@ -44,7 +44,6 @@ func figureWatch(t *testing.T) {
 			},
 		}
 	})
-	f.raiseLevel(t)
 	c, err := client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.bases[0])})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()

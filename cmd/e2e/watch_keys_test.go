@@ -21,10 +21,6 @@ func TestWatchKeys(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16})
-	code, out := f.kring(t, "watch")
-	require.NotEqual(t, exit.OK, code)
-	require.Contains(t, out, "kring level raise")
-	f.raiseLevel(t)
 	t.Run("recipes", func(t *testing.T) { testRecipes(t, f) })
 	t.Run("command", func(t *testing.T) {
 		f.kring(t, "put", "c/1", "a\x1b")

@@ -67,6 +67,8 @@ func newCoordinator() *cobra.Command {
 	f.IntVar(&config.BootstrapCoordinators, "bootstrap-coordinators", bootstrapCoordinators,
 		"number of coordinators that form a new cluster: 1, 3 or 5; 0: join a running cluster")
 	f.IntVar(&config.BootstrapNodes, "bootstrap-nodes", bootstrapNodes, "number of nodes that form a new cluster")
+	config.BootstrapLevel = f.Uint32("bootstrap-level", defaults.BootstrapLevel,
+		"highest cluster level of a new cluster; lower it if members of an older release will join later")
 	f.Uint32Var(&config.Partitions, "partitions", defaults.Partitions, "number of partitions of a new cluster; it can never change")
 	f.Uint32Var(&config.Replicas, "replicas", defaults.Replicas, "copies of each partition of a new cluster")
 	f.Uint32Var(&config.MinInSync, "min-insync", defaults.MinInSync, "in-sync copies that a partition needs to serve, in a new cluster")

@@ -17,7 +17,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/logging"
 	"github.com/kringdb/kring/cmd/internal/resources"
-	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
@@ -117,7 +116,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 		return err
 	}
 	d := &dev{
-		cmd: cmd, flags: flags, dir: dir, temporary: temporary, created: created, began: began,
+		cmd: cmd, flags: flags, dir: dir, temporary: temporary, began: began,
 		cluster: local.New(t, devRunner(cmd, flags, dir, t, logger)),
 	}
 	return d.run(ctx, logger)
@@ -201,7 +200,6 @@ type dev struct {
 	flags     *devFlags
 	dir       string
 	temporary bool
-	created   bool // by this run
 	began     time.Time
 	cluster   *local.Cluster
 }
@@ -229,26 +227,9 @@ func (d *dev) tellReady(ctx context.Context) {
 	}
 	for patience := readyWithin; ctx.Err() == nil; patience = reminder {
 		if d.readyWithin(ctx, patience) {
-			d.raiseLevel(ctx)
 			d.ready()
 			return
 		}
-	}
-}
-
-// raiseLevel raises the cluster level of a new cluster, so that all features can be tried. An older cluster keeps its
-// level, because the user may still want to go back to an older release.
-func (d *dev) raiseLevel(ctx context.Context) {
-	if !d.created {
-		return
-	}
-	c, err := rest.New([]string{d.address()})
-	if err == nil {
-		defer c.Close()
-		_, err = c.RaiseLevel(ctx, 0)
-	}
-	if err != nil && ctx.Err() == nil {
-		d.printf("Transactions, watches and backups do not work yet (%v). Try: %s level raise\n", err, program())
 	}
 }
 

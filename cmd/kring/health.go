@@ -13,13 +13,15 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/concern"
 )
 
-const statusHelp = `Show the health of the cluster, its members, and the nodes and partitions with problems.
+const statusHelp = `Show the health of the cluster, what is wrong, and what helps.
 
-  healthy    every partition serves, with all its copies
-  degraded   every partition serves, but some have too few copies, or a
-             coordinator or node is down or suspect
+  healthy    every key can be read and written, and the cluster has all its
+             copies and coordinators: any one member may stop
+  degraded   every partition serves, but copies or members are missing, or
+             there is a "problem"
   partial    some partitions do not serve
   forming    the cluster waits for its first members
   unknown    no coordinator answers; reads and writes continue
@@ -27,11 +29,15 @@ const statusHelp = `Show the health of the cluster, its members, and the nodes a
 Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly) or
 "joining" (catching up with missed writes). Partitions with problems are
 
-  offline           every node with an up-to-date copy is down: start one of
-                    these nodes
-  leaderless        without a primary: a replica takes over in a moment, or too
-                    few copies are up
+  offline           every node with an up-to-date copy is down
+  leaderless        the primary is down, or too few copies are up
+  blocked           the primary is up, and refuses writes
   under-replicated  serving, with too few copies
+
+For all partitions that do not serve, "waiting" gives the reason and "remedy" what helps.
+
+A "problem" makes requests fail or the next restart unsafe: a full disk, a coordinator without contact, a broken path, an
+invalid certificate. A "warning" becomes a problem unless you act, and leaves the cluster healthy.
 
 A "clash" is a member as which several processes run, such as one on a cloned machine. The first address is that of the
 process that remains the member. Stop the others, or give them an ID and a data directory of their own.
@@ -47,10 +53,7 @@ func newStatus() *cobra.Command {
 }
 
 func printStatus(w io.Writer, c *api.Cluster) error {
-	var rows [][]string
-	for i, line := range strings.Split(fold(c.Summary(), summaryWidth), "\n") {
-		rows = append(rows, []string{map[bool]string{true: "health"}[i == 0], line})
-	}
+	rows := foldedRows("health", c.Summary())
 	add := func(name, format string, args ...any) {
 		rows = append(rows, []string{name, fmt.Sprintf(format, args...)})
 	}
@@ -78,7 +81,7 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 		}
 		add(d.Node, "%s", text)
 	}
-	for _, kind := range []string{"offline", "leaderless", "under_replicated"} {
+	for _, kind := range []string{"offline", "leaderless", "blocked", "under_replicated"} {
 		if text := partitionsText(c.Problems, kind, now); text != "" {
 			add(strings.ReplaceAll(kind, "_", "-"), "%s", text)
 		}
@@ -89,7 +92,38 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 	if id := c.Identity; id != nil && id.Expires.Sub(now) < identity.WarnBefore {
 		add("identities", "expire on %s: run 'kring certs rotate'", id.Expires.Format(time.DateOnly))
 	}
-	return output.Rows(w, []string{"cluster", c.ClusterID}, rows)
+	return output.Rows(w, []string{"cluster", c.ClusterID}, append(rows, explanationRows(c)...))
+}
+
+// foldedRows returns a text in rows that fit the screen. The first one has the name.
+func foldedRows(name, text string) (rows [][]string) {
+	for line := range strings.SplitSeq(fold(text, summaryWidth), "\n") {
+		rows = append(rows, []string{name, line})
+		name = ""
+	}
+	return rows
+}
+
+// mostExplained is how many waits and how many concerns the table shows.
+const mostExplained = 8
+
+// explanationRows returns what partitions wait for, and the concerns, each with its remedy.
+func explanationRows(c *api.Cluster) (rows [][]string) {
+	add := func(name, reason, remedy string) {
+		rows = slices.Concat(rows, foldedRows(name, reason), foldedRows("  remedy", remedy))
+	}
+	for _, w := range c.Waits[:min(len(c.Waits), mostExplained)] {
+		add("waiting", fmt.Sprintf("%d of %d partitions: %s", len(w.Partitions), c.Partitions.Total, w.Reason), w.Remedy)
+	}
+	// Clashes have rows of their own.
+	concerns := slices.DeleteFunc(slices.Clone(c.Concerns), func(one api.Concern) bool { return one.Kind == string(concern.Clash) })
+	for _, one := range concerns[:min(len(concerns), mostExplained)] {
+		add(map[bool]string{true: "problem", false: "warning"}[one.Degrades], one.Reason, one.Remedy)
+	}
+	if more := max(len(c.Waits)-mostExplained, 0) + max(len(concerns)-mostExplained, 0); more > 0 {
+		rows = append(rows, []string{"", fmt.Sprintf("and %d more: kring status -o json", more)})
+	}
+	return rows
 }
 
 // summaryWidth is the width of the health summary in a line of 80 columns, beside the longest name.

@@ -76,15 +76,22 @@ func anyLost(t *ring.Table, living map[ring.Replica]bool, p *ring.Partition) boo
 // If too few live replicas are left to serve, a smaller set would not help, so replicas that may return stay in it. The
 // same applies if only one live replica is left. It may have just started with an older copy of its data directory
 // (rule 27). It decides itself when to continue without the others.
+//
+// Suspect replicas do not count as live. If all nodes fail together, their failures are noticed one after the other.
+// Demoting the first would make the partition wait for the others after the restart.
 func demote(t *ring.Table, v View, p *ring.Partition, oldPrimary ring.Replica) (first ring.NodeID) {
 	p.Joining = slices.DeleteFunc(p.Joining, func(r ring.Replica) bool { return !t.Holds(r) })
 	var lost []ring.Replica
+	live := 0
 	for _, r := range p.InSync {
-		if r != p.Primary && v.lost(t, r) {
+		switch {
+		case r != p.Primary && v.lost(t, r):
 			lost = append(lost, r)
+		case v[r.Node].Health == Healthy:
+			live++
 		}
 	}
-	if len(p.InSync)-len(lost) < max(2, int(t.Settings.MinInSync)) {
+	if live < max(2, int(t.Settings.MinInSync)) {
 		lost = slices.DeleteFunc(lost, t.Holds)
 	}
 	rank := func(r ring.Replica) int {

@@ -75,8 +75,9 @@ func TestFailover(t *testing.T) {
 		},
 		"a suspect leads only if nobody else can": {
 			p: abc, failed: []ring.NodeID{"a"}, suspect: []ring.NodeID{"b"},
-			want: ring.Partition{Primary: rC, InSync: reps(rB, rC), Joining: reps(rA)},
+			want: ring.Partition{Primary: rC, InSync: reps(rA, rB, rC)},
 		},
+		"all fail together, and one is noticed first": {p: abc, failed: []ring.NodeID{"c"}, suspect: []ring.NodeID{"a", "b"}},
 		"a suspect rather than nobody": {
 			p: abc, failed: []ring.NodeID{"a", "c"}, suspect: []ring.NodeID{"b"}, want: ring.Partition{Primary: rB, InSync: reps(rA, rB, rC)},
 		},
@@ -251,7 +252,8 @@ func TestFailoverHoldsForAnyTable(t *testing.T) {
 			if len(fit) > 0 {
 				require.Contains(t, fit, now.Primary)
 			}
-			if len(alive) < max(2, int(table.Settings.MinInSync)) {
+			heard := Filter(alive, func(r ring.Replica) bool { return v[r.Node].Health == Healthy })
+			if len(heard) < max(2, int(table.Settings.MinInSync)) {
 				held := slices.DeleteFunc(slices.Clone(old.InSync), func(r ring.Replica) bool { return !table.Holds(r) })
 				require.Subset(t, now.InSync, held, "too few are left to serve, and yet one that may return has left")
 			} else if len(now.InSync) > int(table.Settings.MinInSync) {

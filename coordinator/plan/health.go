@@ -63,7 +63,7 @@ func (v View) AnyFailed() bool {
 // MayBePrimary reports whether m is healthy enough to be a primary. An unfit replica becomes one only if no fit one exists.
 func (v View) MayBePrimary(m *ring.Member) bool {
 	c := v[m.Node]
-	return c.Health == Healthy && !c.Leaving && !c.Skewed && m.State != ring.MemberDraining
+	return c.Health == Healthy && !c.Leaving && !c.Skewed && !c.Full && m.State != ring.MemberDraining
 }
 
 // MayReceive reports whether m may receive copies.

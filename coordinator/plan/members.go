@@ -62,6 +62,11 @@ func (m *Plan) isFit(r ring.Replica) bool {
 	return c != nil && c.fit
 }
 
+func (m *Plan) isFull(r ring.Replica) bool {
+	c := m.member(r)
+	return c != nil && c.full
+}
+
 // comes reports whether r, a joiner, may still complete its transfer. It may not if its node is draining or its disk is
 // full.
 func (m *Plan) comes(r ring.Replica) bool {

@@ -52,7 +52,7 @@ func (m *Move) touches(id ring.NodeID) bool { return m.From.Node == id || m.To.N
 type PrimaryWish struct {
 	partition ring.PartitionID
 	to        ring.Replica
-	needed    bool // the primary's copy must leave, which is possible only after the handover
+	needed    bool // the primary's disk is nearly full, or its copy must leave, which is possible only after the handover
 }
 
 // Plan is the result for an Input.

@@ -87,6 +87,8 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 		v.wish = m.primaryWishOf(p, target, target.holders)
 	case primaryFirst:
 		v.wish, v.begin = m.primaryWishOf(p, target, Filter(target.holders, func(r ring.Replica) bool { return p.IsInSync(r) && m.lives(r) })), 0
+	case m.isFull(p.Primary):
+		v.wish = m.primaryWishOf(p, target, Filter(p.InSync, m.lives))
 	}
 	v.rests = len(v.coming) == 0 && len(v.adds) == 0 && len(v.leaves) == 0 && v.sheds == shedNothing && v.wish == PrimaryWish{}
 	return v
@@ -112,12 +114,13 @@ func (m *Plan) primaryFirst(p *ring.Partition, target *partitionTarget) bool {
 
 // primaryWishOf returns the planned handover of p to one of the replicas in among, which must all be in sync.
 func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, among []ring.Replica) PrimaryWish {
-	needed := !slices.Contains(target.holders, p.Primary)
+	leaves := !slices.Contains(target.holders, p.Primary)
+	needed := leaves || m.isFull(p.Primary)
 	to := target.primary
 	may := func(r ring.Replica) bool { c := m.member(r); return c != nil && c.mayBePrimary }
 	if needed && (!may(to) || !slices.Contains(among, to)) {
 		fit := Filter(among, may)
-		if len(fit) == 0 && !may(p.Primary) { // for example, all are draining: then any healthy one will do
+		if len(fit) == 0 && !may(p.Primary) && leaves { // for example, all are draining: then any healthy one will do
 			may = m.isFit
 			fit = Filter(among, may)
 		}

@@ -39,6 +39,7 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 
 // raiseVersions gives partitions a floor. Only a primary that is alone in its in-sync set can jump to one, so this is an
 // override (ring.Override) that chooses the present primary. That loses nothing: the primary has every committed entry.
+// The partition takes writes again once min_insync copies are in sync.
 func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsRequest) error {
 	var decided []ring.Partition
 	for i, at := range c.GetPartitions() {

@@ -38,6 +38,13 @@ func (s *State) note(e *kringv1.Event) {
 	}
 }
 
+// noteEvents applies the command.
+func (s *State) noteEvents(c *kringv1.NoteEventsCommand) {
+	for _, e := range c.GetEvents() {
+		s.note(e)
+	}
+}
+
 func (s *State) noteMember(kind kringv1.Event_Type, id ring.NodeID, text string) {
 	s.note(&kringv1.Event{Type: kind, NodeId: string(id), Text: string(id) + " " + text, OperationId: s.operationOf(id)})
 }

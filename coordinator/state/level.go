@@ -12,8 +12,8 @@ import (
 
 // The cluster level (ring.NewestLevel) is part of the replicated settings. The level that each member supports is not:
 // coordinators of older releases would drop that field from their copy of the state. Members report it with every
-// heartbeat and in gossip. When an operator raises the level, the leader checks these reports. A new cluster starts at
-// level 0, so that older members can join it.
+// heartbeat and in gossip. When an operator raises the level, the leader checks these reports. The leader also raises
+// the level just before a new cluster forms, as far as its founders allow.
 
 // raiseLevel applies the command. The level never falls. Raising it to the current level changes nothing.
 func (s *State) raiseLevel(index uint64, c *kringv1.RaiseLevelCommand) error {

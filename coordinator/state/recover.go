@@ -25,6 +25,7 @@ func (s *State) recoverPartitions(index uint64, now int64, c *kringv1.RecoverPar
 			out[i].Err = ChangeError(err)
 			continue
 		}
+		p.Recovered = s.Table.Settings.Level >= ring.ConcernLevel && len(p.InSync) < int(s.Table.Settings.MinInSync)
 		seen[item.GetPartition()] = true
 		out[i].Partition = p
 		decided = append(decided, p)

@@ -101,6 +101,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.noteBackup(now, c.NoteBackup)
 	case *kringv1.CoordinatorCommand_RaiseVersions:
 		r.Err = s.raiseVersions(index, now, c.RaiseVersions)
+	case *kringv1.CoordinatorCommand_NoteEvents:
+		s.noteEvents(c.NoteEvents)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:
 		r.Err = s.changeCoordinator(c.ChangeCoordinator)
 	default:

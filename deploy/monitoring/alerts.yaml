@@ -16,6 +16,27 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have no primary and do not serve"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
+      - alert: KringPartitionsBlocked
+        expr: 'max(kring_coordinator_partition_problems{kind="blocked"}) > 0'
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions refuse writes"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
+      - alert: KringProblem
+        expr: 'max by (kind) (kring_coordinator_concerns{severity="degraded", kind!="not_serving"}) > 0'
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has the problem {{ $labels.kind }}: kring status names the remedy"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#problems-and-warnings
+      - alert: KringWarning
+        expr: 'max by (kind) (kring_coordinator_concerns{severity="warning", kind!="level"}) > 0'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has the warning {{ $labels.kind }}: kring status names the remedy"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#problems-and-warnings
       - alert: KringPartitionsUnderReplicated
         expr: 'max(kring_coordinator_partition_problems{kind="under_replicated"}) > 0'
         for: 10m

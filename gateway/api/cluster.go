@@ -4,8 +4,8 @@ import "time"
 
 // The values of Cluster.Health.
 const (
-	HealthHealthy  = "healthy"  // every partition serves, with all its copies
-	HealthDegraded = "degraded" // every partition serves; copies, a node or a coordinator are missing
+	HealthHealthy  = "healthy"  // every key can be read and written, and all redundancy is there
+	HealthDegraded = "degraded" // every partition serves; copies or members are missing, or a concern degrades the cluster
 	HealthPartial  = "partial"  // some partitions do not serve
 	HealthForming  = "forming"  // the cluster has no partitions yet
 	HealthUnknown  = "unknown"  // no coordinator answers, or they have no leader
@@ -32,9 +32,29 @@ type Cluster struct {
 	Partitions            PartitionCounts `json:"partitions"`
 	Problems              []Problematic   `json:"problems"`
 	NodeProblems          []NodeProblem   `json:"node_problems"`
+	Waits                 []Wait          `json:"waits,omitempty"`
+	Concerns              []Concern       `json:"concerns,omitempty"`
 	Detours               []Detour        `json:"detours,omitempty"`
 	Clashes               []Clash         `json:"clashes,omitempty"`
 	Backups               *Backups        `json:"backups,omitempty"`
+}
+
+// Wait says why partitions do not serve, and what helps.
+type Wait struct {
+	Reason     string   `json:"reason"`
+	Remedy     string   `json:"remedy"`
+	Partitions []uint32 `json:"partitions"`
+}
+
+// Concern is a condition that makes requests fail or the next restart unsafe, or will do so unless an operator acts.
+// Package ring/concern lists the kinds.
+type Concern struct {
+	Kind     string    `json:"kind"`
+	Member   string    `json:"member,omitempty"` // such as "node n1"; empty: the whole cluster
+	Reason   string    `json:"reason"`
+	Remedy   string    `json:"remedy"`
+	Degrades bool      `json:"degrades"` // false: a warning
+	Since    time.Time `json:"since"`
 }
 
 // Detour is a node that the coordinators reach and the gateway that answers does not reach directly.
@@ -81,17 +101,17 @@ type Count struct {
 	Expected uint32 `json:"expected,omitempty"` // while the cluster forms
 }
 
-// PartitionCounts counts a partition once in each of UnderReplicated, Leaderless and Offline that applies. They are nil
-// if no coordinator answered.
+// PartitionCounts counts a partition under its worst problem. The counts are nil if no coordinator answered.
 type PartitionCounts struct {
 	Total           int  `json:"total"`
 	UnderReplicated *int `json:"under_replicated,omitempty"`
+	Blocked         *int `json:"blocked,omitempty"` // the primary is up, and refuses writes
 	Leaderless      *int `json:"leaderless,omitempty"`
 	Offline         *int `json:"offline,omitempty"`
 	JoiningCopies   *int `json:"joining_copies,omitempty"` // copies, not partitions, that are catching up
 }
 
-// Problematic is a partition with a problem: under_replicated, leaderless or offline.
+// Problematic is a partition with a problem: under_replicated, blocked, leaderless or offline.
 type Problematic struct {
 	Partition uint32    `json:"partition"`
 	Kind      string    `json:"kind"`

@@ -30,6 +30,7 @@ func (c *Cluster) Summary() string {
 	}
 	add(c.Partitions.Offline, "offline")
 	add(c.Partitions.Leaderless, "leaderless")
+	add(c.Partitions.Blocked, "blocked")
 	add(c.Partitions.UnderReplicated, "under-replicated")
 	if down := c.Nodes.Total - c.Nodes.Up; down > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %d nodes down", down, c.Nodes.Total))
@@ -45,8 +46,24 @@ func (c *Cluster) Summary() string {
 	if c.Coordinators != nil && c.Coordinators.Up < c.Coordinators.Total {
 		parts = append(parts, fmt.Sprintf("%d of %d coordinators down", c.Coordinators.Total-c.Coordinators.Up, c.Coordinators.Total))
 	}
+	parts = append(parts, c.degradedBy()...)
 	if len(parts) == 0 {
 		return c.Health
 	}
 	return c.Health + ": " + strings.Join(parts, ", ")
+}
+
+// degradedBy returns the first concern that degrades the cluster, and the number of further ones. It omits coordinators
+// that are down, which Summary counts.
+func (c *Cluster) degradedBy() []string {
+	var reasons []string
+	for i := range c.Concerns {
+		if one := &c.Concerns[i]; one.Degrades && one.Kind != "coordinator_down" {
+			reasons = append(reasons, one.Reason)
+		}
+	}
+	if len(reasons) > 1 {
+		return []string{reasons[0], fmt.Sprintf("and %d more", len(reasons)-1)}
+	}
+	return reasons
 }

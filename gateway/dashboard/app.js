@@ -15,7 +15,7 @@ import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
 import { changing, compare, story } from './story.js'
-import { clock, number, percent } from './text.js'
+import { clock, count, number, percent } from './text.js'
 
 const element = id => document.getElementById(id)
 const views = { nodes: 'Nodes', activity: 'Activity', keys: 'Keys' }
@@ -96,13 +96,24 @@ function draw() {
   const others = old ? (state.members?.gateways ?? []).map(g => g.address).filter(a => a && a !== location.host) : []
   fill(element('story'),
     h('div', { class: `told ${told.tone ?? ''}` }, h('h1', {}, told.title),
-      h('p', {}, told.text, others.length > 0 && [' Other gateways: ', others.map(a => [h('a', { key: a, href: `${location.protocol}//${a}/` }, a), ' '])])),
+      h('p', {}, told.text, others.length > 0 && [' Other gateways: ', others.map(a => [h('a', { key: a, href: `${location.protocol}//${a}/` }, a), ' '])]),
+      !old && explanations(state.cluster)),
     compared && comparison(compared))
   if (element('spoken').textContent !== told.title) element('spoken').textContent = told.title // only what is new is read out
   drawRing(told, compared)
   fill(element('tabs'), Object.entries(views).map(([id, name]) => h('a', { key: id, href: `#/${id}`, 'aria-current': view.tab === id && !view.form ? 'page' : undefined }, name)))
   element('panel').inert = old && !state.locked
   fill(element('panel'), view.error && h('p', { key: 'error', class: 'error', role: 'alert' }, view.error, ' ', button('Dismiss', () => set({ error: '' }))), panel())
+}
+
+// explanations lists what partitions wait for, and the concerns, in the words of `kring status`.
+function explanations(cluster) {
+  const rows = [...(cluster?.waits ?? []).map(w => ({ tone: 'bad', reason: `${count(w.partitions.length, 'partition')}: ${w.reason}`, remedy: w.remedy })),
+    ...(cluster?.concerns ?? []).map(c => ({ tone: c.degrades ? 'bad' : 'warn', reason: c.reason, remedy: c.remedy }))]
+  const most = 4
+  return rows.length > 0 && h('ul', { class: 'explanations', 'aria-label': 'Reasons and remedies' },
+    rows.slice(0, most).map(r => h('li', { class: r.tone }, r.reason, h('small', {}, `Remedy: ${r.remedy}`))),
+    rows.length > most && h('li', {}, `${rows.length - most} more: kring status`))
 }
 
 // Each row shows on the ring what it counts: the keys of the node that joined or left, and those that hash mod nodes would move.

@@ -26,11 +26,12 @@ export function story(state, now, silent) {
 function failure({ cluster, members, table, rebalance }, now) {
   const down = (members?.nodes ?? []).filter(n => n.state === 'down' && (n.copies || !n.report || now - Date.parse(n.report.state_since) < 6e5))
   const who = list(down.map(n => n.node)), are = down.length > 1 ? 'are' : 'is'
-  const { offline = 0, leaderless = 0 } = cluster.partitions
+  const { offline = 0, leaderless = 0, blocked = 0 } = cluster.partitions
   if (offline) return { tone: 'bad', title: `${count(offline, 'partition')} cannot serve`,
     text: `${who ? `${who} ${are} down. ` : ''}All their up-to-date copies are on failed nodes: start one of them. The other ${number(table.size - offline)} partitions serve.` }
   if (leaderless) return { tone: 'warn', title: who ? `${who} ${are} down. Other replicas take over` : 'Replicas take over',
     text: `${count(leaderless, 'partition')} ${leaderless > 1 ? 'wait' : 'waits'} for a new primary. Gateways retry the requests until then.` }
+  if (blocked) return { tone: 'bad', title: `${count(blocked, 'partition')} ${blocked > 1 ? 'take' : 'takes'} no writes`, text: `The other ${number(table.size - blocked)} partitions serve.` }
   if (!down.length) return null
   const since = Math.max(...down.map(n => Date.parse(n.report?.state_since ?? 0))), ago = now - since, out = cluster.settings.out_after_ms
   const next = down.length > 1 ? { if: 'If they return', else: 'their copies are' } : { if: 'If it returns', else: 'its copies are' }

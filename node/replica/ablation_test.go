@@ -548,6 +548,7 @@ var ablations = []ablation{
 		}
 		return nil
 	}},
+	{rule: "30", what: "a write needs only the in-sync set, however small", seeds: 500, profile: raising, onAfter: acceptsOneCopy},
 	{rule: "(clocks)", what: "acks echo an earlier primary's clock", seeds: 4000, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {
 			if p.role == roleBackup && p.ackSentAt == 0 {
@@ -619,7 +620,7 @@ func TestAblations(t *testing.T) {
 	// With no rule removed, the same profiles must show no violation. Otherwise the violations below would prove
 	// little.
 	controls := []ablation{{trusts: true, profile: copying}, {trusts: true, profile: syncingLate}}
-	for _, profile := range []func(*profile){deposing, dropping, poisoned, settingBack, overriding, repeatingOver, abandoning, transacting} {
+	for _, profile := range []func(*profile){deposing, dropping, poisoned, settingBack, overriding, repeatingOver, abandoning, transacting, raising} {
 		controls = append(controls, ablation{profile: profile})
 	}
 	for i := range controls {

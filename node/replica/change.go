@@ -95,10 +95,10 @@ func (c *Core) wishMembers(p *partition) (desired ring.Partition, reason string)
 			m := &p.members[i]
 			r := m.peer.replica
 			switch {
-			case !m.inSync || !c.holdsUp(m) || p.lost(r) != lost:
+			case !m.inSync || !c.holdsUp(m) || p.lost(m.peer) != lost:
 			case !p.config.IsInSync(r) && reason == "":
 				reason = fmt.Sprintf("%s was to be added and %s", r.Node, c.trouble(m))
-			case desired.IsInSync(r) && c.mayLose(p, &desired) && (lost || c.servesWithout(p, &desired)):
+			case desired.IsInSync(r) && c.mayLose(p, &desired) && (lost || c.servesWithout(p, &desired, c.inDoubt)):
 				desired = demoted(desired, r)
 				reason = fmt.Sprintf("%s %s", r.Node, c.trouble(m))
 			}
@@ -107,9 +107,10 @@ func (c *Core) wishMembers(p *partition) (desired ring.Partition, reason string)
 	return desired, reason
 }
 
-// lost reports whether r's disk is gone, because its node joins with another disk.
-func (p *partition) lost(r ring.Replica) bool {
-	return slices.ContainsFunc(p.config.Joining, func(j ring.Replica) bool { return j.Node == r.Node && j != r })
+// lost reports whether q's disk is gone: the coordinators have retired it, or its node joins with another disk.
+func (p *partition) lost(q *peer) bool {
+	r := q.replica
+	return q.retired || slices.ContainsFunc(p.config.Joining, func(j ring.Replica) bool { return j.Node == r.Node && j != r })
 }
 
 // mayLose reports whether desired's in-sync set may shrink by one.
@@ -117,12 +118,12 @@ func (c *Core) mayLose(p *partition, desired *ring.Partition) bool {
 	return c.cfg.MinInSync > 0 && len(desired.InSync) > min(c.cfg.MinInSync, len(p.config.InSync))
 }
 
-// servesWithout reports whether p can serve after the removal of the members that hold it up. If not, they stay in the
+// servesWithout reports whether p can serve after the removal of the members that are unable. If not, they stay in the
 // set. Their removal would gain nothing, and the first one that returns should still be in the set.
-func (c *Core) servesWithout(p *partition, desired *ring.Partition) bool {
+func (c *Core) servesWithout(p *partition, desired *ring.Partition, unable func(*member) bool) bool {
 	able := 1 // this node
 	for i := range p.members {
-		if m := &p.members[i]; desired.IsInSync(m.peer.replica) && !c.holdsUp(m) {
+		if m := &p.members[i]; desired.IsInSync(m.peer.replica) && !unable(m) {
 			able++
 		}
 	}
@@ -130,6 +131,12 @@ func (c *Core) servesWithout(p *partition, desired *ring.Partition) bool {
 		return false // alone, this node could not find out whether its log is complete
 	}
 	return able >= min(c.cfg.MinInSync, len(p.config.InSync))
+}
+
+// inDoubt reports whether m holds up commits or is about to. If two nodes fail together, one falls silent first. Its removal
+// would make the partition wait for the other one afterwards.
+func (c *Core) inDoubt(m *member) bool {
+	return c.holdsUp(m) || !m.peer.connected || c.now-max(m.peer.answered, c.awake) > Time(c.cfg.SilentAfter*2/3)
 }
 
 // admit moves a joiner into the in-sync set. If an earlier disk of the joiner's node is in the set, the joiner replaces
@@ -221,7 +228,7 @@ func (c *Core) blockedBy(p *partition) string {
 		return ""
 	}
 	// A new epoch cancels an addition that was only requested, however small the set is.
-	removable := c.mayLose(p, &p.config) && c.servesWithout(p, &p.config) || !p.config.IsInSync(m.peer.replica)
+	removable := c.mayLose(p, &p.config) && c.servesWithout(p, &p.config, c.holdsUp) || !p.config.IsInSync(m.peer.replica)
 	if removable && (p.asked == nil || c.now-p.asked.first < Time(askPatience)) {
 		return ""
 	}

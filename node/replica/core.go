@@ -154,6 +154,9 @@ func (c *Core) Step(now Time, ev Event) {
 		if ev.MinInSync > 0 {
 			c.cfg.MinInSync, c.cfg.Replicas = ev.MinInSync, ev.Replicas
 		}
+		for _, r := range ev.Retired {
+			c.peer(r).retired = true
+		}
 		for i := range ev.Partitions {
 			c.configure(&ev.Partitions[i])
 		}

@@ -24,6 +24,9 @@ type Configure struct {
 	Partitions []ring.Partition
 	MinInSync  int // of ring.Settings; 0: not known
 	Replicas   int // of ring.Settings
+	// Retired lists replicas whose data directory the cluster refuses permanently: another one has replaced it, or its node
+	// was removed.
+	Retired []ring.Replica
 }
 
 // Propose asks the primary to log a mutation. The caller sets Request, Attempt, Op, Key, Value, Attributes, Idempotency

@@ -79,7 +79,7 @@ func (c *Core) waitsForEnd(p *partition) *member {
 	late := c.now-p.asksSince >= Time(c.cfg.EndPatience) &&
 		slices.ContainsFunc(p.members, func(m member) bool { return !m.inSync && m.toldEnd && c.usable(m.peer) })
 	for i := range p.members {
-		if m := &p.members[i]; m.inSync && !m.toldEnd && (!late || !c.silent(m.peer)) && !p.lost(m.peer.replica) {
+		if m := &p.members[i]; m.inSync && !m.toldEnd && (!late || !c.silent(m.peer)) && !p.lost(m.peer) {
 			return m
 		}
 	}

@@ -252,6 +252,7 @@ func (c *Core) configure(config *ring.Partition) {
 	switch {
 	case config.Epoch < p.config.Epoch:
 	case config.Epoch == p.config.Epoch:
+		p.config.Recovered = p.config.Recovered || config.Recovered // a configuration from a peer or from the disk lacks it
 		c.resume(p)
 	case config.Primary == c.cfg.Self && p.role == rolePrimary && config.Epoch == p.config.Epoch.Next() && config.SeqFloor == p.config.SeqFloor:
 		c.stayPrimary(p, config.Clone())

@@ -14,6 +14,7 @@ type peer struct {
 	lagsSince Time // since when it has lagged without a new ack; 0: it does not lag
 	stuck     bool // as of the last tick: it has lagged for too long
 	proven    Time // value of Core.moved when this peer had synced more than this node, whose disk hangs
+	retired   bool // its data directory is refused permanently, so it has nothing to report
 	given     int  // partitions handed to it by this node
 
 	due      []*partition // this node is the primary and has something to send; member.due is set

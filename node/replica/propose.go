@@ -78,6 +78,12 @@ func (c *Core) refusal(p *partition, ev *Propose) (Answer, bool) {
 	if c.now >= ev.Deadline {
 		return Answer{Verdict: TooLate}, true
 	}
+	readsOnly := ev.Entry.Op == entry.OpTransaction && len(ev.Entry.Parts) == 0
+	if p.config.Short(c.cfg.MinInSync) && !readsOnly {
+		// Rule 30. Expiries are still logged: no client waits for them, and a copy that lacks one repeats it.
+		reason := fmt.Sprintf("a write needs %d in-sync copies, and the partition has %d: more are being made", c.cfg.MinInSync, len(p.config.InSync))
+		return Answer{Verdict: Unavailable, Reason: reason, RetryAfter: blockedRetryAfter}, true
+	}
 	return c.cannotLog(p)
 }
 

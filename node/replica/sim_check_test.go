@@ -22,6 +22,7 @@ type ghost struct {
 	before   map[*partition]uint64
 	expiries map[expiryKey]*op // logged expiries
 	brought  map[jumpKey]map[string]simValue
+	raised   map[jumpKey]bool // jumps that a restore has asked for
 }
 
 type expiryKey struct {
@@ -97,7 +98,7 @@ type opener struct {
 func newGhost(w *world) *ghost {
 	g := &ghost{
 		w: w, opens: make(map[openKey]opener), before: make(map[*partition]uint64),
-		expiries: make(map[expiryKey]*op), brought: make(map[jumpKey]map[string]simValue),
+		expiries: make(map[expiryKey]*op), brought: make(map[jumpKey]map[string]simValue), raised: make(map[jumpKey]bool),
 	}
 	for range w.profile.partitions {
 		g.eras = append(g.eras, []*era{newEra(0)})
@@ -195,6 +196,7 @@ func (g *ghost) commits(n *simNode, p *partition, seq uint64) {
 	if !p.isPrimary() {
 		return
 	}
+	g.enoughCopies(p, b)
 	for _, r := range p.config.InSync {
 		m := g.w.nodeOf(r)
 		if m.replica != r {

@@ -103,9 +103,22 @@ func (t *toyCoordinator) tell(n *simNode, table []ring.Partition) {
 	copied, set := append([]ring.Partition(nil), table...), t.set
 	n.after(t.w.between(time.Millisecond, t.w.profile.configure), func() {
 		if !n.deaf && t.set == set {
-			n.step(&Configure{Partitions: copied})
+			n.step(&Configure{Partitions: copied, Retired: t.retired(copied)})
 		}
 	})
+}
+
+// retired returns the in-sync replicas whose disk is lost.
+func (t *toyCoordinator) retired(table []ring.Partition) (out []ring.Replica) {
+	for i := range table {
+		for _, r := range table[i].InSync {
+			if t.w.nodeOf(r).replica != r {
+				t.w.saw(sawRetired)
+				out = append(out, r)
+			}
+		}
+	}
+	return out
 }
 
 func (t *toyCoordinator) decide(next ring.Partition) {

@@ -15,6 +15,8 @@ func (w *world) fault() {
 		w.profile.often(w)
 	case w.profile.overrides && w.chance(0.15):
 		w.override()
+	case w.profile.raises && w.chance(0.15):
+		w.raiseVersions()
 	case x < 16:
 		w.crash(n)
 	case x < 27:

@@ -206,6 +206,7 @@ func (w *world) decideOverride(id ring.PartitionID, chosen *simNode) {
 		w.fail("override: %v", err)
 	}
 	next.SeqFloor = next.SeqFloor - ring.OverrideGap + gap
+	next.Recovered = len(next.InSync) < w.profile.minInSync
 	w.saw(sawOverride)
 	w.logf(chosen, "is chosen by a person to be all of p%d", id)
 	t.decide(next)

@@ -38,13 +38,16 @@ const (
 	sawTransaction
 	sawWatched
 	sawReset
+	sawRaise
+	sawRetired // a node was told that an in-sync disk is lost
 	sightings
 )
 
 var sightingNames = [sightings]string{
 	"crashes", "lost disks", "promotions", "handovers", "additions", "replacements", "demotions", "continued epochs",
 	"snapshots", "broken snapshots", "flips", "dropped generations", "dropped copies", "restored coordinators", "clean stops", "repeats", "requests too old", "forgotten requests", "expiries", "disks got out of the way",
-	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets",
+	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets", "raised versions",
+	"retired disks",
 }
 
 func (w *world) saw(s sighting) { w.seen[s]++ }

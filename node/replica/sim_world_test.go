@@ -110,6 +110,7 @@ type profile struct {
 	remembers                                time.Duration // how long nodes remember request ids
 	requests                                 int           // how many request ids nodes remember
 	overrides                                bool          // an operator overrides lost in-sync copies
+	raises                                   bool          // a restore raises the versions
 	setsBack                                 bool          // a power cut sets one disk back to an older copy
 	often                                    func(*world)  // takes the place of half of the faults; nil: none
 }
@@ -238,6 +239,7 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	// Overrides use their own source of random numbers, so that runs without overrides stay the same.
 	w.profile.overrides = w.profile.nodes >= 2 && rand.New(rand.NewPCG(seed, 1)).Float64() < 0.3
 	w.profile.setsBack = w.profile.minInSync >= 2 && !w.profile.wipes && !w.profile.restores && !w.profile.mourns && !w.profile.overrides
+	w.profile.raises = without == nil && w.profile.overrides && seed%2 == 0
 	if without != nil && without.profile != nil {
 		without.profile(&w.profile)
 	}

@@ -81,6 +81,9 @@ func (c *Core) waiting(p *partition) string {
 		if m := c.silentMember(p); m != nil {
 			return fmt.Sprintf("in-sync replica %s does not answer", m.peer.replica.Node)
 		}
+		if p.config.Short(c.cfg.MinInSync) {
+			return "too few replicas are in sync"
+		}
 	case p.fetch != nil:
 		return "fetches a snapshot"
 	}

@@ -32,6 +32,7 @@ func FromPartition(p *ring.Partition) *kringv1.Partition {
 		Joining:  fromReplicas(p.Joining),
 		Released: p.Released,
 		SeqFloor: p.SeqFloor,
+		Recovered: p.Recovered,
 	}
 }
 
@@ -45,6 +46,7 @@ func ToPartition(p *kringv1.Partition) ring.Partition {
 		Joining:  toReplicas(p.GetJoining()),
 		Released: p.GetReleased(),
 		SeqFloor: p.GetSeqFloor(),
+		Recovered: p.GetRecovered(),
 	}
 }
 

@@ -23,10 +23,11 @@ const (
 
 // File is an identity file that a member uses. It follows changes of the file.
 type File struct {
-	path    string
-	logger  *slog.Logger
-	current atomic.Pointer[Identity]
-	open    open
+	path     string
+	logger   *slog.Logger
+	current  atomic.Pointer[Identity]
+	open     open
+	unusable atomic.Pointer[error] // why the file was not used when it was last read; nil: it was
 
 	mu      sync.Mutex
 	changes []func(*Identity)
@@ -111,6 +112,11 @@ func (f *File) Run(ctx context.Context, use func(*Identity) error) error {
 		case <-ticker.C:
 		}
 		err := f.Refresh(use)
+		if err == nil {
+			f.unusable.Store(nil)
+		} else {
+			f.unusable.Store(&err)
+		}
 		text := fmt.Sprint(err)
 		if err != nil && text != told {
 			f.logger.Error("the new identity file is not used; the old identity stays in use", "error", err)

@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	webValid  = 30 * 24 * time.Hour
-	webRenew  = webValid / 2
-	webReread = time.Minute
+	webValid   = 30 * 24 * time.Hour
+	webRenew   = webValid / 2
+	webReread  = time.Minute // the addresses of the machine
+	fileReread = time.Second
 )
 
 // WebCertificates are the certificates that a gateway shows to its clients.
@@ -29,13 +30,15 @@ type WebCertificates struct {
 	names  []string // host names besides localhost
 	logger *slog.Logger
 
-	mu      sync.Mutex
-	current *tls.Certificate
-	read    time.Time // when path was last read
-	changed time.Time // modification time of path
-	covered []net.IP
-	signer  *x509.Certificate // the authority that has issued current; nil: current comes from path
-	conns   map[*webConn]struct{}
+	mu       sync.Mutex
+	current  *tls.Certificate
+	read     time.Time // when path was last read
+	changed  time.Time // modification time of path
+	expires  time.Time // of the chain in path
+	unusable error     // why path was not used when it was last read
+	covered  []net.IP
+	signer   *x509.Certificate // the authority that has issued current; nil: current comes from path
+	conns    map[*webConn]struct{}
 }
 
 // Web returns the certificates for HTTPS: those of a PEM file, which is read again when it changes, or without a path
@@ -77,27 +80,41 @@ func (w *WebCertificates) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if w.path == "" {
 		return w.issue()
 	}
-	if w.current != nil && time.Since(w.read) < webReread {
-		return w.current, nil
-	}
-	w.read = time.Now()
-	info, err := os.Stat(w.path)
-	if err == nil && w.current != nil && info.ModTime().Equal(w.changed) {
-		return w.current, nil
-	}
-	var pair tls.Certificate
-	if err == nil {
-		pair, err = tls.LoadX509KeyPair(w.path, w.path)
-	}
-	switch {
-	case err == nil:
-		w.current, w.changed = &pair, info.ModTime()
-	case w.current == nil:
-		return nil, fmt.Errorf("certificate %s: %w", w.path, err)
-	default:
-		w.logger.Error("the new certificate for HTTPS is not used; the old one stays in use", "file", w.path, "error", err)
+	w.reread()
+	if w.current == nil {
+		return nil, fmt.Errorf("certificate %s: %w", w.path, w.unusable)
 	}
 	return w.current, nil
+}
+
+// reread loads the file if it has changed. If it is not valid, the old certificate stays in use. mu must be held.
+func (w *WebCertificates) reread() {
+	if time.Since(w.read) < fileReread {
+		return
+	}
+	w.read = time.Now()
+	err := w.load()
+	if err != nil && w.current != nil && fmt.Sprint(err) != fmt.Sprint(w.unusable) {
+		w.logger.Error("the new certificate for HTTPS is not used; the old one stays in use", "file", w.path, "error", err)
+	}
+	w.unusable = err
+}
+
+func (w *WebCertificates) load() error {
+	info, err := os.Stat(w.path)
+	if err != nil || w.unusable == nil && info.ModTime().Equal(w.changed) {
+		return err
+	}
+	pair, err := tls.LoadX509KeyPair(w.path, w.path)
+	if err != nil {
+		return err
+	}
+	expires, err := chainExpires(pair.Certificate)
+	if err != nil {
+		return err
+	}
+	w.current, w.changed, w.expires = &pair, info.ModTime(), expires
+	return nil
 }
 
 // issue returns a certificate for all addresses of this machine. It issues a new one after a while, or when the machine

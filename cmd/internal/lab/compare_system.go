@@ -58,9 +58,6 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	if err := raiseLevel(ctx, c.Topology()); err != nil {
-		return nil, err
-	}
 	running = &experiment.Running{Close: c.Close, Info: experiment.Info{
 		Title: "Kring", Version: version, Servers: "3 nodes and 1 coordinator, with a gateway",
 		Guarantee: experiment.Guarantee{

@@ -6,22 +6,8 @@ import (
 
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/ring/client"
 )
-
-// raiseLevel gives a new cluster the newest level, which watches need.
-func raiseLevel(ctx context.Context, t *local.Topology) error {
-	ctx, cancel := context.WithTimeout(ctx, measuredReady)
-	defer cancel()
-	c, err := rest.NewWith([]string{t.First(local.Gateway).Endpoint()}, rest.Options{})
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	_, err = c.RaiseLevel(ctx, 0)
-	return err
-}
 
 type watchClient struct{ *client.Client }
 

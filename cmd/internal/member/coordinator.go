@@ -28,6 +28,7 @@ type CoordinatorConfig struct {
 	// Settings of a new cluster; see coordinator.Config.
 	BootstrapCoordinators, BootstrapNodes int
 	Partitions, Replicas, MinInSync       uint32
+	BootstrapLevel                        *uint32 // nil: the newest
 	// How long a node may be silent, hung or down; 0: the defaults. See coordinator.Config.
 	SilentAfter, HungAfter, OutAfter time.Duration
 
@@ -72,6 +73,9 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	config.Release, config.DiskFault = c.Release, c.DiskFault
 	config.BootstrapCoordinators, config.BootstrapNodes = c.BootstrapCoordinators, c.BootstrapNodes
 	config.Partitions, config.Replicas, config.MinInSync = c.Partitions, c.Replicas, c.MinInSync
+	if c.BootstrapLevel != nil {
+		config.BootstrapLevel = *c.BootstrapLevel
+	}
 	if c.SilentAfter > 0 {
 		config.SilentAfter = c.SilentAfter
 	}
@@ -83,7 +87,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	}
 	config.DialOptions, config.Logger, config.Registry = c.Security.DialOptions(identity.Coordinator, identity.Node), c.Logger, registry
 	config.GRPCOptions, config.Secure = c.Security.ServerOptions(), c.Security.File != nil && !c.Security.AcceptPlain
-	config.Services = c.source(registry).Register
+	config.Services, config.Concerns = c.source(registry).Register, c.concerns
 	if c.Security.File != nil {
 		config.RaftSecurity = c.Security
 	}

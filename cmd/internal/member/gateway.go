@@ -85,6 +85,12 @@ func (m *Member) serveHTTP(
 			return &api.Identity{Expires: file.Current().Expires(), Node: file.Beside(identity.Node)}
 		}
 	}
+	config.Concerns = m.gatewayConcerns(c)
+	if m.web != nil {
+		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "kring_https_certificate_expiry_timestamp_seconds", Help: "Unix time at which the certificate for HTTPS expires.",
+		}, func() float64 { return float64(m.web.Expires().Unix()) }))
+	}
 	config.JoinAddresses = func() []string { return m.coordinatorGossip(c.Join) }
 	config.Debug = m.debugHandler(c, registry, b.Table)
 	g, err := gateway.New(config)

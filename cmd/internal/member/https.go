@@ -62,7 +62,7 @@ func (m *Member) listenHTTPS(c *Common, h *HTTP) (net.Listener, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	m.https = secured.Addr().String()
+	m.https, m.web = secured.Addr().String(), certificates
 	return identity.NewListener(secured, certificates), advertised, nil
 }
 

@@ -70,6 +70,7 @@ type Member struct {
 	logger   *slog.Logger
 	gossip   *gossip.Gossip
 	registry *prometheus.Registry
+	web      *identity.WebCertificates // nil: no HTTPS
 	// services in start order
 	services []service.Service
 	closers  []func() error // in the order of opening

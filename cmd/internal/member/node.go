@@ -108,7 +108,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	if n.config.Weight > 0 {
 		config.Weight = n.config.Weight
 	}
-	config.Joined = n.joined
+	config.Joined, config.Concerns = n.joined, n.config.identityConcerns
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()

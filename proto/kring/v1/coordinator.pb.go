@@ -77,6 +77,7 @@ const (
 	PartitionProblem_KIND_UNDER_REPLICATED PartitionProblem_Kind = 1 // fewer than `replicas` in-sync copies on live nodes
 	PartitionProblem_KIND_LEADERLESS       PartitionProblem_Kind = 2 // the primary is down, or fewer than `min_in_sync` copies are up: nobody serves
 	PartitionProblem_KIND_OFFLINE          PartitionProblem_Kind = 3 // every in-sync copy is down
+	PartitionProblem_KIND_BLOCKED          PartitionProblem_Kind = 4 // the primary is up, and refuses writes
 )
 
 // Enum value maps for PartitionProblem_Kind.
@@ -86,12 +87,14 @@ var (
 		1: "KIND_UNDER_REPLICATED",
 		2: "KIND_LEADERLESS",
 		3: "KIND_OFFLINE",
+		4: "KIND_BLOCKED",
 	}
 	PartitionProblem_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":      0,
 		"KIND_UNDER_REPLICATED": 1,
 		"KIND_LEADERLESS":       2,
 		"KIND_OFFLINE":          3,
+		"KIND_BLOCKED":          4,
 	}
 )
 
@@ -279,9 +282,11 @@ type HeartbeatRequest struct {
 	NewestLevel           uint32              `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
 	// Nodes: the time by which keys expire on this node, see Clocks. 0: no coordinator has sent this node the time since
 	// its start.
-	KeptUnixNanos int64  `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
-	AccessVersion uint64 `protobuf:"varint,50,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"` // version of the AccessList that the sender uses
-	BackingUp     bool   `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup or a restore since the last heartbeat
+	KeptUnixNanos int64      `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
+	AccessVersion uint64     `protobuf:"varint,50,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"` // version of the AccessList that the sender uses
+	BackingUp     bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup or a restore since the last heartbeat
+	Concerns      []*Concern `protobuf:"bytes,70,rep,name=concerns,proto3" json:"concerns,omitempty"`                                 // that the sender sees in itself, without member and time
+	Stalls        []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                     // nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,6 +473,20 @@ func (x *HeartbeatRequest) GetBackingUp() bool {
 		return x.BackingUp
 	}
 	return false
+}
+
+func (x *HeartbeatRequest) GetConcerns() []*Concern {
+	if x != nil {
+		return x.Concerns
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetStalls() []*Stall {
+	if x != nil {
+		return x.Stalls
+	}
+	return nil
 }
 
 // Load contains rates since the previous heartbeat, and the current values of everything else.
@@ -1187,6 +1206,8 @@ type GetClusterResponse struct {
 	Identities           []*GetClusterResponse_MemberIdentity `protobuf:"bytes,60,rep,name=identities,proto3" json:"identities,omitempty"`                                                 // of the live members
 	Clashes              []*GetClusterResponse_Clash          `protobuf:"bytes,70,rep,name=clashes,proto3" json:"clashes,omitempty"`                                                       // seen in the last minute
 	Backups              *BackupNotes                         `protobuf:"bytes,80,opt,name=backups,proto3" json:"backups,omitempty"`                                                       // without prefixes and options
+	Concerns             []*Concern                           `protobuf:"bytes,90,rep,name=concerns,proto3" json:"concerns,omitempty"`                                                     // those that degrade the cluster come first
+	Waits                []*Wait                              `protobuf:"bytes,91,rep,name=waits,proto3" json:"waits,omitempty"`                                                           // for every problem other than KIND_UNDER_REPLICATED
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1322,6 +1343,20 @@ func (x *GetClusterResponse) GetClashes() []*GetClusterResponse_Clash {
 func (x *GetClusterResponse) GetBackups() *BackupNotes {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetConcerns() []*Concern {
+	if x != nil {
+		return x.Concerns
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetWaits() []*Wait {
+	if x != nil {
+		return x.Waits
 	}
 	return nil
 }
@@ -2568,7 +2603,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x14kring/v1/error.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc5\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x14kring/v1/error.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc5\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -2579,7 +2614,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xc0\x06\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\x98\a\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2607,7 +2642,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x0fkept_unix_nanos\x18( \x01(\x03R\rkeptUnixNanos\x12%\n" +
 	"\x0eaccess_version\x182 \x01(\x04R\raccessVersion\x12\x1d\n" +
 	"\n" +
-	"backing_up\x18< \x01(\bR\tbackingUp\"\xe9\x03\n" +
+	"backing_up\x18< \x01(\bR\tbackingUp\x12-\n" +
+	"\bconcerns\x18F \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12'\n" +
+	"\x06stalls\x18G \x03(\v2\x0f.kring.v1.StallR\x06stalls\"\xe9\x03\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2664,7 +2701,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ffrom_version\x18\x01 \x01(\x04R\vfromVersion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\x13\n" +
-	"\x11GetClusterRequest\"\xf4\x06\n" +
+	"\x11GetClusterRequest\"\xc9\a\n" +
 	"\x12GetClusterResponse\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12#\n" +
 	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\x12\x16\n" +
@@ -2684,7 +2721,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"identities\x18< \x03(\v2+.kring.v1.GetClusterResponse.MemberIdentityR\n" +
 	"identities\x12<\n" +
 	"\aclashes\x18F \x03(\v2\".kring.v1.GetClusterResponse.ClashR\aclashes\x12/\n" +
-	"\abackups\x18P \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x1a@\n" +
+	"\abackups\x18P \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x12-\n" +
+	"\bconcerns\x18Z \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12$\n" +
+	"\x05waits\x18[ \x03(\v2\x0e.kring.v1.WaitR\x05waits\x1a@\n" +
 	"\x0eMemberIdentity\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x1aQ\n" +
@@ -2731,16 +2770,17 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\fhttp_address\x18\x02 \x01(\tR\vhttpAddress\x129\n" +
 	"\x19last_heartbeat_millis_ago\x18\x03 \x01(\x04R\x16lastHeartbeatMillisAgo\x12.\n" +
 	"\x13started_unix_millis\x18\x04 \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xf1\x01\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x83\x02\n" +
 	"\x10PartitionProblem\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x123\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1f.kring.v1.PartitionProblem.KindR\x04kind\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"^\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"p\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15KIND_UNDER_REPLICATED\x10\x01\x12\x13\n" +
 	"\x0fKIND_LEADERLESS\x10\x02\x12\x10\n" +
-	"\fKIND_OFFLINE\x10\x03\"\xd3\x01\n" +
+	"\fKIND_OFFLINE\x10\x03\x12\x10\n" +
+	"\fKIND_BLOCKED\x10\x04\"\xd3\x01\n" +
 	"\x16ChangePartitionRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12%\n" +
@@ -2852,13 +2892,16 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*Member)(nil),                            // 34: kring.v1.Member
 	(*TransferProgress)(nil),                  // 35: kring.v1.TransferProgress
 	(*LatencyCounts)(nil),                     // 36: kring.v1.LatencyCounts
-	(*AccessList)(nil),                        // 37: kring.v1.AccessList
-	(*Replica)(nil),                           // 38: kring.v1.Replica
-	(*Partition)(nil),                         // 39: kring.v1.Partition
-	(*Settings)(nil),                          // 40: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 41: kring.v1.BackupNotes
-	(ErrorCode)(0),                            // 42: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 43: kring.v1.WatchRingResponse
+	(*Concern)(nil),                           // 37: kring.v1.Concern
+	(*Stall)(nil),                             // 38: kring.v1.Stall
+	(*AccessList)(nil),                        // 39: kring.v1.AccessList
+	(*Replica)(nil),                           // 40: kring.v1.Replica
+	(*Partition)(nil),                         // 41: kring.v1.Partition
+	(*Settings)(nil),                          // 42: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 43: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 44: kring.v1.Wait
+	(ErrorCode)(0),                            // 45: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 46: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	34, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -2866,63 +2909,67 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	5,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
 	35, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
 	36, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	9,  // 5: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	8,  // 6: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	7,  // 7: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	37, // 8: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	38, // 9: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	39, // 10: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	34, // 11: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	40, // 12: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	18, // 13: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	19, // 14: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	20, // 15: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	21, // 16: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	15, // 17: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	28, // 18: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	29, // 19: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	41, // 20: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	15, // 21: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	34, // 22: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	5,  // 23: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 24: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	39, // 25: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	38, // 26: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	39, // 27: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	38, // 28: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	30, // 29: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	31, // 30: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	32, // 31: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	33, // 32: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	39, // 33: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	39, // 34: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	42, // 35: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	38, // 36: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	39, // 37: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	42, // 38: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 39: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 40: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	10, // 41: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	12, // 42: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	13, // 43: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	22, // 44: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	24, // 45: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	26, // 46: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	16, // 47: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 48: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	6,  // 49: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	11, // 50: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	43, // 51: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	14, // 52: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	23, // 53: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	25, // 54: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	27, // 55: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	17, // 56: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	48, // [48:57] is the sub-list for method output_type
-	39, // [39:48] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	37, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	38, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	9,  // 7: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	8,  // 8: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	7,  // 9: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	39, // 10: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	40, // 11: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	41, // 12: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	34, // 13: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	42, // 14: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	18, // 15: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	19, // 16: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	20, // 17: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	21, // 18: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	15, // 19: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	28, // 20: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	29, // 21: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	43, // 22: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	37, // 23: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	44, // 24: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	15, // 25: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	34, // 26: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	5,  // 27: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 28: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	41, // 29: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	40, // 30: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	41, // 31: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	40, // 32: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	30, // 33: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	31, // 34: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	32, // 35: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	33, // 36: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	41, // 37: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	41, // 38: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	45, // 39: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	40, // 40: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	41, // 41: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	45, // 42: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 43: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 44: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	10, // 45: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	12, // 46: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	13, // 47: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	22, // 48: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	24, // 49: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	26, // 50: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	16, // 51: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 52: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	6,  // 53: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	11, // 54: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	46, // 55: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	14, // 56: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	23, // 57: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	25, // 58: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	27, // 59: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	17, // 60: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	52, // [52:61] is the sub-list for method output_type
+	43, // [43:52] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -2933,6 +2980,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_access_proto_init()
 	file_kring_v1_backup_proto_init()
 	file_kring_v1_error_proto_init()
+	file_kring_v1_health_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_coordinator_proto_msgTypes[8].OneofWrappers = []any{

@@ -67,7 +67,7 @@ func (x ChangeCoordinatorCommand_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeCoordinatorCommand_Kind.Descriptor instead.
 func (ChangeCoordinatorCommand_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14, 0}
 }
 
 // CoordinatorCommand is one entry of the coordinators' raft log. Every coordinator must apply it with the same effect,
@@ -98,6 +98,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_SetToken
 	//	*CoordinatorCommand_NoteBackup
 	//	*CoordinatorCommand_RaiseVersions
+	//	*CoordinatorCommand_NoteEvents
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -316,6 +317,15 @@ func (x *CoordinatorCommand) GetRaiseVersions() *RaiseVersionsRequest {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetNoteEvents() *NoteEventsCommand {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_NoteEvents); ok {
+			return x.NoteEvents
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -392,6 +402,10 @@ type CoordinatorCommand_RaiseVersions struct {
 	RaiseVersions *RaiseVersionsRequest `protobuf:"bytes,61,opt,name=raise_versions,json=raiseVersions,proto3,oneof"` // likewise
 }
 
+type CoordinatorCommand_NoteEvents struct {
+	NoteEvents *NoteEventsCommand `protobuf:"bytes,65,opt,name=note_events,json=noteEvents,proto3,oneof"` // from cluster level 5 on
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -428,6 +442,53 @@ func (*CoordinatorCommand_NoteBackup) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_RaiseVersions) isCoordinatorCommand_Command() {}
 
+func (*CoordinatorCommand_NoteEvents) isCoordinatorCommand_Command() {}
+
+// NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
+type NoteEventsCommand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteEventsCommand) Reset() {
+	*x = NoteEventsCommand{}
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteEventsCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteEventsCommand) ProtoMessage() {}
+
+func (x *NoteEventsCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteEventsCommand.ProtoReflect.Descriptor instead.
+func (*NoteEventsCommand) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NoteEventsCommand) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 // MintClusterCommand gives the cluster its id and settings, once.
 type MintClusterCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -439,7 +500,7 @@ type MintClusterCommand struct {
 
 func (x *MintClusterCommand) Reset() {
 	*x = MintClusterCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +512,7 @@ func (x *MintClusterCommand) String() string {
 func (*MintClusterCommand) ProtoMessage() {}
 
 func (x *MintClusterCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +525,7 @@ func (x *MintClusterCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintClusterCommand.ProtoReflect.Descriptor instead.
 func (*MintClusterCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MintClusterCommand) GetSettings() *Settings {
@@ -492,7 +553,7 @@ type SetTokenCommand struct {
 
 func (x *SetTokenCommand) Reset() {
 	*x = SetTokenCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +565,7 @@ func (x *SetTokenCommand) String() string {
 func (*SetTokenCommand) ProtoMessage() {}
 
 func (x *SetTokenCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +578,7 @@ func (x *SetTokenCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTokenCommand.ProtoReflect.Descriptor instead.
 func (*SetTokenCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{2}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SetTokenCommand) GetName() string {
@@ -551,7 +612,7 @@ type RegisterMemberCommand struct {
 
 func (x *RegisterMemberCommand) Reset() {
 	*x = RegisterMemberCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +624,7 @@ func (x *RegisterMemberCommand) String() string {
 func (*RegisterMemberCommand) ProtoMessage() {}
 
 func (x *RegisterMemberCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +637,7 @@ func (x *RegisterMemberCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterMemberCommand.ProtoReflect.Descriptor instead.
 func (*RegisterMemberCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RegisterMemberCommand) GetClusterId() string {
@@ -625,7 +686,7 @@ type FormClusterCommand struct {
 
 func (x *FormClusterCommand) Reset() {
 	*x = FormClusterCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +698,7 @@ func (x *FormClusterCommand) String() string {
 func (*FormClusterCommand) ProtoMessage() {}
 
 func (x *FormClusterCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +711,7 @@ func (x *FormClusterCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterCommand.ProtoReflect.Descriptor instead.
 func (*FormClusterCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FormClusterCommand) GetPartitions() []*Partition {
@@ -673,7 +734,7 @@ type ChangePartitionCommand struct {
 
 func (x *ChangePartitionCommand) Reset() {
 	*x = ChangePartitionCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +746,7 @@ func (x *ChangePartitionCommand) String() string {
 func (*ChangePartitionCommand) ProtoMessage() {}
 
 func (x *ChangePartitionCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +759,7 @@ func (x *ChangePartitionCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChangePartitionCommand) GetExpectedEpoch() uint64 {
@@ -739,7 +800,7 @@ type ChangePartitionsCommand struct {
 
 func (x *ChangePartitionsCommand) Reset() {
 	*x = ChangePartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +812,7 @@ func (x *ChangePartitionsCommand) String() string {
 func (*ChangePartitionsCommand) ProtoMessage() {}
 
 func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +825,7 @@ func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChangePartitionsCommand) GetChanges() []*ChangePartitionCommand {
@@ -785,7 +846,7 @@ type RecoverPartitionsCommand struct {
 
 func (x *RecoverPartitionsCommand) Reset() {
 	*x = RecoverPartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +858,7 @@ func (x *RecoverPartitionsCommand) String() string {
 func (*RecoverPartitionsCommand) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +871,7 @@ func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RecoverPartitionsCommand) GetItems() []*RecoverPartitionsCommand_Item {
@@ -830,7 +891,7 @@ type SetMemberStatesCommand struct {
 
 func (x *SetMemberStatesCommand) Reset() {
 	*x = SetMemberStatesCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +903,7 @@ func (x *SetMemberStatesCommand) String() string {
 func (*SetMemberStatesCommand) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +916,7 @@ func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberStatesCommand.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetMemberStatesCommand) GetChanges() []*SetMemberStatesCommand_MemberStateChange {
@@ -877,7 +938,7 @@ type StartOperationCommand struct {
 
 func (x *StartOperationCommand) Reset() {
 	*x = StartOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +950,7 @@ func (x *StartOperationCommand) String() string {
 func (*StartOperationCommand) ProtoMessage() {}
 
 func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +963,7 @@ func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationCommand.ProtoReflect.Descriptor instead.
 func (*StartOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StartOperationCommand) GetOperation() *Operation {
@@ -932,7 +993,7 @@ type ChangeOperationCommand struct {
 
 func (x *ChangeOperationCommand) Reset() {
 	*x = ChangeOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1005,7 @@ func (x *ChangeOperationCommand) String() string {
 func (*ChangeOperationCommand) ProtoMessage() {}
 
 func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1018,7 @@ func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationCommand.ProtoReflect.Descriptor instead.
 func (*ChangeOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChangeOperationCommand) GetId() uint64 {
@@ -991,7 +1052,7 @@ type SetRebalanceCommand struct {
 
 func (x *SetRebalanceCommand) Reset() {
 	*x = SetRebalanceCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1064,7 @@ func (x *SetRebalanceCommand) String() string {
 func (*SetRebalanceCommand) ProtoMessage() {}
 
 func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1077,7 @@ func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceCommand.ProtoReflect.Descriptor instead.
 func (*SetRebalanceCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetRebalanceCommand) GetRebalance() *Rebalance {
@@ -1038,7 +1099,7 @@ type RemoveMemberCommand struct {
 
 func (x *RemoveMemberCommand) Reset() {
 	*x = RemoveMemberCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1111,7 @@ func (x *RemoveMemberCommand) String() string {
 func (*RemoveMemberCommand) ProtoMessage() {}
 
 func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1124,7 @@ func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberCommand.ProtoReflect.Descriptor instead.
 func (*RemoveMemberCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveMemberCommand) GetNodeId() string {
@@ -1100,7 +1161,7 @@ type ChangeCoordinatorCommand struct {
 
 func (x *ChangeCoordinatorCommand) Reset() {
 	*x = ChangeCoordinatorCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1173,7 @@ func (x *ChangeCoordinatorCommand) String() string {
 func (*ChangeCoordinatorCommand) ProtoMessage() {}
 
 func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1186,7 @@ func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCoordinatorCommand.ProtoReflect.Descriptor instead.
 func (*ChangeCoordinatorCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeCoordinatorCommand) GetId() string {
@@ -1163,7 +1224,7 @@ type AdoptCommand struct {
 
 func (x *AdoptCommand) Reset() {
 	*x = AdoptCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1236,7 @@ func (x *AdoptCommand) String() string {
 func (*AdoptCommand) ProtoMessage() {}
 
 func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1249,7 @@ func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCommand.ProtoReflect.Descriptor instead.
 func (*AdoptCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AdoptCommand) GetSettings() *Settings {
@@ -1231,7 +1292,7 @@ type RaiseLevelCommand struct {
 
 func (x *RaiseLevelCommand) Reset() {
 	*x = RaiseLevelCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1304,7 @@ func (x *RaiseLevelCommand) String() string {
 func (*RaiseLevelCommand) ProtoMessage() {}
 
 func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1317,7 @@ func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelCommand.ProtoReflect.Descriptor instead.
 func (*RaiseLevelCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseLevelCommand) GetLevel() uint32 {
@@ -1283,7 +1344,7 @@ type AcceptMissingCommand struct {
 
 func (x *AcceptMissingCommand) Reset() {
 	*x = AcceptMissingCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1356,7 @@ func (x *AcceptMissingCommand) String() string {
 func (*AcceptMissingCommand) ProtoMessage() {}
 
 func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1369,7 @@ func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptMissingCommand.ProtoReflect.Descriptor instead.
 func (*AcceptMissingCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AcceptMissingCommand) GetNodeIds() []string {
@@ -1345,7 +1406,7 @@ type CoordinatorSnapshot struct {
 
 func (x *CoordinatorSnapshot) Reset() {
 	*x = CoordinatorSnapshot{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1418,7 @@ func (x *CoordinatorSnapshot) String() string {
 func (*CoordinatorSnapshot) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1431,7 @@ func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CoordinatorSnapshot) GetFormat() uint32 {
@@ -1497,7 +1558,7 @@ type RecoverPartitionsCommand_Item struct {
 
 func (x *RecoverPartitionsCommand_Item) Reset() {
 	*x = RecoverPartitionsCommand_Item{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1570,7 @@ func (x *RecoverPartitionsCommand_Item) String() string {
 func (*RecoverPartitionsCommand_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1583,7 @@ func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8, 0}
 }
 
 func (x *RecoverPartitionsCommand_Item) GetPartition() uint32 {
@@ -1565,7 +1626,7 @@ type SetMemberStatesCommand_MemberStateChange struct {
 
 func (x *SetMemberStatesCommand_MemberStateChange) Reset() {
 	*x = SetMemberStatesCommand_MemberStateChange{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1638,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) String() string {
 func (*SetMemberStatesCommand_MemberStateChange) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1651,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.M
 
 // Deprecated: Use SetMemberStatesCommand_MemberStateChange.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand_MemberStateChange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9, 0}
 }
 
 func (x *SetMemberStatesCommand_MemberStateChange) GetNodeId() string {
@@ -1633,7 +1694,7 @@ type CoordinatorSnapshot_Restored struct {
 
 func (x *CoordinatorSnapshot_Restored) Reset() {
 	*x = CoordinatorSnapshot_Restored{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1706,7 @@ func (x *CoordinatorSnapshot_Restored) String() string {
 func (*CoordinatorSnapshot_Restored) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1719,7 @@ func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_Restored.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_Restored) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 0}
 }
 
 func (x *CoordinatorSnapshot_Restored) GetRestores() uint32 {
@@ -1686,7 +1747,7 @@ type CoordinatorSnapshot_LeavingCoordinator struct {
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) Reset() {
 	*x = CoordinatorSnapshot_LeavingCoordinator{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1759,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) String() string {
 func (*CoordinatorSnapshot_LeavingCoordinator) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1772,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use CoordinatorSnapshot_LeavingCoordinator.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_LeavingCoordinator) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 1}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 1}
 }
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) GetId() string {
@@ -1738,7 +1799,7 @@ type CoordinatorSnapshot_OperationToken struct {
 
 func (x *CoordinatorSnapshot_OperationToken) Reset() {
 	*x = CoordinatorSnapshot_OperationToken{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1811,7 @@ func (x *CoordinatorSnapshot_OperationToken) String() string {
 func (*CoordinatorSnapshot_OperationToken) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1824,7 @@ func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use CoordinatorSnapshot_OperationToken.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_OperationToken) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 2}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 2}
 }
 
 func (x *CoordinatorSnapshot_OperationToken) GetOperationId() uint64 {
@@ -1792,7 +1853,7 @@ type CoordinatorSnapshot_RetiredStore struct {
 
 func (x *CoordinatorSnapshot_RetiredStore) Reset() {
 	*x = CoordinatorSnapshot_RetiredStore{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1865,7 @@ func (x *CoordinatorSnapshot_RetiredStore) String() string {
 func (*CoordinatorSnapshot_RetiredStore) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1878,7 @@ func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_RetiredStore.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_RetiredStore) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 3}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 3}
 }
 
 func (x *CoordinatorSnapshot_RetiredStore) GetNodeId() string {
@@ -1851,7 +1912,7 @@ type CoordinatorSnapshot_MemberSince struct {
 
 func (x *CoordinatorSnapshot_MemberSince) Reset() {
 	*x = CoordinatorSnapshot_MemberSince{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1924,7 @@ func (x *CoordinatorSnapshot_MemberSince) String() string {
 func (*CoordinatorSnapshot_MemberSince) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1937,7 @@ func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_MemberSince.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_MemberSince) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 4}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 4}
 }
 
 func (x *CoordinatorSnapshot_MemberSince) GetNodeId() string {
@@ -1897,8 +1958,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc8\n" +
-	"\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\x88\v\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -1922,8 +1982,12 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\tset_token\x182 \x01(\v2\x19.kring.v1.SetTokenCommandH\x00R\bsetToken\x12>\n" +
 	"\vnote_backup\x18< \x01(\v2\x1b.kring.v1.NoteBackupRequestH\x00R\n" +
 	"noteBackup\x12G\n" +
-	"\x0eraise_versions\x18= \x01(\v2\x1e.kring.v1.RaiseVersionsRequestH\x00R\rraiseVersionsB\t\n" +
-	"\acommand\"\\\n" +
+	"\x0eraise_versions\x18= \x01(\v2\x1e.kring.v1.RaiseVersionsRequestH\x00R\rraiseVersions\x12>\n" +
+	"\vnote_events\x18A \x01(\v2\x1b.kring.v1.NoteEventsCommandH\x00R\n" +
+	"noteEventsB\t\n" +
+	"\acommand\"<\n" +
+	"\x11NoteEventsCommand\x12'\n" +
+	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
 	"\x12MintClusterCommand\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12\x16\n" +
 	"\x06secure\x182 \x01(\bR\x06secure\"L\n" +
@@ -2050,106 +2114,109 @@ func file_kring_v1_coordinator_state_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(ChangeCoordinatorCommand_Kind)(0),               // 0: kring.v1.ChangeCoordinatorCommand.Kind
 	(*CoordinatorCommand)(nil),                       // 1: kring.v1.CoordinatorCommand
-	(*MintClusterCommand)(nil),                       // 2: kring.v1.MintClusterCommand
-	(*SetTokenCommand)(nil),                          // 3: kring.v1.SetTokenCommand
-	(*RegisterMemberCommand)(nil),                    // 4: kring.v1.RegisterMemberCommand
-	(*FormClusterCommand)(nil),                       // 5: kring.v1.FormClusterCommand
-	(*ChangePartitionCommand)(nil),                   // 6: kring.v1.ChangePartitionCommand
-	(*ChangePartitionsCommand)(nil),                  // 7: kring.v1.ChangePartitionsCommand
-	(*RecoverPartitionsCommand)(nil),                 // 8: kring.v1.RecoverPartitionsCommand
-	(*SetMemberStatesCommand)(nil),                   // 9: kring.v1.SetMemberStatesCommand
-	(*StartOperationCommand)(nil),                    // 10: kring.v1.StartOperationCommand
-	(*ChangeOperationCommand)(nil),                   // 11: kring.v1.ChangeOperationCommand
-	(*SetRebalanceCommand)(nil),                      // 12: kring.v1.SetRebalanceCommand
-	(*RemoveMemberCommand)(nil),                      // 13: kring.v1.RemoveMemberCommand
-	(*ChangeCoordinatorCommand)(nil),                 // 14: kring.v1.ChangeCoordinatorCommand
-	(*AdoptCommand)(nil),                             // 15: kring.v1.AdoptCommand
-	(*RaiseLevelCommand)(nil),                        // 16: kring.v1.RaiseLevelCommand
-	(*AcceptMissingCommand)(nil),                     // 17: kring.v1.AcceptMissingCommand
-	(*CoordinatorSnapshot)(nil),                      // 18: kring.v1.CoordinatorSnapshot
-	(*RecoverPartitionsCommand_Item)(nil),            // 19: kring.v1.RecoverPartitionsCommand.Item
-	(*SetMemberStatesCommand_MemberStateChange)(nil), // 20: kring.v1.SetMemberStatesCommand.MemberStateChange
-	(*CoordinatorSnapshot_Restored)(nil),             // 21: kring.v1.CoordinatorSnapshot.Restored
-	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 22: kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	(*CoordinatorSnapshot_OperationToken)(nil),       // 23: kring.v1.CoordinatorSnapshot.OperationToken
-	(*CoordinatorSnapshot_RetiredStore)(nil),         // 24: kring.v1.CoordinatorSnapshot.RetiredStore
-	(*CoordinatorSnapshot_MemberSince)(nil),          // 25: kring.v1.CoordinatorSnapshot.MemberSince
-	(*NoteBackupRequest)(nil),                        // 26: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),                     // 27: kring.v1.RaiseVersionsRequest
-	(*Settings)(nil),                                 // 28: kring.v1.Settings
-	(*Token)(nil),                                    // 29: kring.v1.Token
-	(*Member)(nil),                                   // 30: kring.v1.Member
-	(*Partition)(nil),                                // 31: kring.v1.Partition
-	(*Replica)(nil),                                  // 32: kring.v1.Replica
-	(*Operation)(nil),                                // 33: kring.v1.Operation
-	(OperationState)(0),                              // 34: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 35: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 36: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 37: kring.v1.Table
-	(*Event)(nil),                                    // 38: kring.v1.Event
-	(*AccessList)(nil),                               // 39: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 40: kring.v1.BackupNotes
-	(MemberState)(0),                                 // 41: kring.v1.MemberState
+	(*NoteEventsCommand)(nil),                        // 2: kring.v1.NoteEventsCommand
+	(*MintClusterCommand)(nil),                       // 3: kring.v1.MintClusterCommand
+	(*SetTokenCommand)(nil),                          // 4: kring.v1.SetTokenCommand
+	(*RegisterMemberCommand)(nil),                    // 5: kring.v1.RegisterMemberCommand
+	(*FormClusterCommand)(nil),                       // 6: kring.v1.FormClusterCommand
+	(*ChangePartitionCommand)(nil),                   // 7: kring.v1.ChangePartitionCommand
+	(*ChangePartitionsCommand)(nil),                  // 8: kring.v1.ChangePartitionsCommand
+	(*RecoverPartitionsCommand)(nil),                 // 9: kring.v1.RecoverPartitionsCommand
+	(*SetMemberStatesCommand)(nil),                   // 10: kring.v1.SetMemberStatesCommand
+	(*StartOperationCommand)(nil),                    // 11: kring.v1.StartOperationCommand
+	(*ChangeOperationCommand)(nil),                   // 12: kring.v1.ChangeOperationCommand
+	(*SetRebalanceCommand)(nil),                      // 13: kring.v1.SetRebalanceCommand
+	(*RemoveMemberCommand)(nil),                      // 14: kring.v1.RemoveMemberCommand
+	(*ChangeCoordinatorCommand)(nil),                 // 15: kring.v1.ChangeCoordinatorCommand
+	(*AdoptCommand)(nil),                             // 16: kring.v1.AdoptCommand
+	(*RaiseLevelCommand)(nil),                        // 17: kring.v1.RaiseLevelCommand
+	(*AcceptMissingCommand)(nil),                     // 18: kring.v1.AcceptMissingCommand
+	(*CoordinatorSnapshot)(nil),                      // 19: kring.v1.CoordinatorSnapshot
+	(*RecoverPartitionsCommand_Item)(nil),            // 20: kring.v1.RecoverPartitionsCommand.Item
+	(*SetMemberStatesCommand_MemberStateChange)(nil), // 21: kring.v1.SetMemberStatesCommand.MemberStateChange
+	(*CoordinatorSnapshot_Restored)(nil),             // 22: kring.v1.CoordinatorSnapshot.Restored
+	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 23: kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	(*CoordinatorSnapshot_OperationToken)(nil),       // 24: kring.v1.CoordinatorSnapshot.OperationToken
+	(*CoordinatorSnapshot_RetiredStore)(nil),         // 25: kring.v1.CoordinatorSnapshot.RetiredStore
+	(*CoordinatorSnapshot_MemberSince)(nil),          // 26: kring.v1.CoordinatorSnapshot.MemberSince
+	(*NoteBackupRequest)(nil),                        // 27: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),                     // 28: kring.v1.RaiseVersionsRequest
+	(*Event)(nil),                                    // 29: kring.v1.Event
+	(*Settings)(nil),                                 // 30: kring.v1.Settings
+	(*Token)(nil),                                    // 31: kring.v1.Token
+	(*Member)(nil),                                   // 32: kring.v1.Member
+	(*Partition)(nil),                                // 33: kring.v1.Partition
+	(*Replica)(nil),                                  // 34: kring.v1.Replica
+	(*Operation)(nil),                                // 35: kring.v1.Operation
+	(OperationState)(0),                              // 36: kring.v1.OperationState
+	(*Rebalance)(nil),                                // 37: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 38: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 39: kring.v1.Table
+	(*AccessList)(nil),                               // 40: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 41: kring.v1.BackupNotes
+	(MemberState)(0),                                 // 42: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
-	2,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
-	4,  // 1: kring.v1.CoordinatorCommand.register:type_name -> kring.v1.RegisterMemberCommand
-	5,  // 2: kring.v1.CoordinatorCommand.form:type_name -> kring.v1.FormClusterCommand
-	6,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
-	9,  // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
-	7,  // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
-	8,  // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
-	10, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
-	11, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
-	12, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
-	13, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
-	14, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
-	15, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
-	17, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
-	16, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
-	3,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
-	26, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
-	27, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
-	28, // 18: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	29, // 19: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	30, // 20: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	31, // 21: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	31, // 22: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	32, // 23: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	6,  // 24: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	19, // 25: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	20, // 26: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	33, // 27: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	34, // 28: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	35, // 29: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 30: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	28, // 31: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	30, // 32: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	31, // 33: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	36, // 34: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	37, // 35: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	25, // 36: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	24, // 37: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	33, // 38: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	23, // 39: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	35, // 40: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	36, // 41: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	38, // 42: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	22, // 43: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	21, // 44: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	39, // 45: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	40, // 46: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	32, // 47: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	41, // 48: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
+	5,  // 1: kring.v1.CoordinatorCommand.register:type_name -> kring.v1.RegisterMemberCommand
+	6,  // 2: kring.v1.CoordinatorCommand.form:type_name -> kring.v1.FormClusterCommand
+	7,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
+	10, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
+	8,  // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
+	9,  // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
+	11, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
+	12, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
+	13, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
+	14, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
+	15, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
+	16, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
+	18, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
+	17, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
+	4,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
+	27, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
+	28, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
+	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
+	29, // 19: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	30, // 20: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	31, // 21: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	32, // 22: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	33, // 23: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	33, // 24: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	34, // 25: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	7,  // 26: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 27: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 28: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	35, // 29: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	36, // 30: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	37, // 31: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	0,  // 32: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	30, // 33: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	32, // 34: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	33, // 35: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	38, // 36: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	39, // 37: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 38: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 39: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	35, // 40: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 41: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	37, // 42: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	38, // 43: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	29, // 44: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 45: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 46: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	40, // 47: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	41, // 48: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	34, // 49: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	42, // 50: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2180,6 +2247,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_SetToken)(nil),
 		(*CoordinatorCommand_NoteBackup)(nil),
 		(*CoordinatorCommand_RaiseVersions)(nil),
+		(*CoordinatorCommand_NoteEvents)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2187,7 +2255,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_state_proto_rawDesc), len(file_kring_v1_coordinator_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -544,8 +544,10 @@ type GetCoordinatorStateResponse struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: not known yet
 	AppliedIndex  uint64                 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	Members       []string               `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"` // coordinators by its newest configuration
-	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"` // that were decided to leave for good
+	Members       []string               `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`                       // coordinators by its newest configuration
+	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                       // that were decided to leave for good
+	Concerns      []*Concern             `protobuf:"bytes,6,rep,name=concerns,proto3" json:"concerns,omitempty"`                     // that it sees in itself, without member and time
+	UnixNanos     int64                  `protobuf:"varint,7,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"` // its wall clock; 0: an older release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -613,6 +615,20 @@ func (x *GetCoordinatorStateResponse) GetRemoved() []string {
 		return x.Removed
 	}
 	return nil
+}
+
+func (x *GetCoordinatorStateResponse) GetConcerns() []*Concern {
+	if x != nil {
+		return x.Concerns
+	}
+	return nil
+}
+
+func (x *GetCoordinatorStateResponse) GetUnixNanos() int64 {
+	if x != nil {
+		return x.UnixNanos
+	}
+	return 0
 }
 
 type AddCoordinatorRequest struct {
@@ -907,7 +923,7 @@ var File_kring_v1_coordinators_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinators_proto_rawDesc = "" +
 	"\n" +
-	"\x1bkring/v1/coordinators.proto\x12\bkring.v1\"\x0f\n" +
+	"\x1bkring/v1/coordinators.proto\x12\bkring.v1\x1a\x15kring/v1/health.proto\"\x0f\n" +
 	"\rBackupRequest\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\xc4\x02\n" +
@@ -949,14 +965,17 @@ const file_kring_v1_coordinators_proto_rawDesc = "" +
 	"replacedBy\x12#\n" +
 	"\rapplied_index\x18\n" +
 	" \x01(\x04R\fappliedIndex\"\x1c\n" +
-	"\x1aGetCoordinatorStateRequest\"\xa5\x01\n" +
+	"\x1aGetCoordinatorStateRequest\"\xf3\x01\n" +
 	"\x1bGetCoordinatorStateResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12#\n" +
 	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\x12\x18\n" +
 	"\amembers\x18\x04 \x03(\tR\amembers\x12\x18\n" +
-	"\aremoved\x18\x05 \x03(\tR\aremoved\"'\n" +
+	"\aremoved\x18\x05 \x03(\tR\aremoved\x12-\n" +
+	"\bconcerns\x18\x06 \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12\x1d\n" +
+	"\n" +
+	"unix_nanos\x18\a \x01(\x03R\tunixNanos\"'\n" +
 	"\x15AddCoordinatorRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"4\n" +
 	"\x16AddCoordinatorResponse\x12\x1a\n" +
@@ -1011,28 +1030,30 @@ var file_kring_v1_coordinators_proto_goTypes = []any{
 	(*RemoveCoordinatorResponse)(nil),   // 13: kring.v1.RemoveCoordinatorResponse
 	(*ReplaceCoordinatorRequest)(nil),   // 14: kring.v1.ReplaceCoordinatorRequest
 	(*ReplaceCoordinatorResponse)(nil),  // 15: kring.v1.ReplaceCoordinatorResponse
+	(*Concern)(nil),                     // 16: kring.v1.Concern
 }
 var file_kring_v1_coordinators_proto_depIdxs = []int32{
 	7,  // 0: kring.v1.ListCoordinatorsResponse.coordinators:type_name -> kring.v1.CoordinatorStatus
-	5,  // 1: kring.v1.CoordinatorsService.ListCoordinators:input_type -> kring.v1.ListCoordinatorsRequest
-	8,  // 2: kring.v1.CoordinatorsService.GetCoordinatorState:input_type -> kring.v1.GetCoordinatorStateRequest
-	10, // 3: kring.v1.CoordinatorsService.AddCoordinator:input_type -> kring.v1.AddCoordinatorRequest
-	12, // 4: kring.v1.CoordinatorsService.RemoveCoordinator:input_type -> kring.v1.RemoveCoordinatorRequest
-	14, // 5: kring.v1.CoordinatorsService.ReplaceCoordinator:input_type -> kring.v1.ReplaceCoordinatorRequest
-	0,  // 6: kring.v1.CoordinatorsService.Backup:input_type -> kring.v1.BackupRequest
-	3,  // 7: kring.v1.CoordinatorsService.AcceptMissing:input_type -> kring.v1.AcceptMissingRequest
-	6,  // 8: kring.v1.CoordinatorsService.ListCoordinators:output_type -> kring.v1.ListCoordinatorsResponse
-	9,  // 9: kring.v1.CoordinatorsService.GetCoordinatorState:output_type -> kring.v1.GetCoordinatorStateResponse
-	11, // 10: kring.v1.CoordinatorsService.AddCoordinator:output_type -> kring.v1.AddCoordinatorResponse
-	13, // 11: kring.v1.CoordinatorsService.RemoveCoordinator:output_type -> kring.v1.RemoveCoordinatorResponse
-	15, // 12: kring.v1.CoordinatorsService.ReplaceCoordinator:output_type -> kring.v1.ReplaceCoordinatorResponse
-	1,  // 13: kring.v1.CoordinatorsService.Backup:output_type -> kring.v1.BackupResponse
-	4,  // 14: kring.v1.CoordinatorsService.AcceptMissing:output_type -> kring.v1.AcceptMissingResponse
-	8,  // [8:15] is the sub-list for method output_type
-	1,  // [1:8] is the sub-list for method input_type
-	1,  // [1:1] is the sub-list for extension type_name
-	1,  // [1:1] is the sub-list for extension extendee
-	0,  // [0:1] is the sub-list for field type_name
+	16, // 1: kring.v1.GetCoordinatorStateResponse.concerns:type_name -> kring.v1.Concern
+	5,  // 2: kring.v1.CoordinatorsService.ListCoordinators:input_type -> kring.v1.ListCoordinatorsRequest
+	8,  // 3: kring.v1.CoordinatorsService.GetCoordinatorState:input_type -> kring.v1.GetCoordinatorStateRequest
+	10, // 4: kring.v1.CoordinatorsService.AddCoordinator:input_type -> kring.v1.AddCoordinatorRequest
+	12, // 5: kring.v1.CoordinatorsService.RemoveCoordinator:input_type -> kring.v1.RemoveCoordinatorRequest
+	14, // 6: kring.v1.CoordinatorsService.ReplaceCoordinator:input_type -> kring.v1.ReplaceCoordinatorRequest
+	0,  // 7: kring.v1.CoordinatorsService.Backup:input_type -> kring.v1.BackupRequest
+	3,  // 8: kring.v1.CoordinatorsService.AcceptMissing:input_type -> kring.v1.AcceptMissingRequest
+	6,  // 9: kring.v1.CoordinatorsService.ListCoordinators:output_type -> kring.v1.ListCoordinatorsResponse
+	9,  // 10: kring.v1.CoordinatorsService.GetCoordinatorState:output_type -> kring.v1.GetCoordinatorStateResponse
+	11, // 11: kring.v1.CoordinatorsService.AddCoordinator:output_type -> kring.v1.AddCoordinatorResponse
+	13, // 12: kring.v1.CoordinatorsService.RemoveCoordinator:output_type -> kring.v1.RemoveCoordinatorResponse
+	15, // 13: kring.v1.CoordinatorsService.ReplaceCoordinator:output_type -> kring.v1.ReplaceCoordinatorResponse
+	1,  // 14: kring.v1.CoordinatorsService.Backup:output_type -> kring.v1.BackupResponse
+	4,  // 15: kring.v1.CoordinatorsService.AcceptMissing:output_type -> kring.v1.AcceptMissingResponse
+	9,  // [9:16] is the sub-list for method output_type
+	2,  // [2:9] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinators_proto_init() }
@@ -1040,6 +1061,7 @@ func file_kring_v1_coordinators_proto_init() {
 	if File_kring_v1_coordinators_proto != nil {
 		return
 	}
+	file_kring_v1_health_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -164,6 +164,8 @@ const (
 	Event_TYPE_RECOVERED     Event_Type = 12
 	Event_TYPE_SETTINGS      Event_Type = 13
 	Event_TYPE_COORDINATOR   Event_Type = 14
+	Event_TYPE_CONCERN       Event_Type = 15 // a concern has begun
+	Event_TYPE_RESOLVED      Event_Type = 16 // a concern has ended
 )
 
 // Enum value maps for Event_Type.
@@ -184,6 +186,8 @@ var (
 		12: "TYPE_RECOVERED",
 		13: "TYPE_SETTINGS",
 		14: "TYPE_COORDINATOR",
+		15: "TYPE_CONCERN",
+		16: "TYPE_RESOLVED",
 	}
 	Event_Type_value = map[string]int32{
 		"TYPE_UNSPECIFIED":   0,
@@ -201,6 +205,8 @@ var (
 		"TYPE_RECOVERED":     12,
 		"TYPE_SETTINGS":      13,
 		"TYPE_COORDINATOR":   14,
+		"TYPE_CONCERN":       15,
+		"TYPE_RESOLVED":      16,
 	}
 )
 
@@ -1814,6 +1820,8 @@ type Event struct {
 	OperationId   uint64                 `protobuf:"varint,5,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"` // where it belongs to one
 	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`                                   // for people
 	Count         uint32                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                                // of partitions
+	Concern       string                 `protobuf:"bytes,8,opt,name=concern,proto3" json:"concern,omitempty"`                             // TYPE_CONCERN and TYPE_RESOLVED: Concern.kind
+	Member        string                 `protobuf:"bytes,9,opt,name=member,proto3" json:"member,omitempty"`                               // likewise: Concern.member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1895,6 +1903,20 @@ func (x *Event) GetCount() uint32 {
 		return x.Count
 	}
 	return 0
+}
+
+func (x *Event) GetConcern() string {
+	if x != nil {
+		return x.Concern
+	}
+	return ""
+}
+
+func (x *Event) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
 }
 
 // MemberOverride contains what an operator has set for a node. It takes precedence over what the node registers with.
@@ -2275,7 +2297,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\x12\x12\n" +
 	"\x04lost\x18\x02 \x01(\bR\x04lost\x12\x1b\n" +
 	"\tnewest_id\x18\x03 \x01(\x04R\bnewestId\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\xfe\x03\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\xd5\x04\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\vunix_millis\x18\x02 \x01(\x03R\n" +
@@ -2284,7 +2306,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12!\n" +
 	"\foperation_id\x18\x05 \x01(\x04R\voperationId\x12\x12\n" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x12\x14\n" +
-	"\x05count\x18\a \x01(\rR\x05count\"\xb3\x02\n" +
+	"\x05count\x18\a \x01(\rR\x05count\x12\x18\n" +
+	"\aconcern\x18\b \x01(\tR\aconcern\x12\x16\n" +
+	"\x06member\x18\t \x01(\tR\x06member\"\xd8\x02\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vTYPE_FORMED\x10\x01\x12\x14\n" +
@@ -2302,7 +2326,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\rTYPE_HANDOVER\x10\v\x12\x12\n" +
 	"\x0eTYPE_RECOVERED\x10\f\x12\x11\n" +
 	"\rTYPE_SETTINGS\x10\r\x12\x14\n" +
-	"\x10TYPE_COORDINATOR\x10\x0e\"\xc4\x01\n" +
+	"\x10TYPE_COORDINATOR\x10\x0e\x12\x10\n" +
+	"\fTYPE_CONCERN\x10\x0f\x12\x11\n" +
+	"\rTYPE_RESOLVED\x10\x10\"\xc4\x01\n" +
 	"\x0eMemberOverride\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x12\n" +

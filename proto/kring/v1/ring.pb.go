@@ -140,7 +140,10 @@ type Partition struct {
 	Released bool `protobuf:"varint,6,opt,name=released,proto3" json:"released,omitempty"`
 	// Not 0 once an operator has overridden the loss of all in-sync copies. Every entry logged after that has a higher
 	// sequence number, so no version is used twice. Every later change keeps the floor.
-	SeqFloor      uint64 `protobuf:"varint,7,opt,name=seq_floor,json=seqFloor,proto3" json:"seq_floor,omitempty"`
+	SeqFloor uint64 `protobuf:"varint,7,opt,name=seq_floor,json=seqFloor,proto3" json:"seq_floor,omitempty"`
+	// An operator has dropped the lost copies, and fewer than min_in_sync replicas have been in sync since. The partition
+	// takes writes nevertheless. From cluster level 5 on.
+	Recovered     bool `protobuf:"varint,8,opt,name=recovered,proto3" json:"recovered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,6 +225,13 @@ func (x *Partition) GetSeqFloor() uint64 {
 		return x.SeqFloor
 	}
 	return 0
+}
+
+func (x *Partition) GetRecovered() bool {
+	if x != nil {
+		return x.Recovered
+	}
+	return false
 }
 
 // Member is a registered storage node.
@@ -650,7 +660,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\x13kring/v1/ring.proto\x12\bkring.v1\"=\n" +
 	"\aReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
-	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\xf0\x01\n" +
+	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\x8e\x02\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
@@ -658,7 +668,8 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\ain_sync\x18\x04 \x03(\v2\x11.kring.v1.ReplicaR\x06inSync\x12+\n" +
 	"\ajoining\x18\x05 \x03(\v2\x11.kring.v1.ReplicaR\ajoining\x12\x1a\n" +
 	"\breleased\x18\x06 \x01(\bR\breleased\x12\x1b\n" +
-	"\tseq_floor\x18\a \x01(\x04R\bseqFloor\"\xe9\x01\n" +
+	"\tseq_floor\x18\a \x01(\x04R\bseqFloor\x12\x1c\n" +
+	"\trecovered\x18\b \x01(\bR\trecovered\"\xe9\x01\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1d\n" +

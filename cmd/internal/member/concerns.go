@@ -1,0 +1,43 @@
+package member
+
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+// coordinatorReserve is the free space below which a coordinator warns. Its log grows in files of several MiB.
+const coordinatorReserve = 64 << 20
+
+// identityConcerns returns the concerns of the member's identity, if it has one.
+func (c *Common) identityConcerns() []*kringv1.Concern {
+	if c.Security.File == nil {
+		return nil
+	}
+	return c.Security.File.Concerns(time.Now())
+}
+
+// gatewayConcerns returns the concerns of a gateway's certificates.
+func (m *Member) gatewayConcerns(c *Common) concern.Source {
+	return func() (out []*kringv1.Concern) {
+		if m.grpc == "" { // otherwise the node in this process reports the identity
+			out = c.identityConcerns()
+		}
+		if m.web != nil {
+			out = append(out, m.web.Concerns(time.Now())...)
+		}
+		return out
+	}
+}
+
+// concerns returns the concerns of a coordinator's identity and disk. Raft reports a disk that does not answer.
+func (c *CoordinatorConfig) concerns() []*kringv1.Concern {
+	out := c.identityConcerns()
+	if usage, err := vfs.Default.GetDiskUsage(c.Data); err == nil && usage.AvailBytes < coordinatorReserve {
+		out = append(out, concern.New(concern.DiskLow, "free space on its disk", "has %d MiB of disk space left", usage.AvailBytes>>20))
+	}
+	return out
+}

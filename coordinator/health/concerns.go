@@ -1,0 +1,139 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+const (
+	// maxAhead is how wrong a wall clock may be. It allows for the delay of the message that reports it.
+	maxAhead = 2 * time.Second
+	// Bounds of what one member reports.
+	maxReported  = 16
+	maxTextBytes = 512
+)
+
+// list collects concerns.
+type list []*kringv1.Concern
+
+// add adds a copy of c for a member.
+func (l *list) add(member string, c *kringv1.Concern) {
+	cut := func(text string) string { return state.Cut(text, maxTextBytes) }
+	*l = append(*l, &kringv1.Concern{
+		Kind: cut(c.GetKind()), Member: member, Degrades: c.GetDegrades(),
+		Reason: strings.TrimSpace(member + " " + cut(c.GetReason())), Remedy: cut(c.GetRemedy()),
+	})
+}
+
+// Concerns returns the concerns of all members and of the cluster. Those that degrade it come first. waits is the
+// result of Partitions.
+func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
+	var l list
+	l.addWaits(waits)
+	for i := range in.Coordinators {
+		l.addCoordinator(&in.Coordinators[i])
+	}
+	for i := range in.State.Table.Members {
+		l.addNode(in, in.State.Table.Members[i].Node)
+	}
+	for i := range in.Gateways {
+		l.addReported("gateway "+in.Gateways[i].ID, &in.Gateways[i])
+	}
+	for _, c := range in.Clashes {
+		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
+			"runs at %s and %s", c.GetAddress(), strings.Join(c.GetOthers(), ", ")))
+	}
+	if level := in.Level; level.GetNow() < level.GetNewest() && len(level.GetHeldBack()) == 0 && in.State.Table.Formed() {
+		l.add("", concern.New(concern.Level, "run 'kring level raise'; older releases cannot return after that",
+			"the cluster level is %d, and can be raised to %d", level.GetNow(), level.GetNewest()))
+	}
+	rank := map[bool]int{true: 0, false: 1}
+	slices.SortStableFunc(l, func(a, b *kringv1.Concern) int { return cmp.Compare(rank[a.GetDegrades()], rank[b.GetDegrades()]) })
+	return l
+}
+
+func (l *list) addWaits(waits []*kringv1.Wait) {
+	if len(waits) == 0 {
+		return
+	}
+	count := 0
+	for _, w := range waits {
+		count += len(w.GetPartitions())
+	}
+	subject := fmt.Sprintf("%d partitions do not serve", count)
+	if count == 1 {
+		subject = "1 partition does not serve"
+	}
+	l.add("", concern.New(concern.NotServing, waits[0].GetRemedy(), "%s: %s", subject, waits[0].GetReason()))
+}
+
+// addReported adds what any member can report.
+func (l *list) addReported(name string, m *Member) {
+	for _, c := range m.Concerns[:min(len(m.Concerns), maxReported)] {
+		l.add(name, c)
+	}
+	if m.Ahead.Abs() > maxAhead {
+		side := map[bool]string{true: "ahead of", false: "behind"}[m.Ahead > 0]
+		l.add(name, concern.New(concern.Clock, "synchronise its clock", "has a clock that is %s %s the others", m.Ahead.Abs().Round(time.Second), side))
+	}
+}
+
+func (l *list) addCoordinator(c *Coordinator) {
+	name := "coordinator " + c.ID
+	if !c.Alive {
+		l.add(name, concern.New(concern.CoordinatorDown, "start it, or run 'kring coordinator replace'", "is down"))
+		return
+	}
+	l.addReported(name, &c.Member)
+	switch {
+	case !c.Answered:
+		l.add(name, concern.New(concern.Raft, "if it lasts, check its --advertise-listen, the firewall and its log", "has not answered the leader"))
+	case !c.Voter:
+		l.add(name, concern.New(concern.Raft, "wait until it has all decisions", "has no vote yet"))
+	case c.Behind:
+		l.add(name, concern.New(concern.Raft, "check its --advertise-raft, the firewall and its disk", "lacks recent decisions"))
+	}
+}
+
+func (l *list) addNode(in *Input, id ring.NodeID) {
+	n, condition, name := in.Nodes[id], in.View[id], "node "+string(id)
+	l.addReported(name, &n.Member)
+	const moreSpace = "free space on its disk, delete keys, or add a node"
+	switch free := n.Load.GetDiskFreeBytes() >> 20; {
+	case n.Load.GetDiskFull():
+		l.add(name, concern.New(concern.DiskFull, moreSpace, "has a full disk, with %d MiB left", free))
+	case condition.Full:
+		l.add(name, concern.New(concern.DiskLow, moreSpace, "has %d MiB of disk space left: it gets no new copies, and hands over its primaries", free))
+	}
+	if condition.Health != plan.Healthy {
+		return // the rest may have ended with its process
+	}
+	if condition.Skewed && n.Ahead.Abs() <= maxAhead {
+		l.add(name, concern.New(concern.Clock, "synchronise its clock", "would expire keys at the wrong time, so it is primary only where no other can be"))
+	}
+	var cut []string
+	for _, other := range n.Unreachable {
+		if c, member := in.View[other]; member && c.Health == plan.Healthy && !c.Leaving {
+			cut = append(cut, string(other))
+		}
+	}
+	if len(cut) > 0 {
+		l.add(name, concern.New(concern.NodePath, "check the network between them, and their --advertise-listen", "cannot reach %s", strings.Join(cut, ", ")))
+	}
+	if n.StaleMap {
+		l.add(name, concern.New(concern.StaleMap, "check that it reaches every coordinator, and read its log", "does not receive the partition map"))
+	}
+	if n.SetBack > 0 {
+		l.add(name, concern.New(concern.SetBack, "restore the newest state of the coordinators, or run 'kring coordinator rebuild'",
+			"has %d copies that follow decisions which the coordinators lack", n.SetBack))
+	}
+}

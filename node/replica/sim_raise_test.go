@@ -1,0 +1,56 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// raiseVersions decides as coordinators do for a restore: the open primary of a partition without joiners becomes its only
+// in-sync replica, and jumps. Unlike an override, no operator has accepted a single copy.
+func (w *world) raiseVersions() {
+	current := pick(w, w.table.current...)
+	n := w.nodeOf(current.Primary)
+	if !w.table.decides() || len(current.Joining) > 0 || !n.up || n.replica != current.Primary || w.table.intact(&current) < len(current.InSync) {
+		return
+	}
+	at, open := n.core.PositionOf(current.ID)
+	if !open || at.Epoch != current.Epoch {
+		return
+	}
+	next, err := ring.Override(current, current.Epoch, current.Primary, at.Applied)
+	if err != nil {
+		w.fail("raise: %v", err)
+	}
+	next.SeqFloor = next.SeqFloor - ring.OverrideGap + overrideGap
+	w.saw(sawRaise)
+	w.logf(n, "has the versions of p%d raised", current.ID)
+	w.ghost.raised[jumpKey{current.ID, next.SeqFloor}] = true
+	w.table.decide(next)
+}
+
+// enoughCopies checks rule 30 for an entry that a primary commits.
+func (g *ghost) enoughCopies(p *partition, encoded []byte) {
+	var e entry.Entry
+	if !g.raised[jumpKey{p.id, p.config.SeqFloor}] || entry.Decode(encoded, &e) != nil {
+		return
+	}
+	if !e.Request.IsZero() && e.Seq > p.config.SeqFloor && len(p.config.InSync) < g.w.profile.minInSync {
+		g.w.fail("partition %d: write %d is committed on %d disks, and min_insync is %d", p.id, e.Seq, len(p.config.InSync), g.w.profile.minInSync)
+	}
+}
+
+// raising is a profile in which the versions are raised again and again.
+func raising(p *profile) {
+	deposing(p)
+	p.supervises, p.configure = true, 50*time.Millisecond
+	p.often = (*world).raiseVersions
+}
+
+// acceptsOneCopy makes every partition behave as if an operator had recovered it.
+func acceptsOneCopy(n *simNode, _ Event) {
+	for _, p := range n.core.all {
+		p.config.Recovered = true
+	}
+}

@@ -1,0 +1,66 @@
+// Package concern names the conditions that make requests fail or the next restart unsafe, or will do so unless an
+// operator acts. Members report their own concerns in heartbeats, and the leading coordinator adds the others. Each
+// concern appears in the status, as an event and in a metric.
+//
+// Concerns are about members. Package coordinator/health also explains partitions that do not serve.
+package concern
+
+import (
+	"fmt"
+	"slices"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// Kind is the name of a concern in the REST API and in metrics.
+type Kind string
+
+// Kinds that make the cluster degraded.
+const (
+	DiskFull           Kind = "disk_full"           // a node refuses writes
+	CoordinatorDown    Kind = "coordinator_down"    // by gossip
+	Raft               Kind = "raft"                // a coordinator runs, and could not take part in an election
+	SetBack            Kind = "set_back"            // nodes know decisions that the coordinators lack
+	NodePath           Kind = "node_path"           // a node cannot reach another one that is up
+	GatewayPath        Kind = "gateway_path"        // a gateway cannot reach a node that is up, not even through another
+	StaleMap           Kind = "stale_map"           // a node does not receive the partition map
+	CertificateInvalid Kind = "certificate_invalid" // it has expired, or its file would not load at a restart
+	NotServing         Kind = "not_serving"         // partitions do not serve
+)
+
+// Kinds that are warnings: every key can be read and written, with all redundancy.
+const (
+	DiskLow            Kind = "disk_low"
+	Clock              Kind = "clock"
+	Detour             Kind = "detour" // a gateway reaches a node only through another
+	CertificateExpires Kind = "certificate_expires"
+	Clash              Kind = "clash" // several processes run as one member
+	Level              Kind = "level" // the cluster level can be raised
+)
+
+var (
+	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level}
+)
+
+// Kinds returns all kinds of this release.
+func Kinds() []Kind { return slices.Concat(degrading, warnings) }
+
+// Degrades reports whether a cluster with such a concern is not healthy.
+func (k Kind) Degrades() bool { return slices.Contains(degrading, k) }
+
+// New returns a concern. Its reason continues a sentence that begins with the member: "has 90 MiB of disk space left".
+func New(kind Kind, remedy, reason string, args ...any) *kringv1.Concern {
+	return &kringv1.Concern{Kind: string(kind), Degrades: kind.Degrades(), Reason: fmt.Sprintf(reason, args...), Remedy: remedy}
+}
+
+// Source returns the present concerns of a member, each made by New. It is called for every heartbeat, so it must be quick.
+type Source func() []*kringv1.Concern
+
+// Get calls s, unless it is nil.
+func (s Source) Get() []*kringv1.Concern {
+	if s == nil {
+		return nil
+	}
+	return s()
+}
