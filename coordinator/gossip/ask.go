@@ -41,7 +41,7 @@ func (g *Gossip) ask(address string) (a answer, err error) {
 		return a, fmt.Errorf("gossip: %w", err)
 	}
 	_, err = list.Join([]string{address})
-	if err = errors.Join(err, list.Shutdown()); err != nil {
+	if err := errors.Join(err, list.Shutdown()); err != nil {
 		return a, err
 	}
 	if q.speaker != nil && q.speaker.GetBootId() == g.BootID() {

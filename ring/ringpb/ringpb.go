@@ -25,13 +25,13 @@ func ToReplica(r *kringv1.Replica) ring.Replica {
 // FromPartition encodes p.
 func FromPartition(p *ring.Partition) *kringv1.Partition {
 	return &kringv1.Partition{
-		Id:       uint32(p.ID),
-		Epoch:    uint64(p.Epoch),
-		Primary:  FromReplica(p.Primary),
-		InSync:   fromReplicas(p.InSync),
-		Joining:  fromReplicas(p.Joining),
-		Released: p.Released,
-		SeqFloor: p.SeqFloor,
+		Id:        uint32(p.ID),
+		Epoch:     uint64(p.Epoch),
+		Primary:   FromReplica(p.Primary),
+		InSync:    fromReplicas(p.InSync),
+		Joining:   fromReplicas(p.Joining),
+		Released:  p.Released,
+		SeqFloor:  p.SeqFloor,
 		Recovered: p.Recovered,
 	}
 }
@@ -39,13 +39,13 @@ func FromPartition(p *ring.Partition) *kringv1.Partition {
 // ToPartition decodes p.
 func ToPartition(p *kringv1.Partition) ring.Partition {
 	return ring.Partition{
-		ID:       ring.PartitionID(p.GetId()),
-		Epoch:    ring.Epoch(p.GetEpoch()),
-		Primary:  ToReplica(p.GetPrimary()),
-		InSync:   toReplicas(p.GetInSync()),
-		Joining:  toReplicas(p.GetJoining()),
-		Released: p.GetReleased(),
-		SeqFloor: p.GetSeqFloor(),
+		ID:        ring.PartitionID(p.GetId()),
+		Epoch:     ring.Epoch(p.GetEpoch()),
+		Primary:   ToReplica(p.GetPrimary()),
+		InSync:    toReplicas(p.GetInSync()),
+		Joining:   toReplicas(p.GetJoining()),
+		Released:  p.GetReleased(),
+		SeqFloor:  p.GetSeqFloor(),
 		Recovered: p.GetRecovered(),
 	}
 }
