@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
+	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -25,7 +26,8 @@ import (
 // The feed's own goroutine reads them from the log. So a slow client falls behind in the log: it costs one response of
 // memory, and delays no write.
 const (
-	maxFeeds        = 1024
+	maxFeeds        = 1024      // of applications
+	maxGatewayFeeds = 1024      // besides those, so that applications cannot lock gateways out
 	feedBytes       = 256 << 10 // of entries that are read for one response
 	feedFilterBytes = 16 << 20  // of all filters of a feed
 	filterOverhead  = 64        // bytes that a filter takes besides its key
@@ -40,15 +42,19 @@ var errNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell wh
 type feeds struct {
 	count atomic.Int64 // len(all): without feeds, the applier takes no lock
 
-	mu  sync.Mutex
-	all []*feed
+	mu         sync.Mutex
+	all        []*feed
+	ofGateways int
 }
 
 func (fs *feeds) add(f *feed) bool {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if len(fs.all) == maxFeeds {
+	if f.gateway && fs.ofGateways == maxGatewayFeeds || !f.gateway && len(fs.all)-fs.ofGateways == maxFeeds {
 		return false
+	}
+	if f.gateway {
+		fs.ofGateways++
 	}
 	fs.all = append(fs.all, f)
 	fs.count.Add(1)
@@ -60,6 +66,9 @@ func (fs *feeds) remove(f *feed) {
 	defer fs.mu.Unlock()
 	fs.all = slices.DeleteFunc(fs.all, func(other *feed) bool { return other == f })
 	fs.count.Add(-1)
+	if f.gateway {
+		fs.ofGateways--
+	}
 }
 
 // mark wakes the feeds that follow a partition of the batch.
@@ -85,6 +94,7 @@ type feed struct {
 	history store.Historian
 	stream  feedStream
 	caller  *caller
+	gateway bool
 	rights  *access.Holder // by which the filters were judged last
 
 	number      uint64
@@ -118,11 +128,11 @@ func (n *Node) Feed(stream feedStream) error {
 		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet"))
 	}
 	f := &feed{
-		node: n, history: history, stream: stream, caller: callerOf(stream.Context()),
+		node: n, history: history, stream: stream, caller: callerOf(stream.Context()), gateway: guard.FromGateway(stream.Context()),
 		changed: make(chan struct{}, 1), followed: make(map[ring.PartitionID]*cursor),
 	}
 	if !n.engine.feeds.add(f) {
-		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "this node serves as many watching clients as it can: watch through gateways"))
+		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "a node serves as many watching clients as it can: watch through fewer clients, such as gateways"))
 	}
 	defer n.engine.feeds.remove(f)
 	if err := f.serve(); !errors.Is(err, io.EOF) {

@@ -194,8 +194,10 @@ func TestSlowWatch(t *testing.T) {
 }
 
 // TestWatchStateUnderWrites changes keys while the present state is half sent.
-func TestWatchStateUnderWrites(t *testing.T) {
-	cl := newCluster(t, 1, watchable(1, 1)).client()
+func TestWatchStateUnderWrites(t *testing.T) { bubble(t, watchStateUnderWrites) }
+
+func watchStateUnderWrites(t *testing.T) {
+	cl := newVirtual(t, 1, watchable(1, 1)).client()
 	for i := 10; i < 50; i++ {
 		mustPut(t, cl, strconv.Itoa(i), "old")
 	}
@@ -207,7 +209,7 @@ func TestWatchStateUnderWrites(t *testing.T) {
 		w.expect(fmt.Sprintf("put %d=old", i))
 	}
 	w.expect("put 10=new", "put 49=new", "put 49=newer")
-	require.Equal(t, client.NoPosition, w.at)
+	require.True(t, w.at.Partial())
 	w.expect("synced")
 }
 

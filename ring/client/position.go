@@ -16,8 +16,8 @@ import (
 // cluster. Use it only with the Range of the watch that it came from.
 type Position string
 
-// NoPosition is the position of a watch that has only a part of the present state. A watch that resumes from it begins
-// with ChangeReset.
+// NoPosition is the position of a watch whose present state has not begun. A watch that resumes from it begins with
+// ChangeReset.
 const NoPosition Position = "none"
 
 // A position has the sequence number of each watched partition. Keys are spread evenly, so these numbers lie close

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,11 +27,12 @@ const (
 
 // feeds runs a hub: it has the lock, the streams and the clock.
 type feeds struct {
-	client  *Client
-	scans   *semaphore.Weighted
-	asked   atomic.Uint64 // scans for the position of all partitions that have begun
-	present atomic.Pointer[present]
-	work    chan struct{} // capacity 1: watches are due, or the hub has new feeds
+	client    *Client
+	scans     *semaphore.Weighted
+	asked     atomic.Uint64 // scans for the position of all partitions that have begun
+	present   atomic.Pointer[present]
+	scanStall atomic.Pointer[Stall] // of the last scan of all partitions; nil: it had none
+	work      chan struct{}         // capacity 1: watches are due, or the hub has new feeds
 
 	mu      sync.Mutex
 	hub     *hub // nil until the first watch
@@ -83,8 +85,12 @@ func (fs *feeds) take(w *watch, end error) (batch []*Change, left error) {
 		}
 		batch, left = h.take(w), w.left
 	})
-	if left != nil && w.until == "" {
-		batch = append(batch, &Change{Kind: ChangePosition, Position: w.at})
+	if left != nil && !errors.Is(left, errReset) {
+		last := &Change{Kind: ChangePosition, Position: w.position(), Stall: w.stall}
+		if last.Stall != nil {
+			last.Kind = ChangeStalled
+		}
+		batch = append(batch, last)
 	}
 	return batch, left
 }
@@ -135,14 +141,17 @@ func (fs *feeds) run(ctx context.Context) {
 		case <-admitted.C:
 			fs.do(func(*hub) { fs.admits = false })
 		case <-ticker.C:
-			fs.do((*hub).tick)
+			fs.do(func(h *hub) {
+				h.mapIsCurrent = fs.client.watcher.Connected()
+				h.tick()
+			})
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// reconcile keeps one goroutine for each feed of the hub. mu must be held.
+// reconcile keeps the goroutines of each feed of the hub. mu must be held.
 func (fs *feeds) reconcile(ctx context.Context, streams *sync.WaitGroup) {
 	for f, stop := range fs.running {
 		if fs.hub.feeds[f.node] != f {
@@ -155,11 +164,13 @@ func (fs *feeds) reconcile(ctx context.Context, streams *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(ctx)
 			fs.running[f] = stop
 			streams.Go(func() { fs.keepOpen(ctx, f) })
+			streams.Go(func() { fs.keepConfirming(ctx, f) })
 		}
 	}
 }
 
-// keepOpen opens a stream of f whenever the last one has ended. Only a refused token ends the watches.
+// keepOpen opens a stream of f whenever the last one has ended. A refused token and a node without room for
+// the feed end the watches.
 func (fs *feeds) keepOpen(ctx context.Context, f *feed) {
 	for wait := (backoff.Backoff{Base: retryBase, Max: time.Second}); ; {
 		err := fs.stream(ctx, f)
@@ -168,8 +179,13 @@ func (fs *feeds) keepOpen(ctx context.Context, f *feed) {
 			if f.heard {
 				wait.Reset()
 			}
-			if f.closed(); err.Code == kverr.Unauthenticated || err.Code == kverr.Forbidden {
+			f.closed()
+			switch err.Code {
+			case kverr.Unauthenticated, kverr.Forbidden:
 				h.endAll(err)
+			case kverr.Busy:
+				h.endAt(f, err)
+			default:
 			}
 		})
 		if !backoff.Pause(ctx, wait.AtLeast(err.RetryAfter)) {
@@ -240,7 +256,7 @@ func (fs *feeds) sendRequests(ctx context.Context, stream kringv1.FeedService_Fe
 type WatchStats struct {
 	QueuedBytes int    // of changes that wait for their callers
 	Resets      uint64 // watches whose position was no longer in the history
-	// Stalled has the watched partitions whose primary does not answer. Only their own changes are delayed.
+	// Stalled has the watched partitions whose primary does not answer, or does not serve them. Only their own changes are delayed.
 	Stalled []ring.PartitionID
 }
 
@@ -249,7 +265,7 @@ func (c *Client) WatchStats() (s WatchStats) {
 	c.feeds.do(func(h *hub) {
 		s.QueuedBytes, s.Resets = h.bytes, h.resets
 		for id := range h.partitions {
-			if f := h.partitions[id].feed; f != nil && !f.heard {
+			if p := &h.partitions[id]; p.feed != nil && p.doubtful() {
 				s.Stalled = append(s.Stalled, ring.PartitionID(id))
 			}
 		}

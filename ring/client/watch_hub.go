@@ -35,7 +35,8 @@ type hub struct {
 	wide    int // watches of all partitions
 	filters keyfilter.Index[set[*watch]]
 	queues
-	resets uint64
+	resets       uint64
+	mapIsCurrent bool // the client follows a coordinator
 
 	// Of the groups that watch all partitions.
 	waiting   []*group          // for admit, the oldest first
@@ -58,6 +59,7 @@ type watched struct {
 	// The nodes in lacking, the primary first, do not have the entries after missing. The hub asks the next replica.
 	lacking []ring.NodeID
 	missing uint64
+	confirmation
 }
 
 // encoded is a position that many watches share. It holds until hub.moves rises.
@@ -111,13 +113,15 @@ type watch struct {
 	start, end []byte
 	scope      scope
 
-	at      Position // where it enters, and where it has left
-	until   Position // where the present state is complete; empty: it is
-	synced  bool     // ChangeSynced was queued
-	group   *group   // nil: it is in step everywhere
-	left    error    // why it is no longer in the hub
-	quiet   int      // ticks since its last position
-	changed bool     // since its last position
+	at      Position   // where it enters, and where it has left
+	until   Position   // where the present state is complete, as far as it is listed; empty: it is
+	page    *statePage // how far the present state is listed; nil: it is complete
+	stall   *Stall     // that the last event with a position has reported
+	synced  bool       // ChangeSynced was queued
+	group   *group     // nil: it is in step everywhere
+	left    error      // why it is no longer in the hub
+	quiet   int        // ticks since its last position
+	changed bool       // since its last position
 	changeQueue
 	ready chan struct{} // capacity 1: the queue has changes, or the watch has left
 }
@@ -161,7 +165,7 @@ func (h *hub) assign(id ring.PartitionID) {
 	if h.wide+p.narrow > 0 {
 		next = h.feedTo(h.table.Partitions[id].Primary.Node)
 	} else {
-		p.seq = unknownSeq
+		p.seq, p.confirmation = unknownSeq, confirmation{}
 	}
 	if next != p.feed {
 		p.feed.count(id, -1)
@@ -217,6 +221,7 @@ func (h *hub) enter(w *watch) bool {
 	}
 	w.group, w.left, w.at = g, nil, ""
 	g.members[w], h.watches[w] = struct{}{}, struct{}{}
+	h.sharers = len(h.watches)
 	same, known := h.filters.Get(w.filter)
 	if !known {
 		same = set[*watch]{}
@@ -284,6 +289,7 @@ func (h *hub) leave(w *watch, why error) {
 		w.group = nil
 	}
 	delete(h.watches, w)
+	h.sharers = len(h.watches)
 	same, _ := h.filters.Get(w.filter)
 	if delete(same, w); len(same) == 0 {
 		h.filters.Delete(w.filter)
@@ -337,10 +343,22 @@ func (h *hub) endLag(g *group, id ring.PartitionID) {
 		return
 	}
 	for w := range g.members {
-		if w.group = nil; !w.synced {
-			w.synced, w.until = true, ""
-			h.pushPosition(w, ChangeSynced)
+		w.group = nil
+		switch {
+		case w.page != nil && !w.page.final:
+			h.leave(w, errCaughtUp)
+		case !w.synced:
+			w.synced, w.until, w.page = true, "", nil
+			h.pushPosition(w, Change{Kind: ChangeSynced})
 		}
+	}
+}
+
+// resetGroup makes the members of g begin again with the present state.
+func (h *hub) resetGroup(g *group) {
+	for w := range g.members {
+		h.resets++
+		h.leave(w, errReset)
 	}
 }
 
@@ -371,13 +389,10 @@ func (h *hub) positionOf(w *watch) Position {
 }
 
 // pushPosition queues an event with the position of a watch in the hub.
-func (h *hub) pushPosition(w *watch, kind ChangeKind) {
-	at := NoPosition
-	if w.until == "" {
-		at = h.positionOf(w)
-	}
-	w.quiet, w.changed = 0, false
-	h.push(w, newQueued(Change{Kind: kind, Position: at}))
+func (h *hub) pushPosition(w *watch, event Change) {
+	event.Position = h.positionOf(w).within(w.page)
+	w.quiet, w.changed, w.stall = 0, false, event.Stall
+	h.push(w, newQueued(event))
 }
 
 // In ticks, which are a second apart.
@@ -388,11 +403,7 @@ const (
 
 // tick queues positions, allows reads that brought nothing again, and drops idle feeds.
 func (h *hub) tick() {
-	for w := range h.watches {
-		if w.quiet++; w.changed || w.quiet >= positionEvery {
-			h.pushPosition(w, ChangePosition)
-		}
-	}
+	h.report()
 	h.evict()
 	for id := range h.lagging {
 		p := &h.partitions[id]

@@ -80,7 +80,7 @@ func (h *hub) reads(f *feed) (reads []*kringv1.FeedPosition) {
 		for _, l := range p.lags {
 			if found == among {
 				break
-			} else if !l.rests {
+			} else if !l.rests && l.seq != unknownSeq {
 				seq, found = min(seq, l.seq), found+1
 			}
 		}
@@ -181,7 +181,7 @@ func (h *hub) deliver(m *kringv1.FeedChange, needs func(*group) bool) {
 	var plain, whole *queued
 	h.filters.Match(key, func(same set[*watch]) {
 		for w := range same {
-			if !w.selects(key) || !needs(w.group) {
+			if !w.selects(key) || !needs(w.group) || !m.GetDeleted() && w.page.listsLater(key) {
 				continue
 			}
 			change := &plain
@@ -223,12 +223,8 @@ func (h *hub) lacks(node ring.NodeID, id ring.PartitionID, seq uint64) {
 	}
 	p.lacking = nil
 	for g, l := range p.lags {
-		if l.seq != seq {
-			continue
-		}
-		for w := range g.members {
-			h.resets++
-			h.leave(w, errReset)
+		if l.seq == seq {
+			h.resetGroup(g)
 		}
 	}
 }

@@ -3,7 +3,7 @@ package client
 // Bounds of the changes that wait for their callers. A watch beyond its bound leaves the hub, and reads the history later.
 const (
 	queueBytes      = 1 << 20  // of one watch
-	allQueuesBytes  = 32 << 20 // above it, tightQueueBytes applies
+	allQueuesBytes  = 32 << 20 // above it, each watch has an equal share of this, and at most tightQueueBytes
 	tightQueueBytes = 16 << 10
 	changeOverhead  = 192 // bytes of a Change without its contents
 	pointerBytes    = 16  // of a change in a queue, and in the batch that is made of it
@@ -35,16 +35,17 @@ type changeQueue struct {
 
 // queues accounts for the queues of all watches. A change counts once, however many watches hold it.
 type queues struct {
-	bytes int
-	due   []*watch // to wake
-	full  []*watch
+	bytes   int
+	sharers int      // watches in the hub
+	due     []*watch // to wake
+	full    []*watch
 }
 
 func (qs *queues) push(w *watch, c *queued) {
 	if c.holders++; c.holders == 1 {
 		qs.bytes += c.bytes
 	}
-	if !w.full && (w.bytes > queueBytes || w.bytes > tightQueueBytes && qs.bytes > allQueuesBytes) {
+	if !w.full && (w.bytes > queueBytes || qs.bytes > allQueuesBytes && w.bytes+c.bytes > min(tightQueueBytes, allQueuesBytes/max(qs.sharers, 1))) {
 		w.full, qs.full = true, append(qs.full, w)
 	}
 	qs.bytes += pointerBytes

@@ -1,0 +1,130 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// These are the scans with which a watch reads its position and the present state.
+
+const (
+	// A scan's second attempt may skip offline partitions, so the first one is short. After both, the watch
+	// is stalled.
+	firstScanTimeout = 3 * time.Second
+	scanTimeout      = stallAfter*time.Second - firstScanTimeout
+)
+
+// begin returns the position of a new watch. It has unknownSeq for the partitions that are offline, unless all are.
+func (w *watchRun) begin(ctx context.Context) (Position, error) {
+	began := time.Now()
+	return w.now(ctx, func() []ring.PartitionID {
+		if time.Since(began) < firstScanTimeout { // they may return in a moment, which saves a reset
+			return nil
+		}
+		return w.offline()
+	})
+}
+
+// offline returns the partitions that a new watch begins without, in order.
+func (w *watchRun) offline() (partitions []ring.PartitionID) {
+	t := w.client.watcher.Table()
+	if w.scope.count == 1 || !slices.ContainsFunc(t.Members, func(m ring.Member) bool { return m.State == ring.MemberDown }) {
+		return nil
+	}
+	for id := range ring.PartitionID(w.scope.count) {
+		if down(t, id) {
+			partitions = append(partitions, id)
+		}
+	}
+	if len(partitions) == w.scope.count {
+		return nil
+	}
+	return partitions
+}
+
+// now returns a position that includes every write that was acknowledged before the call, except in the partitions that
+// without returns. Watches of all partitions that wait for their turn share the result of any scan that began after their
+// call.
+func (w *watchRun) now(ctx context.Context, without func() []ring.PartitionID) (at Position, err error) {
+	feeds := w.client.feeds
+	called := feeds.asked.Load()
+	err = w.scan(ctx, func(ctx context.Context, s *scan) error {
+		skipped := without()
+		shared := w.scope.count > 1 && len(skipped) == 0
+		if p := feeds.present.Load(); shared && p != nil && p.asked > called {
+			at = p.at
+			return nil
+		}
+		now, asked := w.scopeNow(), feeds.asked.Add(1)
+		s.applied = slices.Repeat([]uint64{unknownSeq}, now.count)
+		s.skip(skipped)
+		if err := s.fill(ctx); err != nil {
+			return err
+		}
+		if at = now.encode(s.applied); shared {
+			feeds.present.Store(&present{asked, at})
+		}
+		return nil
+	})
+	return at, err
+}
+
+// scan calls use with a new scan of the watched keys. It repeats that while the scan runs out of time or meets a broken
+// node, and tells the caller of the watch about the stall.
+func (w *watchRun) scan(ctx context.Context, use func(context.Context, *scan) error) error {
+	began := time.Now()
+	for timeout := firstScanTimeout; ; timeout = scanTimeout {
+		stall, err := w.scanOnce(ctx, timeout, use)
+		switch code := kverr.CodeOf(err); {
+		case err != nil && ctx.Err() != nil:
+			return contextError(ctx)
+		case err == nil || errors.Is(err, errReset):
+			return err
+		case code == kverr.Internal || code == kverr.Corrupt: // another replica will take over
+			backoff.Pause(ctx, time.Second)
+		case code != kverr.Deadline:
+			return err
+		}
+		if time.Since(began) < stallAfter*time.Second {
+			continue
+		}
+		var batch []*Change
+		if stall != nil {
+			w.stall, batch = stall, []*Change{{Kind: ChangeStalled, Position: w.position(), Stall: stall}}
+		}
+		if err := w.send(batch...); err != nil {
+			return err
+		}
+	}
+}
+
+// scanOnce makes one attempt. Scans of all partitions take turns. A watch that does not get its turn is stalled if the last
+// of those scans was.
+func (w *watchRun) scanOnce(ctx context.Context, timeout time.Duration, use func(context.Context, *scan) error) (stall *Stall, err error) {
+	if feeds := w.client.feeds; w.scope.count > 1 {
+		waiting, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		if feeds.scans.Acquire(waiting, 1) != nil {
+			return feeds.scanStall.Load(), contextError(waiting)
+		}
+		defer feeds.scans.Release(1)
+		defer func() { feeds.scanStall.Store(stall) }()
+	}
+	attempt, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	s := newScan(w.client, &Range{Prefix: []byte(w.filter.Key), Start: w.start, End: w.end, Values: w.filter.Values})
+	if err = use(attempt, s); err == nil || len(s.loose) == 0 || ctx.Err() != nil {
+		return nil, err
+	}
+	t := w.client.watcher.Table()
+	offline := w.client.watcher.Connected() && slices.ContainsFunc(s.loose, func(id ring.PartitionID) bool { return down(t, id) })
+	stall = newStall(t, slices.Sorted(slices.Values(s.loose)), w.scope.count, offline)
+	stall.Partial = false // a scan needs all partitions
+	return stall, err
+}

@@ -1,0 +1,246 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// A silent feed does not prove that nothing has changed: its node may have lost its partitions without knowing it. So the
+// client regularly asks each node to confirm that it is still the primary, under the rules of a read. A watch gets
+// positions only while all its partitions are confirmed.
+
+// Stall says why a watch gets no changes from some of its partitions.
+type Stall struct {
+	Partitions []ring.PartitionID
+	// Offline is true if the partitions serve no client at all. Otherwise the fault may be in this client's connections,
+	// and another client or gateway may get the changes.
+	Offline bool
+	Partial bool   // the changes of the watch's other partitions still arrive
+	Reason  string // one sentence for people
+}
+
+const (
+	confirmEvery   = 2 * time.Second
+	confirmLease   = time.Second     // that a node may wait for a lease
+	confirmTimeout = 5 * time.Second // of the whole call
+
+	// In ticks since the last confirmation.
+	doubtAfter = 5  // positions are withheld
+	stallAfter = 10 // longer than any failover
+)
+
+// confirmation is what the hub knows about the health of a watched partition.
+type confirmation struct {
+	unconfirmed int  // ticks since its primary confirmed it while its feed was open
+	refused     bool // its primary's last answer was a refusal
+	excused     int  // ticks for which it still counts as offline, so that its feed has time to open when it returns
+	unread      int  // ticks for which the follower that must supply old entries has not answered
+}
+
+// down reports whether the partition map shows an in-sync replica on a failed node. The coordinators remove such a replica
+// at once, unless the partition needs it.
+func down(t *ring.Table, id ring.PartitionID) bool {
+	return slices.ContainsFunc(t.Partitions[id].InSync, func(r ring.Replica) bool {
+		m := t.Member(r.Node)
+		return m != nil && m.State == ring.MemberDown
+	})
+}
+
+// newStall describes partitions, of which there is at least one.
+func newStall(t *ring.Table, partitions []ring.PartitionID, watched int, offline bool) *Stall {
+	s := &Stall{Partitions: partitions, Offline: offline, Partial: len(partitions) < watched}
+	first := partitions[0]
+	which := fmt.Sprintf("partition %d", first)
+	if len(partitions) > 1 {
+		which += fmt.Sprintf(" and %d more", len(partitions)-1)
+	}
+	why := fmt.Sprintf("the primary %s does not answer this client or gateway", t.Partitions[first].Primary.Node)
+	if offline {
+		why = "too few replicas are up; 'kring status' says what is missing"
+	}
+	s.Reason = "no changes arrive from " + which + ": " + why
+	return s
+}
+
+// question returns the request with which the node of f confirms its partitions; nil: it has none.
+func (h *hub) question(f *feed) *kringv1.ScanRequest {
+	req := &kringv1.ScanRequest{Positions: true, TimeoutMillis: uint32(confirmLease.Milliseconds())}
+	for id := range h.partitions {
+		if h.partitions[id].feed == f {
+			req.Partitions = append(req.Partitions, &kringv1.ScanRequest_Partition{Id: uint32(id), Epoch: uint64(h.table.Partitions[id].Epoch)})
+		}
+	}
+	if len(req.Partitions) == 0 {
+		return nil
+	}
+	for filter := range h.filters.All() { // the node reads no key, but it checks the range against the token
+		req.From, req.To = []byte(filter.Key), []byte(filter.Key+"\x00")
+		break
+	}
+	return req
+}
+
+// confirmed takes the answer to a question.
+func (h *hub) confirmed(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanResponse) {
+	refused := set[uint32]{}
+	for _, r := range resp.GetRefused() {
+		refused[r.GetPartition()] = struct{}{}
+	}
+	for _, asked := range req.GetPartitions() {
+		p := &h.partitions[asked.GetId()]
+		if p.feed != f {
+			continue
+		}
+		if _, p.refused = refused[asked.GetId()]; p.refused || !f.heard {
+			continue
+		}
+		p.unconfirmed = 0
+		for g, l := range p.lags {
+			if l.seq == unknownSeq { // these watches began while the partition was offline
+				h.resetGroup(g)
+			}
+		}
+	}
+}
+
+// unanswered notes that a question to the node of f has failed. Its earlier refusals no longer explain a stall.
+func (h *hub) unanswered(f *feed) {
+	for id := range h.partitions {
+		if p := &h.partitions[id]; p.feed == f {
+			p.refused = false
+		}
+	}
+}
+
+// age counts a tick for each watched partition, and returns those whose changes may be delayed.
+func (h *hub) age() (doubtful []ring.PartitionID) {
+	for i := range h.partitions {
+		id, p := ring.PartitionID(i), &h.partitions[i]
+		if p.feed == nil {
+			continue
+		}
+		p.unconfirmed++
+		if p.unread++; len(p.lacking) == 0 || h.feedTo(h.source(id)).heard {
+			p.unread = 0
+		}
+		if p.excused = max(p.excused-1, 0); p.refused || p.doubtful() && down(h.table, id) {
+			p.excused = stallAfter
+		}
+		if p.doubtful() || len(p.lags) > 0 {
+			doubtful = append(doubtful, id)
+		}
+	}
+	return doubtful
+}
+
+func (p *watched) doubtful() bool { return p.refused || !p.feed.heard || p.unconfirmed > doubtAfter }
+
+// watchHealth says whether a watch may get a position.
+type watchHealth struct {
+	doubtful bool
+	stall    *Stall // nil: the doubt is recent
+}
+
+// judge returns the health of a watch, given the result of age.
+func (h *hub) judge(w *watch, doubtful []ring.PartitionID) (v watchHealth) {
+	if w.scope.count == 1 {
+		i, found := slices.BinarySearch(doubtful, w.scope.first)
+		if !found {
+			return v
+		}
+		doubtful = doubtful[i : i+1]
+	}
+	var stalled []ring.PartitionID
+	offline := h.mapIsCurrent
+	for _, id := range doubtful {
+		p := &h.partitions[id]
+		l, lags := p.lags[w.group]
+		v.doubtful = v.doubtful || p.doubtful() || lags && p.unread > 0
+		if p.unconfirmed >= stallAfter || lags && p.unread >= stallAfter {
+			stalled, offline = append(stalled, id), offline && p.excused > 0
+		} else if lags && l.seq == unknownSeq {
+			stalled, v.doubtful = append(stalled, id), true
+		}
+	}
+	if len(stalled) > 0 {
+		v.stall = newStall(h.table, stalled, w.scope.count, offline)
+	}
+	return v
+}
+
+// report queues the positions that are due. A stalled watch gets ChangeStalled in their place.
+func (h *hub) report() {
+	doubtful, ofGroups := h.age(), map[*group]watchHealth{}
+	for w := range h.watches {
+		v, known := ofGroups[w.group]
+		if w.scope.count == 1 {
+			v = h.judge(w, doubtful)
+		} else if !known {
+			v = h.judge(w, doubtful)
+			ofGroups[w.group] = v
+		}
+		w.quiet++
+		due := w.changed || w.quiet >= positionEvery
+		switch {
+		case v.stall != nil && (due || !v.stall.like(w.stall)):
+			h.pushPosition(w, Change{Kind: ChangeStalled, Stall: v.stall})
+		case !v.doubtful && (due || w.stall != nil):
+			h.pushPosition(w, Change{Kind: ChangePosition})
+		}
+	}
+}
+
+// like reports whether two stalls call for the same reaction. other may be nil.
+func (s *Stall) like(other *Stall) bool {
+	return other != nil && s.Offline == other.Offline && s.Partial == other.Partial
+}
+
+// endAt ends the watches that need a partition of f.
+func (h *hub) endAt(f *feed, why error) {
+	for w := range h.watches {
+		if w.scope.count > 1 && f.followed > 0 || h.partitions[w.scope.first].feed == f {
+			h.leave(w, why)
+		}
+	}
+}
+
+// keepConfirming asks the node of f for confirmations until ctx ends.
+func (fs *feeds) keepConfirming(ctx context.Context, f *feed) {
+	for backoff.Pause(ctx, confirmEvery) {
+		var req *kringv1.ScanRequest
+		if fs.do(func(h *hub) { req = h.question(f) }); req == nil {
+			continue
+		}
+		resp, err := fs.ask(ctx, f.node, req)
+		if err != nil {
+			fs.client.cfg.Logger.Debug("a node does not confirm its watched partitions", "node", f.node, "error", err)
+			fs.do(func(h *hub) { h.unanswered(f) })
+			continue
+		}
+		for _, r := range resp.GetRefused() { // a client without coordinators learns the new primary here
+			fs.client.overlay(r.GetAnswer().GetConfiguration())
+		}
+		fs.do(func(h *hub) { h.confirmed(f, req, resp) })
+	}
+}
+
+func (fs *feeds) ask(ctx context.Context, id ring.NodeID, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
+	m := fs.client.watcher.Table().Member(id)
+	if m == nil {
+		return nil, kverr.Newf(kverr.Unavailable, "the address of node %s is not known yet", id)
+	}
+	n, failure := fs.client.pool.node(m)
+	if failure != nil {
+		return nil, failure
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	return n.client.Scan(ctx, req)
+}
