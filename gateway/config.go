@@ -100,6 +100,7 @@ type Config struct {
 	MaxConnections  int           // open at a time; more wait to be accepted
 	MaxEventStreams int           // event streams at a time; more return 503
 	MaxWatchers     int           // of keys at a time, besides MaxConnections; more return 503. 0: the default
+	MaxWatchBytes   int64         // that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default
 	MaxHeaderBytes  int           // of the request line and header; a fully escaped key of 4 KiB takes 12 KiB
 	HeaderTimeout   time.Duration // for the client to send the request line and header
 	IdleTimeout     time.Duration // between two requests on a connection
@@ -132,6 +133,7 @@ func DefaultConfig() Config {
 		MaxConnections:  16384,
 		MaxEventStreams: 256,
 		MaxWatchers:     defaultMaxWatchers,
+		MaxWatchBytes:   defaultMaxWatchBytes,
 		MaxHeaderBytes:  32 << 10,
 		HeaderTimeout:   10 * time.Second,
 		IdleTimeout:     2 * time.Minute,
@@ -165,6 +167,7 @@ func (c *Config) Validate() error {
 	check(c.MaxConnections > 0, "MaxConnections is %d: set at least 1", c.MaxConnections)
 	check(c.MaxEventStreams > 0, "MaxEventStreams is %d: set at least 1", c.MaxEventStreams)
 	check(c.MaxWatchers >= 0, "MaxWatchers is %d: set at least 1", c.MaxWatchers)
+	check(c.MaxWatchBytes >= 0, "MaxWatchBytes is %d: set 128 MiB (%d)", c.MaxWatchBytes, defaultMaxWatchBytes)
 	check(c.MaxHeaderBytes >= 16<<10, "MaxHeaderBytes is %d: set at least %d, or long keys do not fit", c.MaxHeaderBytes, 16<<10)
 	check(c.HeaderTimeout > 0, "HeaderTimeout is %v: set some seconds", c.HeaderTimeout)
 	check(c.IdleTimeout > 0, "IdleTimeout is %v: set some minutes", c.IdleTimeout)

@@ -110,13 +110,13 @@ func (g *Gateway) listEvents(x *exchange, r *http.Request, req *kringv1.WatchEve
 // eventsAsked returns the request for the coordinators. Events start after the ID in Last-Event-ID, or else in ?after=.
 // An ID of 0 requests all events that the coordinators remember. Without an ID, only new events are sent.
 func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
-	q, err := parseQuery(r.URL.RawQuery, "after", "timeout")
+	q, err := parseQuery(r.URL.RawQuery, "after", "timeout", lastEventID)
 	if err != nil {
 		return nil, err
 	}
 	text, given := q.get("after")
-	if lines := r.Header["Last-Event-Id"]; len(lines) > 0 && lines[0] != "" {
-		text, given = lines[0], true // a browser that reconnects repeats the first URL
+	if last := lastEventOf(r, &q); last != "" {
+		text, given = last, true // a browser that reconnects repeats the first URL
 	}
 	if !given {
 		return &kringv1.WatchEventsRequest{}, nil
@@ -166,6 +166,7 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 	defer first.Stop()
 	keepAlive := time.NewTicker(g.keepAlive)
 	defer keepAlive.Stop()
+	followed := g.config.Client.Stats().WatchConnected
 	for {
 		var err error
 		select {
@@ -173,9 +174,14 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 			first.Stop()
 			err = s.send(resp)
 		case <-keepAlive.C:
-			if s.x.status != 0 {
-				err = s.write([]byte(":\n\n"))
+			if s.x.status == 0 {
+				continue
 			}
+			follows := g.config.Client.Stats().WatchConnected
+			if !follows && (followed || !s.placed) { // the stream must not look alive: the client tries another gateway
+				return nil
+			}
+			followed, err = follows, s.write([]byte(":\n\n"))
 		case <-first.C:
 			const why = "no coordinator tells what happens: none answered in time"
 			if !isEventSource(r.Header) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/kringdb/kring/internal/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // eventReader reads an event stream from a raw connection.
@@ -190,4 +192,23 @@ func TestEventsEndWithTheGateway(outer *testing.T) {
 	})
 	_, err := e.body.ReadByte()
 	require.ErrorIs(outer, err, io.EOF)
+}
+
+// cutOff is a twin that can lose its coordinators.
+type cutOff struct {
+	*twin
+	lost *atomic.Bool
+}
+
+func (c cutOff) Stats() client.Stats { return client.Stats{WatchConnected: !c.lost.Load()} }
+
+func TestEventsEndWithoutCoordinators(t *testing.T) {
+	var lost atomic.Bool
+	h := start(t, func(c *Config) { c.Client = cutOff{c.Client.(*twin), &lost} })
+	h.gateway.keepAlive = time.Millisecond
+	e := h.events("/v1/cluster/events?lastEventId=10496")
+	require.Equal(t, "retry: 1000\nid: 10751", e.block())
+	lost.Store(true)
+	_, err := io.Copy(io.Discard, e.body)
+	require.NoError(t, err)
 }

@@ -65,6 +65,7 @@ func New(config Config) (*Gateway, error) {
 		ending: make(chan struct{}), learned: make(chan struct{}), started: time.Now(), keepAlive: eventsKeepAlive, refusals: rate.Sometimes{Interval: time.Second},
 	}
 	g.watched.gateway = g
+	g.watchers.places = newSendPlaces(config.MaxWatchBytes)
 	if g.log == nil {
 		g.log = slog.Default()
 	}

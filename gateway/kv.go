@@ -66,7 +66,8 @@ func (g *Gateway) read(x *exchange, r *http.Request, call readCall) (v client.Va
 	if err != nil {
 		return v, false, err
 	}
-	if wait, ok := q.get("wait"); ok {
+	wait, waits := q.get("wait")
+	if waits {
 		if err := g.awaitChange(x, r, key, &conditions, wait); err != nil {
 			return v, false, err
 		}
@@ -78,6 +79,8 @@ func (g *Gateway) read(x *exchange, r *http.Request, call readCall) (v client.Va
 	x.appendOrigin(&v.Result)
 	if err == nil {
 		err = x.holdValue(v.Value)
+	} else if waits && kverr.CodeOf(err) == kverr.NotFound {
+		x.appendETag(absentVersion)
 	}
 	if err != nil {
 		return v, false, err

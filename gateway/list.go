@@ -322,10 +322,12 @@ func (s *listStream) abort() error {
 }
 
 // sendStreamHeader starts an answer of lines.
-func (x *exchange) sendStreamHeader() {
+func (x *exchange) sendStreamHeader() { x.sendStreamHeaderAs(ndjson) }
+
+func (x *exchange) sendStreamHeaderAs(contentType string) {
 	x.streams = true
 	header := x.Header()
-	header["Content-Type"] = []string{ndjson}
+	header["Content-Type"] = []string{contentType}
 	header["Cache-Control"] = []string{"no-store"}
 	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
 	x.WriteHeader(http.StatusOK)

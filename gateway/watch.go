@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"iter"
-	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -30,14 +28,14 @@ var errNoWatcher = kverr.New(kverr.BadRequest, "this gateway cannot watch keys")
 
 const (
 	defaultMaxWatchers = 65536
-	maxWatchBody       = 1 << 20   // of a POST: the position of the largest cluster fits
-	watchSocketBytes   = 128 << 10 // that the kernel holds for a watcher that does not read
+	maxWatchBody       = 1 << 20 // of a POST: the position of the largest cluster fits
 )
 
 // watchers has all watchers of a gateway.
 type watchers struct {
 	encoder changeEncoder
 	large   largeChanges
+	places  *sendPlaces
 	waiting atomic.Int64 // requests with wait=
 
 	mu      sync.Mutex
@@ -55,13 +53,7 @@ type watcher struct {
 	partial bool // it is sending the present state
 	token   access.Finder
 	stop    context.CancelFunc
-	out     watchOutput // nil until the header is sent; set with watchers.mu held
-}
-
-// watchOutput is a connection, or an answer where the server cannot give its connection away.
-type watchOutput interface {
-	io.WriteCloser
-	SetWriteDeadline(time.Time) error
+	out     *watchOutput // nil until the header is sent; set with watchers.mu held
 }
 
 // watchKeys serves /v1/watch. It sends the header with the first batch, so that every change after the header arrives.
@@ -86,6 +78,7 @@ func (g *Gateway) watchKeys(x *exchange, r *http.Request) error {
 	ctx, w.stop = context.WithCancel(context.Background()) // it outlives the request, and must not keep it in memory
 	if err := g.watchers.add(w, cmp.Or(g.config.MaxWatchers, defaultMaxWatchers)); err != nil {
 		w.stop()
+		x.Header()["Connection"] = valuesClose // refused watchers must not use up the connections of other clients
 		return err
 	}
 	defer context.AfterFunc(r.Context(), w.stop)()
@@ -118,7 +111,7 @@ func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.Watc
 		raw += "&" + strings.TrimSpace(string(form))
 	}
 	q, err := parseQuery(raw, "key", "key_base64", "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
-		"initial", "values", "since")
+		"initial", "values", "since", lastEventID)
 	if err != nil {
 		return keys, o, err
 	}
@@ -137,9 +130,18 @@ func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.Watc
 		keys.Values = l.Values
 	}
 	since, _ := q.get("since")
-	o.Since = client.Position(cmp.Or(r.Header.Get("Last-Event-Id"), since)) // a browser that reconnects repeats the first URL
+	o.Since = client.Position(cmp.Or(lastEventOf(r, &q), since)) // a client that reconnects repeats the first URL
 	o.Initial, err = boolOf(&q, "initial")
 	return keys, o, err
+}
+
+// lastEventID is the parameter in which some libraries send Last-Event-ID, because they cannot set headers.
+const lastEventID = "lastEventId"
+
+// lastEventOf returns the ID after which a client of server-sent events resumes; empty: none.
+func lastEventOf(r *http.Request, q *query) string {
+	id, _ := q.get(lastEventID)
+	return cmp.Or(r.Header.Get("Last-Event-Id"), id)
 }
 
 // allowed returns an error unless the watcher's token may read its keys now.
@@ -162,7 +164,7 @@ func (w *watcher) sendHeader(x *exchange) {
 	if w.lines {
 		x.sendStreamHeader()
 	} else {
-		newEventStream(x).begin()
+		x.sendStreamHeaderAs("text/event-stream; charset=utf-8") // without it, Python's requests assumes ISO 8859-1
 	}
 }
 
@@ -177,74 +179,28 @@ func (x *exchange) watchLater(r *http.Request, p *api.Problem) bool {
 	return true
 }
 
-// open sends the header. If ended is not nil, the handler must wait for it.
-func (w *watcher) open(x *exchange) (out watchOutput, ended <-chan struct{}) {
-	control := http.NewResponseController(x.ResponseWriter)
-	own := x.served && x.request.ProtoMajor == 1 && x.body == bodyDone
-	if own {
-		x.Header()["Transfer-Encoding"] = []string{"identity"} // no chunks: the body ends with the connection
-	}
-	w.sendHeader(x)
-	if own && control.Flush() == nil {
-		if c, _, err := control.Hijack(); err == nil {
-			w.gateway.watchers.running.Go(func() { w.awaitClose(c) })
-			return c, nil
-		}
-	}
-	answer := &flushedAnswer{ResponseController: control, to: x.ResponseWriter, closed: make(chan struct{})}
-	return answer, answer.closed
-}
-
-// awaitClose stops the watcher when its client closes the connection.
-func (w *watcher) awaitClose(c net.Conn) {
-	defer w.stop()
-	if own, ok := c.(*conn); ok {
-		c = own.Conn
-	}
-	if tcp := socketOf(c); tcp != nil && tcp.SetWriteBuffer(watchSocketBytes) != nil {
-		return
-	}
-	for ignored := make([]byte, 16); ; {
-		if _, err := c.Read(ignored); err != nil {
-			return
-		}
-	}
-}
-
-// flushedAnswer is an answer that sends each write at once.
-type flushedAnswer struct {
-	*http.ResponseController
-	to     io.Writer
-	closed chan struct{}
-}
-
-func (a *flushedAnswer) Write(p []byte) (int, error) {
-	n, err := a.to.Write(p)
-	return n, errors.Join(err, a.Flush())
-}
-
-func (a *flushedAnswer) Close() error {
-	close(a.closed)
-	return nil
-}
-
 // run sends the batches. It reports to began whether there is a first one, and then waits until the header is sent. It
 // checks the rights before each batch, and even an idle watch has one every 15 s.
 func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- error, opened <-chan struct{}) {
 	defer w.gateway.watchers.remove(w)
 	first := true
 	for batch, err := range batches {
-		if first {
-			if began <- err; err != nil {
-				return
-			}
-			<-opened
-		}
 		if err == nil {
-			err = w.allowed()
+			batch, err = untilStall(batch)
+		}
+		if first && len(batch) == 0 && err != nil {
+			began <- err
+			return
+		}
+		if first {
+			began <- nil
+			<-opened
 		}
 		if kverr.CodeOf(err) == kverr.Canceled { // the client has left, or resumes at another gateway
 			break
+		}
+		if refusal := w.allowed(); refusal != nil {
+			batch, err = nil, refusal
 		}
 		if w.send(first, batch, err) != nil {
 			w.gateway.metrics.unsent.Inc()
@@ -254,28 +210,36 @@ func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- e
 			break
 		}
 	}
-	_ = w.out.Close() // everything is sent, or cannot be
+	w.out.close()
+}
+
+// untilStall returns an error if the batch has a stall that ends the watch, and the changes before it. A watch continues
+// only if it still gets some changes, and no other gateway would get more.
+func untilStall(batch []*client.Change) ([]*client.Change, error) {
+	for i, c := range batch {
+		if c.Stall != nil && (!c.Stall.Offline || !c.Stall.Partial) {
+			return batch[:i], kverr.Retry(kverr.Unavailable, time.Second, c.Stall.Reason)
+		}
+	}
+	return batch, nil
 }
 
 // watchBuffers are shared, so that an idle watcher has none.
 var watchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// send writes a batch, or the error that ends the watch.
+// send writes a batch, and then the error that ends the watch.
 func (w *watcher) send(first bool, batch []*client.Change, failure error) error {
 	buffer := watchBuffers.Get().(*[]byte)
 	text := (*buffer)[:0]
 	defer func() {
-		if *buffer = text; cap(text) <= 4*streamWrites {
+		if *buffer = text; cap(text) <= 4*watchPiece {
 			watchBuffers.Put(buffer)
 		}
 	}()
 	if first && !w.lines {
 		text = appendRetry(text)
 	}
-	switch {
-	case failure != nil:
-		return w.write(appendWatchError(text, kverr.As(failure), w.lines))
-	case len(batch) == 0:
+	if len(batch) == 0 && failure == nil {
 		text = append(text, '\n') // keeps proxies from closing the connection
 	}
 	counted := w.partial
@@ -288,20 +252,23 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 	}
 	for _, change := range batch {
 		if change.Position != "" {
-			w.partial = change.Position == client.NoPosition
+			w.partial = change.Position.Partial()
 		}
-		large := !counted && len(change.Value) > streamWrites
-		if large || len(text) >= streamWrites {
+		large := len(change.Value) > watchPiece/2
+		if large || len(text) >= watchPiece/2 {
 			if err := w.write(text); err != nil {
 				return err
 			}
 			text = text[:0]
 		}
-		if !large {
+		if !large || counted {
 			text = w.gateway.watchers.encoder.append(text, change, w.lines)
 		} else if err := w.sendLarge(change); err != nil {
 			return err
 		}
+	}
+	if failure != nil {
+		text = appendWatchError(text, kverr.As(failure), w.lines)
 	}
 	return w.write(text)
 }
@@ -311,21 +278,6 @@ func (w *watcher) refuse(why error) error {
 	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.lines)))
 }
 
-// write fails if the client takes longer than streamPatient (10 s) for any piece.
-func (w *watcher) write(text []byte) error {
-	for len(text) > 0 {
-		if err := w.out.SetWriteDeadline(time.Now().Add(streamPatient)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-			return err
-		}
-		n, err := w.out.Write(text[:min(len(text), 2*streamWrites)])
-		if w.gateway.metrics.sent.Add(float64(n)); err != nil {
-			return err
-		}
-		text = text[n:]
-	}
-	return nil
-}
-
 func (ws *watchers) add(w *watcher, most int) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -333,7 +285,7 @@ func (ws *watchers) add(w *watcher, most int) error {
 	case ws.ended:
 		return kverr.Retry(kverr.Unavailable, time.Second, "this gateway is stopping")
 	case len(ws.all) >= most:
-		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of watchers: use another gateway, or give it more memory")
+		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of watchers: use another gateway, or give it more memory and open files")
 	case ws.all == nil:
 		ws.all = make(map[*watcher]struct{})
 	}
@@ -373,55 +325,11 @@ func (ws *watchers) close(grace time.Duration) {
 		ws.mu.Lock()
 		defer ws.mu.Unlock()
 		for w := range ws.all {
-			if c, ok := w.out.(net.Conn); ok {
-				_ = c.Close() // its client resumes from an earlier position
+			if w.out != nil {
+				w.out.abort() // its client resumes from an earlier position
 			}
 		}
 	})
 	defer cut.Stop()
 	ws.running.Wait()
-}
-
-// awaitChange holds a read with wait= while the answer would tell the client nothing new. With If-None-Match, that is
-// 304. Without it, that is 404.
-func (g *Gateway) awaitChange(x *exchange, r *http.Request, key []byte, c *conditions, text string) error {
-	source, ok := g.config.Client.(KeyWatcher)
-	if !ok {
-		return errNoWatcher
-	}
-	wait, err := parseTimeout("wait=", text, g.config.MaxTimeout)
-	if err != nil {
-		return err
-	}
-	defer g.watchers.waiting.Add(-1)
-	if g.watchers.waiting.Add(1) > int64(min(g.config.MaxInFlight, g.config.MaxConnections)/2) {
-		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of requests with wait=: use /v1/watch")
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), wait)
-	defer cancel()
-	go func() {
-		select {
-		case <-g.ending:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	for _, err := range source.WatchBatches(ctx, client.OneKey(key), client.WatchOptions{}) {
-		if err != nil && ctx.Err() == nil {
-			return err
-		}
-		v, err := g.config.Client.Head(ctx, key)
-		same := err == nil && c.forRead(v.Version) == http.StatusNotModified ||
-			kverr.CodeOf(err) == kverr.NotFound && !c.ifNoneMatch.present
-		if ctx.Err() != nil || !same && !kverr.Retryable(kverr.CodeOf(err)) {
-			break
-		}
-	}
-	x.started = time.Now() // the wait is no latency
-	x.waits = x.started
-	h, err := g.holder(r) // the token may have ended meanwhile
-	if err != nil {
-		return err
-	}
-	return h.Read(key)
 }

@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
@@ -61,24 +63,44 @@ func appendChange(text []byte, c *client.Change, lines bool) []byte {
 	brace := len(text)
 	text = appendKey(text, &c.Item, c.Value != nil, 2*len(c.Value)+maxEncodedBytes)
 	text[brace] = ','
+	text = escapeLineEnds(text, brace)
 	if !lines {
 		text = append(text, '\n')
 	}
 	return text
 }
 
+// appendPosition appends an event without a key. A server-sent event always has data, because libraries ignore the ID of
+// one without.
 func appendPosition(text []byte, c *client.Change, lines bool) []byte {
 	name, at := c.Kind.String(), c.Position
-	if lines {
-		return append(append(append(text, `{"event":"`+name+`","position":"`...), at...), "\"}\n"...)
+	if !lines {
+		text = append(text, "event: "+name+"\ndata: "...)
 	}
-	if c.Kind != client.ChangePosition { // a browser drops events without data
-		text = append(text, "event: "+name+"\ndata: {\"event\":\""+name+"\"}\n"...)
+	text = append(text, `{"event":"`+name+`"`...)
+	if c.Stall != nil {
+		text = strconv.AppendInt(append(text, `,"partitions":`...), int64(len(c.Stall.Partitions)), 10)
+		text = appendField(text, `,"reason":`, c.Stall.Reason)
+	}
+	if lines {
+		return append(append(append(text, `,"position":"`...), at...), "\"}\n"...)
 	}
 	if len(at) > maxEventID {
 		at = client.NoPosition
 	}
-	return append(append(append(text, "id: "...), at...), "\n\n"...)
+	return append(append(append(text, "}\nid: "...), at...), "\n\n"...)
+}
+
+// lineEnds escapes the characters beyond ASCII at which Python's splitlines ends a line. JSON allows them in strings.
+var lineEnds = strings.NewReplacer("\u0085", `\u0085`, "\u2028", `\u2028`, "\u2029", `\u2029`)
+
+// escapeLineEnds applies lineEnds to the JSON in text[begin:].
+func escapeLineEnds(text []byte, begin int) []byte {
+	line := text[begin:]
+	if !bytes.Contains(line, []byte("\u0085")) && !bytes.Contains(line, []byte("\u2028")) && !bytes.Contains(line, []byte("\u2029")) {
+		return text
+	}
+	return append(text[:begin], lineEnds.Replace(string(line))...)
 }
 
 // appendRetry tells a browser when to reconnect. The time is random, so that the watchers of a gateway spread out.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -33,9 +34,11 @@ type slowWatchers struct {
 
 func startSlowWatchers(t *testing.T) slowWatchers {
 	batches := make(chan []*client.Change)
-	return slowWatchers{start(t, func(c *Config) {
+	s := slowWatchers{start(t, func(c *Config) {
 		c.Client, c.MaxAnswerBytes = scripted{c.Client.(*twin), batches}, 150_000
 	}), batches}
+	s.gateway.watchers.places.patience = time.Hour // the test decides when they read
+	return s
 }
 
 // stall opens a watcher and gives it the batches. The watcher then waits in a write of the last one. So it takes none of

@@ -8,12 +8,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -83,14 +85,15 @@ var (
 
 func TestWatchAsEvents(t *testing.T) {
 	h, batches := startScripted(t)
-	body := openWatch(t, "http://"+h.address+"/v1/watch?since=1", "", http.Header{"Last-Event-Id": {"2"}})
+	body := openWatch(t, "http://"+h.address+"/v1/watch?since=1&lastEventId=3", "", http.Header{"Last-Event-Id": {"2"}})
 	batches <- someChanges
 	batches <- []*client.Change{{Kind: client.ChangePosition, Position: client.Position(strings.Repeat("A", 8000))}}
 	h.stop()
+	const position = "event: position\ndata: {\"event\":\"position\"}\nid: " // libraries ignore an ID without data
 	retry, events, _ := strings.Cut(restOf(t, body), "\n\n")
 	require.Regexp(t, `^retry: \d+$`, retry)
 	require.Equal(t, "event: synced\ndata: {\"event\":\"synced\"}\nid: P2\n\nevent: put\ndata: "+putLine+"\nevent: delete\ndata: "+deleteLine+
-		"\nevent: reset\ndata: {\"event\":\"reset\"}\nid: none\n\nid: none\n\nid: last\n\n", events)
+		"\nevent: reset\ndata: {\"event\":\"reset\"}\nid: none\n\n"+position+"none\n\n"+position+"last\n\n", events)
 }
 
 func TestWatchAsLinesInAnotherServer(t *testing.T) {
@@ -163,4 +166,50 @@ func TestWaitForAChange(t *testing.T) {
 	require.Equal(t, http.StatusNotModified, h.do("GET", "/v1/kv/k?wait=1ms", nil, first).StatusCode)
 	require.Equal(t, http.StatusOK, during("PUT", first).StatusCode)
 	require.Equal(t, http.StatusNotFound, during("DELETE", "If-None-Match: *").StatusCode)
+}
+
+func TestWaitForADeletedKey(t *testing.T) {
+	h, batches := startScripted(t)
+	began := time.Now()
+	gone := h.do("GET", "/v1/kv/k?wait=1m", nil, `If-None-Match: "17"`)
+	require.Equal(t, http.StatusNotFound, gone.StatusCode)
+	require.GreaterOrEqual(t, time.Since(began), goneWait, "a loop that keeps its tag must not spin")
+
+	answered := make(chan *answer, 1)
+	go func() { answered <- h.do("GET", "/v1/kv/k?wait=1m", nil, "If-None-Match: "+gone.Header.Get("ETag")) }()
+	select {
+	case batches <- []*client.Change{{Kind: client.ChangeStalled, Stall: &client.Stall{Reason: "cut off"}}}:
+	case a := <-answered:
+		t.Fatalf("%s without a change", a.Status)
+	}
+	require.Equal(t, "cut off", (<-answered).problem(t).Detail)
+}
+
+func TestWatchSuitsCommonLibraries(t *testing.T) {
+	h, batches := startScripted(t)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+h.address+"/v1/watch?since=1&lastEventId=2", nil)
+	require.NoError(t, err)
+	a, err := http.DefaultClient.Do(r)
+	require.NoError(t, err)
+	require.Equal(t, []string{"chunked"}, a.TransferEncoding)
+	require.Equal(t, "text/event-stream; charset=utf-8", a.Header.Get("Content-Type"))
+	batches <- []*client.Change{{Kind: client.ChangePut, Item: client.Item{Key: []byte("ü\u0085"), Value: []byte("\u2028\u2029")}}}
+	h.stop()
+	text := restOf(t, a.Body)
+	require.Contains(t, text, "id: P2\n")
+	require.Contains(t, text, `"key":"ü\u0085","version":0,"bytes":0,"value":"\u2028\u2029"`)
+}
+
+func TestStalledWatch(t *testing.T) {
+	for name, stall := range map[string]client.Stall{"unreachable": {Partial: true}, "all offline": {Offline: true}} {
+		h, batches := startScripted(t)
+		body := openWatch(t, "http://"+h.address+"/v1/watch", "", http.Header{"Accept": {ndjson}})
+		some := &client.Stall{Partitions: []ring.PartitionID{3, 4}, Offline: true, Partial: true, Reason: "two are offline"}
+		batches <- []*client.Change{{Kind: client.ChangeStalled, Position: "Q", Stall: some}}
+		stall.Reason = name
+		batches <- []*client.Change{someChanges[0], {Kind: client.ChangeStalled, Position: "R", Stall: &stall}}
+		require.Equal(t, `{"event":"synced","position":"P"}`+"\n"+
+			`{"event":"stalled","partitions":2,"reason":"two are offline","position":"Q"}`+"\n"+putLine+
+			`{"event":"error","error":"unavailable: `+name+`","code":"unavailable","retryable":true}`+"\n", restOf(t, body))
+	}
 }

@@ -10,10 +10,11 @@ const (
 	ChangeSynced   = "synced"
 	ChangeReset    = "reset"
 	ChangePosition = "position"
-	ChangeError    = "error" // the last line
+	ChangeStalled  = "stalled" // in place of a position, while some of the watched partitions are offline
+	ChangeError    = "error"   // the last line
 )
 
-// NoPosition is the position of a watch that has only a part of the present state. It resumes with ChangeReset.
+// NoPosition is the position of a watch whose present state has not begun. It resumes with ChangeReset.
 const NoPosition = "none"
 
 // Change is one line of a watch in NDJSON. Readers skip empty lines, and events that they do not know.
@@ -23,6 +24,9 @@ type Change struct {
 	Expired bool   `json:"expired,omitempty"`
 
 	Position string `json:"position,omitempty"` // since= of a watch that continues after this line
+
+	Partitions int    `json:"partitions,omitempty"` // of ChangeStalled: how many are offline
+	Reason     string `json:"reason,omitempty"`
 
 	Error     string `json:"error,omitempty"`
 	Code      string `json:"code,omitempty"`

@@ -171,7 +171,7 @@ export async function watch(query, signal, news) {
     for (let piece = await pieces.read(); !piece.done; piece = await pieces.read()) {
       const lines = (text + piece.value).split('\n')
       text = lines.pop()
-      if (lines.some(line => line && JSON.parse(line).event !== 'position')) news()
+      if (lines.some(line => line && !['position', 'stalled'].includes(JSON.parse(line).event))) news()
     }
   } catch { /* the connection broke, or the caller ended it */ }
   return 'ended'

@@ -12,10 +12,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/gateway"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/codec"
+	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -103,6 +105,7 @@ func (m *Member) serveHTTP(
 			// Requests to a node that hangs can take at most half of the gateway's limit.
 			MaxInFlight: config.MaxInFlight / 2,
 		}
+		opened.DialOptions = append(opened.DialOptions, guard.AsGateway())
 		sizeClient(&opened, c.MemoryBytes, config.MaxValueBytes)
 		return b.run(ctx, opened)
 	})
@@ -150,6 +153,7 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 		config.MaxValueBytes = h.MaxValueBytes
 	}
 	sizeGateway(&config, c.MemoryBytes)
+	limitSockets(&config, resources.OpenFiles())
 	return config
 }
 

@@ -28,15 +28,29 @@ func sizeGateway(c *gateway.Config, memory int64) {
 	c.MaxAnswerBytes = max(share(memory, 12, 4<<20, c.MaxAnswerBytes), c.MaxValueBytes)
 	c.MaxConnections = int(share(memory, connection, 256, int64(c.MaxConnections)))
 	c.MaxWatchers = int(share(memory, watcher, 256, int64(c.MaxWatchers)))
+	c.MaxWatchBytes = share(memory, 8, 4<<20, c.MaxWatchBytes)
 	c.MaxInFlight = int(share(memory, connection, 256, int64(c.MaxInFlight)))
 }
 
-// OutsideHeap returns the memory in bytes that the kernel charges a gateway for the sockets of its watchers.
+// limitSockets keeps the connections and watchers of a gateway below the process's limit of open files; 0: unknown. It
+// leaves files for the connections to other members, and for the store of a node in the same process.
+func limitSockets(c *gateway.Config, files int) {
+	if files == 0 {
+		return
+	}
+	const mostReserved = 4096
+	sockets := files - min(files/2, mostReserved)
+	c.MaxConnections = max(min(c.MaxConnections, sockets/2), 1)
+	c.MaxWatchers = max(min(c.MaxWatchers, sockets-c.MaxConnections), 1)
+}
+
+// OutsideHeap returns the memory in bytes that the kernel charges a gateway for the sockets of its watchers, with the data
+// that waits in them.
 func (c *GatewayConfig) OutsideHeap() int64 {
 	const socket = 5 << 10
 	limits := gateway.DefaultConfig()
 	sizeGateway(&limits, c.MemoryBytes)
-	return int64(limits.MaxWatchers) * socket
+	return int64(limits.MaxWatchers)*socket + limits.MaxWatchBytes/4
 }
 
 // sizeClient limits the data in transfer from a gateway to each node.
