@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"net/url"
 	"os/exec"
@@ -30,7 +31,33 @@ func TestWatchKeys(t *testing.T) {
 		require.Equal(t, exit.Failed, code)
 		require.Contains(t, out, "exit status 3")
 	})
+	t.Run("one by one", func(t *testing.T) { testWatchOneByOne(t, f) })
 	t.Run("kills", func(t *testing.T) { testWatchThroughKills(t, f) })
+}
+
+// testWatchOneByOne runs kring watch -n 1 again and again, each time from its last line. Each change must come once, first
+// of the present state and then of the history.
+func testWatchOneByOne(t *testing.T, f *fixture) {
+	since := ""
+	for round := range 2 {
+		var want, got []string
+		for i := range 4 {
+			want = append(want, "one/"+strconv.Itoa(i))
+			f.kring(t, "put", want[i], "v")
+		}
+		for range want {
+			code, out := f.kring(t, "watch", "one/", "--initial", "--since", since, "-n", "1", "-o", "json")
+			require.Equal(t, exit.OK, code, out)
+			for line := range strings.Lines(out) {
+				var c api.Change
+				require.NoError(t, json.Unmarshal([]byte(line), &c), out)
+				if since = c.Position; c.Key != nil {
+					got = append(got, c.Key.Key)
+				}
+			}
+		}
+		require.ElementsMatch(t, want, got, "round %d", round)
+	}
 }
 
 // testWatchThroughKills counts a key up while both gateways and then all members are killed. The command must run once

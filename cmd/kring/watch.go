@@ -23,20 +23,25 @@ import (
 )
 
 const watchHelp = `Print a line for each change of the keys that begin with PREFIX, or of all keys: the event, the version and the key.
-The watch continues through failovers and restarts, until Ctrl-C. The changes of one key come in order.
+The watch continues through failovers and restarts, until Ctrl-C. The changes of one key come in order. If a gateway
+gets no changes, the watch moves to the next address of --addr. Messages on standard error report each interruption.
 
 The line "reset" says that changes were missed, because the nodes' history no longer has them. The present keys follow.
 
 --exec runs a shell command for each of these lines instead, one after the other. The command gets the variables
 WATCH_EVENT, WATCH_KEY, WATCH_KEY_BASE64 and WATCH_VERSION, and the value on its standard input. If it fails, the watch ends.
+Only a put has a value, so check WATCH_EVENT before you overwrite a file. With --exact, a reset runs no command: a put
+follows, or a delete if the key is gone.
 
--o json also prints positions. --since resumes after one.`
+-o json also prints positions. --since resumes after one. With -n, the last line is the position after the last change,
+and a transaction is printed whole.`
 
 type watchFlags struct {
 	clientFlags
 	exact, initial, values bool
 	since, command, format string
 	limit                  uint64
+	prefix                 string
 }
 
 var errWatchedEnough = errors.New("the limit of changes is reached")
@@ -45,13 +50,14 @@ func newWatch() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use: "watch [PREFIX]", Short: "Print the changes of keys", Long: watchHelp,
-		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --exec 'cat > app.conf'",
+		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --initial --exec '[ $WATCH_EVENT != put ] || cat > app.conf'",
 		Args:    arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := output.Check(f.format, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
 			}
 			name, prefix := "prefix_base64", strings.Join(args, "")
+			f.prefix = prefix
 			switch {
 			case f.exact && prefix == "":
 				return exit.Usagef("--exact needs a key")
@@ -85,20 +91,14 @@ func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	defer cancel()
 	late := time.AfterFunc(f.timeout, cancel)
 	defer late.Stop()
-	_, err := untilDone(watching, func() (changes uint64, err error) {
-		err = c.Watch(watching, query, func(change *api.Change) error {
+	events := &watchEvents{watchFlags: f, cmd: cmd, client: c}
+	_, err := untilDone(watching, func() (struct{}, error) {
+		return struct{}{}, c.WatchNoting(watching, query, func(change *api.Change) error {
 			if change.Event != api.ChangePosition || change.Position != api.NoPosition { // that line needs no node
 				late.Stop()
 			}
-			if err := f.report(watching, cmd, change); err != nil || change.Key == nil {
-				return err
-			}
-			if changes++; changes == f.limit {
-				return errWatchedEnough
-			}
-			return nil
-		})
-		return changes, err
+			return events.take(watching, change)
+		}, events.note)
 	})
 	switch {
 	case ctx.Err() != nil || errors.Is(err, errWatchedEnough):

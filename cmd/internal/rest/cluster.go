@@ -17,10 +17,18 @@ func KeyQuery(key []byte) url.Values {
 	return url.Values{"key_base64": {Base64(key)}}
 }
 
-// Cluster returns the state of the cluster.
+// Cluster returns the state of the cluster. If a gateway reaches no coordinator, Cluster asks the next one.
 func (c *Client) Cluster(ctx context.Context) (*api.Cluster, error) {
 	v := &api.Cluster{}
-	return v, c.JSON(ctx, api.ClusterPath, nil, v)
+	err := c.JSON(ctx, api.ClusterPath, nil, v)
+	for n := 1; err == nil && !v.CoordinatorsReachable && c.choice != nil && n < len(c.bases) && hasTime(ctx); n++ {
+		c.leave(c.turns(ctx)[0])
+		other := &api.Cluster{}
+		if c.JSON(ctx, api.ClusterPath, nil, other) == nil && other.CoordinatorsReachable {
+			v = other
+		}
+	}
+	return v, err
 }
 
 // Members returns the coordinators, nodes and gateways of the cluster.

@@ -29,7 +29,7 @@ func (c *Client) Events(ctx context.Context, after uint64) (*api.Events, error) 
 
 // FollowEvents calls take for every event with an id above after. It stops when ctx ends, take returns an error, or a
 // gateway returns an error that is not retryable. When a stream ends, FollowEvents continues with the next event, at
-// another gateway if the first is unreachable. No event is lost or repeated. But if gateways no longer store some
+// the next gateway. No event is lost or repeated. But if gateways no longer store some
 // events, lost is true for the first event after them.
 func (c *Client) FollowEvents(ctx context.Context, after uint64, take func(e api.Event, lost bool) error) error {
 	s := eventStream{after: after, take: take}
@@ -61,6 +61,10 @@ type eventStream struct {
 }
 
 func (c *Client) followOnce(ctx context.Context, s *eventStream) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(streamSilence, cancel)
+	defer silence.Stop()
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodGet, Path: api.EventsPath, Query: url.Values{"after": {strconv.FormatUint(s.after, 10)}},
 		Header: http.Header{"Accept": {"text/event-stream"}},
@@ -69,13 +73,16 @@ func (c *Client) followOnce(ctx context.Context, s *eventStream) error {
 		return err
 	}
 	defer response.Body.Close()
+	defer c.leave(response.Request.URL)
 	s.kind, s.data = "", nil
 	lines := bufio.NewScanner(response.Body)
 	lines.Buffer(nil, maxEventBytes)
 	for lines.Scan() {
+		silence.Stop()
 		if err := s.line(lines.Text()); err != nil {
 			return err
 		}
+		silence.Reset(streamSilence)
 	}
 	return lines.Err()
 }

@@ -19,7 +19,7 @@ import (
 func TestFollowEvents(t *testing.T) {
 	var mu sync.Mutex
 	var asked []string
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewServer(ready(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
 		asked = append(asked, r.URL.Query().Get("after"))

@@ -31,6 +31,15 @@ type unanswered struct {
 	failures  []error // one for each gateway that was tried
 }
 
+// add records a failed attempt of a request that may change something, or not.
+func (e *unanswered) add(r *reply, changes bool) {
+	e.connected = e.connected || r.connected
+	e.failures = append(e.failures, r.err)
+	if r.connected && changes {
+		e.kind = ErrOutcomeUnknown
+	}
+}
+
 func (e *unanswered) Error() string {
 	text := "the connection to the gateway broke before it answered"
 	switch {

@@ -32,11 +32,12 @@ const (
 	maxAnswerBytes  = 64 << 20 // limit for a JSON answer; a partition map of 16,384 partitions takes a few MiB
 )
 
-// Client sends requests to the first reachable gateway of several.
+// Client sends requests to the first gateway of several that can serve them.
 type Client struct {
-	bases []*url.URL
-	http  *http.Client
-	token string // sent over HTTPS, and over plain connections to this machine
+	bases  []*url.URL
+	choice *choice // nil: there is one address
+	http   *http.Client
+	token  string // sent over HTTPS, and over plain connections to this machine
 }
 
 // Options say how a client recognizes gateways, and what it may do.
@@ -91,6 +92,9 @@ func NewWith(addresses []string, o Options) (*Client, error) {
 		bases, err := parseAddress(strings.TrimSpace(a))
 		if err != nil {
 			return nil, err
+		}
+		if len(c.bases) > 0 && len(bases) > 0 {
+			c.choice = &choice{}
 		}
 		c.bases = append(c.bases, bases...)
 	}
@@ -155,7 +159,11 @@ type Request struct {
 	Query  url.Values
 	Header http.Header
 	Body   []byte // nil: none
+
+	shared bool // the gateway gets half of the time, so that its refusal leaves time for the next one
 }
+
+func (r *Request) forOneKey() bool { return strings.HasPrefix(r.Path, KeyPath(nil)) }
 
 // once reports whether the request must not be sent twice. That is so if it may change something and has no idempotency
 // key, by which gateways recognize a repeat.
@@ -168,32 +176,52 @@ func (r *Request) changes() bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Path != api.WatchKeysPath
 }
 
-// Do sends r to the gateways in order until one answers. If a connection breaks before the answer, Do tries the next
-// gateway only if r may be sent twice. Do returns responses with status 2xx or 304, and the caller must close their
+// Do sends r to the gateways in order until one serves it. If a gateway may have applied r, Do tries the next
+// one only if r may be sent twice. Do returns responses with status 2xx or 304, and the caller must close their
 // bodies. Everything else is an error: *Problem, ErrUnreachable, or ErrOutcomeUnknown for a mutation whose answer was
 // lost.
 func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 	began := time.Now()
 	failure := &unanswered{kind: ErrUnreachable}
-	for _, base := range c.bases {
-		response, connected, err := c.send(ctx, base, r)
-		if err == nil {
-			return c.check(response, r.changes())
+	var refusal *Problem // the first one, or the first with an unknown outcome
+	attempts := c.newAttempts(ctx, r)
+	defer attempts.stop()
+	for reply, ok := attempts.next(ctx); ok; reply, ok = attempts.next(ctx) {
+		if reply.err != nil {
+			c.leave(reply.base)
+			failure.add(&reply, r.changes())
+			if ctx.Err() != nil || errors.Is(failure.kind, ErrOutcomeUnknown) && r.once() {
+				break
+			}
+			continue
 		}
-		failure.connected = failure.connected || connected
-		failure.failures = append(failure.failures, err)
-		if connected && r.changes() {
-			failure.kind = ErrOutcomeUnknown
+		response, err := c.check(reply.response, r.changes())
+		p, refused := errors.AsType[*Problem](err)
+		if c.choice == nil || !refused || !p.elsewhere(&r) {
+			c.stayAt(reply.base)
+			return response, err
 		}
-		if ctx.Err() != nil || errors.Is(failure.kind, ErrOutcomeUnknown) && r.once() {
+		c.leave(reply.base)
+		if refusal == nil || refusal.Outcome != "unknown" && p.Outcome == "unknown" {
+			refusal = p
+		}
+		if !hasTime(ctx) {
 			break
 		}
+	}
+	if refusal != nil && !errors.Is(failure.kind, ErrOutcomeUnknown) {
+		return nil, refusal
 	}
 	failure.after = time.Since(began)
 	if !failure.connected && !timedOut(failure.failures) && ctx.Err() == nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(failure.failures...))
 	}
 	return nil, failure
+}
+
+// hasTime reports whether another gateway could still answer before ctx ends.
+func hasTime(ctx context.Context) bool {
+	return ctx.Err() == nil && timeLeft(ctx) > 2*timeoutMargin
 }
 
 // send sends r to one gateway. connected reports whether there was a connection, so that the gateway may have received
@@ -220,6 +248,9 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 	if deadline, ok := ctx.Deadline(); ok {
 		// The gateway gets less time than the caller has, so that its own answer arrives before the caller gives up.
 		left := time.Until(deadline)
+		if r.shared {
+			left /= 2
+		}
 		wait := max(left-min(timeoutMargin, left/4), time.Millisecond)
 		request.Header.Set("Request-Timeout", strconv.FormatFloat(wait.Seconds(), 'f', 3, 64))
 	}

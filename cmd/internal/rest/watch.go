@@ -3,6 +3,7 @@ package rest
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,19 +15,32 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/ring/client"
 )
 
 const (
-	watchSilence   = 45 * time.Second // a gateway sends something every 15 s
+	streamSilence  = 35 * time.Second // a gateway sends something every 15 s, or 10 s later if it is stalled
 	maxChangeBytes = 64 << 20         // of a line with the largest value
 	maxRemembered  = 1 << 20          // keys whose versions a watch keeps to drop repeats
 )
 
-// Watch calls take for every event of the watch that query describes. When a stream ends, Watch resumes it, at another
-// gateway if necessary, and drops the changes that arrive again. It stops when ctx ends, take returns an error, a gateway
+var (
+	errStreamEnded = errors.New("the gateway has ended the stream")
+	errSilent      = fmt.Errorf("the gateway has sent nothing for %s", streamSilence)
+)
+
+// Watch calls take for every event of the watch that query describes. When a stream ends, Watch resumes it at the next
+// gateway, and drops the changes that arrive again. It stops when ctx ends, take returns an error, a gateway
 // returns an error that is not retryable, or the first request fails.
 func (c *Client) Watch(ctx context.Context, query url.Values, take func(*api.Change) error) error {
+	return c.WatchNoting(ctx, query, take, func(error) {})
+}
+
+// WatchNoting is Watch with a function that learns of interruptions. It gets the cause when one begins, and nil when the
+// watch has resumed.
+func (c *Client) WatchNoting(ctx context.Context, query url.Values, take func(*api.Change) error, note func(error)) error {
 	w := newWatch(query, take)
+	w.note = note
 	for wait := (backoff.Backoff{Base: eventsPause, Max: eventsPause}); ; {
 		err := c.watchOnce(ctx, w)
 		var p *Problem
@@ -37,6 +51,9 @@ func (c *Client) Watch(ctx context.Context, query url.Values, take func(*api.Cha
 			return w.failed
 		case !w.begun, errors.As(err, &p) && !p.Retryable && p.Status < http.StatusInternalServerError:
 			return err
+		case !w.interrupted:
+			w.interrupted = true
+			note(cmp.Or(err, errStreamEnded))
 		}
 		backoff.Pause(ctx, wait.Next())
 	}
@@ -48,6 +65,10 @@ type watch struct {
 	take   func(*api.Change) error
 	failed error // that take returned
 	begun  bool  // a gateway has accepted the watch
+
+	note        func(error)
+	interrupted bool // note has got a cause, and no stream has made progress since
+	lines       int  // of this stream
 
 	synced    bool // this stream has caught up
 	resumable bool // a stream resumes at the position without a reset
@@ -63,7 +84,7 @@ func newWatch(query url.Values, take func(*api.Change) error) *watch {
 
 // begin notes that a gateway has accepted a stream.
 func (w *watch) begin() {
-	w.begun, w.synced = true, false
+	w.begun, w.synced, w.lines = true, false, 0
 	if w.earlier == nil || len(w.earlier) >= maxRemembered {
 		w.earlier = map[[2]string]uint64{}
 	}
@@ -74,7 +95,7 @@ func (w *watch) begin() {
 func (c *Client) watchOnce(ctx context.Context, w *watch) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(watchSilence, cancel)
+	silence := time.AfterFunc(streamSilence, cancel)
 	defer silence.Stop()
 	response, err := c.Do(ctx, Request{ // a position may be too long for a URL
 		Method: http.MethodPost, Path: api.WatchKeysPath, Body: []byte(w.query.Encode()),
@@ -84,6 +105,7 @@ func (c *Client) watchOnce(ctx context.Context, w *watch) error {
 		return err
 	}
 	defer response.Body.Close()
+	defer c.leave(response.Request.URL)
 	w.begin()
 	lines := bufio.NewScanner(response.Body)
 	lines.Buffer(nil, maxChangeBytes)
@@ -92,7 +114,10 @@ func (c *Client) watchOnce(ctx context.Context, w *watch) error {
 		if err := w.line(bytes.TrimSpace(lines.Bytes())); err != nil {
 			return err
 		}
-		silence.Reset(watchSilence)
+		silence.Reset(streamSilence)
+	}
+	if ctx.Err() != nil {
+		return errSilent // or the caller's context has ended
 	}
 	return lines.Err()
 }
@@ -105,9 +130,14 @@ func (w *watch) line(text []byte) error {
 	if err := json.Unmarshal(text, &change); err != nil {
 		return fmt.Errorf("a line of the watch is cut off: %w", err)
 	}
-	switch {
-	case change.Event == api.ChangeError: // if it lasts, the next request gets it with its status
+	if change.Event == api.ChangeError { // if it lasts, the next request gets it with its status
 		return errors.New(change.Error)
+	}
+	if w.lines++; w.interrupted && w.lines > 1 { // the first line only repeats the position
+		w.interrupted = false
+		w.note(nil)
+	}
+	switch {
 	case change.Position != "":
 		w.advance(&change)
 	case change.Key != nil:
@@ -132,7 +162,7 @@ func (w *watch) advance(change *api.Change) {
 		w.earlier, w.older, w.seen, w.synced = nil, nil, map[[2]string]uint64{}, false
 	case change.Event == api.ChangeSynced:
 		w.synced = true
-	case w.synced:
+	case w.synced, change.Event == api.ChangeStalled, client.Position(change.Position).Partial():
 		w.older, w.seen = w.seen, map[[2]string]uint64{}
 	}
 }

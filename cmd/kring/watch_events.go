@@ -1,0 +1,133 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// watchEvents decides which events kring watch reports, and when it ends.
+type watchEvents struct {
+	*watchFlags
+	cmd    *cobra.Command
+	client *rest.Client
+
+	stalled bool
+	// With --exact and --exec.
+	unconfirmed bool // there was a reset, and no change of the key since
+	absent      bool // the last change was a delete
+
+	changes  uint64
+	position client.Position // the last one
+	after    []client.Item   // keys and versions since position, if the watch must end with a position
+}
+
+func (e *watchEvents) endsWithPosition() bool {
+	return e.limit > 0 && e.format == output.JSON && e.command == ""
+}
+
+// take handles one event. It returns errWatchedEnough after the last one.
+func (e *watchEvents) take(ctx context.Context, c *api.Change) error {
+	e.noteStall(c)
+	if e.exact && e.command != "" {
+		c = e.withoutReset(c)
+	}
+	var item client.Item
+	if c.Key != nil {
+		key, _, err := rest.BytesOf(c.Key)
+		if err != nil {
+			return err
+		}
+		item = client.Item{Key: key, Version: c.Version}
+	}
+	enough := e.limit > 0 && e.changes >= e.limit
+	if enough && (c.Event == api.ChangeReset || c.Key != nil && !e.continuesTransaction(&item)) {
+		return e.printExactPosition(ctx)
+	}
+	if err := e.report(ctx, e.cmd, c); err != nil {
+		return err
+	}
+	switch {
+	case c.Position != "" && enough:
+		return errWatchedEnough
+	case c.Position != "":
+		e.position, e.after = client.Position(c.Position), e.after[:0]
+	case c.Key != nil && e.endsWithPosition(): // a position follows within a second
+		e.changes, e.after = e.changes+1, append(e.after, item)
+	case c.Key != nil:
+		if e.changes++; e.changes == e.limit {
+			return errWatchedEnough
+		}
+	}
+	return nil
+}
+
+// withoutReset hides the resets of a single key. A command such as "cat > FILE" would take one for an empty value. If the
+// key is missing from the state that follows, that becomes a delete.
+func (e *watchEvents) withoutReset(c *api.Change) *api.Change {
+	switch {
+	case c.Event == api.ChangeReset:
+		e.unconfirmed = true
+		return &api.Change{Event: api.ChangePosition, Position: c.Position}
+	case c.Event == api.ChangeSynced && e.unconfirmed && !e.absent:
+		c = &api.Change{Event: api.ChangeDelete, Key: &api.Key{KeyBase64: rest.Base64([]byte(e.prefix))}}
+	}
+	if c.Key != nil {
+		e.unconfirmed, e.absent = false, c.Event == api.ChangeDelete
+	}
+	return c
+}
+
+// continuesTransaction reports whether a change belongs to the transaction of the one before. No position lies between them.
+func (e *watchEvents) continuesTransaction(next *client.Item) bool {
+	last := &e.after[len(e.after)-1]
+	return next.Version == last.Version && bytes.Equal(ring.HashedPart(next.Key), ring.HashedPart(last.Key))
+}
+
+// printExactPosition ends a watch whose next change has come before the next position.
+func (e *watchEvents) printExactPosition(ctx context.Context) error {
+	keys, partitions := client.OneKey([]byte(e.prefix)), 1
+	if !e.exact {
+		asking, cancel := context.WithTimeout(ctx, e.timeout)
+		defer cancel()
+		cluster, err := e.client.Cluster(asking)
+		if err != nil {
+			return fmt.Errorf("the last position needs the number of partitions: %w", err)
+		}
+		keys, partitions = client.Range{Prefix: keys.Prefix}, cluster.Partitions.Total
+	}
+	last := &api.Change{Event: api.ChangePosition, Position: string(e.position.After(keys, partitions, e.after))}
+	if err := e.report(ctx, e.cmd, last); err != nil {
+		return err
+	}
+	return errWatchedEnough
+}
+
+// noteStall tells the user when partitions stop to send their changes, and when they continue.
+func (e *watchEvents) noteStall(c *api.Change) {
+	switch {
+	case c.Event == api.ChangeStalled && !e.stalled:
+		e.stalled = true
+		fmt.Fprintf(e.cmd.ErrOrStderr(), "The watch is incomplete: %s\n", output.Printable(c.Reason))
+	case c.Event == api.ChangeSynced && e.stalled, c.Event == api.ChangePosition && e.stalled && !client.Position(c.Position).Partial():
+		e.stalled = false
+		fmt.Fprintln(e.cmd.ErrOrStderr(), "All partitions send their changes again.")
+	}
+}
+
+// note tells the user that the watch is interrupted, or with nil that it has resumed.
+func (e *watchEvents) note(cause error) {
+	if cause == nil {
+		fmt.Fprintln(e.cmd.ErrOrStderr(), "The watch has resumed.")
+		return
+	}
+	fmt.Fprintf(e.cmd.ErrOrStderr(), "The watch is interrupted, and tries to resume: %v\n", cause)
+}
