@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"os/exec"
 	"slices"
@@ -49,7 +50,17 @@ for who in a b; do lead leader $who step & done; wait`), " "))
 	// The gateway refuses this key at once. The third request ends the shell, unless a pause comes first.
 	require.Equal(t, []string{"paused"}, run(`sleep() { echo paused; exit; }
 curl() { [ -e second ] && kill $$; [ -e first ] && : >second; : >first; command curl "$@"; }
-lock %zz a`))
+lock "" a`))
+
+	require.Equal(t, []string{"404", "404"}, run(`lock "job one" @a; lock job/2 a; unlock "job one"; unlock job/2
+for key in job%20one job/2; do curl -so /dev/null -w '%{http_code} ' $KV/$key; done`))
+	// The gateway applies each change, and restarts before it answers. The step takes a second lock.
+	require.Equal(t, []string{"step", "step", "step", "404"}, run(`
+curl() { if [ -e lost ]; then rm lost; command curl "$@"; else : >lost; command curl "$@" >/dev/null; return 52; fi; }
+step() { echo step; lock inner a; unlock inner; n=$((n+1)); [ $n -lt 3 ]; }
+lead restarted a step; command curl -so /dev/null -w '%{http_code}' $KV/restarted`))
+	require.Equal(t, []string{"yes", "no", "yes"},
+		run(`for who in 'Ann Müller?#' 'Ann Müller?#' Ann; do allowed "$who" 1 && echo yes || echo no; done`))
 
 	require.Equal(t, []string{"yes", "yes", "no", "1"},
 		run(`for i in 1 2 3; do allowed u 2 && echo yes || echo no; done; curl -sI $KV/rate/u | grep -ci kring-ttl`))
@@ -94,6 +105,8 @@ func keepFresh(ctx context.Context, c *client.Client, cache *sync.Map) error {
 			cache.Delete(string(change.Key))
 		case change.Kind == client.ChangeReset:
 			cache.Clear()
+		case change.Kind == client.ChangeStalled:
+			slog.Warn("the cache may be out of date", "reason", change.Stall.Reason)
 		}
 	}
 	return nil
