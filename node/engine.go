@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/internal/wallclock"
@@ -34,8 +35,9 @@ type engine struct {
 	retained bool        // guarded by mu; the last argument of store.RetainMore
 	backup   backupState // guarded by mu
 
-	expiring     sync.Mutex // held during a round of expiry; locked before mu
-	expiryRounds int        // rounds that found expired keys; guarded by expiring
+	expiring     sync.Mutex  // held during a round of expiry; locked before mu
+	expiryBusy   atomic.Bool // keys have expired in the last rounds
+	expiryRounds int         // rounds that found expired keys; guarded by expiring
 
 	feeds feeds
 

@@ -40,6 +40,7 @@ func (e *engine) expireLoop(ctx context.Context) error {
 		if idle++; busy {
 			idle = 0
 		}
+		e.expiryBusy.Store(idle < expireLinger)
 		if idle < expireLinger {
 			timer.Reset(expireSoon)
 		} else {

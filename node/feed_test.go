@@ -270,3 +270,24 @@ func TestVirtualWatches(t *testing.T) {
 		}
 	})
 }
+
+// TestVirtualWriteAfterExpiry replaces keys at moments around the search that would find them expired.
+func TestVirtualWriteAfterExpiry(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		v := newVirtual(t, 1, watchable(1, 1))
+		cl := v.client()
+		w := startWatch(t, cl, client.Range{}, client.WatchOptions{}).expect("synced")
+		for i := range 30 {
+			mustPut(t, cl, "k", "", client.TTL(time.Millisecond))
+			v.pass(time.Duration(2+i*i) * time.Millisecond)
+			kind := []client.OpKind{client.OpPut, client.OpPut, client.OpDelete}[i%3]
+			if i%3 == 0 {
+				mustPut(t, cl, "k", "")
+			} else {
+				_, err := cl.Atomic(t.Context(), []client.Op{{Kind: kind, Key: []byte("k")}})
+				require.NoError(t, err)
+			}
+			w.expect("put k", "delete k expired", map[client.OpKind]string{client.OpPut: "put k", client.OpDelete: "delete k"}[kind])
+		}
+	})
+}

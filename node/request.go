@@ -323,7 +323,8 @@ func (n *Node) ask(b *frameWork) {
 // A small request can make the node read a large value. So these values count as bytes in flight. lookAhead refuses
 // proposals above the limit, and returns the others.
 func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
-	wanted := false
+	expiring := n.engine.expiryBusy.Load() // otherwise, the protocol rarely has to read for a plain put
+	wanted := expiring
 	for _, p := range proposals {
 		wanted = wanted || looksAhead(p)
 	}
@@ -332,11 +333,15 @@ func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 	}
 	n.engine.mu.Lock()
 	for _, p := range proposals {
-		if !looksAhead(p) {
+		replaces := expiring && n.engine.core.MayHoldExpired(p.Partition)
+		if !looksAhead(p) && !replaces {
 			continue
 		}
 		if mark, ok := n.engine.core.AppliedMark(p.Partition); ok {
 			p.Ahead = &replica.Ahead{Mark: mark}
+			if replaces {
+				p.Ahead.Replaced = make([]replica.State, len(p.Replaces()))
+			}
 		}
 	}
 	n.engine.mu.Unlock()
@@ -371,6 +376,9 @@ func (n *Node) readAhead(p *replica.Propose) (err error) {
 	case p.Judged():
 		p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.NeedsValue())
 	}
+	if err == nil && len(p.Ahead.Replaced) > 0 {
+		err = disk.replaced(p)
+	}
 	if err != nil || p.Entry.Idempotency == nil {
 		return err
 	}
@@ -379,6 +387,16 @@ func (n *Node) readAhead(p *replica.Propose) (err error) {
 		p.Ahead.Kept = &kept
 	}
 	return err
+}
+
+// replaced fills p.Ahead.Replaced.
+func (d diskReader) replaced(p *replica.Propose) (err error) {
+	for i, key := range p.Replaces() {
+		if p.Ahead.Replaced[i], err = d.State(p.Partition, key, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func looksAhead(p *replica.Propose) bool { return p.Judged() || p.Entry.Idempotency != nil }

@@ -77,10 +77,11 @@ func (ev *Propose) NeedsValue() bool { return ev.Increment || ev.Touch }
 // the idempotency key, if there is one. The core uses Ahead only if nothing was applied to the partition since the
 // mark.
 type Ahead struct {
-	Mark   uint64
-	State  State
-	States []State // of a transaction: for each of Checks
-	Kept   *Kept   // nil: no answer is stored
+	Mark     uint64
+	State    State
+	States   []State // of a transaction: for each of Checks
+	Replaced []State // for each key of Propose.Replaces; nil: not read
+	Kept     *Kept   // nil: no answer is stored
 }
 
 // usable reports whether nothing was applied to p since a was read.

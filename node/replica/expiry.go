@@ -70,6 +70,62 @@ func (p *partition) noteExpiry(e *entry.Entry) {
 	}
 }
 
+// noteTailExpiry is noteExpiry for an entry that has just been logged.
+func (p *partition) noteTailExpiry(e *entry.Entry) {
+	for i := range e.Parts {
+		p.noteTailExpiry(&e.Parts[i])
+	}
+	if at := e.Attributes.ExpiresMillis; at != 0 && e.Op == entry.OpPut {
+		if p.lastExpiring <= p.applied {
+			p.tailExpiresFrom = at
+		}
+		p.tailExpiresFrom, p.lastExpiring = min(p.tailExpiresFrom, at), p.last
+	}
+}
+
+// MayHoldExpired reports whether a partition may have a key that has expired, and whose expiry is not logged yet. Only then
+// does the core need Ahead.Replaced.
+func (c *Core) MayHoldExpired(id ring.PartitionID) bool {
+	p := c.partitions[id]
+	return p != nil && c.mayHoldExpired(p)
+}
+
+func (c *Core) mayHoldExpired(p *partition) bool {
+	from := p.expiresFrom
+	if p.lastExpiring > p.applied {
+		from = min(from, p.tailExpiresFrom)
+	}
+	return p.overdue || from != math.MaxUint64 && from <= c.millis()
+}
+
+// Replaces returns the keys that the proposal changes without a look at their state.
+func (ev *Propose) Replaces() (keys [][]byte) {
+	if ev.Entry.Op == entry.OpPut && !ev.Judged() {
+		return [][]byte{ev.Entry.Key}
+	}
+	for i := range ev.Entry.Parts {
+		keys = append(keys, ev.Entry.Parts[i].Key)
+	}
+	return keys
+}
+
+// expireReplaced logs the expiry of the keys that ev is about to replace, so that watches see it.
+func (c *Core) expireReplaced(p *partition, ev *Propose) error {
+	if !c.mayHoldExpired(p) {
+		return nil
+	}
+	for i, key := range ev.Replaces() {
+		var read *State
+		if ev.Ahead.usable(p) && ev.Ahead.Replaced != nil {
+			read = &ev.Ahead.Replaced[i]
+		}
+		if _, _, err := c.current(p, key, read, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 const (
 	expirySweep   = 256              // partitions checked per call of ExpiryDue
 	expiryAgain   = time.Second      // until a retry, if the expiry could not be logged
@@ -91,7 +147,7 @@ func (c *Core) ExpiryDue(limit int) (due []ring.PartitionID, before uint64) {
 		}
 		c.expirySwept = (c.expirySwept + 1) % len(c.all)
 		if p := c.all[c.expirySwept]; p.expiresFrom <= before && p.role != roleNone && p.applied >= min(p.expiring, p.last) {
-			p.expiresFrom = math.MaxUint64
+			p.expiresFrom, p.overdue = math.MaxUint64, true
 			due = append(due, p.id)
 		}
 	}
@@ -133,4 +189,5 @@ func (c *Core) expireKeys(ev *Expire) {
 		}
 		p.expiring = p.last
 	}
+	p.overdue = false
 }

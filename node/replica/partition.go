@@ -43,7 +43,10 @@ type partition struct {
 	tailIndex   tailIndex
 	idempotent  map[string]uint64 // seq of the entry in tail by idempotency key; nil until there is one
 	expiresFrom uint64            // no key in the applied state expires earlier, in Unix milliseconds; 0: not known
-	expiring    uint64            // last entry of the log after expireKeys last logged an expiry
+	overdue     bool              // a search for expired keys has begun, and they are not all logged: expiresFrom does not count them
+	// No entry that is not applied expires before tailExpiresFrom. lastExpiring is the last entry with an expiry.
+	tailExpiresFrom, lastExpiring uint64
+	expiring                      uint64 // last entry of the log after expireKeys last logged an expiry
 
 	promisePosition uint64 // record of the newest promise; the promise is durable once this is synced (rule 5)
 	restarted       bool   // recovered from disk: must not be the primary again in this epoch (rule 6)

@@ -33,6 +33,9 @@ func (c *Core) propose(ev *Propose) {
 	if !done && err == nil && ev.Judged() {
 		done, err = c.judge(p, ev)
 	}
+	if !done && err == nil {
+		err = c.expireReplaced(p, ev)
+	}
 	if err != nil {
 		c.answerFor(p, Answer{Token: ev.Token, Verdict: Failed, Err: err})
 		return
@@ -265,6 +268,7 @@ func (c *Core) push(p *partition, t tailEntry) {
 	p.hybrid = max(p.hybrid, e.HybridTime)
 	c.remember(p, e)
 	p.noteIdempotent(e)
+	p.noteTailExpiry(e)
 	c.record(p, entry.Record{Kind: entry.RecordEntry, Seq: e.Seq, Epoch: e.Epoch, Payload: t.bytes})
 }
 
