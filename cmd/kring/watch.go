@@ -50,7 +50,7 @@ func newWatch() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use: "watch [PREFIX]", Short: "Print the changes of keys", Long: watchHelp,
-		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --initial --exec '[ $WATCH_EVENT != put ] || cat > app.conf'",
+		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --exec '[ $WATCH_EVENT != put ] || cat > app.conf'",
 		Args:    arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := output.Check(f.format, output.Table, output.JSON); err != nil {
