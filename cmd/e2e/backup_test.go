@@ -41,6 +41,7 @@ func TestBackupAndRestore(t *testing.T) {
 	require.WithinDuration(t, time.Now(), time.Unix(int64(stamp), 0), time.Hour)
 
 	into := startOperated(t, 2, 5)
+	into.fails(t, "its own target", "backup", dir)
 	_, err = into.disturb(t, into.bases[0], nth(api.RestoreKeysPath, 2), func(cmd *exec.Cmd) {
 		require.NoError(t, cmd.Process.Kill())
 	}, "restore", dir, "--parallel", "1", "--addr")
@@ -55,7 +56,6 @@ func TestBackupAndRestore(t *testing.T) {
 	old := decoded[api.Key](t, from.ok(t, "export", key)).Version
 	require.Greater(t, decoded[api.Key](t, into.ok(t, "export", key)).Version, old+ring.OverrideGap)
 	into.fails(t, "412", "put", key, "x", "--if-version", fmt.Sprint(old))
-	into.fails(t, "its own target", "backup", dir)
 
 	t.Run("Rehearsal", func(t *testing.T) { rehearse(t, from, dir) })
 	t.Run("WrongDelete", func(t *testing.T) { undoDelete(t, from, dir) })

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/backup/target"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -21,20 +22,35 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-const backupHelp = `Write the coordinators' state to FILE: the members and the partition map, but no keys and values. FILE appears only
-when it is complete, verified and synced. The command never overwrites a file. If FILE is -, the backup goes to standard
-output, and its description to standard error.
+const backupHelp = `Save the coordinators' state: the members, the partition map and the tokens, but no keys and values. The backup appears
+only when it is complete, verified and synced. The command never overwrites a file.
+
+TARGET is a new file, a directory or s3://BUCKET/PREFIX. In the last two, the file is named coordinators-TIME, and may lie
+beside the backups of the keys. If TARGET is -, the backup goes to standard output, and its description to standard error.
 
 A backup is for the case that all coordinators' directories are lost. While most coordinators still run, do not
 restore one: replace the lost coordinators.`
 
 func newBackup() *cobra.Command {
-	var flags coordinatorClientFlags
+	var (
+		flags   coordinatorClientFlags
+		options target.Options
+		public  publicKeyFlag
+	)
 	cmd := &cobra.Command{
-		Use: "backup FILE", Short: "Back up the coordinators' state to a file", Long: backupHelp,
-		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n" +
-			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: arguments(1, 1, "FILE"),
+		Use: "backup TARGET", Short: "Back up the coordinators' state", Long: backupHelp,
+		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n  kring coordinator backup s3://backups/kring\n" +
+			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: arguments(1, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			keys, err := public.read(cmd)
+			if err != nil {
+				return err
+			}
+			options.Timeout = flags.timeout
+			place, err := openStatePlace(args[0], options)
+			if err != nil {
+				return err
+			}
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				b, err := coordinators.Backup(ctx, c)
 				if err != nil {
@@ -44,11 +60,16 @@ func newBackup() *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("the backup is incomplete: %w", err)
 				}
-				return storeBackup(cmd, args[0], b, describeBackup(header))
+				if b, err = keys.Encrypt(b); err != nil {
+					return err
+				}
+				return place.store(ctx, cmd, b, header)
 			})
 		},
 	}
 	flags.register(cmd)
+	registerS3(cmd, &options)
+	public.register(cmd)
 	return cmd
 }
 
@@ -123,7 +144,8 @@ func (f *restoreFlags) config() (coordinator.RestoreConfig, error) {
 }
 
 const restoreHelp = `Create a coordinator's data directory from a backup, after all coordinators were lost. Stop all coordinators first.
-Then start the restored one and add others.
+Then start the restored one and add others. TARGET is a file, or a directory or s3://BUCKET/PREFIX whose newest backup of
+the coordinators is used.
 
 The backup may be old. So the restored coordinator first asks every node that it knows or discovers for its newest
 configuration and for the tokens. It decides nothing until all have answered. If a node is permanently lost, name it
@@ -133,22 +155,22 @@ The directory must be empty. Make sure that no old coordinator runs or starts ag
 restored one decides nothing.`
 
 func newRestore() *cobra.Command {
-	var flags restoreFlags
+	var (
+		flags   restoreFlags
+		options = target.Options{Timeout: waitTimeout, Existing: true}
+		secret  secretKeyFlag
+	)
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Create a coordinator's data directory from a backup", Long: restoreHelp,
+		Use: "restore TARGET", Short: "Create a coordinator's data directory from a backup", Long: restoreHelp,
 		Example: "  kring coordinator restore /backup/kring-2026-01-31 --id c1 \\\n      --data /var/lib/kring/c1 --raft 10.0.0.1:7101",
-		Args:    arguments(1, 1, "FILE"),
+		Args:    arguments(1, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			config, err := flags.config()
 			if err != nil {
 				return err
 			}
-			f, err := os.Open(args[0])
+			backup, err := loadState(cmd.Context(), args[0], options, &secret)
 			if err != nil {
-				return err
-			}
-			_, backup, err := coordinator.ReadBackup(f)
-			if err := errors.Join(err, f.Close()); err != nil {
 				return err
 			}
 			var header *kringv1.BackupHeader
@@ -165,6 +187,8 @@ func newRestore() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
+	registerS3(cmd, &options)
+	secret.register(cmd)
 	return cmd
 }
 

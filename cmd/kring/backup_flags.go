@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -17,21 +18,84 @@ import (
 
 const maxParallel = 16
 
+// registerS3 adds the flags that say how a bucket is reached.
+func registerS3(cmd *cobra.Command, o *target.Options) {
+	flags := cmd.Flags()
+	flags.StringVar(&o.Endpoint, "s3-endpoint", "", "URL of the S3 server (default: AWS_ENDPOINT_URL, the profile's, or Amazon's)")
+	flags.StringVar(&o.Region, "s3-region", "", "region of the bucket (default: AWS_REGION, the profile's, or the server's answer)")
+	flags.StringVar(&o.Addressing, "s3-addressing", "", "path (HOST/BUCKET), virtual (BUCKET.HOST), or auto (default: the profile's, or auto)")
+	flags.BoolVar(&o.Role, "s3-role", false, "ask the cloud for the credentials of this machine or pod")
+	flags.StringVar(&o.SSE, "s3-sse", "", "ask the server to encrypt uploads: AES256 or aws:kms")
+	flags.StringVar(&o.KMSKey, "s3-kms-key", "", "ID of the key for --s3-sse aws:kms")
+}
+
+// publicKeyFlag is --encrypt-to.
+type publicKeyFlag struct{ items []string }
+
+func (f *publicKeyFlag) register(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&f.items, "encrypt-to", nil, "encrypt to these public keys (age1…), or to those in these files")
+}
+
+func (f *publicKeyFlag) read(cmd *cobra.Command) (crypt.PublicKeys, error) {
+	if cmd.Flags().Changed("encrypt-to") && len(f.items) == 0 {
+		return crypt.PublicKeys{}, exit.Usagef("--encrypt-to is empty: give a public key from 'kring backup keygen'")
+	}
+	keys, err := crypt.ReadPublicKeys(f.items)
+	if err != nil {
+		return keys, exit.Usagef("--encrypt-to: %w", err)
+	}
+	return keys, nil
+}
+
+// secretKeyFlag is --decrypt-with.
+type secretKeyFlag struct{ paths []string }
+
+func (f *secretKeyFlag) register(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&f.paths, "decrypt-with", nil, "file with the secret key of an encrypted backup; may be repeated")
+}
+
+func (f *secretKeyFlag) read() (crypt.SecretKeys, error) {
+	keys, err := crypt.ReadSecretKeys(f.paths)
+	if err != nil {
+		return keys, exit.Usagef("--decrypt-with: %w", err)
+	}
+	return keys, nil
+}
+
 // targetFlags are the flags of every command that reads or writes backups of the keys.
 type targetFlags struct {
 	location string
 	options  target.Options
 	parallel int
 	format   string
+	secret   secretKeyFlag // registered only by commands that read keys
+	keys     crypt.SecretKeys
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.location, "backup-target", "", "TARGET, for the environment and the settings file")
-	flags.StringVar(&f.options.Endpoint, "s3-endpoint", "", "URL of the S3 server (default: AWS_ENDPOINT_URL, or Amazon's)")
-	flags.BoolVar(&f.options.Role, "s3-role", false, "ask the cloud for the credentials of this machine or pod")
+	registerS3(cmd, &f.options)
 	flags.IntVar(&f.parallel, "parallel", 4, fmt.Sprintf("requests at a time, 1 to %d", maxParallel))
 	outputFlag(cmd, &f.format)
+}
+
+// openExisting is open for a command that takes no backup.
+func (f *targetFlags) openExisting(args []string, timeout time.Duration) (_ target.Target, err error) {
+	if f.keys, err = f.secret.read(); err != nil {
+		return nil, err
+	}
+	f.options.Existing = true
+	return f.open(args, timeout)
+}
+
+// print writes a result as JSON or as text.
+func (f *targetFlags) print(w io.Writer, result any, text string) error {
+	if f.format == output.JSON {
+		return output.Write(w, result)
+	}
+	_, err := fmt.Fprintln(w, text)
+	return err
 }
 
 // open checks the flags and returns the target. All its errors are usage errors.
@@ -60,7 +124,7 @@ func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Cont
 	p := &phases{w: w, terminal: isTerminal(w), told: time.Now()}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(errInterrupted) })
-	return ctx, backup.Common{Parallel: f.parallel, Say: p.say, Progress: p.show}, func() {
+	return ctx, backup.Common{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
 		stop()
 		cancel(nil)
 		p.erase()

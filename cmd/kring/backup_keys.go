@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,102 +18,218 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/internal/backoff"
 )
 
 const keysBackupHelp = `Save all keys and values as of one moment, while clients keep working. TARGET is a directory or s3://BUCKET/PREFIX. The
-first backup is full; later ones add what has changed. After an interruption, the same command resumes.
+first backup is full; later ones add what has changed. After an interruption, the same command resumes. Without a --keep
+flag, all backups stay.
 
-S3 credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. A token needs
---read ''. The limits of 'kring rebalance' apply: the backup slows down when client latency rises.
+A token needs --read ''. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
+from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. The limits of 'kring rebalance' apply:
+the backup slows down when client latency rises.
 
   kring backup              all keys at one moment, for 'kring restore'
   kring export              keys as JSON for other programs; no single moment
   kring coordinator backup  members, partition map and tokens; no keys`
 
+const keysBackupExamples = `  kring backup /mnt/backups/kring
+  kring backup s3://backups/kring --encrypt-to backup.pub \
+      --every 1h --keep-within 2d --keep-daily 14`
+
 // retryBackupAfter is the longest wait of --every after a failure.
 const retryBackupAfter = time.Minute
 
 type keysBackupFlags struct {
-	client clientFlags
-	target targetFlags
-	take   backup.TakeOptions
-	every  time.Duration
+	client    clientFlags
+	target    targetFlags
+	public    publicKeyFlag
+	take      backup.TakeOptions
+	every     time.Duration
+	newTarget bool
+
+	scheduled bool // nobody reads the messages, probably
+	memory    *targetMemory
+	gateways  *rest.Client // with the credentials that were read last
 }
 
 func newKeysBackup() *cobra.Command {
 	var f keysBackupFlags
 	cmd := &cobra.Command{
-		Use: "backup TARGET", Short: "Back up all keys as of one moment", Long: keysBackupHelp,
-		Example: "  kring backup /mnt/backups/kring\n  kring backup s3://backups/kring --every 1h --keep 48",
-		Args:    arguments(0, 1, "one TARGET"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if f.take.Keep < 0 || f.every < 0 {
-				return exit.Usagef("--keep and --every must not be negative")
-			}
-			if len(args) > 0 && looksLikeCommand(args[0]) {
-				return exit.Usagef("%q is no command: there are 'kring backup list', 'kring backup verify' and 'kring restore'; for a directory, write ./%[1]s", args[0])
-			}
-			t, err := f.target.open(args, f.client.timeout)
-			if err != nil {
-				return err
-			}
-			return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
-				return f.repeat(ctx, cmd, c.Backups(f.client.timeout, f.target.parallel), t)
-			})
-		},
+		Use: "backup TARGET", Short: "Back up all keys as of one moment", Long: keysBackupHelp, Example: keysBackupExamples,
+		Args: arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
 	f.client.registerWith(cmd, waitTimeout)
 	f.target.register(cmd)
-	cmd.Flags().DurationVar(&f.every, "every", 0, "keep running, and begin a backup at this interval")
-	cmd.Flags().IntVar(&f.take.Keep, "keep", 0, "delete all but this many complete backups (default: keep all)")
-	cmd.Flags().BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
-	cmd.AddCommand(newBackupList(), newBackupVerify())
+	f.public.register(cmd)
+	registerRetention(cmd, &f.take.Keep)
+	flags := cmd.Flags()
+	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
+	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
+	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
+	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
+	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
+	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupPrune(), newBackupDelete(), newBackupKeygen())
 	return cmd
 }
 
-// looksLikeCommand keeps a mistyped command from starting a backup into a directory of that name.
-func looksLikeCommand(word string) bool {
-	commands := []string{"list", "verify", "restore", "status", "help", "create"}
-	return !strings.Contains(word, "/") && (slices.Contains(commands, word) || len(config.Similar(word, commands[:2])) > 0)
+func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
+	switch {
+	case f.every < 0:
+		return exit.Usagef("--every must not be negative")
+	case f.take.Plain && len(f.public.items) > 0:
+		return exit.Usagef("--encrypt-to and --no-encryption: give one of them")
+	case len(args) > 0 && looksLikeCommand(args[0], f.target.location != ""):
+		return exit.Usagef("%q is no command: there are 'kring backup list', verify, prune, delete and keygen, and 'kring restore'; "+
+			"for a directory, write ./%[1]s", args[0])
+	}
+	if err := checkRetention(f.take.Keep); err != nil {
+		return err
+	}
+	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)
+	if f.every == 0 {
+		return f.connected(cmd, args, f.once)
+	}
+	return f.repeat(cmd, args)
 }
 
-// repeat ends if the first backup fails, because the cause is then probably a wrong setting. It retries later ones.
-func (f *keysBackupFlags) repeat(ctx context.Context, cmd *cobra.Command, c backup.Cluster, t target.Target) error {
-	for first := true; ; first = false {
-		began := time.Now()
-		err := f.once(ctx, cmd, c, t)
-		if f.every == 0 || err != nil && (first || ctx.Err() != nil) {
+// looksLikeCommand keeps a mistyped or guessed command from starting a backup into a directory of that name. If the
+// settings name a target, any word is suspect that is not a directory already.
+func looksLikeCommand(word string, hasTarget bool) bool {
+	if strings.ContainsAny(word, "/~") || strings.Trim(word, ".") == "" {
+		return false
+	}
+	if slices.Contains([]string{"restore", "status", "help", "create"}, word) || len(config.Similar(word, []string{"list", "verify"})) > 0 {
+		return true
+	}
+	if info, err := os.Stat(word); err == nil && info.IsDir() {
+		return false
+	}
+	guesses := strings.Fields(`check info show init run start stop now take make new add remove forget expire purge clean cleanup gc
+		compact snapshots stats inspect describe validate repair unlock resume cancel abort schedule mount diff copy sync get
+		version encrypt decrypt key history log logs`)
+	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"prune", "delete", "keygen"})) > 0
+}
+
+// backupRun is what one backup works with.
+type backupRun struct {
+	cluster backup.Cluster
+	target  target.Target
+	options backup.TakeOptions
+	end     func() // of the progress; call it before printing
+}
+
+// connected reads every credential and key, and calls do. So a command that runs for months follows their rotation.
+func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(context.Context, *cobra.Command, *backupRun) error) error {
+	t, err := f.target.open(args, f.client.timeout)
+	if err != nil {
+		return err
+	}
+	if err := f.readCredentials(cmd); err != nil {
+		return err
+	}
+	r := &backupRun{target: t, options: f.take}
+	return useClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
+		cluster := f.client.backups(c, f.target.parallel)
+		ctx, r.options.Common, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
+		r.cluster, r.options.Control = cluster, cluster
+		r.options.OnEmpty = func(id string) error { return f.checkEmpty(id, t, r.options.Say) }
+		return do(ctx, cmd, r)
+	})
+}
+
+// readCredentials reads the token, the authorities and the public keys. If a later round cannot read them, such as from a
+// pipe, it continues with the earlier ones.
+func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
+	gateways, clientErr := f.client.open()
+	keys, keysErr := f.public.read(cmd)
+	if err := cmp.Or(clientErr, keysErr); err != nil {
+		if f.gateways == nil {
 			return err
 		}
-		wait := f.every - time.Since(began)
-		if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "using what was read earlier: %v\n", err)
+	}
+	if clientErr == nil {
+		f.gateways = gateways
+	}
+	if keysErr == nil {
+		f.take.PublicKeys = keys
+	}
+	return nil
+}
+
+// checkEmpty judges a target that has no backups.
+func (f *keysBackupFlags) checkEmpty(cluster string, t target.Target, say func(string)) error {
+	if !f.memory.has(cluster, t) {
+		return nil
+	}
+	gone := fmt.Sprintf("the earlier backups in %s have disappeared", t)
+	if f.scheduled && !f.newTarget {
+		return fmt.Errorf("%s: check that its disk is mounted. If you have removed them, give --new-target once", gone)
+	}
+	if !f.newTarget {
+		say(gone + ": check that its disk is mounted")
+	}
+	if err := f.memory.forget(cluster, t); err != nil {
+		say(fmt.Sprintf("cannot note that the target is new: %v", err))
+	}
+	return nil
+}
+
+func (f *keysBackupFlags) remember(cmd *cobra.Command, cluster string, t target.Target) {
+	// These flags allow one exception, and not one in each round.
+	f.newTarget, f.take.TakeOver = false, false
+	if err := f.memory.add(cluster, t); err != nil && f.scheduled && !isBucket(t) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the next start will not notice an unmounted disk (set XDG_STATE_HOME to a writable directory): %v\n", err)
+	}
+}
+
+// repeat ends if its first step fails, because the cause is then probably a wrong setting. It retries later ones. After a
+// start, it waits until a backup is due. Otherwise restarts would push out the old backups.
+func (f *keysBackupFlags) repeat(cmd *cobra.Command, args []string) error {
+	ctx, stop := service.UntilSignal(cmd.Context())
+	defer stop()
+	var wait time.Duration
+	err := f.connected(cmd, args, func(ctx context.Context, _ *cobra.Command, r *backupRun) error {
+		defer r.end()
+		var cluster string
+		var err error
+		if wait, cluster, err = backup.Due(ctx, r.cluster, r.target, r.options, f.every); wait > 0 {
+			f.remember(cmd, cluster, r.target)
+			r.options.Say(fmt.Sprintf("%s has a recent backup: the next one begins in %s", r.target, output.Span(wait)))
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for first := wait == 0; first || backoff.Pause(ctx, wait); first = false {
+		began := time.Now()
+		err := f.connected(cmd, args, f.once)
+		if err != nil && (first || ctx.Err() != nil) {
+			return err
+		}
+		if wait = f.every - time.Since(began); err != nil {
 			wait = min(f.every, retryBackupAfter)
 			fmt.Fprintf(cmd.ErrOrStderr(), "kring: a backup has failed, and the next attempt is in %s: %v\n", output.Span(wait), err)
 		}
-		if !backoff.Pause(ctx, wait) {
-			return nil
-		}
 	}
+	return nil
 }
 
-func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, c backup.Cluster, t target.Target) error {
+func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, r *backupRun) error {
 	began := time.Now()
-	ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
-	f.take.Common = common
-	taken, failure := backup.Take(ctx, c, t, f.take)
-	end()
+	taken, failure := backup.Take(ctx, r.cluster, r.target, r.options)
+	r.end()
 	if taken == nil {
 		return failure
 	}
-	if f.target.format == output.JSON {
-		return errors.Join(failure, output.Write(cmd.OutOrStdout(), taken))
-	}
-	text := fmt.Sprintf("%s backup of %s is complete: %s added in %s", taken.Kind, backup.Stamp(taken.Moment),
-		output.Size(uint64(taken.NewBytes)), time.Since(began).Round(10*time.Millisecond))
+	f.remember(cmd, taken.Cluster, r.target)
+	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, backup.Stamp(taken.Moment),
+		output.Size(uint64(taken.NewBytes)), taken.Target, time.Since(began).Round(10*time.Millisecond), describeContents(&taken.Info))
 	if taken.Deleted > 0 {
 		text += fmt.Sprintf("; old backups deleted: %d", taken.Deleted)
 	}
-	_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
-	return errors.Join(failure, err)
+	return errors.Join(failure, f.target.print(cmd.OutOrStdout(), taken, text))
 }

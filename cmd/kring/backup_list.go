@@ -19,10 +19,14 @@ import (
 )
 
 const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what a backup has written; NEEDS includes the files that it shares
-with earlier ones. A backup is complete if all its files are there with their sizes. No cluster is needed.`
+with earlier ones. A backup is complete if all its files are there with their sizes, and no check has found damage. No
+cluster and no secret key is needed.`
 
 const backupVerifyHelp = `Read every file of the backups in TARGET and check its checksum. Then read the newest backup as a restore does, and count
-its keys. The exit code is 1 if a backup is damaged, and 3 if none is complete. No cluster is needed.`
+its keys. If it is encrypted, that last step needs --decrypt-with. No cluster is needed.
+
+The command marks damaged files in TARGET, so that no later backup builds on them. The exit code is 1 if a backup is
+damaged or cannot be read, and 3 if none is complete.`
 
 func newBackupList() *cobra.Command {
 	return inspectBackups(&cobra.Command{
@@ -42,10 +46,13 @@ func inspectBackups(
 ) *cobra.Command {
 	var f targetFlags
 	f.register(cmd)
+	if strict {
+		f.secret.register(cmd)
+	}
 	timeout := cmd.Flags().Duration("timeout", waitTimeout, "how long to wait for one file")
 	cmd.Args = arguments(0, 1, "one TARGET")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := f.open(args, *timeout)
+		t, err := f.openExisting(args, *timeout)
 		if err != nil {
 			return err
 		}
@@ -55,7 +62,7 @@ func inspectBackups(
 		infos, err := inspect(ctx, t, common)
 		end()
 		if err == nil {
-			err = printBackups(cmd.OutOrStdout(), f.format, infos)
+			err = printBackups(cmd.OutOrStdout(), f.format, t, infos)
 		}
 		has := func(state string) bool {
 			return slices.ContainsFunc(infos, func(i backup.Info) bool { return i.State == state })
@@ -65,6 +72,8 @@ func inspectBackups(
 			return err
 		case has(backup.Damaged):
 			return fmt.Errorf("%s has damaged backups: if the newest is one of them, run 'kring backup --full'", t)
+		case has(backup.Unreadable):
+			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
 		case !has(backup.Complete):
 			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
 		}
@@ -73,12 +82,12 @@ func inspectBackups(
 	return cmd
 }
 
-func printBackups(w io.Writer, format string, infos []backup.Info) error {
+func printBackups(w io.Writer, format string, t target.Target, infos []backup.Info) error {
 	if format == output.JSON {
-		return output.Write(w, map[string]any{"backups": infos})
+		return output.Write(w, map[string]any{"target": t.String(), "backups": infos})
 	}
 	if len(infos) == 0 {
-		_, err := fmt.Fprintln(w, "no backups")
+		_, err := fmt.Fprintln(w, "no backups in", t)
 		return err
 	}
 	var rows [][]string
@@ -90,9 +99,26 @@ func printBackups(w io.Writer, format string, infos []backup.Info) error {
 		if i.Keys != nil {
 			state += fmt.Sprintf(", %d keys", *i.Keys)
 		}
+		state += describeContents(&i)
+		if i.Misdated {
+			state += "; the date may be wrong"
+		}
+		if time.Until(i.Moment) > time.Minute {
+			age = "future"
+		}
 		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
 	}
 	return output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows)
+}
+
+func describeContents(i *backup.Info) (text string) {
+	if i.Encrypted {
+		text += ", encrypted"
+	}
+	if i.Tokens {
+		text += ", with tokens"
+	}
+	return text
 }
 
 // backupRows returns the rows of kring status about backups and restores.

@@ -46,17 +46,28 @@ func (f *clientFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *r
 
 // session is call without the time limit. The caller applies --timeout to each of its requests.
 func (f *clientFlags) session(cmd *cobra.Command, do func(ctx context.Context, c *rest.Client) error) error {
+	c, err := f.open()
+	if err != nil {
+		return err
+	}
+	return useClient(cmd, c, do)
+}
+
+// open reads the token and the authorities, and returns a client. All its errors are usage errors.
+func (f *clientFlags) open() (*rest.Client, error) {
 	if f.timeout <= 0 {
-		return exit.Usagef("--timeout %s: must be above 0", f.timeout)
+		return nil, exit.Usagef("--timeout %s: must be above 0", f.timeout)
 	}
 	options, err := rest.ReadOptions(f.ca, f.tokenFile)
 	if err != nil {
-		return exit.With(exit.Usage, err)
+		return nil, exit.With(exit.Usage, err)
 	}
 	c, err := rest.NewWith(f.addresses, options)
-	if err != nil {
-		return exit.With(exit.Usage, err)
-	}
+	return c, exit.With(exit.Usage, err)
+}
+
+// useClient calls do until a signal comes, and then closes the client's connections. It sets the exit codes of the errors.
+func useClient(cmd *cobra.Command, c *rest.Client, do func(ctx context.Context, c *rest.Client) error) error {
 	defer c.Close()
 	ctx, stop := service.UntilSignal(cmd.Context())
 	defer stop()

@@ -37,6 +37,7 @@ var flagValues = map[string]cobra.CompletionFunc{
 	"json": files, "html": files, "csv": files, "hlog": files, "markdown": files, "acks": files,
 	"output": oneOf(output.Table, output.JSON), "log-format": oneOf("text", "json"), "log-level": oneOf("debug", "info", "warn", "error"),
 	"guard": oneOf("on", "off"), "target": oneOf(lab.Targets()...), "workload": oneOf(lab.Workloads()...),
+	"encrypt-to": files, "decrypt-with": files, "s3-addressing": oneOf("auto", "path", "virtual"), "s3-sse": oneOf("AES256", "aws:kms"),
 	"node": nodeNames(-1), "accept-missing": nodeNames(-1),
 }
 

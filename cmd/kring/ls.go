@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/url"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -161,7 +160,7 @@ func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 	}
 	expires := "-"
 	if k.Expires != nil {
-		expires = k.Expires.Local().Format(time.DateTime)
+		expires = localStamp(*k.Expires)
 	}
 	_, err = fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
 	return err

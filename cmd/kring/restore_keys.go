@@ -15,21 +15,23 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/internal/parse"
 )
 
 const keysRestoreHelp = `Write the keys of a backup to a running cluster of any size. TARGET is where 'kring backup' has put the backups. The
 restore checks all data before it writes the first key, and never deletes a key. Without --merge or --overwrite, it
 refuses a range that has keys.
 
-Clients see the keys as they arrive. After an interruption, the same command resumes, on any machine. Until then, 'kring
-status' shows the restore as not finished.
+Clients see the keys as they arrive. After an interruption, the same command resumes, on any machine. It checks that the
+keys of the earlier run are still there. Until then, 'kring status' shows the restore as not finished.
+
+If the cluster is gone, restore into a new one with --tokens and --settings. Applications then keep their tokens, and the
+new cluster can continue the backups in TARGET.
 
 Restored keys get new versions, so an old ETag never matches. For that, the restore raises the versions of a new, empty
 cluster first, which needs an administrator. Otherwise a token needs --write for the range.`
 
-const keysRestoreExamples = `  kring restore s3://backups/kring                    into a new cluster
-  kring restore DIR --prefix users/ --at 2h --merge   undo a wrong delete
+const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --settings   into a new cluster
+  kring restore DIR --prefix users/ --at 2h --merge      undo a wrong delete
   kring restore DIR --prefix users/ --to-prefix old/users/`
 
 type keysRestoreFlags struct {
@@ -48,8 +50,9 @@ func newKeysRestore() *cobra.Command {
 	}
 	f.client.registerWith(cmd, waitTimeout)
 	f.target.register(cmd)
+	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
-	flags.StringVar(&f.at, "at", "", "use the newest backup up to this time: 2026-03-01T04:00 (UTC), or an age such as 2h")
+	flags.StringVar(&f.at, "at", "", "use the newest backup up to this time: 2026-03-01T04:00 (UTC), a time that kring has printed, or an age such as 2h")
 	flags.StringVar(&f.prefix, "prefix", "", "restore only the keys that begin with this")
 	flags.StringVar(&f.toPrefix, "to-prefix", "", "put this in the place of --prefix")
 	flags.BoolVar(&o.Merge, "merge", false, "add missing keys to a range that has keys; those keep their values")
@@ -57,43 +60,76 @@ func newKeysRestore() *cobra.Command {
 	flags.BoolVar(&o.ExtendTTL, "extend-ttl", false, "add the age of the backup to every expiry")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count what would change")
 	flags.StringVar(&o.Versions, "versions", backup.VersionsAuto, "for a backup of another cluster: raise, keep, or auto (raise if empty)")
+	flags.BoolVar(&o.Tokens, "tokens", false, "also restore the tokens whose names this cluster does not use")
+	flags.BoolVar(&o.Settings, "settings", false, "also restore the limits of 'kring rebalance', and compare the other settings")
+	flags.BoolVar(&o.NoKeys, "no-keys", false, "restore only --tokens and --settings")
 	flags.BoolVar(&f.abandon, "abandon", false, "forget the unfinished restores in the range; their keys stay")
 	return cmd
 }
 
-func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) (err error) {
-	o := f.options
-	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.timeout
-	if cmd.Flags().Changed("to-prefix") {
-		o.ToPrefix = []byte(f.toPrefix)
-	}
-	if o.At, err = parseMoment(f.at, time.Now()); err != nil {
+func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
+	o, err := f.check(cmd)
+	if err != nil {
 		return err
 	}
-	switch {
-	case !slices.Contains([]string{backup.VersionsAuto, backup.VersionsRaise, backup.VersionsKeep}, o.Versions):
-		return exit.Usagef("--versions %q: give auto, raise or keep", o.Versions)
-	case f.abandon && o.DryRun:
-		return exit.Usagef("--abandon has no dry run: 'kring status' lists the unfinished restores")
-	case f.abandon:
+	if f.abandon {
 		return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
 			return f.forget(ctx, cmd.OutOrStdout(), c, o.ToPrefix)
 		})
 	}
-	t, err := f.target.open(args, f.client.timeout)
+	t, err := f.target.openExisting(args, f.client.timeout)
 	if err != nil {
 		return err
 	}
 	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+		cluster := f.client.backups(c, f.target.parallel)
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
-		o.Common = common
-		result, err := backup.Restore(ctx, c.Backups(f.client.timeout, f.target.parallel), t, o)
+		o.Common, o.Control = common, cluster
+		result, err := backup.Restore(ctx, cluster, t, o)
+		if err == nil && len(result.Tokens) > 0 && !o.DryRun {
+			if err := cluster.AwaitTokens(ctx); err != nil {
+				common.Say(fmt.Sprintf("the tokens are restored, but may not work everywhere: %v", err))
+			}
+		}
 		end()
+		if errors.Is(err, backup.ErrFuture) {
+			return exit.Usagef("%w\nA time without a zone is UTC. For local time, add the zone, as in %s", err, time.Now().Format(time.RFC3339))
+		}
 		if err != nil {
 			return err
 		}
-		return f.print(cmd.OutOrStdout(), result, describeRestored(result, &o))
+		return f.target.print(cmd.OutOrStdout(), result, describeRestored(result, &o))
 	})
+}
+
+// check returns the options that the flags give. All its errors are usage errors.
+func (f *keysRestoreFlags) check(cmd *cobra.Command) (o backup.RestoreOptions, err error) {
+	o, given := f.options, cmd.Flags().Changed
+	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.timeout
+	if given("to-prefix") {
+		o.ToPrefix = []byte(f.toPrefix)
+	}
+	switch {
+	case !slices.Contains([]string{backup.VersionsAuto, backup.VersionsRaise, backup.VersionsKeep}, o.Versions):
+		return o, exit.Usagef("--versions %q: give auto, raise or keep", o.Versions)
+	case f.abandon && o.DryRun:
+		return o, exit.Usagef("--abandon has no dry run: 'kring status' lists the unfinished restores")
+	case o.Overwrite && given("prefix") && f.prefix == "":
+		return o, exit.Usagef("--prefix is empty, so --overwrite would replace every key: give a prefix, or omit --prefix to mean all keys")
+	case o.Overwrite && given("to-prefix") && f.toPrefix == "" && f.prefix == "":
+		return o, exit.Usagef("--to-prefix is empty, so --overwrite would replace the live keys: give a prefix, or omit --to-prefix")
+	case o.Overwrite && given("at") && f.at == "":
+		return o, exit.Usagef("--at is empty: give a time, or omit --at to mean the newest backup")
+	case o.NoKeys && !o.Tokens && !o.Settings:
+		return o, exit.Usagef("--no-keys leaves nothing to restore: add --tokens or --settings")
+	}
+	if o.At, err = parseMoment(f.at, time.Now()); err != nil {
+		return o, err
+	}
+	if _, offset := o.At.Local().Zone(); offset != 0 && lacksZone(f.at) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", localStamp(o.At))
+	}
+	return o, nil
 }
 
 func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
@@ -108,24 +144,42 @@ func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Clie
 	for _, n := range notes {
 		prefixes = append(prefixes, string(n.GetToPrefix()))
 	}
-	return f.print(w, map[string]any{"abandoned": prefixes}, fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay", prefixes))
-}
-
-func (f *keysRestoreFlags) print(w io.Writer, result any, text string) error {
-	if f.target.format == output.JSON {
-		return output.Write(w, result)
-	}
-	_, err := fmt.Fprintln(w, text)
-	return err
+	return f.target.print(w, map[string]any{"abandoned": prefixes}, fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay", prefixes))
 }
 
 func describeRestored(r *backup.Restored, o *backup.RestoreOptions) string {
-	text := fmt.Sprintf("restored the backup of %s\nkeys written: %d", backup.Stamp(r.Moment), r.Written)
+	text := "restored the backup of " + backup.Stamp(r.Moment)
 	if r.DryRun {
-		text = fmt.Sprintf("would restore the backup of %s\nkeys to write: %d", backup.Stamp(r.Moment), r.Written)
+		text = "would restore the backup of " + backup.Stamp(r.Moment)
+	}
+	if !o.NoKeys {
+		text += describeRestoredKeys(r, o)
+	}
+	if r.Limits {
+		text += "\nsettings: the limits of 'kring rebalance'"
+	}
+	if len(r.Tokens) > 0 {
+		text += "\ntokens: " + strings.Join(r.Tokens, ", ") + " (revoke again those that you revoked after the backup)"
+	}
+	for _, omitted := range r.NotRestored {
+		text += "\nnot restored: " + output.Printable(omitted)
+	}
+	if r.Continues {
+		text += fmt.Sprintf("\nthis cluster can continue the backups in %s; its first one is full", r.Target)
+	}
+	return text
+}
+
+func describeRestoredKeys(r *backup.Restored, o *backup.RestoreOptions) string {
+	text := fmt.Sprintf("\nkeys written: %d", r.Written)
+	if r.DryRun {
+		text = fmt.Sprintf("\nkeys to write: %d", r.Written)
 	}
 	if r.Replaced > 0 {
 		text += fmt.Sprintf(", of which %d exist", r.Replaced)
+	}
+	if r.Earlier > 0 {
+		text += fmt.Sprintf("\nkeys that were written earlier and still exist: %d", r.Earlier)
 	}
 	if r.Kept > 0 {
 		text += fmt.Sprintf("\nkeys that exist and keep their values: %d", r.Kept)
@@ -143,21 +197,4 @@ func describeRestored(r *backup.Restored, o *backup.RestoreOptions) string {
 		text += fmt.Sprintf("\nnew prefix: %q", o.ToPrefix)
 	}
 	return text
-}
-
-// parseMoment parses --at. A time means exactly that instant, so that no backup of a later mistake is chosen.
-func parseMoment(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly} {
-		if t, err := time.Parse(layout, strings.Replace(text, " ", "T", 1)); err == nil && !t.IsZero() {
-			return t, nil
-		}
-	}
-	// A number without a unit may be meant as a year or as Unix time.
-	if age, err := parse.Duration(strings.TrimSuffix(text, " ago")); err == nil && age >= 0 && strings.Trim(text, "0123456789.:") != "" {
-		return now.Add(-age), nil
-	}
-	return time.Time{}, exit.Usagef("--at %q: give a moment from 'kring backup list', a time such as 2026-03-01T04:00 (UTC), or an age such as 2h", text)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
 )
 
 func TestParseMoment(t *testing.T) {
@@ -21,12 +22,30 @@ func TestParseMoment(t *testing.T) {
 	}
 }
 
+// TestPrintedTimesCanBePasted uses the layouts of kring events, operations, top and ls, in a zone east of Greenwich.
+func TestPrintedTimesCanBePasted(t *testing.T) {
+	want := time.Date(2025, 12, 31, 23, 30, 5, 0, time.FixedZone("", 9*3600))
+	texts := []string{localStamp(want), backup.Stamp(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
+	for _, layout := range []string{"Jan 02 15:04:05.000", "Jan 2 15:04:05", "15:04:05", "2006-01-02 15:04:05Z07:00", time.RFC3339} {
+		texts = append(texts, want.Format(layout))
+	}
+	for _, text := range append(texts, output.Span(2*time.Hour)) {
+		got, err := parseMoment(text, want.Add(2*time.Hour))
+		require.NoError(t, err, text)
+		require.Equal(t, want.UTC(), got.UTC(), text)
+	}
+}
+
 func TestBackupUsage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, line := range []string{
 		"backup", "backup d --keep -1", "backup d --parallel 0", "backup gs://bucket", "backup lst", "backup restore", "restore",
 		"backup s3:/bucket/prefix", "backup S3:bucket", "backup s3//bucket", "backup -",
 		"restore d --at 2026", "restore d --at yesterday", "restore d --versions up", "restore --abandon --dry-run",
+		"backup user@nas:/srv", "backup check", "backup prun", "backup word --backup-target d", "backup d --keep-daily -1",
+		"backup d --encrypt-to=", "backup d --encrypt-to age1wrong", "backup prune d", "backup delete d", "backup delete d 2h",
+		"restore d --overwrite --prefix=", "restore d --overwrite --at=", "restore d --no-keys", "restore d --decrypt-with none",
+		"coordinator backup nas:/srv --coordinator 127.0.0.1:1",
 	} {
 		require.Equal(t, exit.Usage, run(strings.Fields(line+" --addr 127.0.0.1:1"), nil, io.Discard, io.Discard), line)
 	}

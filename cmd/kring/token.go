@@ -137,7 +137,7 @@ func printTokens(w io.Writer, list *kringv1.AccessList) error {
 	for _, token := range list.GetTokens() {
 		expires, rate := "never", "-"
 		if ms := token.GetExpiresUnixMillis(); ms != 0 {
-			expires = time.UnixMilli(ms).Format(time.DateTime)
+			expires = localStamp(time.UnixMilli(ms))
 		}
 		if n := token.GetRequestsPerSecond(); n != 0 {
 			rate = fmt.Sprintf("%d/s", n)

@@ -5,6 +5,7 @@
 #     --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
 #   kubectl create configmap kring-backup --from-file=ca.pem=prod/ca.pem --from-file=s3.pem=/etc/ssl/certs/ca-certificates.crt
 #   kubectl apply -f deploy/kubernetes/backup.yaml
+# To encrypt, add KRING_ENCRYPT_TO=age1... to the secret. With --admin instead of --read '', backups also have the tokens.
 # In a trusted network, write http://kring below, and leave out KRING_CA, ca.pem and the token.
 apiVersion: batch/v1
 kind: CronJob

@@ -2,10 +2,15 @@ package backup
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -17,13 +22,50 @@ type Cluster interface {
 	RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error)
 	RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) error
 	HasKeys(ctx context.Context, prefix []byte) (bool, error)
+	// Starts identifies the processes of the running nodes. It returns nothing if they are not known.
+	Starts(ctx context.Context) ([]string, error)
 }
 
-// Common has the options of all operations. All fields must be set. The functions are called concurrently.
+// noteTimeout limits the calls to the coordinators without which the work can continue.
+const noteTimeout = 10 * time.Second
+
+// noteOnce returns a function that sends req at its first call. A backup needs no coordinators, so the wait is short.
+func noteOnce(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) func() (*kringv1.BackupNotes, error) {
+	return sync.OnceValues(func() (*kringv1.BackupNotes, error) {
+		ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+		defer cancel()
+		return c.Note(ctx, req)
+	})
+}
+
+// starts are the processes of the nodes at one time; empty: not known.
+type starts []string
+
+func askStarts(ctx context.Context, c Cluster, o Common) starts {
+	limited, cancel := context.WithTimeout(ctx, noteTimeout)
+	defer cancel()
+	s, err := c.Starts(limited)
+	if err != nil && ctx.Err() == nil {
+		o.Say(fmt.Sprintf("cannot ask whether the nodes have restarted: %v", err))
+	}
+	return s
+}
+
+// survive reports whether a process has run from then until later. If so, nobody has set all disks back in between.
+func (s starts) survive(later starts) bool {
+	return slices.ContainsFunc(s, func(start string) bool { return slices.Contains(later, start) })
+}
+
+// allEnded reports whether it is known that no process has run from then until later.
+func (s starts) allEnded(later starts) bool { return len(s) > 0 && len(later) > 0 && !s.survive(later) }
+
+// Common has the options of all operations. The functions must be set, and are called concurrently.
 type Common struct {
 	Parallel int                                   // partitions or files at a time
 	Say      func(text string)                     // tells the operator something
 	Progress func(phase string, done, total int64) // in a unit that depends on the phase
+
+	SecretKeys crypt.SecretKeys // to read the keys of an encrypted backup
 }
 
 // each calls do for 0 to count-1, beginning the calls in order, with at most parallel at a time. It stops at an error.

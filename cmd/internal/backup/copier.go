@@ -26,6 +26,7 @@ type copier struct {
 	options    *TakeOptions
 	steps      chan<- *step
 	partitions []copying // one goroutine at a time uses each
+	starts     starts    // when the pages were last known to be of one history
 }
 
 // copying is the progress of one partition.
@@ -49,8 +50,14 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 		}
 		err = each(ctx, c.options.Parallel, total, func(ctx context.Context, i int) error { return c.follow(ctx, at.Partitions[i]) })
 		after := c.current()
-		if err != nil || after == total {
-			return at, err
+		if err != nil {
+			return nil, err
+		}
+		if after == total && !c.allRestarted(ctx) {
+			return at, nil
+		}
+		if after == total {
+			continue // with a moment after the restart
 		}
 		if after < before {
 			round = max(round/2, min(round, time.Second))
@@ -59,6 +66,22 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 			return nil, err
 		}
 	}
+}
+
+// allRestarted reports whether all nodes have restarted during the backup. Their disks may then have been set back. So it
+// drops the pages that have no mark.
+func (c *copier) allRestarted(ctx context.Context) bool {
+	now := askStarts(ctx, c.cluster, c.options.Common)
+	restarted := c.starts.allEnded(now)
+	if len(now) > 0 {
+		c.starts = now
+	}
+	for i := range c.partitions {
+		if p := &c.partitions[i]; restarted && p.Mark == nil {
+			p.position, p.current = p.emptied(), false
+		}
+	}
+	return restarted
 }
 
 func (c *copier) current() (n int) {
@@ -74,8 +97,13 @@ func (c *copier) current() (n int) {
 func (c *copier) follow(ctx context.Context, at *kringv1.BackupPosition) (err error) {
 	p := &c.partitions[at.GetPartition()]
 	ok := p.leadsTo(at)
-	if !ok {
+	switch {
+	case !ok:
 		p.position = position{Floor: at.GetSeqFloor(), Restores: ring.Epoch(at.GetEpoch()).Restores()}
+	case p.Seq > 0 && !p.samePrimary(at):
+		if ok, err = c.prove(ctx, p, at); err != nil {
+			return err
+		}
 	}
 	for ok && (p.current || p.ScanFrom != nil) && p.Seq < at.GetSeq() {
 		if ok, err = c.readLog(ctx, p, at, true); err != nil {
@@ -85,11 +113,35 @@ func (c *copier) follow(ctx context.Context, at *kringv1.BackupPosition) (err er
 	if ok || !p.current {
 		return nil
 	}
-	if p.current, p.setbacks = false, p.setbacks+1; p.setbacks == maxSetbacks {
-		return fmt.Errorf("nodes drop the log of partition %d before the backup has read it: check that their disks have space, and "+
-			"that the target is faster than the clients' writes", at.GetPartition())
+	return p.setBack(at)
+}
+
+// setBack notes that a partition has lost progress. It returns an error if that happens too often.
+func (p *copying) setBack(at *kringv1.BackupPosition) error {
+	p.current, p.setbacks = false, p.setbacks+1
+	if p.setbacks < maxSetbacks {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("nodes drop the log of partition %d before the backup has read it: check that their disks have space, that "+
+		"they do not keep restarting, and that the target is faster than the clients' writes", at.GetPartition())
+}
+
+// startOver drops the pages of a partition whose log does not provably continue them.
+func (p *copying) startOver(at *kringv1.BackupPosition) error {
+	p.position = p.emptied()
+	return p.setBack(at)
+}
+
+// prove asks another primary whether its log continues p.
+func (c *copier) prove(ctx context.Context, p *copying, at *kringv1.BackupPosition) (bool, error) {
+	proven, err := p.probe(ctx, c.cluster, c.id, at)
+	switch {
+	case err != nil:
+		return false, err
+	case !proven:
+		return false, p.startOver(at)
+	}
+	return true, c.send(ctx, &step{position: p.position, page: page{Partition: at.GetPartition(), Kind: kindLog}})
 }
 
 // advanceAll works on the partitions that are not current, until end.
@@ -127,12 +179,15 @@ func (c *copier) advance(ctx context.Context, p *copying, at *kringv1.BackupPosi
 // readLog reads one page of the log. It returns false if the log does not continue at p.
 func (c *copier) readLog(ctx context.Context, p *copying, at *kringv1.BackupPosition, urgent bool) (bool, error) {
 	resp, err := c.cluster.ReadPage(ctx, &kringv1.ReadPageRequest{
-		ClusterId: c.id, Partition: at.GetPartition(), Log: true, Since: p.Seq, Until: at.GetSeq(), Urgent: urgent,
+		ClusterId: c.id, Partition: at.GetPartition(), Log: true, Since: p.Seq, Until: at.GetSeq(), Urgent: urgent, Mark: p.mark(),
 	})
 	if err != nil || resp.GetPostponed() {
 		return true, err
 	}
-	if resp.GetTrimmed() || !p.leadsTo(resp.GetPosition()) {
+	if !p.continuedBy(resp) {
+		return false, p.startOver(at)
+	}
+	if resp.GetTrimmed() {
 		return false, nil
 	}
 	p.Seq = resp.GetPosition().GetSeq()
@@ -151,13 +206,13 @@ func (c *copier) readKeys(ctx context.Context, p *copying, at *kringv1.BackupPos
 		kind, since = kindDelta, p.Seq
 	}
 	resp, err := c.cluster.ReadPage(ctx, &kringv1.ReadPageRequest{
-		ClusterId: c.id, Partition: at.GetPartition(), From: p.ScanFrom, Since: since, Until: max(p.Seq, at.GetSeq()),
+		ClusterId: c.id, Partition: at.GetPartition(), From: p.ScanFrom, Since: since, Until: max(p.Seq, at.GetSeq()), Mark: p.mark(),
 	})
 	if err != nil || resp.GetPostponed() {
 		return true, err
 	}
-	if !p.leadsTo(resp.GetPosition()) {
-		return false, nil
+	if !p.continuedBy(resp) {
+		return false, p.startOver(at)
 	}
 	if kind != kindNext {
 		p.Seq = resp.GetPosition().GetSeq()
@@ -169,16 +224,23 @@ func (c *copier) readKeys(ctx context.Context, p *copying, at *kringv1.BackupPos
 	return true, c.emit(ctx, at.GetPartition(), kind, resp)
 }
 
-// emit passes a page to the writer.
+// emit moves the mark of a partition to a page, and passes the page to the writer.
 func (c *copier) emit(ctx context.Context, partition uint32, kind string, resp *kringv1.ReadPageResponse) error {
-	data, err := compress(resp.GetRecords())
+	p := &c.partitions[partition].position
+	if err := p.adoptMark(resp); err != nil {
+		return err
+	}
+	data, err := pack(resp.GetRecords(), c.options.PublicKeys)
 	if err != nil {
 		return err
 	}
-	s := &step{data: data, position: c.partitions[partition].position, page: page{
+	return c.send(ctx, &step{data: data, position: *p, page: page{
 		Partition: partition, Kind: kind, Bytes: int64(len(data)), CRC: crc32.Checksum(data, castagnoli), Records: resp.GetCount(),
 		First: slices.Clone(resp.GetFirstKey()), Last: slices.Clone(resp.GetLastKey()),
-	}}
+	}})
+}
+
+func (c *copier) send(ctx context.Context, s *step) error {
 	select {
 	case c.steps <- s:
 		return nil

@@ -18,13 +18,29 @@
 // An incremental backup begins at step 2, with the positions and files of the backup before. A resumed one does the same
 // with those of its checkpoint.
 //
+// # Proof
+//
+// After all disks were set back, a log uses its sequence numbers and epochs again. So each page comes with a mark of the
+// newest entry that it reflects, and the primary checks that mark before it returns the next page (node/backup_mark.go).
+// Nodes of older releases have no marks. For them, the epoch must be unchanged, and some node must have run all the time.
+// A backup builds on earlier files only if every partition has such a proof (base.go).
+//
 // # Files
 //
 //	backup-TIME.json   the manifest, written last: the positions, and all data files that this backup needs, in order
 //	data-RANDOM.zst    pages of many partitions, then their index in JSON; each is a Zstandard frame of its own
+//	data-RANDOM.age    the same, with each frame encrypted as an age message of its own
 //	unfinished.json    the checkpoint: a manifest without a moment
 //	writer             a random name of the run that may write; a newer run takes over
 //
+// Only the last two are ever overwritten. If the target refuses that, they continue as unfinished-1.json, writer-1 and so
+// on. markers.go describes the empty files with which restores and checks inform later runs.
+//
 // A page is a BackupRecords of backup.proto. A manifest has checksums of itself, of each data file and of its index. The
-// index has those of the pages.
+// index has those of the pages. All checksums are of the stored bytes, so that no secret key is needed to check them.
+//
+// # Formats
+//
+// Format 1 is not encrypted. Format 2 is encrypted, except for the manifest; that has the name of no key. A reader refuses
+// a newer format, and ignores fields that it does not know.
 package backup

@@ -1,10 +1,11 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,154 +13,162 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
-// States of a backup.
-const (
-	Complete   = "complete"
-	Unfinished = "unfinished" // running, or interrupted
-	Damaged    = "damaged"
-)
-
-// Info describes a backup.
-type Info struct {
-	Moment   time.Time `json:"moment,omitzero"`
-	State    string    `json:"state"`
-	Kind     string    `json:"kind,omitempty"` // full or incremental
-	Cluster  string    `json:"cluster,omitempty"`
-	NewBytes int64     `json:"new_bytes"`         // that it has added to the target
-	Bytes    int64     `json:"bytes"`             // of all files that it needs
-	Keys     *int64    `json:"keys,omitempty"`    // counted by Verify, for the newest complete backup
-	Problem  string    `json:"problem,omitempty"` // why it is damaged
-
-	m *manifest // nil: not readable
-}
-
-func (m *manifest) info() Info {
-	i := Info{Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.bytes(), m: m}
-	if m.Increments > 0 {
-		i.Kind = "incremental"
-	}
-	if m.Moment.IsZero() {
-		i.State = Unfinished
-	}
-	return i
-}
-
-// judge notes an error that means damage, and returns any other.
-func (i *Info) judge(err error) error {
-	if !errors.Is(err, ErrDamaged) {
-		return err
-	}
-	i.State, i.Problem = Damaged, cmp.Or(i.Problem, err.Error())
-	return nil
-}
-
-// List describes the backups in a target, oldest first. It checks the manifests, and the sizes of the other files.
+// List describes the backups in a target, in the order in which they were taken. It checks the manifests, and the sizes
+// of the other files.
 func List(ctx context.Context, t target.Target, o Common) ([]Info, error) {
-	sizes, err := t.List(ctx)
+	c, err := readCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	all := moments(sizes)
-	infos := make([]Info, len(all)+1) // the last is for the checkpoint
-	err = each(ctx, o.Parallel, len(all), func(ctx context.Context, i int) error {
-		m, err := readManifest(ctx, t, manifestName(all[i]))
-		if errors.Is(err, fs.ErrNotExist) { // deleted meanwhile
-			return nil
-		}
-		if infos[i].Moment = all[i]; err == nil {
-			infos[i], err = m.info(), m.checkSizes(sizes)
-		}
-		return infos[i].judge(err)
-	})
-	if err != nil {
-		return nil, err
+	return c.describe(ctx, o), nil
+}
+
+func (c *catalog) describe(ctx context.Context, o Common) []Info {
+	infos := make([]Info, 0, len(c.backups)+1)
+	for _, info := range c.backups {
+		infos = append(infos, *info)
 	}
-	switch m, err := readManifest(ctx, t, checkpointName); {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, ErrDamaged): // the next backup replaces it
+	switch m, err := c.checkpoint(ctx); {
+	case errors.Is(err, ErrDamaged): // the next backup replaces it
 	case err != nil:
-		return nil, err
-	case len(all) == 0 || m.After.Equal(all[len(all)-1]):
-		infos[len(all)] = m.info()
+		o.Say(fmt.Sprintf("there may also be an unfinished backup: %v", err))
+	case m != nil:
+		infos = append(infos, m.info())
 	}
-	return slices.DeleteFunc(infos, func(i Info) bool { return i.State == "" }), nil
+	return infos
 }
 
 // Verify is List, and also checks every byte of the data files. Then it reads the newest complete backup as a restore
-// does, and counts its keys.
+// does, and counts its keys. It marks damaged files in the target, and removes the marks of files that are intact again.
 func Verify(ctx context.Context, t target.Target, o Common) ([]Info, error) {
-	infos, err := List(ctx, t, o)
+	c, err := readCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	var files []file
-	users := make(map[file][]*Info)
-	for i := range infos {
-		if infos[i].State != Complete {
+	if err := c.verifyFiles(ctx, o); err != nil {
+		return nil, err
+	}
+	for _, info := range slices.Backward(c.backups) {
+		if info.State != Complete {
 			continue
 		}
-		for _, f := range infos[i].m.Files {
-			if users[f] = append(users[f], &infos[i]); len(users[f]) == 1 {
-				files = append(files, f)
-			}
+		if err := info.countKeys(ctx, t, o); err != nil {
+			return nil, err
 		}
+		break
 	}
-	wrong := make([]bool, len(files))
-	var done atomic.Int64
-	err = each(ctx, o.Parallel, len(files), func(ctx context.Context, i int) error {
-		b, err := t.Get(ctx, files[i].Name, 0, files[i].Bytes)
-		wrong[i] = checksum(b) != files[i].SHA256
-		o.Progress("reading files", done.Add(1), int64(len(files)))
-		return err
-	})
+	// A missing file is no problem if its backup was pruned meanwhile.
+	now, err := t.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for i, f := range files {
-		for _, user := range users[f] {
-			if wrong[i] {
-				user.State, user.Problem = Damaged, damaged(f.Name, "its checksum is wrong").Error()
-			}
-		}
-	}
-	for i := len(infos) - 1; i >= 0; i-- {
-		if info := &infos[i]; info.State == Complete {
-			return infos, info.judge(info.countKeys(ctx, t, o))
-		}
-	}
-	return infos, nil
+	c.backups = slices.DeleteFunc(c.backups, func(i *Info) bool { return !listed(now, manifestName(i.Moment)) })
+	return c.describe(ctx, o), nil
 }
 
-func (i *Info) countKeys(ctx context.Context, t target.Target, o Common) error {
-	r, err := newReader(ctx, t, i.m, nil, o.Parallel)
+// verifyFiles judges each backup by its files, whatever earlier checks have found in those.
+func (c *catalog) verifyFiles(ctx context.Context, o Common) error {
+	unmarked := maps.Clone(c.sizes)
+	var files []file
+	seen := make(map[file]bool)
+	for _, info := range c.backups {
+		for _, f := range info.files() {
+			if !seen[f] && c.sizes[f.Name] == f.Bytes {
+				files, seen[f] = append(files, f), true
+			}
+			delete(unmarked, damagedPrefix+f.Name)
+		}
+	}
+	problems, err := c.readFiles(ctx, o, files)
 	if err != nil {
 		return err
 	}
-	counts, err := r.count(ctx, o, 0, func(*record) error { return nil })
-	if err == nil {
-		i.Keys = new(sum(counts))
+	for _, f := range files {
+		if marker := damagedPrefix + f.Name; problems[f] == nil && listed(c.sizes, marker) {
+			if err := c.target.Delete(ctx, marker); err != nil {
+				o.Say(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", f.Name, err))
+			}
+		}
 	}
-	return err
+	for _, info := range c.backups {
+		if info.m != nil {
+			info.State, info.Problem, info.err = Complete, "", nil
+			info.judge(info.m.checkListing(unmarked))
+		}
+	}
+	c.judge(problems)
+	return nil
 }
 
-// count reads and checks the keys of the partitions from first on. It returns their number in each partition.
-func (r *reader) count(ctx context.Context, o Common, first int, check func(*record) error) ([]int64, error) {
-	counts := make([]int64, len(r.layers))
+func (i *Info) files() []file {
+	if i.m == nil {
+		return nil
+	}
+	return i.m.Files
+}
+
+// readFiles checks the checksums of data files, and marks those that are damaged. It returns the problem of each file
+// that has one.
+func (c *catalog) readFiles(ctx context.Context, o Common, files []file) (map[file]error, error) {
+	found := make([]error, len(files))
+	var p patience
 	var done atomic.Int64
-	return counts, each(ctx, o.Parallel, len(counts)-first, func(ctx context.Context, i int) error {
-		n := int64(0)
-		err := r.walk(ctx, first+i, func(rec *record) error {
-			n++
-			return check(rec)
-		})
-		counts[first+i] = n
-		o.Progress("checking the backup", done.Add(1), int64(len(counts)-first))
-		return err
+	err := each(ctx, o.Parallel, len(files), func(ctx context.Context, i int) error {
+		f := files[i]
+		b, err := c.target.Get(ctx, f.Name, 0, f.Bytes)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			err = damaged(f.Name, "it is missing")
+		case err == nil && checksum(b) != f.SHA256:
+			err = damaged(f.Name, "its checksum is wrong")
+			if knownDamage(c.sizes, f.Name) == nil {
+				markDamage(ctx, c.target, o, err)
+			}
+		}
+		found[i] = err
+		o.Progress("reading files", done.Add(1), int64(len(files)))
+		return p.fatal(ctx, err)
 	})
+	problems := make(map[file]error)
+	for i, problem := range found {
+		if problem != nil {
+			problems[files[i]] = problem
+		}
+	}
+	return problems, err
 }
 
-func sum(counts []int64) (n int64) {
-	for _, c := range counts {
-		n += c
+// judge gives each backup the problems of its files.
+func (c *catalog) judge(problems map[file]error) {
+	for _, info := range c.backups {
+		for _, f := range info.files() {
+			info.judge(problems[f])
+		}
 	}
-	return n
+}
+
+// countKeys sets Keys or a problem. It returns an error only if ctx has ended.
+func (i *Info) countKeys(ctx context.Context, t target.Target, o Common) error {
+	if i.Encrypted && o.SecretKeys.Empty() {
+		o.Say("all checksums are checked. To also decrypt the newest backup and count its keys, give --decrypt-with")
+		return nil
+	}
+	r, err := newReader(ctx, t, i.m, nil, o)
+	var counts []int64
+	if err == nil {
+		counts, err = r.count(ctx, o, func(*record) error { return nil })
+	}
+	if err == nil && i.m.Settings != nil {
+		_, err = i.m.settings(o.SecretKeys)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err == nil:
+		i.Keys = new(sum(counts))
+	default:
+		markDamage(ctx, t, o, err)
+	}
+	i.judge(err)
+	return nil
 }

@@ -12,41 +12,70 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
 const (
-	format           = 1
+	plainFormat      = 1
+	encryptedFormat  = 2
+	newestFormat     = encryptedFormat
 	manifestLayout   = "backup-20060102T150405.000Z.json"
-	checkpointName   = "unfinished.json"
-	writerName       = "writer"
 	maxManifestBytes = 1 << 30
 	maxFileBytes     = 64 << 20
 )
 
-var dataName = regexp.MustCompile(`^data-[A-Z2-7]{26,}\.zst$`)
+var dataName = regexp.MustCompile(`^data-[A-Z2-7]{26,}\.(zst|age)$`)
 
 // ErrDamaged means that a file of a backup is missing or has wrong contents.
 var ErrDamaged = errors.New("damaged")
 
-func damaged(name, how string, args ...any) error {
-	return fmt.Errorf("%s is %w: %s", name, ErrDamaged, fmt.Sprintf(how, args...))
-}
+// damage is ErrDamaged for one file.
+type damage struct{ file, how string }
+
+func (d *damage) Error() string { return d.file + " is damaged: " + d.how }
+func (d *damage) Unwrap() error { return ErrDamaged }
+
+func damaged(name, how string, args ...any) error { return &damage{name, fmt.Sprintf(how, args...)} }
 
 // Stamp returns a moment as users read and write it.
 func Stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // manifest describes one backup.
 type manifest struct {
-	Cluster    string     `json:"cluster"`
-	Moment     time.Time  `json:"moment,omitzero"`
-	After      time.Time  `json:"after,omitzero"` // the newest backup in the target when this one began
+	Cluster string    `json:"cluster"`
+	Moment  time.Time `json:"moment,omitzero"` // by the cluster's clock, which may have been wrong
+	// Order sorts the backups of a target as they were taken. It is set only if Moment is not later than After.
+	Order      time.Time  `json:"order,omitzero"`
+	After      time.Time  `json:"after,omitzero"` // the highest order in the target when this one began
 	Increments int        `json:"increments"`     // since the last full backup; 0: this is one
 	FullBytes  int64      `json:"full_bytes"`     // of that backup
 	NewBytes   int64      `json:"new_bytes"`      // of the files that this backup has added
 	Files      []file     `json:"files"`
 	Partitions []position `json:"partitions"`
+	Starts     starts     `json:"starts,omitempty"`
+	PublicKeys []string   `json:"public_keys,omitempty"` // to which it is encrypted, sorted
+	Settings   []byte     `json:"settings,omitempty"`    // savedSettings, stored like a page
+	HasTokens  bool       `json:"has_tokens,omitempty"`  // in Settings
+}
+
+func (m *manifest) encrypted() bool { return len(m.PublicKeys) > 0 }
+
+func (m *manifest) order() time.Time { return latest(m.Moment, m.Order) }
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// newFiles returns the files that this backup has added.
+func (m *manifest) newFiles() []file {
+	first := len(m.Files)
+	for bytes := int64(0); first > 0 && bytes < m.NewBytes; bytes += m.Files[first].Bytes {
+		first--
+	}
+	return m.Files[first:]
 }
 
 // file is a data file.
@@ -56,23 +85,6 @@ type file struct {
 	SHA256      string `json:"sha256"`
 	IndexBytes  int64  `json:"index_bytes"`
 	IndexSHA256 string `json:"index_sha256"`
-}
-
-// position says what the files have of a partition. Unless a scan is in progress, they have the state of every key that
-// has not changed after Seq.
-type position struct {
-	Seq uint64 `json:"seq"` // 0: they have nothing; every log begins with a no-op
-	// Floor and Restores change when an operator may have dropped committed entries.
-	Floor    uint64 `json:"floor,omitempty"`
-	Restores uint16 `json:"restores,omitempty"`
-
-	ScanFrom  []byte `json:"scan_from,omitempty"`  // a scan continues at this key; nil: none is in progress
-	ScanSince uint64 `json:"scan_since,omitempty"` // Seq before that scan
-}
-
-// leadsTo reports whether a partition has reached at from p.
-func (p *position) leadsTo(at *kringv1.BackupPosition) bool {
-	return p.Floor == at.GetSeqFloor() && p.Restores == ring.Epoch(at.GetEpoch()).Restores() && p.Seq <= at.GetSeq()
 }
 
 func (m *manifest) bytes() (n int64) {
@@ -89,16 +101,22 @@ func (m *manifest) highestVersion() (v uint64) {
 	return v
 }
 
-// checkSizes returns ErrDamaged unless a listing has every file with its size.
-func (m *manifest) checkSizes(sizes map[string]int64) error {
+// checkListing returns ErrDamaged unless a listing has every file with its size, and none is known to be damaged.
+func (m *manifest) checkListing(sizes map[string]int64) error {
 	for _, f := range m.Files {
-		if size, ok := sizes[f.Name]; !ok {
+		switch size, ok := sizes[f.Name]; {
+		case !ok:
 			return damaged(f.Name, "it is missing")
-		} else if size != f.Bytes {
+		case size == target.UnknownSize:
+			return fmt.Errorf("the file system cannot examine %s", f.Name)
+		case size != f.Bytes:
 			return damaged(f.Name, "it has %d bytes instead of %d", size, f.Bytes)
 		}
+		if err := knownDamage(sizes, f.Name); err != nil {
+			return err
+		}
 	}
-	return nil
+	return knownDamage(sizes, manifestName(m.Moment))
 }
 
 // envelope is the file of a manifest.
@@ -113,15 +131,16 @@ func checksum(b []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (m *manifest) write(ctx context.Context, t target.Target, name string) error {
+func (m *manifest) encode() ([]byte, error) {
 	body, err := json.Marshal(m)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if body, err = json.Marshal(envelope{Format: format, SHA256: checksum(body), Backup: body}); err != nil {
-		return err
+	format := plainFormat
+	if m.encrypted() {
+		format = encryptedFormat
 	}
-	return t.Put(ctx, name, body)
+	return json.Marshal(envelope{Format: format, SHA256: checksum(body), Backup: body})
 }
 
 func readManifest(ctx context.Context, t target.Target, name string) (*manifest, error) {
@@ -137,9 +156,9 @@ func decodeManifest(name string, b []byte) (*manifest, error) {
 	switch err := json.Unmarshal(b, &e); {
 	case err != nil:
 		return nil, damaged(name, "%v", err)
-	case e.Format > format:
-		return nil, fmt.Errorf("%s has format %d, and this release knows %d: use the release that wrote it", name, e.Format, format)
-	case e.Format != format || checksum(e.Backup) != e.SHA256:
+	case e.Format > newestFormat:
+		return nil, fmt.Errorf("%s has format %d, and this release knows %d: use the release that wrote it", name, e.Format, newestFormat)
+	case e.Format < plainFormat || checksum(e.Backup) != e.SHA256:
 		return nil, damaged(name, "its checksum is wrong")
 	}
 	m := new(manifest)
@@ -151,7 +170,10 @@ func decodeManifest(name string, b []byte) (*manifest, error) {
 	}) {
 		return nil, damaged(name, "its partitions or files are out of range")
 	}
-	if name != checkpointName && name != manifestName(m.Moment) {
+	if m.encrypted() != (e.Format == encryptedFormat) {
+		return nil, damaged(name, "its format is wrong")
+	}
+	if !checkpoints.has(name) && name != manifestName(m.Moment) {
 		return nil, damaged(name, "it describes another moment than its name")
 	}
 	return m, nil

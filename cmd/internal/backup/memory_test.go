@@ -47,7 +47,7 @@ func TestSmallKeysKeepNoPages(t *testing.T) {
 					{Key: []byte("b"), Value: large},
 					{Key: []byte("c")},
 				} {
-					l.entries = append(l.entries, modelEntry{l.last() + 1, r})
+					c.append(l, r)
 				}
 			}
 			take(t, c, from)

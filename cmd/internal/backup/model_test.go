@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -36,7 +37,10 @@ func (f *fuse) pass() error {
 // memory is a Target.
 type memory struct {
 	fuse
-	files map[string][]byte
+	files     map[string][]byte
+	immutable bool                    // no overwrites, no deletes
+	full      func() bool             // nil: never
+	reading   func(name string) error // runs before each Get, without the lock; nil: nothing
 }
 
 func newMemory() *memory { return &memory{files: map[string][]byte{}} }
@@ -46,6 +50,12 @@ func (m *memory) String() string { return "memory" }
 func (m *memory) Put(_ context.Context, name string, data []byte) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	switch _, exists := m.files[name]; {
+	case exists && m.immutable:
+		return target.ErrRefused
+	case m.full != nil && m.full():
+		return target.ErrFull
+	}
 	if err = m.pass(); err == nil {
 		m.files[name] = data
 	}
@@ -53,6 +63,11 @@ func (m *memory) Put(_ context.Context, name string, data []byte) (err error) {
 }
 
 func (m *memory) Get(_ context.Context, name string, offset, length int64) ([]byte, error) {
+	if m.reading != nil {
+		if err := m.reading(name); err != nil {
+			return nil, err
+		}
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b, ok := m.files[name]
@@ -75,6 +90,9 @@ func (m *memory) List(context.Context) (map[string]int64, error) {
 func (m *memory) Delete(_ context.Context, name string) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.immutable {
+		return target.ErrRefused
+	}
 	if err = m.pass(); err == nil {
 		delete(m.files, name)
 	}
@@ -90,9 +108,13 @@ type model struct {
 	millis   int64
 	moments  map[int64]map[string]string // the state at each exact position
 	notes    map[string]*kringv1.RestoreNote
-	between  func() // runs before each call of a backup
+	newest   int64  // backup in the coordinators' notes
+	between  func() // runs before each call of a backup, and before keys are restored
 	pages    int    // of keys
 	restored int    // records
+
+	run, epoch uint64 // of all primaries
+	noMarks    bool   // like the nodes of an older release
 }
 
 type modelLog struct {
@@ -101,14 +123,92 @@ type modelLog struct {
 }
 
 type modelEntry struct {
-	seq uint64
-	*record
+	seq         uint64
+	fingerprint uint64
+	*record     // nil: a no-op
+}
+
+// disks is a snapshot of all disks of a model.
+type disks struct {
+	logs   []modelLog
+	notes  map[string]*kringv1.RestoreNote
+	newest int64
+	epoch  uint64
+}
+
+func cloneLogs(logs []modelLog) []modelLog {
+	logs = slices.Clone(logs)
+	for i := range logs {
+		logs[i].entries = slices.Clone(logs[i].entries)
+	}
+	return logs
+}
+
+func (m *model) snapshot() disks {
+	return disks{cloneLogs(m.logs), maps.Clone(m.notes), m.newest, m.epoch}
+}
+
+// setBack starts the cluster from a snapshot. It then uses the same epochs and sequence numbers again.
+func (m *model) setBack(d disks) {
+	m.logs, m.notes, m.newest, m.epoch = cloneLogs(d.logs), maps.Clone(d.notes), d.newest, d.epoch
+	m.restart()
+}
+
+func (m *model) restart() {
+	m.run++
+	m.failOver()
+}
+
+func (m *model) failOver() {
+	m.epoch++
+	for i := range m.logs {
+		m.append(&m.logs[i], nil)
+	}
+}
+
+func (m *model) append(l *modelLog, r *record) {
+	l.entries = append(l.entries, modelEntry{l.last() + 1, m.random.Uint64() | 1, r})
+}
+
+// fingerprint returns 0 for an entry that the log does not hold.
+func (l *modelLog) fingerprint(seq uint64) uint64 {
+	if i := slices.IndexFunc(l.entries, func(e modelEntry) bool { return e.seq == seq }); i >= 0 && seq > l.trim {
+		return l.entries[i].fingerprint
+	}
+	return 0
+}
+
+// proves follows the rule of node/backup_mark.go.
+func (m *model) proves(l *modelLog, mark *kringv1.BackupMark) bool {
+	switch found := l.fingerprint(mark.GetSeq()); {
+	case mark == nil || m.noMarks:
+		return true
+	case mark.Seq > l.last():
+		return false
+	case found != 0 && mark.Fingerprint != 0:
+		return found == mark.Fingerprint
+	}
+	return mark.Run == m.run && mark.Epoch == m.epoch
+}
+
+func (m *model) position(partition uint32, seq uint64) *kringv1.BackupPosition {
+	at := &kringv1.BackupPosition{Partition: partition, Seq: seq, SeqFloor: m.logs[partition].floor, Epoch: m.epoch}
+	if !m.noMarks {
+		at.Run = m.run
+	}
+	return at
+}
+
+func (m *model) Starts(context.Context) ([]string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return []string{fmt.Sprint(m.run)}, nil
 }
 
 func newModel(id string, partitions int, seed uint64) *model {
 	return &model{
 		id: id, random: rand.New(rand.NewPCG(seed, 1)), logs: make([]modelLog, partitions), millis: 1_700_000_000_000,
-		moments: map[int64]map[string]string{}, notes: map[string]*kringv1.RestoreNote{}, between: func() {},
+		moments: map[int64]map[string]string{}, notes: map[string]*kringv1.RestoreNote{}, between: func() {}, run: 1, epoch: 1,
 	}
 }
 
@@ -123,7 +223,7 @@ func (l *modelLog) last() uint64 {
 func (l *modelLog) changes(since, until uint64) map[string]modelEntry {
 	last := map[string]modelEntry{}
 	for _, e := range l.entries {
-		if e.seq > since && e.seq <= until {
+		if e.record != nil && e.seq > since && e.seq <= until {
 			last[string(e.Key)] = e
 		}
 	}
@@ -140,10 +240,7 @@ func (m *model) logOf(key []byte) *modelLog {
 	return &m.logs[ring.PartitionOf(key, uint32(len(m.logs)))]
 }
 
-func (m *model) write(r *record) {
-	l := m.logOf(r.Key)
-	l.entries = append(l.entries, modelEntry{l.last() + 1, r})
-}
+func (m *model) write(r *record) { m.append(m.logOf(r.Key), r) }
 
 func (m *model) put(key, value string) { m.write(&record{Key: []byte(key), Value: []byte(value)}) }
 
@@ -180,7 +277,7 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
 	for id, l := range m.logs {
-		at.Partitions = append(at.Partitions, &kringv1.BackupPosition{Partition: uint32(id), Seq: l.last(), SeqFloor: l.floor})
+		at.Partitions = append(at.Partitions, m.position(uint32(id), l.last()))
 	}
 	return at, m.pass()
 }
@@ -194,6 +291,12 @@ func (m *model) ReadPage(_ context.Context, req *kringv1.ReadPageRequest) (resp 
 	}
 	l := &m.logs[req.Partition]
 	seq := max(req.Until, l.floor+1)
+	if seq > l.last() {
+		return nil, errCut // a real primary waits for that entry
+	}
+	if !m.proves(l, req.Mark) {
+		return &kringv1.ReadPageResponse{Position: m.position(req.Partition, l.last()), Unproven: true}, m.pass()
+	}
 	seq += m.random.Uint64N(l.last() - seq + 1)
 	found := l.state(seq)
 	if req.Log {
@@ -202,7 +305,10 @@ func (m *model) ReadPage(_ context.Context, req *kringv1.ReadPageRequest) (resp 
 	} else {
 		m.pages++
 	}
-	resp = &kringv1.ReadPageResponse{Position: &kringv1.BackupPosition{Seq: seq, SeqFloor: l.floor}, Trimmed: req.Log && req.Since < l.trim}
+	resp = &kringv1.ReadPageResponse{Position: m.position(req.Partition, seq), Trimmed: req.Log && req.Since < l.trim}
+	if !m.noMarks {
+		resp.Mark = &kringv1.BackupMark{Seq: l.last(), Fingerprint: l.fingerprint(l.last()), Epoch: m.epoch, Run: m.run}
+	}
 	var page kringv1.BackupRecords
 	for _, key := range slices.Sorted(maps.Keys(found)) {
 		if key < string(req.From) || resp.Trimmed {
@@ -233,12 +339,14 @@ func (m *model) Note(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv
 	case req.Restore != nil:
 		m.notes[string(req.Restore.ToPrefix)] = req.Restore
 	}
-	return &kringv1.BackupNotes{ClusterId: m.id, Restores: slices.Collect(maps.Values(m.notes))}, nil
+	m.newest = max(m.newest, req.BackupUnixMillis)
+	return &kringv1.BackupNotes{ClusterId: m.id, NewestUnixMillis: m.newest, Restores: slices.Collect(maps.Values(m.notes))}, nil
 }
 
 func (m *model) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.between()
 	resp, present := new(kringv1.RestoreKeysResponse), m.values()
 	for i, r := range req.Records {
 		if m.random.IntN(10) == 0 {

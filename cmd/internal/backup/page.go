@@ -3,12 +3,16 @@ package backup
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"hash/crc32"
+	"strings"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -71,12 +75,51 @@ func decompress(name string, b []byte) ([]byte, error) {
 	return b, nil
 }
 
+// pack returns the stored form of a page, an index or the settings.
+func pack(b []byte, keys crypt.PublicKeys) ([]byte, error) {
+	b, err := compress(b)
+	if err != nil {
+		return nil, err
+	}
+	return keys.Encrypt(b)
+}
+
+// unpacker reverses pack for some bytes of the named file.
+type unpacker func(name string, b []byte) ([]byte, error)
+
+// unpacker returns the unpacker of a backup. Without a key that fits, it returns crypt.ErrWrongKey.
+func (m *manifest) unpacker(keys crypt.SecretKeys) unpacker {
+	if !m.encrypted() {
+		return decompress
+	}
+	return func(name string, b []byte) ([]byte, error) {
+		b, err := keys.Decrypt(b)
+		switch {
+		case errors.Is(err, crypt.ErrWrongKey):
+			return nil, &wrongKey{m}
+		case err != nil:
+			return nil, damaged(name, "%v", err)
+		}
+		return decompress(name, b)
+	}
+}
+
+// wrongKey is crypt.ErrWrongKey for one backup.
+type wrongKey struct{ m *manifest }
+
+func (e *wrongKey) Unwrap() error { return crypt.ErrWrongKey }
+
+func (e *wrongKey) Error() string {
+	return fmt.Sprintf("the backup of %s is encrypted: give --decrypt-with FILE, with the secret key of %.200s", Stamp(e.m.Moment),
+		strings.Join(e.m.PublicKeys, " or "))
+}
+
 // decodeIndex checks and decodes the last IndexBytes of a data file.
-func decodeIndex(f file, b []byte, partitions int) ([]page, error) {
+func decodeIndex(f file, b []byte, partitions int, unpack unpacker) ([]page, error) {
 	if checksum(b) != f.IndexSHA256 {
 		return nil, damaged(f.Name, "the checksum of its index is wrong")
 	}
-	b, err := decompress(f.Name, b)
+	b, err := unpack(f.Name, b)
 	if err != nil {
 		return nil, err
 	}
@@ -106,11 +149,11 @@ func detach(r *record) (*record, error) {
 }
 
 // decode checks and decodes the bytes of p. The records share one buffer.
-func (p *page) decode(b []byte) ([]record, error) {
+func (p *page) decode(b []byte, unpack unpacker) ([]record, error) {
 	if crc32.Checksum(b, castagnoli) != p.CRC {
 		return nil, damaged(p.file, "the checksum of the page at byte %d is wrong", p.offset)
 	}
-	b, err := decompress(p.file, b)
+	b, err := unpack(p.file, b)
 	if err != nil {
 		return nil, err
 	}

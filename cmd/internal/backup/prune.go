@@ -1,71 +1,216 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// prune deletes the backups before the newest keep complete ones, and then the data files that no backup needs. It
-// returns the number of deleted backups. A keep of 0 deletes nothing.
-//
-// The backup of an unfinished restore stays, because the newer ones may lack the keys that the restore has not written yet.
-// prune calls notes only if it has a backup to delete.
-func (w *writer) prune(ctx context.Context, keep int, notes func() (*kringv1.BackupNotes, error)) (deleted int, err error) {
-	if keep == 0 {
-		return 0, nil
+// ErrNoBackup means that a target does not have the requested backup.
+var ErrNoBackup = errors.New("no backup")
+
+// Pruned says what was deleted, or would be.
+type Pruned struct {
+	Target     string      `json:"target"`
+	DryRun     bool        `json:"dry_run"`
+	Deleted    []time.Time `json:"deleted"` // the moments of the backups
+	Kept       int         `json:"kept"`
+	FreedBytes int64       `json:"freed_bytes"`
+}
+
+// pruner deletes backups. It writes nothing before it has deleted, so it works in a full target. A backup may run beside it.
+type pruner struct {
+	Common
+	target target.Target
+	notes  func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
+	own    *writer                              // of the backup that this process has just completed; nil: none
+	strict bool                                 // a backup that must stay is an error
+
+	catalog *catalog
+	result  Pruned
+}
+
+// Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares the backups of
+// unfinished restores. c may be nil: only the target then says which those are. The result is valid also with an error.
+func Prune(ctx context.Context, c Cluster, t target.Target, o Common, keep Retention, dryRun bool) (*Pruned, error) {
+	if keep.KeepsAll() {
+		return new(Pruned), errors.New("no rule says which backups stay")
 	}
-	sizes, err := w.target.List(ctx)
+	p := newPruner(ctx, c, t, o, dryRun)
+	return &p.result, p.run(ctx, keep.doomed)
+}
+
+// Delete is Prune for the backup of one moment. It refuses the last intact backup, and one that a restore needs.
+func Delete(ctx context.Context, c Cluster, t target.Target, o Common, moment time.Time, dryRun bool) (*Pruned, error) {
+	p := newPruner(ctx, c, t, o, dryRun)
+	p.strict = true
+	return &p.result, p.run(ctx, func(backups []*Info) ([]*Info, error) {
+		i := slices.IndexFunc(backups, func(i *Info) bool { return i.Moment.Equal(moment) })
+		if i < 0 {
+			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, ErrNoBackup, Stamp(moment))
+		}
+		return []*Info{backups[i]}, nil
+	})
+}
+
+func newPruner(ctx context.Context, c Cluster, t target.Target, o Common, dryRun bool) *pruner {
+	p := &pruner{Common: o, target: t, result: Pruned{Target: t.String(), DryRun: dryRun, Deleted: []time.Time{}}}
+	if c != nil {
+		p.notes = noteOnce(ctx, c, &kringv1.NoteBackupRequest{})
+	}
+	return p
+}
+
+// run deletes the backups that choose returns. It calls choose again if it finds that a backup is not intact.
+func (p *pruner) run(ctx context.Context, choose func([]*Info) ([]*Info, error)) (err error) {
+	if p.catalog, err = readCatalog(ctx, p.target, p.Common, time.Time{}); err != nil {
+		return err
+	}
+	doomed, err := p.plan(ctx, choose)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	// The claim has lasted until after the listing, so that has no file of a newer run.
-	if err := w.checkClaim(ctx); err != nil {
-		return 0, err
-	}
-	needed, unknown := make(map[string]bool), false
-	need := func(m *manifest) {
-		for _, f := range m.Files {
-			needed[f.Name] = true
-		}
-	}
-	need(w.m)
-	for _, moment := range slices.Backward(moments(sizes)) {
-		if keep == 0 {
-			n, err := notes()
-			if err != nil {
-				return deleted, fmt.Errorf("cannot ask the coordinators whether a restore needs them: %w", err)
-			}
-			if !slices.ContainsFunc(n.GetRestores(), func(r *kringv1.RestoreNote) bool { return r.GetMomentUnixMillis() == moment.UnixMilli() }) {
-				if err := w.target.Delete(ctx, manifestName(moment)); err != nil {
-					return deleted, err
-				}
-				deleted++
-				continue
-			}
-		}
-		switch m, err := readManifest(ctx, w.target, manifestName(moment)); {
-		case errors.Is(err, ErrDamaged):
-			unknown = true // an operator may have a good copy of the manifest
+	var refused error
+	var deleted []*Info
+	for _, info := range doomed {
+		switch err := p.delete(ctx, manifestName(info.Moment)); {
+		case errors.Is(err, target.ErrRefused): // a lock may have ended for other backups
+			refused = cmp.Or(refused, err)
 		case err != nil:
-			return deleted, err
+			return err
 		default:
-			if need(m); keep > 0 && m.checkSizes(sizes) == nil {
-				keep--
-			}
+			deleted, p.result.Deleted = append(deleted, info), append(p.result.Deleted, info.Moment)
 		}
 	}
-	for name := range sizes {
-		if dataName.MatchString(name) && !needed[name] && !unknown || strings.HasPrefix(name, target.Partial) {
-			if err := w.target.Delete(ctx, name); err != nil {
-				return deleted, err
-			}
+	p.result.Kept = len(p.catalog.backups) - len(deleted)
+	if slices.Contains(deleted, p.catalog.last()) && !p.result.DryRun {
+		// A running backup may build on it, and must stop.
+		if _, err := newClaim(ctx, p.target, p.catalog.sizes); err != nil {
+			return fmt.Errorf("its data files stay until the next prune: %w", err)
 		}
 	}
-	return deleted, nil
+	return cmp.Or(p.sweep(ctx, deleted), refused)
+}
+
+// plan returns the backups that may go.
+func (p *pruner) plan(ctx context.Context, choose func([]*Info) ([]*Info, error)) ([]*Info, error) {
+	for { // each round ends the plan, or finds a problem in a backup that counted as complete
+		doomed, err := choose(p.catalog.backups)
+		if err != nil {
+			return nil, err
+		}
+		if doomed, err = p.spareUsed(doomed); err != nil {
+			return nil, err
+		}
+		files, err := p.filesToCheck(doomed)
+		if err != nil {
+			return nil, err
+		}
+		problems, err := p.catalog.readFiles(ctx, p.Common, files)
+		if err != nil || len(problems) == 0 {
+			return doomed, err
+		}
+		for _, problem := range problems {
+			p.Say(fmt.Sprintf("a backup that should stay is not intact: %v", problem))
+			break
+		}
+		p.catalog.judge(problems)
+	}
+}
+
+// spareUsed removes the backups of unfinished restores from doomed. Newer backups may lack the keys that such a restore has
+// not written yet.
+func (p *pruner) spareUsed(doomed []*Info) (free []*Info, err error) {
+	if len(doomed) == 0 {
+		return nil, nil
+	}
+	var notes *kringv1.BackupNotes
+	if p.notes != nil {
+		if notes, err = p.notes(); err != nil {
+			return nil, fmt.Errorf("cannot ask the coordinators whether a restore needs them: %w", err)
+		}
+	}
+	all := pins(p.catalog.sizes)
+	for _, info := range doomed {
+		switch reason := usedBy(info.Moment.UnixMilli(), notes, all); {
+		case reason == "":
+			free = append(free, info)
+		case p.strict:
+			return nil, fmt.Errorf("the backup of %s stays: %s", Stamp(info.Moment), reason)
+		default:
+			p.Say(fmt.Sprintf("the backup of %s stays: %s", Stamp(info.Moment), reason))
+		}
+	}
+	return free, nil
+}
+
+// usedBy says which restore needs the backup of a moment; empty: none. For the cluster that has answered, its notes decide.
+func usedBy(moment int64, notes *kringv1.BackupNotes, all []pin) string {
+	if slices.ContainsFunc(notes.GetRestores(), func(r *kringv1.RestoreNote) bool { return r.GetMomentUnixMillis() == moment }) {
+		return "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
+	}
+	for _, pin := range all {
+		if pin.moment == moment && !pin.expired() && (notes == nil || pin.cluster != shortHash(notes.GetClusterId())) {
+			return fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
+				Stamp(time.UnixMilli(pin.since)), pin.name())
+		}
+	}
+	return ""
+}
+
+// filesToCheck returns the fewest files that prove that no last intact backup is among doomed. They are the files of one
+// remaining backup, without those that every complete doomed backup needs too, and without those just written.
+func (p *pruner) filesToCheck(doomed []*Info) ([]file, error) {
+	users, complete, goes := make(map[file]int), 0, make(map[*Info]bool)
+	for _, info := range doomed {
+		if goes[info] = true; info.State == Damaged {
+			continue
+		}
+		complete++
+		for _, f := range info.files() {
+			users[f]++
+		}
+	}
+	if complete == 0 {
+		return nil, nil
+	}
+	if p.own != nil {
+		for _, f := range p.own.m.newFiles() {
+			users[f] = complete
+		}
+	}
+	var best *manifest
+	reason := errors.New("take a new one first")
+	for _, info := range p.catalog.backups {
+		if info.State == Unreadable && !goes[info] {
+			reason = info.err
+		}
+		if info.State != Complete || goes[info] {
+			continue
+		}
+		rest := &manifest{Files: slices.DeleteFunc(slices.Clone(info.files()), func(f file) bool { return users[f] == complete })}
+		if best == nil || rest.bytes() < best.bytes() {
+			best = rest
+		}
+	}
+	if best == nil {
+		return nil, fmt.Errorf("the backup of %s stays, because no other one is intact: %w", Stamp(doomed[len(doomed)-1].Moment), reason)
+	}
+	return best.Files, nil
+}
+
+func (p *pruner) delete(ctx context.Context, name string) error {
+	if !p.result.DryRun {
+		if err := p.target.Delete(ctx, name); err != nil {
+			return err
+		}
+	}
+	p.result.FreedBytes += max(p.catalog.sizes[name], 0)
+	return nil
 }

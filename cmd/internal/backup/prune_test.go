@@ -2,7 +2,10 @@ package backup
 
 import (
 	"context"
+	"maps"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -40,7 +43,7 @@ func TestKeepSparesTheBackupOfAnUnfinishedRestore(t *testing.T) {
 	require.Error(t, interruptRestore(t, c, to, restoringAll()))
 
 	o := taking()
-	o.Full, o.Keep = true, 1
+	o.Full, o.Keep.Last = true, 1
 	for _, cluster := range []Cluster{c, withoutCoordinators{c}, c} {
 		_, err := Take(t.Context(), cluster, to, o)
 		require.NoError(t, err)
@@ -53,4 +56,137 @@ func TestKeepSparesTheBackupOfAnUnfinishedRestore(t *testing.T) {
 	_, err = Take(t.Context(), c, to, o)
 	require.NoError(t, err)
 	require.Equal(t, 1, requireMoments(t, c, to))
+}
+
+// fullBackups adds full backups, and returns them.
+func fullBackups(t *testing.T, c *model, to *memory, count int) (all []*Taken) {
+	t.Helper()
+	o := taking()
+	o.Full = true
+	for range count {
+		c.churn(30)
+		taken, err := Take(t.Context(), c, to, o)
+		require.NoError(t, err)
+		all = append(all, taken)
+	}
+	return all
+}
+
+func TestPruneSparesABackupFromTheStartOfItsRestore(t *testing.T) {
+	for _, id := range []string{"source", "other"} {
+		c, to := newModel("source", 2, 1), newMemory()
+		oldest, into, o := fullBackups(t, c, to, 2)[0], c, restoringAll()
+		if id != c.id {
+			into = newModel(id, 2, 1)
+		}
+		o.At, o.Merge = oldest.Moment, true
+		to.reading = func(name string) error {
+			if !dataName.MatchString(name) {
+				return nil
+			}
+			to.reading = nil
+			for _, asked := range []Cluster{c, nil} {
+				pruned, err := Prune(t.Context(), asked, to, quiet, Retention{Last: 1}, false)
+				require.NoError(t, err)
+				require.Empty(t, pruned.Deleted)
+				_, err = Delete(t.Context(), asked, to, quiet, oldest.Moment, false)
+				require.ErrorContains(t, err, "is not finished")
+			}
+			return nil
+		}
+		_, err := Restore(t.Context(), into, to, o)
+		require.NoError(t, err)
+		pruned, err := Prune(t.Context(), nil, to, quiet, Retention{Last: 1}, false)
+		require.NoError(t, err)
+		require.Len(t, pruned.Deleted, 1)
+	}
+}
+
+func TestLastIntactBackupStays(t *testing.T) {
+	for _, incremental := range []bool{false, true} {
+		c, to := newModel("source", 2, 1), newMemory()
+		all := fullBackups(t, c, to, 3)
+		intact, last := all[1], all[2]
+		if incremental {
+			c.churn(5)
+			intact, last = last, take(t, c, to)
+		}
+		corrupt(to, last.m.newFiles()[0].Name) // and nobody knows
+		_, err := Prune(t.Context(), c, to, quiet, Retention{Last: 1}, false)
+		require.NoError(t, err)
+		_, err = Delete(t.Context(), c, to, quiet, intact.Moment, false)
+		require.ErrorContains(t, err, "no other one is intact")
+		_, err = Delete(t.Context(), c, to, quiet, last.Moment, false)
+		require.NoError(t, err)
+		require.Equal(t, 1, requireMoments(t, c, to))
+		require.Len(t, to.files, len(intact.m.Files)+2, "only the manifest and the writer stay beside the data")
+	}
+}
+
+func TestKeepMakesRoomInAFullTarget(t *testing.T) {
+	c, to := newModel("source", 2, 1), newMemory()
+	fullBackups(t, c, to, 4)
+	quota, before := len(to.files), maps.Clone(to.files)
+	to.full = func() bool { return len(to.files) >= quota }
+	pruned, err := Prune(t.Context(), c, to, quiet, Retention{Last: 1}, true)
+	require.NoError(t, err)
+	require.Len(t, pruned.Deleted, 3)
+	require.Equal(t, before, to.files, "a dry run deletes nothing")
+	o := taking()
+	o.Keep.Last = 1
+	taken, err := Take(t.Context(), c, to, o)
+	require.NoError(t, err)
+	require.Equal(t, 4, taken.Deleted)
+}
+
+// TestPruneBesideABackup prunes at every read of a backup, which must neither fail nor lose a file.
+func TestPruneBesideABackup(t *testing.T) {
+	c, to := newModel("source", 4, 1), newMemory()
+	fullBackups(t, c, to, 2)
+	const orphan = "data-AAAAAAAAAAAAAAAAAAAAAAAAAA.zst"
+	to.files[orphan] = nil
+	var prune func(string) error
+	prune = func(name string) error {
+		if !claims.has(name) {
+			return nil
+		}
+		to.reading = nil
+		_, err := Prune(t.Context(), nil, to, quiet, Retention{Last: 1}, false)
+		to.reading = prune
+		return err
+	}
+	to.reading = prune
+	fullBackups(t, c, to, 1)
+	c.churn(30)
+	take(t, c, to)
+	to.reading = nil
+	require.Equal(t, 1, requireMoments(t, c, to))
+	require.NotContains(t, to.files, orphan)
+}
+
+func TestRetention(t *testing.T) {
+	var backups []*Info // twice a day, from Wednesday, 1 January
+	for at := time.Date(2025, 1, 1, 6, 0, 0, 0, time.UTC); at.Month() < time.March || at.Day() < 6; at = at.Add(12 * time.Hour) {
+		backups = append(backups, &Info{Moment: at, State: Complete})
+	}
+	kept := func(r Retention) string {
+		doomed, err := r.doomed(backups)
+		require.NoError(t, err)
+		var text []string
+		for _, info := range backups {
+			if len(doomed) > 0 && doomed[0] == info {
+				doomed = doomed[1:]
+			} else {
+				text = append(text, info.Moment.Format("01-02T15"))
+			}
+		}
+		return strings.Join(text, " ")
+	}
+	require.Equal(t, "03-05T06 03-05T18", kept(Retention{Last: 2}))
+	require.Equal(t, "03-04T18 03-05T06 03-05T18", kept(Retention{Within: 24 * time.Hour}))
+	require.Equal(t, "03-03T18 03-04T18 03-05T18", kept(Retention{Daily: 3}))
+	require.Equal(t, "02-23T18 03-02T18 03-05T18", kept(Retention{Weekly: 3}))
+	require.Equal(t, "01-31T18 02-28T18 03-04T18 03-05T06 03-05T18", kept(Retention{Last: 2, Daily: 2, Monthly: 12}))
+	backups[len(backups)-1].State = Damaged
+	require.Equal(t, "03-05T06 03-05T18", kept(Retention{Daily: 1}), "a damaged backup does not replace an intact one")
 }

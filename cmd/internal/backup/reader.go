@@ -2,8 +2,7 @@ package backup
 
 import (
 	"context"
-	"fmt"
-	"time"
+	"sync/atomic"
 
 	"github.com/maypok86/otter/v2"
 
@@ -22,6 +21,7 @@ type reader struct {
 	target target.Target
 	m      *manifest
 	prefix []byte
+	unpack unpacker
 	layers [][]layer // of each partition, oldest first
 	blocks *otter.Cache[block, []byte]
 }
@@ -34,35 +34,22 @@ type block struct {
 	offset int64
 }
 
-// choose returns the newest moment in a listing that is not after at. A zero at means the newest of all.
-func choose(t target.Target, sizes map[string]int64, at time.Time) (time.Time, error) {
-	all := moments(sizes)
-	if len(all) == 0 {
-		return at, fmt.Errorf("%s has no complete backup", t)
-	}
-	for i := len(all) - 1; i >= 0; i-- {
-		if at.IsZero() || !all[i].After(at) {
-			return all[i], nil
-		}
-	}
-	return at, fmt.Errorf("%s has no backup of %s or earlier: the oldest is of %s", t, Stamp(at), Stamp(all[0]))
-}
-
 // newReader reads the indexes of a backup.
-func newReader(ctx context.Context, t target.Target, m *manifest, prefix []byte, parallel int) (*reader, error) {
+func newReader(ctx context.Context, t target.Target, m *manifest, prefix []byte, o Common) (*reader, error) {
+	unpack := m.unpacker(o.SecretKeys)
 	indexes := make([][]page, len(m.Files))
-	err := each(ctx, parallel, len(m.Files), func(ctx context.Context, i int) error {
+	err := each(ctx, o.Parallel, len(m.Files), func(ctx context.Context, i int) error {
 		f := m.Files[i]
 		b, err := t.Get(ctx, f.Name, f.Bytes-f.IndexBytes, f.IndexBytes)
 		if err == nil {
-			indexes[i], err = decodeIndex(f, b, len(m.Partitions))
+			indexes[i], err = decodeIndex(f, b, len(m.Partitions), unpack)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{target: t, m: m, prefix: prefix, layers: make([][]layer, len(m.Partitions))}
+	r := &reader{target: t, m: m, prefix: prefix, unpack: unpack, layers: make([][]layer, len(m.Partitions))}
 	for _, index := range indexes {
 		for i := range index {
 			if err := r.add(&index[i]); err != nil {
@@ -106,7 +93,7 @@ func (r *reader) read(ctx context.Context, p *page) ([]record, error) {
 		if err != nil {
 			return nil, err
 		}
-		return p.decode(b)
+		return p.decode(b, r.unpack)
 	}
 	within := p.offset % blockBytes
 	b, err := r.blocks.Get(ctx, block{p.file, p.offset - within}, otter.LoaderFunc[block, []byte](
@@ -119,5 +106,28 @@ func (r *reader) read(ctx context.Context, p *page) ([]record, error) {
 	if int64(len(b)) < within+p.Bytes {
 		return nil, damaged(p.file, "it is too short")
 	}
-	return p.decode(b[within : within+p.Bytes])
+	return p.decode(b[within:within+p.Bytes], r.unpack)
+}
+
+// count reads and checks all keys. It returns their number in each partition.
+func (r *reader) count(ctx context.Context, o Common, check func(*record) error) ([]int64, error) {
+	counts := make([]int64, len(r.layers))
+	var done atomic.Int64
+	return counts, each(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {
+		n := int64(0)
+		err := r.walk(ctx, i, func(rec *record) error {
+			n++
+			return check(rec)
+		})
+		counts[i] = n
+		o.Progress("checking the backup", done.Add(1), int64(len(counts)))
+		return err
+	})
+}
+
+func sum(counts []int64) (n int64) {
+	for _, c := range counts {
+		n += c
+	}
+	return n
 }

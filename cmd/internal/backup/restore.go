@@ -6,6 +6,8 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
@@ -26,6 +28,11 @@ type RestoreOptions struct {
 	Versions  string        // VersionsAuto, VersionsRaise or VersionsKeep
 	Timeout   time.Duration // for copies to catch up after versions were raised
 
+	Settings bool    // also restore the limits for transfers
+	Tokens   bool    // also restore the tokens
+	NoKeys   bool    // restore only those
+	Control  Control // needed for Settings and Tokens
+
 	batchKeys int // 0: the constant
 }
 
@@ -37,88 +44,147 @@ type Restored struct {
 	Kept     int64     `json:"kept"`               // keys that exist, and keep their present value
 	Replaced int64     `json:"replaced,omitempty"` // of Written; only a dry run counts them
 	Expired  int64     `json:"expired"`
+	Earlier  int64     `json:"earlier,omitempty"` // keys that an earlier run has written, and that are still there
+
+	Target      string   `json:"target"`
+	Limits      bool     `json:"limits,omitempty"`       // the limits for transfers are those of the backup
+	Tokens      []string `json:"tokens,omitempty"`       // of the backup that the cluster now has
+	NotRestored []string `json:"not_restored,omitempty"` // each with its reason
+	Continues   bool     `json:"continues,omitempty"`    // this cluster may now add backups to the target
+}
+
+func (r *Restored) omit(format string, args ...any) {
+	r.NotRestored = append(r.NotRestored, fmt.Sprintf(format, args...))
 }
 
 // restoring is one run of Restore.
 type restoring struct {
 	RestoreOptions
-	cluster Cluster
-	id      string // of the cluster
-	reader  *reader
-	resumes bool
-	first   int // partitions of the backup that earlier runs have restored
+	cluster  Cluster
+	id       string // of the cluster
+	target   target.Target
+	catalog  *catalog
+	m        *manifest
+	settings *savedSettings // nil: the backup has none
+	reader   *reader
+	resumes  bool
+	first    int // partitions of the backup that earlier runs have restored
+	held     bool
+	pins     []pin // to delete at the end
 }
 
-// Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. From then on,
-// the coordinators have a note of its progress, until it is complete.
+// Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The coordinators
+// have a note of its progress until it is complete. The tokens come last, so that no application sees half of its keys.
 func Restore(ctx context.Context, c Cluster, t target.Target, o RestoreOptions) (*Restored, error) {
-	r := &restoring{RestoreOptions: o, cluster: c}
-	counts, err := r.prepare(ctx, t)
-	if errors.Is(err, ErrDamaged) {
-		err = fmt.Errorf("%w\n'kring backup verify' shows which backups are intact; --at selects one", err)
-	}
+	r := &restoring{RestoreOptions: o, cluster: c, target: t}
+	counts, err := r.prepare(ctx)
 	if err != nil {
+		r.giveUp(ctx)
+		if errors.Is(err, ErrDamaged) {
+			err = fmt.Errorf("%w\n'kring backup verify' shows which backups are intact; --at selects one", err)
+		}
 		return nil, fmt.Errorf("%w\nThis run has written no keys", err)
 	}
-	return r.load(ctx, counts)
+	result := &Restored{Moment: r.m.Moment, DryRun: r.DryRun, Target: t.String()}
+	if !r.NoKeys {
+		if err := r.load(ctx, counts, result); err != nil {
+			return nil, err
+		}
+	}
+	whole := len(r.Prefix) == 0 && len(r.ToPrefix) == 0
+	if whole && !r.NoKeys && !r.DryRun && r.catalog.last().Cluster != r.id {
+		result.Continues = r.succeed(ctx)
+	}
+	if err := r.restoreSettings(ctx, r.settings, whole && r.m.Cluster != r.id, result); err != nil {
+		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, Stamp(r.m.Moment))
+	}
+	return result, nil
 }
 
 // prepare does everything before the first write. It returns the number of keys to restore from each partition.
-func (r *restoring) prepare(ctx context.Context, t target.Target) ([]int64, error) {
-	sizes, err := t.List(ctx)
+func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
+	if err := r.open(ctx); err != nil || r.NoKeys {
+		return nil, err
+	}
+	raise, err := r.mustRaise(ctx, r.m)
 	if err != nil {
 		return nil, err
 	}
-	moment, err := choose(t, sizes, r.At)
-	if err != nil {
-		return nil, err
+	if !r.DryRun {
+		if err := r.hold(ctx); err != nil {
+			return nil, err
+		}
 	}
-	if moment, err = r.resume(ctx, t, sizes, moment); err != nil {
-		return nil, err
-	}
-	m, err := readManifest(ctx, t, manifestName(moment))
-	if err != nil {
-		return nil, err
-	}
-	if err := m.checkSizes(sizes); err != nil {
-		return nil, err
-	}
-	raise, err := r.mustRaise(ctx, m)
-	if err != nil {
-		return nil, err
-	}
-	if r.reader, err = newReader(ctx, t, m, r.Prefix, r.Parallel); err != nil {
-		return nil, err
-	}
-	r.first = min(r.first, len(m.Partitions))
-	counts, err := r.reader.count(ctx, r.Common, r.first, r.checkKey)
+	counts, err := r.count(ctx)
 	switch {
 	case err != nil:
 		return nil, err
-	case sum(counts) == 0 && !r.resumes:
-		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", Stamp(moment), withPrefix(r.Prefix))
-	case r.DryRun:
-		if raise {
-			r.Say("the restore would first raise the versions of this cluster")
-		}
-		return counts, nil
+	case sum(counts) == 0:
+		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", Stamp(r.m.Moment), withPrefix(r.Prefix))
+	case raise && r.DryRun:
+		r.Say("the restore would first raise the versions of this cluster")
 	case raise:
-		if err := r.raise(ctx, m.highestVersion()); err != nil {
+		if err := r.raise(ctx, r.m.highestVersion()); err != nil {
 			return nil, fmt.Errorf("%w\nThe versions are not raised yet. Raising needs an administrator and all nodes: run the command "+
 				"again with those, or give --versions keep (old ETags may match)", err)
 		}
 	}
-	return counts, r.note(ctx, r.first, false)
+	return counts, nil
+}
+
+// open chooses the backup, and reads its manifest.
+func (r *restoring) open(ctx context.Context) (err error) {
+	near := r.At
+	if near.IsZero() {
+		near = time.Now()
+	}
+	if r.catalog, err = readCatalog(ctx, r.target, r.Common, near); err != nil {
+		return err
+	}
+	moment, err := r.catalog.choose(r.At, r.Common)
+	if err != nil {
+		return err
+	}
+	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
+	if err != nil {
+		return err
+	}
+	if r.id = notes.GetClusterId(); !r.NoKeys {
+		if moment, err = r.resume(ctx, notes, moment); err != nil {
+			return err
+		}
+	}
+	if r.m, err = readManifest(ctx, r.target, manifestName(moment)); err != nil {
+		return err
+	}
+	r.first = min(r.first, len(r.m.Partitions))
+	if !r.m.encrypted() && !r.SecretKeys.Empty() {
+		r.Say(fmt.Sprintf("the backup of %s is not encrypted", Stamp(moment)))
+	}
+	r.settings, err = r.checkSettings(ctx, r.m)
+	return err
+}
+
+// count reads and checks the keys of the range. It ignores what earlier checks have found, because the range may not need
+// the damaged part of a file.
+func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
+	sizes := maps.Clone(r.catalog.sizes)
+	maps.DeleteFunc(sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, damagedPrefix) })
+	if err := r.m.checkListing(sizes); err != nil {
+		return nil, err
+	}
+	if r.reader, err = newReader(ctx, r.target, r.m, r.Prefix, r.Common); err == nil {
+		counts, err = r.reader.count(ctx, r.Common, r.checkKey)
+	}
+	if r.m.checkListing(r.catalog.sizes) == nil {
+		markDamage(ctx, r.target, r.Common, err)
+	}
+	return counts, err
 }
 
 // resume continues an unfinished restore with the same options, and returns its moment. Otherwise it checks that the
 // range may be written, and returns chosen.
-func (r *restoring) resume(ctx context.Context, t target.Target, sizes map[string]int64, chosen time.Time) (time.Time, error) {
-	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
-	if err != nil {
-		return chosen, err
-	}
-	r.id = notes.GetClusterId()
+func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes, chosen time.Time) (time.Time, error) {
 	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
 	if err != nil || !occupied { // whatever an earlier run has written is gone
 		return chosen, err
@@ -129,9 +195,9 @@ func (r *restoring) resume(ctx context.Context, t target.Target, sizes map[strin
 		}
 		moment := time.UnixMilli(n.GetMomentUnixMillis())
 		var advice string
-		switch _, there := sizes[manifestName(moment)]; {
-		case !there:
-			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", t)
+		switch {
+		case !listed(r.catalog.sizes, manifestName(moment)):
+			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
 		case !bytes.Equal(n.GetOptions(), r.hash()):
 			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
 		case !r.At.IsZero() && !moment.Equal(chosen):
@@ -170,14 +236,6 @@ func (r *restoring) checkKey(rec *record) error {
 func (r *restoring) hash() []byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%x %t %t", r.Prefix, r.Overwrite, r.ExtendTTL))
 	return sum[:]
-}
-
-func (r *restoring) note(ctx context.Context, done int, finished bool) error {
-	m := r.reader.m
-	_, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{Forget: finished, Restore: &kringv1.RestoreNote{
-		ToPrefix: r.ToPrefix, Options: r.hash(), MomentUnixMillis: m.Moment.UnixMilli(), Done: uint32(done), Partitions: uint32(len(m.Partitions)),
-	}})
-	return err
 }
 
 // Abandon removes the notes of the unfinished restores within a prefix, and returns them. Their keys stay.

@@ -19,7 +19,7 @@ const (
 	noteEvery  = 2 * time.Second
 )
 
-// loader writes the keys of a restore.
+// loader is one pass over the keys of a restore.
 type loader struct {
 	*restoring
 	total int64  // keys
@@ -30,43 +30,69 @@ type loader struct {
 	restored []bool // by partition
 }
 
-func (r *restoring) load(ctx context.Context, counts []int64) (*Restored, error) {
+// load writes the keys. If all nodes restart meanwhile, their disks may have been set back. So it then checks all keys again.
+func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) error {
 	r.batchKeys = cmp.Or(r.batchKeys, batchKeys)
-	l := &loader{restoring: r, total: sum(counts), restored: make([]bool, len(counts)), result: Restored{Moment: r.reader.m.Moment, DryRun: r.DryRun}}
-	if r.ExtendTTL {
-		l.age = uint64(max(time.Since(r.reader.m.Moment).Milliseconds(), 0))
+	if r.DryRun {
+		l := r.newLoader(counts, result)
+		err := l.write(ctx, counts)
+		*result = l.result
+		return err
 	}
-	// Small partitions share a batch, because their keys may spread over all partitions of the cluster.
-	bounds, keys := []int{r.first}, int64(0)
-	for id := r.first; id < len(counts); id++ {
-		if keys += counts[id]; id+1 == len(counts) || keys+counts[id+1] > int64(r.batchKeys) {
+	for before := askStarts(ctx, r.cluster, r.Common); ; {
+		l := r.newLoader(counts, result)
+		stop := l.report(ctx)
+		err := l.write(ctx, counts)
+		stop()
+		if err != nil {
+			return l.interrupted(ctx, err)
+		}
+		after := askStarts(ctx, r.cluster, r.Common)
+		if !before.allEnded(after) {
+			*result = l.result
+			break
+		}
+		r.Say("all nodes have restarted during the restore: checking the keys again")
+		before, r.first = after, len(counts)
+	}
+	if err := r.release(ctx); err != nil {
+		return fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. Run the same command again", err)
+	}
+	return nil
+}
+
+func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
+	l := &loader{restoring: r, total: sum(counts), restored: make([]bool, len(counts)), result: *result}
+	if r.ExtendTTL {
+		l.age = uint64(max(time.Since(r.m.Moment).Milliseconds(), 0))
+	}
+	return l
+}
+
+// write restores all partitions. Small ones share a batch, because their keys may spread over all partitions of the cluster.
+func (l *loader) write(ctx context.Context, counts []int64) error {
+	bounds, keys := []int{0}, int64(0)
+	for id := range counts {
+		if keys += counts[id]; id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > int64(l.batchKeys) {
 			bounds, keys = append(bounds, id+1), 0
 		}
 	}
-	write := func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) }
-	if r.DryRun {
-		return &l.result, each(ctx, r.Parallel, len(bounds)-1, write)
+	return each(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
+}
+
+// interrupted notes the last progress, and adds to err how to continue.
+func (l *loader) interrupted(ctx context.Context, err error) error {
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
+	defer cancel()
+	if l.note(last, l.done(), false) != nil {
+		l.Say("the coordinators did not note the last progress: the next run repeats some keys")
 	}
-	stop := l.report(ctx)
-	err := each(ctx, r.Parallel, len(bounds)-1, write)
-	stop()
-	if err != nil {
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
-		defer cancel()
-		if r.note(last, l.done(), false) != nil {
-			r.Say("the coordinators did not note the last progress: the next run repeats some keys")
-		}
-		var at string
-		if moment := l.result.Moment; !r.At.IsZero() && !r.At.Equal(moment) { // an age selects another backup later
-			at = ", with --at " + Stamp(moment)
-		}
-		return nil, fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+
-			"Run the same command again to resume it%s", err, l.done(), len(counts), l.result.Written, at)
+	var at string
+	if moment := l.result.Moment; !l.At.IsZero() && !l.At.Equal(moment) { // an age selects another backup later
+		at = ", with --at " + Stamp(moment)
 	}
-	if err := r.note(ctx, len(counts), true); err != nil {
-		return nil, fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. Run the same command again", err)
-	}
-	return &l.result, nil
+	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+
+		"Run the same command again to resume it%s", err, l.done(), len(l.restored), l.result.Written, at)
 }
 
 // report sends the progress to the coordinators until stop is called. The restore continues without them.
@@ -103,6 +129,10 @@ func (l *loader) done() int {
 
 // partitions restores the partitions from from up to to.
 func (l *loader) partitions(ctx context.Context, from, to int) error {
+	send := l.send
+	if to <= l.first && !l.Overwrite && !l.DryRun { // only a write makes sure that a key has the backup's value
+		send = l.sendMissing
+	}
 	var batch []*record
 	size, expired := 0, int64(0)
 	for id := from; id < to; id++ {
@@ -120,13 +150,13 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 			}
 			full := batch
 			batch, size = nil, 0
-			return l.send(ctx, full)
+			return send(ctx, full)
 		})
 		if err != nil {
 			return err
 		}
 	}
-	if err := l.send(ctx, batch); err != nil {
+	if err := send(ctx, batch); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -152,8 +182,36 @@ func (l *loader) adapt(rec *record) bool {
 }
 
 func (l *loader) send(ctx context.Context, batch []*record) error {
+	return l.deliver(ctx, batch, l.DryRun, func(keys, existed int64) {
+		if l.Overwrite {
+			l.count(Restored{Written: keys, Replaced: existed})
+		} else {
+			l.count(Restored{Written: keys - existed, Kept: existed})
+		}
+	})
+}
+
+// sendMissing is send for keys that an earlier run has written. They may have been deleted since. It sends their values
+// only if a key is missing.
+func (l *loader) sendMissing(ctx context.Context, batch []*record) error {
+	names, found := make([]*record, len(batch)), int64(0)
+	for i, rec := range batch {
+		names[i] = &record{Key: rec.Key}
+	}
+	if err := l.deliver(ctx, names, true, func(_, existed int64) { found += existed }); err != nil {
+		return err
+	}
+	if found == int64(len(batch)) {
+		l.count(Restored{Earlier: found})
+		return nil
+	}
+	return l.deliver(ctx, batch, false, func(keys, existed int64) { l.count(Restored{Written: keys - existed, Earlier: existed}) })
+}
+
+// deliver sends records until none is postponed. It calls accepted after each answer.
+func (l *loader) deliver(ctx context.Context, batch []*record, dryRun bool, accepted func(keys, existed int64)) error {
 	for len(batch) > 0 {
-		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: l.id, Records: batch, Overwrite: l.Overwrite, DryRun: l.DryRun})
+		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: l.id, Records: batch, Overwrite: l.Overwrite, DryRun: dryRun})
 		if err != nil {
 			return err
 		}
@@ -164,24 +222,20 @@ func (l *loader) send(ctx context.Context, batch []*record) error {
 			}
 			again = append(again, batch[i])
 		}
-		l.count(int64(len(batch)-len(again)), int64(resp.GetExisted()))
+		accepted(int64(len(batch)-len(again)), int64(resp.GetExisted()))
 		batch = again
 	}
 	return nil
 }
 
-func (l *loader) count(keys, existed int64) {
+func (l *loader) count(more Restored) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &l.result
-	if l.Overwrite {
-		r.Written, r.Replaced = r.Written+keys, r.Replaced+existed
-	} else {
-		r.Written, r.Kept = r.Written+keys-existed, r.Kept+existed
-	}
+	r.Written, r.Replaced, r.Kept, r.Earlier = r.Written+more.Written, r.Replaced+more.Replaced, r.Kept+more.Kept, r.Earlier+more.Earlier
 	phase := "restoring"
 	if l.DryRun {
 		phase = "comparing"
 	}
-	l.Progress(phase, r.Written+r.Kept+r.Expired, l.total)
+	l.Progress(phase, r.Written+r.Kept+r.Earlier+r.Expired, l.total)
 }

@@ -56,10 +56,12 @@ func TestResume(t *testing.T) {
 	c.churn(50)
 	take(t, c, from)
 
-	_, err := Restore(t.Context(), resumed, from, restoringAll())
+	written := len(resumed.values())
+	result, err := Restore(t.Context(), resumed, from, restoringAll())
 	require.NoError(t, err)
 	require.Equal(t, old, resumed.values(), "the restore keeps its backup although there is a newer one")
-	require.Equal(t, len(old), resumed.restored, "no key is sent twice")
+	require.EqualValues(t, [2]int{written, len(old) - written}, [2]int{int(result.Earlier + result.Kept), int(result.Written)})
+	require.Positive(t, result.Earlier)
 
 	for key := range emptied.values() {
 		emptied.delete(key)
@@ -158,4 +160,94 @@ func TestRaiseNamesWhatItNeeds(t *testing.T) {
 	_, from := backedUp(t)
 	_, err := Restore(t.Context(), withoutAdmin{newModel("other", 2, 1)}, from, restoringAll())
 	require.ErrorContains(t, err, "needs an administrator and all nodes")
+}
+
+func TestResumeChecksWhatItSkips(t *testing.T) {
+	c, from := backedUp(t)
+	for _, overwrite := range []bool{false, true} {
+		into, o := newModel("source", 2, 1), restoringAll()
+		o.Merge, o.Overwrite = true, overwrite
+		require.Error(t, interruptRestore(t, into, from, o))
+		for key := range into.values() {
+			if into.delete(key); overwrite {
+				into.put(key, "wrong")
+			}
+		}
+		into.put("z", "by the application")
+		_, err := Restore(t.Context(), into, from, o)
+		require.NoError(t, err)
+		into.delete("z")
+		require.Equal(t, c.values(), into.values())
+	}
+}
+
+func TestRestoredClusterContinuesTheTarget(t *testing.T) {
+	old, to := backedUp(t)
+	restore := func(id string, prefix string) *model {
+		into, o := newModel(id, 4, 2), restoringAll()
+		into.millis, o.Prefix, o.ToPrefix = old.millis+60_000, []byte(prefix), []byte(prefix)
+		result, err := Restore(t.Context(), into, to, o)
+		require.NoError(t, err)
+		require.Equal(t, prefix == "", result.Continues)
+		return into
+	}
+	rehearsal := restore("rehearsal", "")
+	take(t, old, to)
+	partial, successor := restore("partial", "a/"), restore("successor", "")
+	refuses := func(c *model) {
+		_, err := Take(t.Context(), c, to, taking())
+		require.ErrorContains(t, err, "--take-over", c.id)
+	}
+	refuses(rehearsal)
+	refuses(partial)
+	require.Equal(t, "full", take(t, successor, to).Kind)
+	require.Equal(t, "incremental", take(t, successor, to).Kind)
+	refuses(old)
+	o := taking()
+	o.TakeOver = true
+	taken, err := Take(t.Context(), partial, to, o)
+	require.NoError(t, err)
+	require.Equal(t, "full", taken.Kind)
+}
+
+func TestWrongClocks(t *testing.T) {
+	c, to := newModel("source", 2, 1), newMemory()
+	backUp := func(value string, at time.Time) time.Time {
+		c.put("k", value)
+		c.millis = at.UnixMilli()
+		taken := take(t, c, to)
+		require.WithinDuration(t, at, taken.Moment, time.Minute)
+		return taken.Moment
+	}
+	restored := func(at time.Time) string {
+		into, o := newModel("source", 1, 1), restoringAll()
+		o.At = at
+		if _, err := Restore(t.Context(), into, to, o); err != nil {
+			return err.Error()
+		}
+		return into.values()["k"]
+	}
+	now := time.Now()
+	backUp("first", now.Add(-5*time.Hour))
+	ahead := backUp("ahead", now.AddDate(0, 1, 0))
+	for i := range 2 * nearManifests {
+		backUp("corrected", now.Add(-3*time.Hour+time.Duration(i)*time.Minute))
+	}
+	require.Equal(t, "corrected", restored(time.Time{}))
+	require.Equal(t, "corrected", restored(now.Add(-time.Hour)))
+	require.Equal(t, "first", restored(now.Add(-4*time.Hour)))
+	require.Equal(t, "ahead", restored(ahead))
+	require.Contains(t, restored(now.Add(time.Hour)), "lies in the future")
+	infos, err := List(t.Context(), to, quiet)
+	require.NoError(t, err)
+	for i, info := range infos {
+		require.Equal(t, i == 1, info.Misdated, i)
+	}
+
+	_, err = Prune(t.Context(), c, to, quiet, Retention{Last: 2}, false)
+	require.NoError(t, err)
+	require.NotContains(t, to.files, manifestName(ahead))
+	backUp("behind", now.AddDate(-10, 0, 0))
+	require.Equal(t, "behind", restored(time.Time{}))
+	require.Contains(t, restored(now.Add(-time.Hour)), "a clock was wrong")
 }

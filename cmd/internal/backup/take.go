@@ -3,12 +3,14 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -16,8 +18,14 @@ import (
 // TakeOptions are the options of Take.
 type TakeOptions struct {
 	Common
-	Full bool // use no file of an earlier backup
-	Keep int  // complete backups that stay; 0: all
+	Full       bool             // use no file of an earlier backup
+	Keep       Retention        // the zero value deletes nothing
+	PublicKeys crypt.PublicKeys // to encrypt to
+	Plain      bool             // allow a backup without encryption after an encrypted one
+	TakeOver   bool             // allow a backup after one of another cluster
+	Control    Control          // nil: the backup has no settings and tokens
+	// OnEmpty is called, maybe twice, if the target has no backup. An error ends the run. It may be nil.
+	OnEmpty func(cluster string) error
 
 	fileBytes int           // 0: the constant
 	round     time.Duration // 0: roundTime
@@ -26,64 +34,111 @@ type TakeOptions struct {
 // Taken describes a new backup.
 type Taken struct {
 	Info
+	Target     string `json:"target"`
 	HeldMicros uint64 `json:"held_micros"` // how long writes waited for its moment
 	Deleted    int    `json:"deleted"`     // old backups
 }
 
-const (
-	waitingSteps = 8 // pages that wait for the writer
-	noteTimeout  = 10 * time.Second
-)
+const waitingSteps = 8 // pages that wait for the writer
+
+// taker is one run of Take.
+type taker struct {
+	TakeOptions
+	cluster Cluster
+	target  target.Target
+	id      string // of the cluster
+	starts  starts // at the beginning
+	notes   func() (*kringv1.BackupNotes, error)
+	deleted int
+}
 
 // Take adds a backup to a target. If it returns both a result and an error, the backup is complete, and old ones stay.
 func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Taken, error) {
-	at, err := c.Positions(ctx, false)
+	r := &taker{TakeOptions: o, cluster: c, target: t, notes: noteOnce(ctx, c, &kringv1.NoteBackupRequest{})}
+	w, before, err := r.begin(ctx)
 	if err != nil {
 		return nil, err
 	}
-	w := &writer{target: t, limit: cmp.Or(o.fileBytes, fileBytes)}
-	if err := w.begin(ctx, at.GetClusterId(), len(at.GetPartitions()), &o); err != nil {
-		return nil, err
+	at, err := r.copyTo(ctx, w)
+	if err == nil {
+		err = r.addSettings(ctx, w.m)
 	}
-	before, err := w.prune(ctx, o.Keep, noteOnce(ctx, c, &kringv1.NoteBackupRequest{})) // a lower Keep makes room in a full target
-	if err != nil {
-		o.Say(fmt.Sprintf("old backups stay for now: %v", err))
-	}
-	if at, err = copyTo(ctx, c, w, &o); err == nil {
-		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()))
+	if err == nil {
+		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before.sizes)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe backup is not complete. Run the same command again to resume it", err)
 	}
-	notes := noteOnce(ctx, c, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()})
-	if _, err := notes(); err != nil {
-		o.Say(fmt.Sprintf("the backup is complete, but the coordinators have not noted it (%v): kring status and the metrics do not "+
-			"show it, and old backups stay", err))
-		o.Keep = 0
+	if all := moments(before.sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > clockSlack {
+		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
+			"'kring backup delete' removes a backup", Stamp(all[len(all)-1])))
 	}
-	if err := t.Delete(ctx, checkpointName); err != nil {
-		o.Say(fmt.Sprintf("later backups ignore a file that stays: %v", err))
-	}
-	after, err := w.prune(ctx, o.Keep, notes)
-	if err != nil {
-		err = fmt.Errorf("the backup is complete, but old ones stay: %w", err)
-	}
-	return &Taken{Info: w.m.info(), HeldMicros: at.GetHeldMicros(), Deleted: before + after}, err
+	err = r.cleanUp(ctx, w)
+	return &Taken{Info: w.m.info(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
 }
 
-// noteOnce returns a function that sends req at its first call. A backup needs no coordinators, so the wait is short.
-func noteOnce(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) func() (*kringv1.BackupNotes, error) {
-	return sync.OnceValues(func() (*kringv1.BackupNotes, error) {
-		ctx, cancel := context.WithTimeout(ctx, noteTimeout)
-		defer cancel()
-		return c.Note(ctx, req)
-	})
+// Due returns how long a schedule with this interval must wait for its next backup, and the ID of the cluster. It refuses
+// a target that Take would refuse.
+func Due(ctx context.Context, c Cluster, t target.Target, o TakeOptions, every time.Duration) (wait time.Duration, cluster string, _ error) {
+	at, backups, err := look(ctx, c, t, &o)
+	if err != nil {
+		return 0, "", err
+	}
+	last, cluster := backups.last(), at.GetClusterId()
+	if last == nil || last.State != Complete || last.Cluster != cluster || !slices.Equal(last.m.PublicKeys, o.PublicKeys.Names()) {
+		return 0, cluster, nil
+	}
+	age := time.UnixMilli(at.GetUnixMillis()).Sub(last.Moment)
+	if age < -clockSlack {
+		return 0, cluster, nil
+	}
+	return min(max(every-age, 0), every), cluster, nil
+}
+
+// look reads the cluster's positions and the target's newest backups, and checks that they belong together.
+func look(ctx context.Context, c Cluster, t target.Target, o *TakeOptions) (*kringv1.BackupPositions, *catalog, error) {
+	at, err := c.Positions(ctx, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	backups, err := readCatalog(ctx, t, o.Common, time.UnixMilli(at.GetUnixMillis()))
+	if err != nil {
+		return nil, nil, err
+	}
+	return at, backups, backups.admit(at.GetClusterId(), o)
+}
+
+// begin makes room, claims the target, and chooses what the backup builds on. It returns the target's state after the claim.
+func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
+	// The first look keeps a run for the wrong cluster from stopping the right one.
+	at, backups, err := look(ctx, r.cluster, r.target, &r.TakeOptions)
+	if err != nil {
+		return nil, nil, err
+	}
+	r.id = at.GetClusterId()
+	if err := r.prune(ctx, nil); err != nil { // a full target has no room even for the claim
+		r.Say(fmt.Sprintf("old backups stay for now: %v", err))
+	}
+	w := &writer{target: r.target, keys: r.PublicKeys, limit: cmp.Or(r.fileBytes, fileBytes), flushed: time.Now()}
+	w.claim, err = newClaim(ctx, r.target, backups.sizes)
+	if errors.Is(err, target.ErrFull) && deletePartialFiles(ctx, r.target, backups.sizes) == nil {
+		w.claim, err = newClaim(ctx, r.target, backups.sizes)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, backups, err = look(ctx, r.cluster, r.target, &r.TakeOptions); err != nil {
+		return nil, nil, err
+	}
+	r.starts, w.checkpoint = askStarts(ctx, r.cluster, r.Common), checkpoints.newest(backups.sizes)
+	w.m, err = r.chooseBase(ctx, backups)
+	return w, backups, err
 }
 
 // copyTo runs a copier beside the writer, and returns the exact positions that the pages reach.
-func copyTo(ctx context.Context, c Cluster, w *writer, o *TakeOptions) (at *kringv1.BackupPositions, err error) {
+func (r *taker) copyTo(ctx context.Context, w *writer) (at *kringv1.BackupPositions, err error) {
 	steps := make(chan *step, waitingSteps)
-	from := &copier{cluster: c, id: w.m.Cluster, options: o, steps: steps}
+	from := &copier{cluster: r.cluster, id: r.id, options: &r.TakeOptions, steps: steps, starts: r.starts}
 	for _, p := range w.m.Partitions {
 		from.partitions = append(from.partitions, copying{position: p})
 	}
@@ -102,5 +157,46 @@ func copyTo(ctx context.Context, c Cluster, w *writer, o *TakeOptions) (at *krin
 		return nil
 	})
 	err = group.Wait()
+	w.m.Starts = from.starts
 	return at, err
+}
+
+// cleanUp tells the coordinators of a complete backup, and deletes what is no longer needed.
+func (r *taker) cleanUp(ctx context.Context, w *writer) error {
+	if w.checkpoint.exists && !w.checkpoint.immutable {
+		if err := r.target.Delete(ctx, w.checkpoint.file()); err != nil && !errors.Is(err, target.ErrRefused) {
+			r.Say(fmt.Sprintf("later backups ignore a file that stays: %v", err))
+		}
+	}
+	r.notes = noteOnce(ctx, r.cluster, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()})
+	if _, err := r.notes(); err != nil {
+		r.Say(fmt.Sprintf("the backup is complete, but the coordinators have not noted it (%v): kring status and the metrics do not "+
+			"show it, and old backups stay", err))
+		return nil
+	}
+	switch err := r.prune(ctx, w); {
+	case errors.Is(err, target.ErrRefused):
+		r.Say(fmt.Sprintf("old backups stay, because the target forbids deleting them: %v", err))
+	case err != nil:
+		return fmt.Errorf("the backup is complete, but old ones stay: %w", err)
+	}
+	return nil
+}
+
+// prune applies Keep. finished is the writer of this run; nil before its backup. The first pass says nothing that the
+// second one repeats.
+func (r *taker) prune(ctx context.Context, finished *writer) error {
+	if r.Keep.KeepsAll() {
+		return nil
+	}
+	p := &pruner{Common: r.Common, target: r.target, notes: r.notes, own: finished}
+	if finished == nil {
+		p.Say = func(string) {}
+	}
+	err := p.run(ctx, r.Keep.doomed)
+	r.deleted += len(p.result.Deleted)
+	if finished == nil && errors.Is(err, target.ErrRefused) {
+		return nil
+	}
+	return err
 }

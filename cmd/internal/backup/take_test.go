@@ -44,10 +44,10 @@ func requireMoments(t *testing.T, c *model, to *memory) (complete int) {
 		}
 		complete++
 		for _, prefix := range []string{"", "b/1"} {
-			r, err := newReader(t.Context(), to, info.m, []byte(prefix), 1)
+			r, err := newReader(t.Context(), to, info.m, []byte(prefix), quiet)
 			require.NoError(t, err)
 			got := map[string]string{}
-			counts, err := r.count(t.Context(), quiet, 0, func(rec *record) error { got[string(rec.Key)] = string(rec.Value); return nil })
+			counts, err := r.count(t.Context(), quiet, func(rec *record) error { got[string(rec.Key)] = string(rec.Value); return nil })
 			require.NoError(t, err)
 			require.Equal(t, below(c.moments[info.Moment.UnixMilli()], prefix), got)
 			require.EqualValues(t, len(got), sum(counts))
@@ -79,7 +79,7 @@ func TestEveryBackupIsOneMoment(t *testing.T) {
 				c.churn(10)
 				faults = 4
 				o := taking()
-				o.Keep, o.round = 3, []time.Duration{-1, time.Hour}[seed%2] // -1: one page in each round
+				o.Keep.Last, o.round = 3, []time.Duration{-1, time.Hour}[seed%2] // -1: one page in each round
 				if run%3 == 1 {
 					to.arm(c.random.IntN(25))
 				}
@@ -102,7 +102,7 @@ func TestBackupCutOffAtEveryCall(t *testing.T) {
 			f := map[bool]*fuse{true: &to.fuse, false: &c.fuse}[ofTarget]
 			f.arm(calls)
 			o := taking()
-			o.Full, o.Keep = true, 1
+			o.Full, o.Keep.Last = true, 1
 			if _, err := Take(t.Context(), c, to, o); err != nil {
 				require.ErrorIs(t, err, errCut)
 			}
@@ -151,7 +151,7 @@ func TestTargetHasOneClusterAndOneWriter(t *testing.T) {
 	require.Equal(t, before, to.files)
 
 	older, newer := taking(), taking()
-	older.Full, older.Keep, newer.Keep, newer.Parallel = true, 1, 1, 4
+	older.Full, older.Keep.Last, newer.Keep.Last, newer.Parallel = true, 1, 1, 4
 	older.Progress = func(_ string, done, total int64) {
 		if done == total {
 			_, err := Take(t.Context(), c, to, newer)
@@ -165,7 +165,7 @@ func TestTargetHasOneClusterAndOneWriter(t *testing.T) {
 
 func TestDamageIsFoundBeforeAnyWrite(t *testing.T) {
 	_, from := backedUp(t)
-	delete(from.files, writerName)
+	delete(from.files, claims.name(0))
 	for name, good := range maps.Clone(from.files) {
 		broken := [][]byte{nil, good[:len(good)-1]}
 		for at := 0; at < len(good); at += 7 {
@@ -182,6 +182,7 @@ func TestDamageIsFoundBeforeAnyWrite(t *testing.T) {
 			require.ErrorIs(t, err, ErrDamaged)
 			require.Empty(t, into.values())
 			require.Empty(t, into.notes)
+			delete(from.files, damagedPrefix+name)
 		}
 		from.files[name] = good
 	}
@@ -192,22 +193,190 @@ func FuzzDecoders(f *testing.F) {
 	f.Add([]byte(`{"partitions":[{"seq":1}],"files":[{"name":"data-AAAAAAAAAAAAAAAAAAAAAAAAAA.zst","bytes":9,"index_bytes":2}]}`), uint8(0))
 	f.Add([]byte(`[{"partition":1,"kind":"full","bytes":3,"records":1}]`), uint8(0))
 	f.Add([]byte("\n\x06\n\x01a\x12\x01v\n\x05\n\x01b\x20\x01"), uint8(2))
+	f.Add([]byte(`{"cluster":{"replicas":3},"access":"EgMKAWE="}`), uint8(0))
+	f.Add([]byte("restoring-1-2-01234567-89abcdef"), uint8(0))
 	f.Fuzz(func(t *testing.T, b []byte, count uint8) {
-		if m, err := decodeManifest(checkpointName, fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, checksum(b), b)); err == nil {
+		if m, err := decodeManifest(checkpoints.name(0), fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, checksum(b), b)); err == nil {
 			for _, f := range m.Files {
 				require.NotContains(t, f.Name, "/")
 			}
 		}
 		packed, err := compress(b)
 		require.NoError(t, err)
-		if pages, err := decodeIndex(file{Bytes: 100, IndexSHA256: checksum(packed)}, packed, 2); err == nil {
+		if pages, err := decodeIndex(file{Bytes: 100, IndexSHA256: checksum(packed)}, packed, 2, decompress); err == nil {
 			for _, p := range pages {
 				require.True(t, p.offset >= 0 && p.offset+p.Bytes <= 100 && p.Partition < 2)
 			}
 		}
+		if _, err := (&manifest{Settings: packed}).settings(quiet.SecretKeys); err != nil {
+			require.ErrorIs(t, err, ErrDamaged)
+		}
+		for _, pin := range pins(map[string]int64{string(b): 0}) {
+			require.Equal(t, string(b), pin.name())
+		}
+		require.Equal(t, b != nil, (&position{Mark: b}).mark() != nil)
 		p := page{CRC: crc32.Checksum(packed, castagnoli), Records: uint32(count)}
-		if _, err := p.decode(packed); err != nil {
+		if _, err := p.decode(packed, decompress); err != nil {
 			require.ErrorIs(t, err, ErrDamaged)
 		}
 	})
+}
+
+func TestIncrementNeedsAProof(t *testing.T) {
+	trim := func(c *model) {
+		for i := range c.logs {
+			c.logs[i].trim = c.logs[i].last()
+		}
+	}
+	for name, tc := range map[string]struct {
+		event         func(c *model, before disks)
+		marks, legacy string // the kind of the next backup
+	}{
+		"nothing":                {func(*model, disks) {}, "incremental", "incremental"},
+		"a short log":            {func(c *model, _ disks) { c.churn(20); trim(c) }, "incremental", "incremental"},
+		"a restart":              {func(c *model, _ disks) { c.restart() }, "incremental", "full"},
+		"a restart, short log":   {func(c *model, _ disks) { c.restart(); trim(c) }, "full", "full"},
+		"a rollback":             {func(c *model, d disks) { c.setBack(d); c.churn(200) }, "full", "full"},
+		"a rollback, short log":  {func(c *model, d disks) { c.setBack(d); c.churn(200); trim(c) }, "full", "full"},
+		"a rollback with memory": {func(c *model, d disks) { c.setBack(d); c.run--; c.churn(200); trim(c) }, "full", "full"},
+	} {
+		for noMarks, want := range map[bool]string{false: tc.marks, true: tc.legacy} {
+			c, to := newModel("source", 4, 1), newMemory()
+			c.noMarks = noMarks
+			c.churn(50)
+			before := c.snapshot()
+			c.restart()
+			c.churn(50)
+			take(t, c, to)
+			tc.event(c, before)
+			require.Equal(t, want, take(t, c, to).Kind, "%s, no marks: %t", name, noMarks)
+			require.Equal(t, 2, requireMoments(t, c, to))
+		}
+	}
+}
+
+// corrupt changes a bit of a file, and returns a function that repairs it.
+func corrupt(to *memory, name string) (repair func()) {
+	good := to.files[name]
+	to.files[name] = slices.Clone(good)
+	to.files[name][0] ^= 1
+	return func() { to.files[name] = good }
+}
+
+func TestNoBackupBuildsOnKnownDamage(t *testing.T) {
+	for name, find := range map[string]func(*memory){
+		"verify": func(to *memory) {
+			_, err := Verify(t.Context(), to, quiet)
+			require.NoError(t, err)
+		},
+		"restore": func(to *memory) {
+			_, err := Restore(t.Context(), newModel("source", 1, 1), to, restoringAll())
+			require.ErrorIs(t, err, ErrDamaged)
+		},
+	} {
+		c, to := backedUp(t)
+		repair := corrupt(to, take(t, c, to).m.Files[0].Name)
+		find(to)
+		require.Equal(t, "full", take(t, c, to).Kind, name)
+		repair()
+		require.Equal(t, 3, requireMoments(t, c, to))
+		infos, err := List(t.Context(), to, quiet)
+		require.NoError(t, err)
+		require.Equal(t, Complete, infos[0].State, "verify has removed the mark")
+	}
+}
+
+func TestResumedBackupChecksItsFiles(t *testing.T) {
+	c, to := newModel("source", 4, 1), newMemory()
+	c.churn(200)
+	to.full = func() bool { return len(to.files) > 4 }
+	_, err := Take(t.Context(), c, to, taking())
+	require.ErrorIs(t, err, target.ErrFull)
+	to.full = nil
+	checkpoint, err := readManifest(t.Context(), to, checkpoints.name(0))
+	require.NoError(t, err)
+	corrupt(to, checkpoint.Files[0].Name)
+	take(t, c, to)
+	require.Equal(t, 1, requireMoments(t, c, to))
+}
+
+func TestTargetThatForbidsOverwritesAndDeletes(t *testing.T) {
+	c, to := newModel("source", 4, 1), newMemory()
+	to.immutable = true
+	c.churn(200)
+	take(t, c, to)
+	whole, o := c.pages, taking()
+	o.Full, o.Keep.Last = true, 1
+	c.pages, c.between = 0, func() {
+		if c.pages == whole-2 && !c.armed {
+			c.arm(0)
+		}
+	}
+	_, err := Take(t.Context(), c, to, o)
+	require.ErrorIs(t, err, errCut)
+	c.pages, c.between, c.armed = 0, func() {}, false
+	_, err = Take(t.Context(), c, to, o)
+	require.NoError(t, err)
+	require.Less(t, c.pages, whole, "the backup has resumed")
+	require.Equal(t, "incremental", take(t, c, to).Kind)
+	require.Equal(t, 3, requireMoments(t, c, to))
+	_, err = Prune(t.Context(), c, to, quiet, o.Keep, false)
+	require.ErrorIs(t, err, target.ErrRefused)
+
+	o.Progress = func(phase string, done, total int64) {
+		if phase == "copying" && done == total {
+			take(t, c, to)
+		}
+	}
+	_, err = Take(t.Context(), c, to, o)
+	require.ErrorContains(t, err, "has taken over")
+}
+
+func TestOneUnreadableFileHidesNoBackup(t *testing.T) {
+	c, to := newModel("source", 2, 1), newMemory()
+	c.churn(50)
+	var backups []*Taken
+	o := taking()
+	o.Full = true
+	for range 4 {
+		taken, err := Take(t.Context(), c, to, o)
+		require.NoError(t, err)
+		backups = append(backups, taken)
+	}
+	to.reading = func(name string) error {
+		switch name {
+		case backups[0].m.Files[0].Name: // a prune comes between
+			delete(to.files, manifestName(backups[0].Moment))
+			delete(to.files, name)
+		case manifestName(backups[1].Moment), backups[3].m.Files[0].Name, checkpoints.name(0):
+			return target.ErrArchived
+		}
+		return nil
+	}
+	infos, err := Verify(t.Context(), to, quiet)
+	require.NoError(t, err)
+	var states []string
+	for _, info := range infos {
+		states = append(states, info.State)
+	}
+	require.Equal(t, []string{Unreadable, Complete, Unreadable}, states)
+	require.NotNil(t, infos[1].Keys)
+	take(t, c, to)
+}
+
+func TestRestartedScheduleWaits(t *testing.T) {
+	c, to := newModel("source", 2, 1), newMemory()
+	due := func() time.Duration {
+		wait, _, err := Due(t.Context(), c, to, taking(), time.Hour)
+		require.NoError(t, err)
+		return wait.Round(time.Minute)
+	}
+	require.Zero(t, due())
+	take(t, c, to)
+	c.millis += 20 * 60_000
+	require.Equal(t, 40*time.Minute, due())
+	c.millis += 41 * 60_000
+	require.Zero(t, due())
+	c.millis -= 24 * 3600_000
+	require.Zero(t, due(), "a backup from the future delays no other")
 }

@@ -8,31 +8,43 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
+// ErrOlderGateway means that the gateway does not know a call of backups.
+var ErrOlderGateway = errors.New("the gateway runs an older release, which lacks this part of backups: upgrade the cluster")
+
 // Backups has the calls of backups and restores. Each may be repeated, so it retries, with one gateway after the other.
 type Backups struct {
-	gateways []*Client
-	timeout  time.Duration
-	turn     atomic.Uint64 // selects the gateway
-	answered atomic.Bool   // until then, an unreachable gateway is probably a wrong address
+	client    *Client
+	timeout   time.Duration
+	tokenFile string
+	token     atomic.Pointer[string]
+	turn      atomic.Uint64 // selects the gateway
+	answered  atomic.Bool   // until then, an unreachable gateway is probably a wrong address
 }
 
 // Backups returns calls that fail after timeout, and keeps connections for parallel of them. Call it before any request.
 func (c *Client) Backups(timeout time.Duration, parallel int) *Backups {
+	return c.BackupsWith(timeout, parallel, "")
+}
+
+// BackupsWith is Backups for a token from a file. It reads the file again if a gateway refuses the token.
+func (c *Client) BackupsWith(timeout time.Duration, parallel int, tokenFile string) *Backups {
 	if t, ok := c.http.Transport.(*http.Transport); ok {
 		t.MaxIdleConnsPerHost = parallel + 1
 	}
-	b := &Backups{timeout: timeout}
-	for _, base := range c.bases {
-		b.gateways = append(b.gateways, &Client{bases: []*url.URL{base}, http: c.http, token: c.token})
-	}
+	b := &Backups{client: c, timeout: timeout, tokenFile: tokenFile}
+	b.token.Store(&c.token)
 	return b
 }
 
@@ -76,13 +88,72 @@ func (b *Backups) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
 	return len(keys.Keys) > 0, err
 }
 
-type message interface {
-	MarshalVT() ([]byte, error)
-	UnmarshalVTUnsafe([]byte) error
+// Starts identifies the processes of the nodes that are up. It returns nothing if no coordinator answers.
+func (b *Backups) Starts(ctx context.Context) (starts []string, _ error) {
+	var members api.Members
+	err := b.get(ctx, api.MembersPath, &members)
+	for _, n := range members.Nodes {
+		if n.State != "down" && n.Report != nil && !n.Report.Started.IsZero() {
+			starts = append(starts, fmt.Sprintf("%s/%d/%d", n.Store, n.Boot, n.Report.Started.UnixMilli()))
+		}
+	}
+	return starts, err
 }
 
-func (b *Backups) post(ctx context.Context, path string, req, resp message) error {
-	body, err := req.MarshalVT()
+// Settings returns the settings of the cluster, and the limits for transfers.
+func (b *Backups) Settings(ctx context.Context) (api.Settings, api.Limits, error) {
+	var cluster api.Cluster
+	var rebalance api.Rebalance
+	err := b.get(ctx, api.RebalancePath, &rebalance)
+	if err == nil {
+		err = b.get(ctx, api.ClusterPath, &cluster)
+	}
+	return cluster.Settings, rebalance.Settings, err
+}
+
+// SetLimits replaces the limits for transfers.
+func (b *Backups) SetLimits(ctx context.Context, limits api.Limits) error {
+	return b.retry(ctx, func(ctx context.Context, c *Client) error {
+		_, err := c.SetLimits(ctx, limits)
+		return err
+	})
+}
+
+// Tokens returns the tokens with their hashes; nil: none was ever made. Only then does it succeed with an older gateway.
+func (b *Backups) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
+	resp := new(kringv1.ListTokensResponse)
+	err := b.post(ctx, api.BackupTokensPath, new(kringv1.ListTokensRequest), resp)
+	if tokens := new(api.Tokens); errors.Is(err, ErrOlderGateway) && b.get(ctx, api.TokensPath, tokens) == nil && tokens.Open {
+		return nil, nil
+	}
+	return resp.GetList(), err
+}
+
+// PutToken stores a token with its hash.
+func (b *Backups) PutToken(ctx context.Context, token *kringv1.Token) error {
+	return b.post(ctx, api.RestoreTokenPath, &kringv1.PutTokenRequest{Token: token}, new(kringv1.PutTokenResponse))
+}
+
+// AwaitTokens returns when all members use the newest list of tokens, or with an error after some seconds.
+func (b *Backups) AwaitTokens(ctx context.Context) error {
+	const limit, every = 10 * time.Second, 100 * time.Millisecond
+	for end := time.Now().Add(limit); ; {
+		var tokens api.Tokens
+		switch err := b.get(ctx, api.TokensPath, &tokens); {
+		case err != nil || len(tokens.Behind) == 0:
+			return err
+		case time.Now().After(end) || !backoff.Pause(ctx, every):
+			return fmt.Errorf("these members do not know them yet: %s", strings.Join(tokens.Behind, ", "))
+		}
+	}
+}
+
+func (b *Backups) get(ctx context.Context, path string, out any) error {
+	return b.retry(ctx, func(ctx context.Context, c *Client) error { return c.JSON(ctx, path, nil, out) })
+}
+
+func (b *Backups) post(ctx context.Context, path string, req, resp proto.Message) error {
+	body, err := wire.Marshal(req)
 	if err != nil {
 		return err
 	}
@@ -104,7 +175,7 @@ func (b *Backups) post(ctx context.Context, path string, req, resp message) erro
 	if err != nil {
 		return err
 	}
-	return resp.UnmarshalVTUnsafe(answer.Bytes())
+	return wire.Unmarshal(answer.Bytes(), resp)
 }
 
 // retry gives each attempt half of the time, so that a gateway that hangs leaves time for the next one.
@@ -112,9 +183,9 @@ func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Clie
 	end := time.Now().Add(b.timeout)
 	wait := backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}
 	for attempts := 1; ; attempts++ {
-		turn := b.turn.Load()
+		turn, bases, token := b.turn.Load(), b.client.bases, *b.token.Load()
 		limited, cancel := context.WithTimeout(ctx, b.timeout/2)
-		err := attempt(limited, b.gateways[turn%uint64(len(b.gateways))])
+		err := attempt(limited, &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token})
 		cancel()
 		var p *Problem
 		if err == nil || errors.As(err, &p) {
@@ -129,10 +200,12 @@ func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Clie
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case p != nil && p.Code == "no_route":
-			return errors.New("the gateway runs an older release, which has no backups: upgrade the cluster")
+			return ErrOlderGateway
+		case p != nil && p.Status == http.StatusUnauthorized && time.Now().Before(end) && b.renewToken(token):
+			continue
 		case p != nil && !p.Retryable && (p.Code != "" || p.Status < http.StatusInternalServerError):
 			return err
-		case !b.answered.Load() && attempts >= len(b.gateways):
+		case !b.answered.Load() && attempts >= len(bases):
 			return err
 		case time.Until(end) < b.timeout/10:
 			return fmt.Errorf("the cluster has not served for %s (--timeout allows more): %w", b.timeout, err)
@@ -140,4 +213,14 @@ func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Clie
 		b.turn.CompareAndSwap(turn, turn+1)
 		backoff.Pause(ctx, wait.Next())
 	}
+}
+
+// renewToken reads the token's file, and reports whether it now has another token than the refused one.
+func (b *Backups) renewToken(refused string) bool {
+	token, err := readToken(b.tokenFile)
+	if err != nil || b.tokenFile == "" || token == refused {
+		return false // the refusal says more than this error
+	}
+	b.token.Store(&token)
+	return true
 }

@@ -1,0 +1,144 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+const maxIncrements = 23 // so a damaged file costs at most a day of hourly backups
+
+// obstacle is a reason why a backup cannot build on earlier files.
+type obstacle struct{ error }
+
+func obstaclef(format string, args ...any) error { return obstacle{fmt.Errorf(format, args...)} }
+
+// admit returns an error unless a cluster may add a backup to the target. It refuses the target of another cluster:
+// otherwise the backups of a new, empty cluster would push out those of the lost one.
+func (c *catalog) admit(cluster string, o *TakeOptions) error {
+	if len(c.backups) == 0 && o.OnEmpty != nil {
+		return o.OnEmpty(cluster)
+	}
+	for _, info := range slices.Backward(c.backups) {
+		switch {
+		case info.m == nil && (errors.Is(info.err, ErrDamaged) || errors.Is(info.err, target.ErrArchived)):
+			continue
+		case info.m == nil:
+			return info.err
+		case info.Cluster != cluster && !o.TakeOver && !listed(c.sizes, successorName(c.last().Moment, cluster)):
+			return fmt.Errorf("%s has backups of cluster %s, and this is cluster %s: give each cluster its own target. If this cluster "+
+				"replaces that one, restore it from this target first, or give --take-over", c.target, info.Cluster, cluster)
+		case info.Encrypted && len(o.PublicKeys.Names()) == 0 && !o.Plain:
+			return fmt.Errorf("the backups in %s are encrypted: give --encrypt-to %.200s, or --no-encryption", c.target, info.m.PublicKeys[0])
+		}
+		return nil
+	}
+	return nil
+}
+
+// chooseBase returns the manifest with which the backup begins: the checkpoint, the files of the last backup, or none.
+func (r *taker) chooseBase(ctx context.Context, c *catalog) (*manifest, error) {
+	at, err := r.cluster.Positions(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	switch m, err := r.resume(ctx, c, at); {
+	case errors.As(err, new(obstacle)):
+		r.Say(fmt.Sprintf("not resuming the unfinished backup, because %v", err))
+	case err != nil:
+		return nil, err
+	case m != nil:
+		r.Say("resuming an unfinished backup")
+		m.Starts = r.starts
+		return m, nil
+	}
+	m := &manifest{
+		Cluster: r.id, After: c.lastOrder(), Partitions: make([]position, len(at.GetPartitions())), Starts: r.starts, PublicKeys: r.PublicKeys.Names(),
+	}
+	last := c.last()
+	if last == nil || r.Full || last.m != nil && (last.m.Increments >= maxIncrements || last.m.bytes() > 2*last.m.FullBytes) {
+		return m, nil
+	}
+	switch err := r.checkBase(ctx, last, at); {
+	case errors.As(err, new(obstacle)):
+		r.Say(fmt.Sprintf("taking a full backup, because %v", err))
+	case err != nil:
+		return nil, err
+	default:
+		m.Increments, m.FullBytes, m.Files, m.Partitions = last.m.Increments+1, last.m.FullBytes, last.m.Files, last.m.Partitions
+	}
+	return m, nil
+}
+
+// resume returns the checkpoint if the backup can continue it; nil: there is none. It reads the files that the
+// interrupted runs have written.
+func (r *taker) resume(ctx context.Context, c *catalog, at *kringv1.BackupPositions) (*manifest, error) {
+	m, err := c.checkpoint(ctx)
+	if err != nil && ctx.Err() == nil {
+		err = obstacle{err}
+	}
+	if err != nil || m == nil || r.Full && m.Increments > 0 {
+		return nil, err
+	}
+	if err := m.checkListing(c.sizes); err != nil {
+		return nil, obstacle{err}
+	}
+	if err := r.proveContinuation(ctx, m, at); err != nil {
+		return nil, err
+	}
+	problems, err := c.readFiles(ctx, r.Common, m.newFiles())
+	if err != nil {
+		return nil, err
+	}
+	for _, problem := range problems {
+		return nil, obstacle{problem}
+	}
+	return m, nil
+}
+
+// checkBase returns an obstacle unless an increment can build on a backup.
+func (r *taker) checkBase(ctx context.Context, base *Info, at *kringv1.BackupPositions) error {
+	if base.State != Complete {
+		return obstacle{base.err}
+	}
+	if err := r.proveContinuation(ctx, base.m, at); err != nil {
+		return err
+	}
+	// If machines return to a snapshot with their memory, the processes and epochs are the old ones.
+	if notes, err := r.notes(); err == nil && time.UnixMilli(notes.GetNewestUnixMillis()).Before(base.Moment.Add(-clockSlack)) {
+		return obstaclef("the coordinators do not remember the backup of %s", Stamp(base.Moment))
+	}
+	return nil
+}
+
+// proveContinuation returns an obstacle unless the log of every partition provably continues m. It renews m's marks.
+func (r *taker) proveContinuation(ctx context.Context, m *manifest, at *kringv1.BackupPositions) error {
+	switch {
+	case m.Cluster != r.id || len(m.Partitions) != len(at.GetPartitions()):
+		return obstaclef("the earlier one is of another cluster")
+	case !slices.Equal(m.PublicKeys, r.PublicKeys.Names()):
+		return obstaclef("the encryption has changed")
+	}
+	survived := m.Starts.survive(r.starts)
+	return each(ctx, r.Parallel, len(m.Partitions), func(ctx context.Context, i int) error {
+		p, now := &m.Partitions[i], at.Partitions[i]
+		switch same := p.leadsTo(now) && p.samePrimary(now); {
+		case p.Seq == 0:
+			return nil
+		case same && p.Mark == nil && survived:
+			return nil
+		case same && p.Mark != nil && p.Seq == now.GetSeq(): // the process that made the mark has logged nothing since
+			return nil
+		}
+		proven, err := p.probe(ctx, r.cluster, r.id, now)
+		if err == nil && !proven {
+			err = obstaclef("partition %d cannot prove that its log continues the earlier one: its primary or its disks have changed", i)
+		}
+		return err
+	})
+}

@@ -1,0 +1,56 @@
+package backup
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// TestEveryFormatRestores reads a full backup and an increment of each format. Never change these files: users have such
+// backups. Commit 61aefd2 wrote format 1.
+func TestEveryFormatRestores(t *testing.T) {
+	common := quiet
+	_, common.SecretKeys = testKeys(t)
+	for format := 1; format <= newestFormat; format++ {
+		dir := t.TempDir() // a restore writes markers
+		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", fmt.Sprint("format", format)))))
+		from, err := target.Open(dir, target.Options{Timeout: time.Minute})
+		require.NoError(t, err)
+		infos, err := Verify(t.Context(), from, common)
+		require.NoError(t, err)
+		require.Len(t, infos, 2)
+		for i, want := range []map[string]string{
+			{"changed": "old", "deleted": "gone", "typed": "\xfe"},
+			{"changed": "new", "added": "later", "typed": "\xfe"},
+		} {
+			require.Equal(t, []string{"full", "incremental"}[i]+" complete", infos[i].Kind+" "+infos[i].State)
+			into, o := newModel("new", 1, 1), restoringAll()
+			o.Common, o.At, o.Tokens, o.Control = common, infos[i].Moment, format > 1, newControl()
+			result, err := Restore(t.Context(), into, from, o)
+			require.NoError(t, err)
+			require.Equal(t, want, into.values())
+			require.Equal(t, "a/b", into.logs[0].state(into.logs[0].last())["typed"].Attributes.ContentType)
+			if o.Tokens {
+				require.Equal(t, []string{"shop"}, result.Tokens)
+			}
+		}
+	}
+}
+
+func TestNewerFormatIsRefused(t *testing.T) {
+	c, to := backedUp(t)
+	to.files[manifestName(time.UnixMilli(c.millis+1))] = fmt.Appendf(nil, `{"format":%d}`, newestFormat+1)
+	_, err := Take(t.Context(), c, to, taking())
+	require.ErrorContains(t, err, "use the release that wrote it")
+	_, err = Restore(t.Context(), newModel("source", 1, 1), to, restoringAll())
+	require.ErrorContains(t, err, "use the release that wrote it")
+	infos, err := List(t.Context(), to, quiet)
+	require.NoError(t, err)
+	require.Equal(t, Unreadable, infos[1].State)
+}

@@ -1,0 +1,76 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// Markers are empty files. Their names say everything, so a listing is enough to see them, whichever user wrote them.
+//
+//	damaged-FILE                        a check has found FILE damaged
+//	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
+//	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
+//
+// Times are Unix milliseconds. WHERE is a hash of a cluster's ID, and RANGE one of a prefix.
+const (
+	damagedPrefix   = "damaged-"
+	pinLayout       = "restoring-%d-%d-%8s-%8s"
+	successorPrefix = "successor-"
+	// pinLasts is how long a pin counts after the last start of its restore. Nothing else ends the pin of a lost cluster.
+	pinLasts = 7 * 24 * time.Hour
+)
+
+func listed(sizes map[string]int64, name string) bool {
+	_, ok := sizes[name]
+	return ok
+}
+
+func shortHash(text string) string { return checksum([]byte(text))[:8] }
+
+func knownDamage(sizes map[string]int64, name string) error {
+	if listed(sizes, damagedPrefix+name) {
+		return damaged(name, "an earlier check has found that")
+	}
+	return nil
+}
+
+// markDamage keeps later backups from building on the file that err names. It does nothing if err is no damage.
+func markDamage(ctx context.Context, t target.Target, o Common, err error) {
+	var d *damage
+	if !errors.As(err, &d) {
+		return
+	}
+	if err := t.Put(ctx, damagedPrefix+d.file, nil); err != nil {
+		o.Say(fmt.Sprintf("the next backup needs --full, because it cannot learn that %s is damaged: %v", d.file, err))
+	}
+}
+
+// pin keeps a backup from being pruned while a restore needs it. Unlike a note, it also works for another cluster.
+type pin struct {
+	moment, since int64
+	cluster, keys string
+}
+
+func (p pin) name() string { return fmt.Sprintf(pinLayout, p.moment, p.since, p.cluster, p.keys) }
+
+func (p pin) expired() bool { return time.Since(time.UnixMilli(p.since)).Abs() > pinLasts }
+
+func pins(sizes map[string]int64) (all []pin) {
+	for name := range sizes {
+		var p pin
+		if _, err := fmt.Sscanf(name, pinLayout, &p.moment, &p.since, &p.cluster, &p.keys); err == nil && p.name() == name {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// successorName returns the marker that allows a cluster to continue after a backup. It no longer counts once the old
+// cluster has taken another backup. So a rehearsal in a second cluster does not give away the target of a live one.
+func successorName(last time.Time, cluster string) string {
+	return fmt.Sprintf("%s%d-%s", successorPrefix, last.UnixMilli(), shortHash(cluster))
+}

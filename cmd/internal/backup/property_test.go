@@ -1,0 +1,217 @@
+package backup
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	firstSeed = flag.Uint64("history.seed", 0, "first seed of TestExitZeroMeansTheKeys")
+	seedCount = flag.Uint64("history.seeds", 60, "number of seeds of TestExitZeroMeansTheKeys")
+)
+
+// history is a cluster, a target and an operator to whom random things happen.
+type history struct {
+	t      *testing.T
+	c      *model
+	to     *memory
+	take   TakeOptions
+	common Common
+
+	snapshots []disks
+	taken     []*Taken // that have ended without an error, in order
+	keys      map[time.Time]map[string]string
+	faults    int // that may still hit the present command
+	restores  int // that have ended without an error
+}
+
+// TestExitZeroMeansTheKeys checks the two promises of the package. If Take returns no error, its backup restores to the
+// cluster's keys at its moment. If Restore returns no error, the range has the backup's keys.
+func TestExitZeroMeansTheKeys(t *testing.T) {
+	public, secret := testKeys(t)
+	var increments, restores int
+	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := &history{t: t, c: newModel("source", 3, seed), to: newMemory(), take: taking(), common: quiet, keys: map[time.Time]map[string]string{}}
+			h.c.noMarks, h.to.immutable, h.take.round = seed%3 == 1, seed%7 == 2, []time.Duration{-1, time.Hour}[seed%2]
+			if seed%20 == 3 {
+				h.take.PublicKeys, h.common.SecretKeys = public, secret
+			}
+			h.c.churn(60)
+			h.snapshots = []disks{h.c.snapshot()}
+			steps := []func(){h.backUp, h.backUp, h.backUp, h.restore, h.restore, h.prune, h.event, h.event, h.event, h.event, h.event}
+			for range 50 {
+				steps[h.c.random.IntN(len(steps))]()
+			}
+			h.checkTarget()
+			for _, taken := range h.taken {
+				increments += min(taken.m.Increments, 1)
+			}
+			restores += h.restores
+		})
+	}
+	if *seedCount > 10 {
+		require.Greater(t, min(increments, restores), int(*seedCount), "the histories must not avoid the risk")
+	}
+}
+
+func (h *history) chance(in int) bool { return h.c.random.IntN(in) == 0 }
+
+// event is something that happens between commands.
+func (h *history) event() {
+	switch c := h.c; c.random.IntN(6) {
+	case 0:
+		c.millis += []int64{-1, 1}[c.random.IntN(2)] * (30*24*3600_000 + c.random.Int64N(1000))
+	case 1:
+		for _, key := range slices.Sorted(maps.Keys(below(c.values(), "a/"))) {
+			c.delete(key)
+		}
+	case 2:
+		c.churn(40)
+	default:
+		h.fault()
+		c.churn(c.random.IntN(60))
+	}
+}
+
+// fault is something that may also happen during a command.
+func (h *history) fault() {
+	switch c := h.c; c.random.IntN(6) {
+	case 0:
+		h.snapshots = append(h.snapshots, c.snapshot())
+		c.restart()
+	case 1, 2:
+		c.setBack(h.snapshots[max(len(h.snapshots)-1-c.random.IntN(2), 0)])
+		if h.faults == 0 || h.chance(2) {
+			h.overtake()
+		}
+	case 3:
+		c.failOver()
+	case 4:
+		h.snapshots = append(h.snapshots, c.snapshot())
+	default:
+		for i := range c.logs {
+			c.logs[i].trim = c.logs[i].last()
+		}
+	}
+}
+
+// overtake makes the logs longer than they were, without a change of the keys.
+func (h *history) overtake() {
+	for i := range h.c.logs {
+		for range 40 {
+			h.c.append(&h.c.logs[i], nil)
+		}
+	}
+}
+
+// disturbed runs a command while faults happen and writes arrive. It may cut the command off.
+func (h *history) disturbed(writes int, command func() error) (ok bool) {
+	h.faults = h.c.random.IntN(3)
+	h.c.between = func() {
+		if h.c.churn(h.c.random.IntN(writes + 1)); h.faults > 0 && h.chance(8) {
+			h.fault()
+			h.faults--
+		}
+	}
+	if h.chance(3) {
+		[]*fuse{&h.c.fuse, &h.to.fuse}[h.c.random.IntN(2)].arm(h.c.random.IntN(40))
+	}
+	err := command()
+	h.c.between, h.c.armed, h.to.armed, h.faults = func() {}, false, false, 0
+	require.NotErrorIs(h.t, err, ErrDamaged)
+	return err == nil
+}
+
+func (h *history) retention() Retention {
+	return []Retention{{Last: 1}, {Last: 3}, {Within: time.Minute}, {Daily: 2}}[h.c.random.IntN(4)]
+}
+
+func (h *history) backUp() {
+	o := h.take
+	if o.Full = h.chance(10); h.chance(3) {
+		o.Keep = h.retention()
+	}
+	var taken *Taken
+	if !h.disturbed(1, func() (err error) { taken, err = Take(h.t.Context(), h.c, h.to, o); return err }) {
+		return
+	}
+	h.taken, h.keys[taken.Moment] = append(h.taken, taken), h.c.moments[taken.Moment.UnixMilli()]
+	require.Equal(h.t, h.keys[taken.Moment], h.read(time.Time{}), "the newest backup, of %s", taken.Moment)
+}
+
+// read restores a backup into an empty cluster.
+func (h *history) read(at time.Time) map[string]string {
+	into, o := newModel("source", 1, 1), restoringAll()
+	o.Common, o.At, o.batchKeys = h.common, at, 0
+	_, err := Restore(h.t.Context(), into, h.to, o)
+	require.NoError(h.t, err)
+	return into.values()
+}
+
+// restore begins a restore of a/, or resumes one.
+func (h *history) restore() {
+	if len(h.taken) == 0 {
+		return
+	}
+	o := restoringAll()
+	o.Common, o.Prefix, o.ToPrefix, o.Merge, o.batchKeys = h.common, []byte("a/"), []byte("a/"), true, 2
+	o.At, o.Overwrite = h.taken[max(len(h.taken)-1-h.c.random.IntN(2), 0)].Moment, h.chance(2)
+	if note := h.c.notes["a/"]; note != nil {
+		o.At = time.Time{}
+		o.Overwrite = !slices.Equal(note.Options, (&restoring{RestoreOptions: RestoreOptions{Prefix: o.Prefix}}).hash())
+	}
+	var result *Restored
+	if !h.disturbed(0, func() (err error) { result, err = Restore(h.t.Context(), h.c, h.to, o); return err }) {
+		return
+	}
+	h.restores++
+	have := h.c.values()
+	for key, value := range below(h.c.moments[result.Moment.UnixMilli()], "a/") {
+		if require.Contains(h.t, have, key); o.Overwrite {
+			require.Equal(h.t, value, have[key], key)
+		}
+	}
+}
+
+func (h *history) prune() {
+	before := moments(h.listing())
+	h.disturbed(0, func() (err error) {
+		if len(before) > 0 && h.chance(2) {
+			_, err = Delete(h.t.Context(), h.c, h.to, quiet, before[h.c.random.IntN(len(before))], false)
+		} else {
+			_, err = Prune(h.t.Context(), h.c, h.to, quiet, h.retention(), false)
+		}
+		return err
+	})
+	require.Equal(h.t, len(before) > 0, len(moments(h.listing())) > 0, "the last backup stays")
+	for _, note := range h.c.notes {
+		if moment := time.UnixMilli(note.MomentUnixMillis); slices.ContainsFunc(before, moment.Equal) {
+			require.Contains(h.t, h.to.files, manifestName(moment), "the backup of an unfinished restore stays")
+		}
+	}
+}
+
+func (h *history) listing() map[string]int64 {
+	sizes, err := h.to.List(h.t.Context())
+	require.NoError(h.t, err)
+	return sizes
+}
+
+// checkTarget checks that no later command has harmed a backup.
+func (h *history) checkTarget() {
+	infos, err := Verify(h.t.Context(), h.to, h.common)
+	require.NoError(h.t, err)
+	for _, info := range infos {
+		require.Empty(h.t, info.Problem)
+		if want, ok := h.keys[info.Moment]; ok {
+			require.Equal(h.t, want, h.read(info.Moment))
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package backup
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/access"
+)
+
+// control is a Control in memory.
+type control struct {
+	settings api.Settings
+	limits   api.Limits
+	list     *kringv1.AccessList
+	narrow   bool // the caller is no administrator
+}
+
+func newControl(names ...string) *control {
+	c := &control{list: &kringv1.AccessList{Version: 1}}
+	for _, name := range names {
+		c.list.Tokens = append(c.list.Tokens, &kringv1.Token{Name: name, Hash: []byte(name), Write: [][]byte{[]byte(name)}})
+	}
+	return c
+}
+
+func (c *control) Settings(context.Context) (api.Settings, api.Limits, error) {
+	return c.settings, c.limits, nil
+}
+
+func (c *control) SetLimits(_ context.Context, limits api.Limits) error {
+	c.limits = limits
+	return nil
+}
+
+func (c *control) Tokens(context.Context) (*kringv1.AccessList, error) {
+	if c.narrow {
+		return nil, ErrNotAdmin
+	}
+	return c.list, nil
+}
+
+func (c *control) PutToken(_ context.Context, t *kringv1.Token) error {
+	c.list.Tokens = append(c.list.Tokens, t)
+	return nil
+}
+
+func TestSettingsAndTokens(t *testing.T) {
+	c, to := backedUp(t)
+	old, o := newControl("root", "shop", "expired"), taking()
+	old.list.Tokens[2].ExpiresUnixMillis = 1
+	old.list.Tokens = append(old.list.Tokens, &kringv1.Token{Name: access.Anonymous, Admin: true})
+	old.settings.Replicas, old.limits, o.Control = 5, api.Limits{Transfers: 7, Paused: true}, old
+	_, err := Take(t.Context(), c, to, o)
+	require.NoError(t, err)
+
+	into, now, restore := newModel("new", 2, 1), newControl("root"), restoringAll()
+	now.list.Tokens[0].Hash, restore.Control = []byte("another"), now
+	result, err := Restore(t.Context(), into, to, restore)
+	require.NoError(t, err)
+	require.Equal(t, []string{"settings: --settings --no-keys restores them", "tokens: --tokens --no-keys restores them"}, result.NotRestored)
+
+	restore.NoKeys, restore.Tokens, restore.Settings = true, true, true
+	for _, restore.DryRun = range []bool{true, false, false} {
+		result, err = Restore(t.Context(), into, to, restore)
+		require.NoError(t, err)
+		require.Equal(t, []string{"shop"}, result.Tokens)
+		require.Regexp(t, "--replicas: it was 5.*root: this cluster has another.*expired: it has expired.*anonymous: it would allow everybody",
+			strings.Join(result.NotRestored, ";"))
+		require.Len(t, now.list.Tokens, map[bool]int{true: 1, false: 2}[restore.DryRun])
+		require.Equal(t, restore.DryRun, now.limits == api.Limits{})
+	}
+	require.Equal(t, api.Limits{Transfers: 7}, now.limits)
+	require.Equal(t, "another", string(now.list.Tokens[0].Hash))
+	require.Equal(t, "shop", string(now.list.Tokens[1].Hash))
+
+	into, restore.NoKeys, now.narrow = newModel("new", 2, 1), false, true
+	_, err = Restore(t.Context(), into, to, restore)
+	require.ErrorIs(t, err, ErrNotAdmin)
+	old.narrow, now.narrow = true, false
+	_, err = Take(t.Context(), c, to, o)
+	require.NoError(t, err)
+	_, err = Restore(t.Context(), into, to, restore)
+	require.ErrorContains(t, err, "no administrator took it")
+	require.Empty(t, into.values(), "both are refused before the first key")
+}

@@ -1,0 +1,36 @@
+package rest
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+)
+
+func TestBackupsFollowARotatedToken(t *testing.T) {
+	t.Setenv(TokenVariable, "")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer new" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		w.Header().Set("Content-Type", api.ProtobufType)
+	}))
+	defer server.Close()
+	c, err := NewWith([]string{server.URL}, Options{Token: "old"})
+	require.NoError(t, err)
+	defer c.Close()
+	file := filepath.Join(t.TempDir(), "token")
+	b := c.BackupsWith(time.Minute, 1, file)
+	for _, token := range []string{"old", "wrong", "new"} {
+		require.NoError(t, os.WriteFile(file, []byte(token), 0o600))
+		_, err = b.Positions(t.Context(), false)
+		require.Equal(t, token == "new", err == nil, "%s: %v", token, err)
+	}
+}

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/coordinators"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// backupCluster is a backup.Cluster and a backup.Control. Older gateways do not serve the hashes of tokens, so it then
+// calls the coordinators.
+type backupCluster struct {
+	*rest.Backups
+	flags *clientFlags
+}
+
+func (f *clientFlags) backups(c *rest.Client, parallel int) backupCluster {
+	return backupCluster{c.BackupsWith(f.timeout, parallel, f.tokenFile), f}
+}
+
+func (c backupCluster) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
+	list, err := c.Backups.Tokens(ctx)
+	if p := (*rest.Problem)(nil); errors.As(err, &p) && p.Status == http.StatusForbidden {
+		return nil, backup.ErrNotAdmin
+	}
+	if !errors.Is(err, rest.ErrOlderGateway) {
+		return list, err
+	}
+	err = c.onCoordinators(ctx, func(ctx context.Context, direct *coordinators.Client) error {
+		resp, err := coordinators.CallAccess(ctx, direct, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
+		list = resp.GetList()
+		return err
+	})
+	return list, err
+}
+
+func (c backupCluster) PutToken(ctx context.Context, token *kringv1.Token) error {
+	if err := c.Backups.PutToken(ctx, token); !errors.Is(err, rest.ErrOlderGateway) {
+		return err
+	}
+	return c.onCoordinators(ctx, func(ctx context.Context, direct *coordinators.Client) error {
+		_, err := coordinators.CallAccess(ctx, direct, &kringv1.PutTokenRequest{Token: token}, kringv1.AccessServiceClient.PutToken)
+		return err
+	})
+}
+
+// onCoordinators calls do with the coordinators that the gateway names.
+func (c backupCluster) onCoordinators(ctx context.Context, do func(context.Context, *coordinators.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, c.flags.timeout)
+	defer cancel()
+	f := coordinatorClientFlags{gateways: c.flags.addresses, ca: c.flags.ca, tokenFile: c.flags.tokenFile}
+	addresses, err := f.fromGateway(ctx)
+	if err != nil {
+		return err
+	}
+	options, err := f.dialOptions()
+	if err != nil {
+		return err
+	}
+	direct, err := coordinators.Open(addresses, options...)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(do(ctx, direct), direct.Close()); err != nil {
+		return fmt.Errorf("the gateway runs an older release, so this machine must reach the coordinators: %w", err)
+	}
+	return nil
+}

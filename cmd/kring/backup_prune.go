@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+const backupPruneHelp = `Delete the backups in TARGET that no --keep flag keeps, and the files that no backup needs. Days, weeks and months are
+those of UTC, and count only if they have a backup. The command works in a full target, and beside a running backup.
+
+The backup of an unfinished restore stays. Before the command deletes a backup, it reads enough of a remaining one to
+know that the last intact backup stays. It needs no secret key.`
+
+const backupDeleteHelp = `Delete the backup of one MOMENT from 'kring backup list', and the files that no other backup needs. Later increments stay
+complete. The command refuses the last intact backup, and the backup of an unfinished restore.`
+
+func registerRetention(cmd *cobra.Command, r *backup.Retention) {
+	flags := cmd.Flags()
+	flags.IntVar(&r.Last, "keep", 0, "keep this many of the newest complete backups")
+	flags.DurationVar(&r.Within, "keep-within", 0, "keep the backups of this time before the newest one, such as 2d")
+	flags.IntVar(&r.Daily, "keep-daily", 0, "keep the newest backup of this many days")
+	flags.IntVar(&r.Weekly, "keep-weekly", 0, "keep the newest backup of this many weeks")
+	flags.IntVar(&r.Monthly, "keep-monthly", 0, "keep the newest backup of this many months")
+}
+
+func checkRetention(r backup.Retention) error {
+	if min(r.Last, r.Daily, r.Weekly, r.Monthly) < 0 || r.Within < 0 {
+		return exit.Usagef("the --keep flags must not be negative")
+	}
+	return nil
+}
+
+// pruneFlags are the flags of the commands that delete backups.
+type pruneFlags struct {
+	client            clientFlags
+	target            targetFlags
+	dryRun, noCluster bool
+}
+
+func (f *pruneFlags) register(cmd *cobra.Command) {
+	f.client.registerWith(cmd, waitTimeout)
+	f.target.register(cmd)
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only say what would be deleted")
+	cmd.Flags().BoolVar(&f.noCluster, "no-cluster", false, "do not ask the cluster for its unfinished restores; only those noted in TARGET count")
+}
+
+func newBackupPrune() *cobra.Command {
+	var f pruneFlags
+	var keep backup.Retention
+	cmd := &cobra.Command{
+		Use: "prune TARGET", Short: "Delete old backups", Long: backupPruneHelp, Args: arguments(0, 1, "one TARGET"),
+		Example: "  kring backup prune DIR --keep-within 2d --keep-daily 14 --dry-run",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if keep.KeepsAll() {
+				return exit.Usagef("say which backups stay: give --keep, --keep-within, --keep-daily, --keep-weekly or --keep-monthly")
+			}
+			if err := checkRetention(keep); err != nil {
+				return err
+			}
+			return f.run(cmd, args, func(ctx context.Context, c backup.Cluster, t target.Target, o backup.Common) (*backup.Pruned, error) {
+				pruned, err := backup.Prune(ctx, c, t, o, keep, f.dryRun)
+				if err == nil && pruned.Kept == 0 {
+					err = fmt.Errorf("%s has %w", t, backup.ErrNoBackup)
+				}
+				return pruned, err
+			})
+		},
+	}
+	f.register(cmd)
+	registerRetention(cmd, &keep)
+	return cmd
+}
+
+func newBackupDelete() *cobra.Command {
+	var f pruneFlags
+	cmd := &cobra.Command{
+		Use: "delete TARGET MOMENT", Aliases: []string{"del", "rm"}, Short: "Delete one backup", Long: backupDeleteHelp,
+		Example: "  kring backup delete s3://backups/kring 2026-03-01T04:00:00.125Z", Args: arguments(1, 2, "a TARGET and a MOMENT"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			text := args[len(args)-1]
+			moment, ok := parseDate(text, zonedLayouts)
+			if !ok {
+				return exit.Usagef("%q is no MOMENT: give one from 'kring backup list', after the TARGET", text)
+			}
+			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c backup.Cluster, t target.Target, o backup.Common) (*backup.Pruned, error) {
+				return backup.Delete(ctx, c, t, o, moment, f.dryRun)
+			})
+		},
+	}
+	f.register(cmd)
+	return cmd
+}
+
+func (f *pruneFlags) run(
+	cmd *cobra.Command, args []string, prune func(context.Context, backup.Cluster, target.Target, backup.Common) (*backup.Pruned, error),
+) error {
+	t, err := f.target.openExisting(args, f.client.timeout)
+	if err != nil {
+		return err
+	}
+	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
+		cluster, err := f.cluster(ctx, c, common)
+		pruned := new(backup.Pruned)
+		if err == nil {
+			pruned, err = prune(ctx, cluster, t, common)
+		}
+		end()
+		if errors.Is(err, backup.ErrNoBackup) {
+			return exit.With(exit.NotFound, err)
+		}
+		if err != nil && len(pruned.Deleted) == 0 {
+			return err
+		}
+		return errors.Join(err, f.target.print(cmd.OutOrStdout(), pruned, describePruned(pruned)))
+	})
+}
+
+// cluster returns the cluster that knows of unfinished restores; nil if there is none.
+func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o backup.Common) (backup.Cluster, error) {
+	if f.noCluster {
+		return nil, nil
+	}
+	cluster := f.client.backups(c, 1)
+	ctx, cancel := context.WithTimeout(ctx, min(f.client.timeout, 10*time.Second))
+	defer cancel()
+	switch _, err := cluster.Note(ctx, &kringv1.NoteBackupRequest{}); {
+	case errors.Is(err, rest.ErrUnreachable):
+		o.Say("no gateway answers, so only the restores that are noted in the target keep their backups")
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("cannot ask the cluster for its unfinished restores (--no-cluster continues without that): %w", err)
+	}
+	return cluster, nil
+}
+
+func describePruned(p *backup.Pruned) string {
+	deleted, freed := "deleted", "freed"
+	if p.DryRun {
+		deleted, freed = "would delete", "would free"
+	}
+	var text strings.Builder
+	for _, moment := range p.Deleted {
+		fmt.Fprintf(&text, "%s the backup of %s\n", deleted, backup.Stamp(moment))
+	}
+	fmt.Fprintf(&text, "%s %s in %s; backups that stay: %d", freed, output.Size(uint64(p.FreedBytes)), p.Target, p.Kept)
+	return text.String()
+}
