@@ -116,7 +116,7 @@ func failingS3(t *testing.T, o *operated) {
 	require.Empty(t, o.ok(t, "export", "old/"))
 	o.ok(t, "backup", url, "--full", "--keep", "1")
 
-	_, err = o.disturb(t, "http://"+address, nth("/writer", 14), func(cmd *exec.Cmd) { require.NoError(t, cmd.Process.Kill()) },
+	_, err = o.disturb(t, "http://"+address, nth("/writer", 25), func(cmd *exec.Cmd) { require.NoError(t, cmd.Process.Kill()) },
 		"backup", url, "--every", "10ms", "--s3-endpoint")
 	require.ErrorContains(t, err, "killed")
 	require.Regexp(t, "(?s)full.*incremental.*incremental.*complete, 300000 keys", o.ok(t, "backup", "verify", url))

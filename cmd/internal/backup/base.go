@@ -130,6 +130,8 @@ func (r *taker) proveContinuation(ctx context.Context, m *manifest, at *kringv1.
 		switch same := p.leadsTo(now) && p.samePrimary(now); {
 		case p.Seq == 0:
 			return nil
+		case p.Epoch == 0:
+			return obstaclef("an older release took the earlier one, and noted no proof of the logs")
 		case same && p.Mark == nil && survived:
 			return nil
 		case same && p.Mark != nil && p.Seq == now.GetSeq(): // the process that made the mark has logged nothing since

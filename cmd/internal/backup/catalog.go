@@ -92,9 +92,10 @@ func (p *patience) fatal(ctx context.Context, err error) error {
 
 // catalog is what a target has at one time.
 type catalog struct {
-	target  target.Target
-	sizes   map[string]int64
-	backups []*Info // whose manifests were requested, in the order in which they were taken
+	target   target.Target
+	sizes    map[string]int64
+	backups  []*Info  // whose manifests were requested, in the order in which they were taken
+	barriers []string // see barrier.go; they are not in sizes
 }
 
 // readCatalog lists a target and reads its manifests. If near is not zero, it reads only the newest ones, and the newest
@@ -104,12 +105,14 @@ func readCatalog(ctx context.Context, t target.Target, o Common, near time.Time)
 	if err != nil {
 		return nil, err
 	}
+	c := &catalog{target: t, sizes: sizes}
+	c.setAsideBarriers(ctx)
 	wanted := moments(sizes)
 	if !near.IsZero() {
 		end := sort.Search(len(wanted), func(i int) bool { return wanted[i].After(near) })
 		wanted = slices.Concat(wanted[max(end-nearManifests, 0):end], wanted[max(len(wanted)-nearManifests, end):])
 	}
-	c := &catalog{target: t, sizes: sizes, backups: make([]*Info, len(wanted))}
+	c.backups = make([]*Info, len(wanted))
 	var p patience
 	err = each(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
 		info := c.read(ctx, wanted[i])
@@ -140,6 +143,10 @@ func (c *catalog) read(ctx context.Context, moment time.Time) *Info {
 	}
 	info.judge(err)
 	return &info
+}
+
+func (c *catalog) uses(name string) bool {
+	return listed(c.sizes, name) || slices.Contains(c.barriers, name)
 }
 
 // last returns the backup that was taken last, in any state; nil: there is none.

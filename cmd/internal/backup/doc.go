@@ -42,5 +42,5 @@
 // # Formats
 //
 // Format 1 is not encrypted. Format 2 is encrypted, except for the manifest; that has the name of no key. A reader refuses
-// a newer format, and ignores fields that it does not know.
+// a newer format, and ignores fields that it does not know. barrier.go keeps older readers from a wrong order.
 package backup

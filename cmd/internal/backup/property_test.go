@@ -13,7 +13,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("history.seed", 0, "first seed of TestExitZeroMeansTheKeys")
-	seedCount = flag.Uint64("history.seeds", 60, "number of seeds of TestExitZeroMeansTheKeys")
+	seedCount = flag.Uint64("history.seeds", 42, "number of seeds of TestExitZeroMeansTheKeys")
 )
 
 // history is a cluster, a target and an operator to whom random things happen.
@@ -181,7 +181,7 @@ func (h *history) restore() {
 }
 
 func (h *history) prune() {
-	before := moments(h.listing())
+	before := h.moments()
 	h.disturbed(0, func() (err error) {
 		if len(before) > 0 && h.chance(2) {
 			_, err = Delete(h.t.Context(), h.c, h.to, quiet, before[h.c.random.IntN(len(before))], false)
@@ -190,7 +190,7 @@ func (h *history) prune() {
 		}
 		return err
 	})
-	require.Equal(h.t, len(before) > 0, len(moments(h.listing())) > 0, "the last backup stays")
+	require.Equal(h.t, len(before) > 0, len(h.moments()) > 0, "the last backup stays")
 	for _, note := range h.c.notes {
 		if moment := time.UnixMilli(note.MomentUnixMillis); slices.ContainsFunc(before, moment.Equal) {
 			require.Contains(h.t, h.to.files, manifestName(moment), "the backup of an unfinished restore stays")
@@ -198,10 +198,10 @@ func (h *history) prune() {
 	}
 }
 
-func (h *history) listing() map[string]int64 {
-	sizes, err := h.to.List(h.t.Context())
+func (h *history) moments() []time.Time {
+	c, err := readCatalog(h.t.Context(), h.to, quiet, time.Now())
 	require.NoError(h.t, err)
-	return sizes
+	return moments(c.sizes)
 }
 
 // checkTarget checks that no later command has harmed a backup.

@@ -244,9 +244,14 @@ func TestWrongClocks(t *testing.T) {
 		require.Equal(t, i == 1, info.Misdated, i)
 	}
 
+	refused := manifestName(ahead.Add(time.Millisecond))
+	require.Contains(t, string(to.files[refused]), `"format":2`, "an older release must not take the misdated backup for the newest")
+
 	_, err = Prune(t.Context(), c, to, quiet, Retention{Last: 2}, false)
 	require.NoError(t, err)
 	require.NotContains(t, to.files, manifestName(ahead))
+	backUp("corrected", now.Add(-2*time.Hour))
+	require.NotContains(t, to.files, refused)
 	backUp("behind", now.AddDate(-10, 0, 0))
 	require.Equal(t, "behind", restored(time.Time{}))
 	require.Contains(t, restored(now.Add(-time.Hour)), "a clock was wrong")

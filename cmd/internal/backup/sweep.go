@@ -99,6 +99,7 @@ func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted 
 	}
 	for _, moment := range moments(sizes) {
 		switch info := known[moment.UnixMilli()]; {
+		case slices.Contains(p.catalog.barriers, manifestName(moment)):
 		case info == nil:
 			all = append(all, p.catalog.read(ctx, moment))
 		case !slices.Contains(deleted, info):

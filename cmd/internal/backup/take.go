@@ -64,7 +64,7 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 		err = r.addSettings(ctx, w.m)
 	}
 	if err == nil {
-		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before.sizes)
+		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe backup is not complete. Run the same command again to resume it", err)
@@ -73,6 +73,7 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
 			"'kring backup delete' removes a backup", Stamp(all[len(all)-1])))
 	}
+	before.adjustBarriers(ctx, w.m.Moment, o.Common)
 	err = r.cleanUp(ctx, w)
 	return &Taken{Info: w.m.info(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
 }

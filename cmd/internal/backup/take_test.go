@@ -380,3 +380,16 @@ func TestRestartedScheduleWaits(t *testing.T) {
 	c.millis -= 24 * 3600_000
 	require.Zero(t, due(), "a backup from the future delays no other")
 }
+
+func TestClockThatRepeatsItself(t *testing.T) {
+	c, to := newModel("source", 1, 1), newMemory()
+	for i, millis := range []int64{2000, 1000, 2000, 2000, 1000} {
+		c.between = func() { c.millis = millis }
+		c.put("k", fmt.Sprint(i))
+		take(t, c, to)
+		into := newModel("source", 1, 1)
+		_, err := Restore(t.Context(), into, to, restoringAll())
+		require.NoError(t, err)
+		require.Equal(t, c.values(), into.values())
+	}
+}

@@ -98,12 +98,12 @@ func (w *writer) flush(ctx context.Context) error {
 	return w.claim.check(ctx)
 }
 
-// finish completes the backup. before is a listing from after the claim.
-func (w *writer) finish(ctx context.Context, moment time.Time, before map[string]int64) error {
+// finish completes the backup. before is the target after the claim.
+func (w *writer) finish(ctx context.Context, moment time.Time, before *catalog) error {
 	if err := w.flush(ctx); err != nil {
 		return err
 	}
-	for w.m.Moment = moment.UTC(); listed(before, manifestName(w.m.Moment)); { // the clock has stepped back
+	for w.m.Moment = moment.UTC(); before.uses(manifestName(w.m.Moment)); { // the clock has stepped back
 		w.m.Moment = w.m.Moment.Add(time.Millisecond)
 	}
 	if !w.m.Moment.After(w.m.After) {
