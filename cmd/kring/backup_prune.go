@@ -24,7 +24,9 @@ The backup of an unfinished restore stays. Before the command deletes a backup, 
 know that the last intact backup stays. It needs no secret key.`
 
 const backupDeleteHelp = `Delete the backup of one MOMENT from 'kring backup list', and the files that no other backup needs. Later increments stay
-complete. The command refuses the last intact backup, and the backup of an unfinished restore.`
+complete. The command refuses the last intact backup, and the backup of an unfinished restore.
+
+The word unfinished as MOMENT deletes the backup that was interrupted.`
 
 func registerRetention(cmd *cobra.Command, r *backup.Retention) {
 	flags := cmd.Flags()
@@ -91,10 +93,13 @@ func newBackupDelete() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text := args[len(args)-1]
 			moment, ok := parseDate(text, zonedLayouts)
-			if !ok {
+			if !ok && text != backup.Unfinished {
 				return exit.Usagef("%q is no MOMENT: give one from 'kring backup list', after the TARGET", text)
 			}
 			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c backup.Cluster, t target.Target, o backup.Common) (*backup.Pruned, error) {
+				if text == backup.Unfinished {
+					return backup.DeleteUnfinished(ctx, t, o, f.dryRun)
+				}
 				return backup.Delete(ctx, c, t, o, moment, f.dryRun)
 			})
 		},

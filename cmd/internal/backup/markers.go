@@ -33,7 +33,7 @@ func shortHash(text string) string { return checksum([]byte(text))[:8] }
 
 func knownDamage(sizes map[string]int64, name string) error {
 	if listed(sizes, damagedPrefix+name) {
-		return damaged(name, "an earlier check has found that")
+		return damaged(name, "an earlier check has marked it")
 	}
 	return nil
 }

@@ -33,6 +33,7 @@ type pruner struct {
 	strict bool                                 // a backup that must stay is an error
 
 	catalog *catalog
+	stopped bool // the checkpoint no longer counts
 	result  Pruned
 }
 
@@ -57,6 +58,35 @@ func Delete(ctx context.Context, c Cluster, t target.Target, o Common, moment ti
 		}
 		return []*Info{backups[i]}, nil
 	})
+}
+
+// DeleteUnfinished deletes the backup that was interrupted. If it is running, it stops.
+func DeleteUnfinished(ctx context.Context, t target.Target, o Common, dryRun bool) (_ *Pruned, err error) {
+	p := newPruner(ctx, nil, t, o, dryRun)
+	if p.catalog, err = readCatalog(ctx, t, o, time.Time{}); err != nil {
+		return &p.result, err
+	}
+	m, err := p.catalog.checkpoint(ctx)
+	if m == nil {
+		return &p.result, cmp.Or(err, fmt.Errorf("%s has %w that is unfinished", t, ErrNoBackup))
+	}
+	checkpoint := checkpoints.newest(p.catalog.sizes)
+	if err := p.delete(ctx, checkpoint.file()); err != nil {
+		return &p.result, err
+	}
+	p.result.Kept = len(p.catalog.backups)
+	if err := p.stopBackup(ctx); err != nil && !errors.Is(err, target.ErrFull) { // no backup runs in a full target
+		return &p.result, err
+	}
+	return &p.result, p.sweep(ctx, []*Info{{m: m}})
+}
+
+// stopBackup makes a running backup fail, because it may need files that are about to go.
+func (p *pruner) stopBackup(ctx context.Context) (err error) {
+	if p.stopped = true; !p.result.DryRun {
+		_, err = newClaim(ctx, p.target, p.catalog.sizes)
+	}
+	return err
 }
 
 func newPruner(ctx context.Context, c Cluster, t target.Target, o Common, dryRun bool) *pruner {
@@ -89,9 +119,8 @@ func (p *pruner) run(ctx context.Context, choose func([]*Info) ([]*Info, error))
 		}
 	}
 	p.result.Kept = len(p.catalog.backups) - len(deleted)
-	if slices.Contains(deleted, p.catalog.last()) && !p.result.DryRun {
-		// A running backup may build on it, and must stop.
-		if _, err := newClaim(ctx, p.target, p.catalog.sizes); err != nil {
+	if slices.Contains(deleted, p.catalog.last()) {
+		if err := p.stopBackup(ctx); err != nil {
 			return fmt.Errorf("its data files stay until the next prune: %w", err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -189,4 +190,19 @@ func TestRetention(t *testing.T) {
 	require.Equal(t, "01-31T18 02-28T18 03-04T18 03-05T06 03-05T18", kept(Retention{Last: 2, Daily: 2, Monthly: 12}))
 	backups[len(backups)-1].State = Damaged
 	require.Equal(t, "03-05T06 03-05T18", kept(Retention{Daily: 1}), "a damaged backup does not replace an intact one")
+}
+
+func TestDeleteUnfinished(t *testing.T) {
+	c, to := backedUp(t)
+	before := len(to.files)
+	c.churn(200)
+	to.full = func() bool { return len(to.files) >= before+4 }
+	_, err := Take(t.Context(), c, to, taking())
+	require.ErrorIs(t, err, target.ErrFull)
+	_, err = DeleteUnfinished(t.Context(), to, quiet, false)
+	require.NoError(t, err)
+	require.Len(t, to.files, before)
+	require.Equal(t, 1, requireMoments(t, c, to))
+	_, err = DeleteUnfinished(t.Context(), to, quiet, false)
+	require.ErrorIs(t, err, ErrNoBackup)
 }

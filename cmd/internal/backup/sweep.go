@@ -65,7 +65,7 @@ func (p *pruner) unusedData(ctx context.Context, deleted []*Info) ([]string, err
 		}
 	}
 	users := p.remaining(ctx, now, deleted)
-	if checkpoint != nil && !slices.Contains(deleted, p.catalog.last()) {
+	if checkpoint != nil && !p.stopped {
 		users = append(users, &Info{m: checkpoint})
 	}
 	for _, info := range users {
