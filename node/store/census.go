@@ -135,17 +135,24 @@ type pauser struct {
 	stopped func() error
 	resumed time.Time
 	worked  time.Duration // without the pauses
+	// owed is how much longer it has worked than paused. On a busy machine, a sleep takes far longer than it should.
+	// The collector makes up for that, or it would fall behind the writes.
+	owed time.Duration
 }
 
 func (d *disk) newPauser(ctx context.Context) *pauser {
 	return &pauser{disk: d, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), d.log.failure()) }}
 }
 
+const mostMadeUp = 50 * time.Millisecond
+
 // pause returns an error if the work must end.
 func (p *pauser) pause() error {
 	if worked := time.Since(p.resumed); worked >= workAtOnce {
-		if !p.disk.scarce() {
-			time.Sleep(min(worked, 2*workAtOnce))
+		if p.owed = min(p.owed+worked, 2*workAtOnce); p.owed > 0 && !p.disk.scarce() {
+			begun := time.Now()
+			time.Sleep(p.owed)
+			p.owed = max(p.owed-time.Since(begun), -mostMadeUp)
 		}
 		p.worked, p.resumed = p.worked+worked, time.Now()
 	}

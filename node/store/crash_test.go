@@ -218,6 +218,9 @@ func newWorkload(rng *rand.Rand, seed uint64, on *wreck) *workload {
 	}
 	w.cond = sync.NewCond(&w.mu)
 	w.fs = &crashFS{FS: on.fs, cut: w.cut}
+	if separates(seed) {
+		w.fs.FS = roomyFS{on.fs}
+	}
 	return w
 }
 

@@ -82,8 +82,11 @@ func (f *crashFS) Rename(o, n string) error {
 	return f.journal(n, f.FS.Rename(o, n))
 }
 
+// Link keeps cuts out while it runs. The Link of vfs.MemFS takes a read lock twice, and deadlocks if a clone begins between.
 func (f *crashFS) Link(o, n string) error {
 	f.before()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	return f.journal(n, f.FS.Link(o, n))
 }
 
@@ -127,4 +130,11 @@ func (f *crashFile) SyncData() error {
 	err := f.File.SyncData()
 	f.fs.before()
 	return err
+}
+
+// roomyFS reports much free space. Without that, the store would not recycle value files.
+type roomyFS struct{ vfs.FS }
+
+func (roomyFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}, nil
 }

@@ -102,7 +102,6 @@ func fileBytes(t *testing.T, fs vfs.FS, dir, suffix string) (bytes int64) {
 	return bytes
 }
 
-// valueBytes returns the size of the value files, without those that the log will recycle.
 func (l *large) valueBytes() int64 { return store.ValueFileBytes(l.Store) }
 
 func TestValuesWaitForTheLevel(t *testing.T) {
@@ -131,6 +130,7 @@ func TestValuesWaitForTheLevel(t *testing.T) {
 type countingFS struct {
 	vfs.FS
 	read, written atomic.Int64
+	created       atomic.Int64 // segments of the log
 }
 
 type countingFile struct {
@@ -147,6 +147,9 @@ func (c *countingFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 }
 
 func (c *countingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if strings.Contains(name, "/log/") {
+		c.created.Add(1)
+	}
 	f, err := c.FS.Create(name, category)
 	return countingFile{f, c}, err
 }
@@ -250,7 +253,7 @@ func TestCollectorFreesSpace(t *testing.T) {
 			require.NoError(t, l.Close())
 			l.open(options)
 			require.GreaterOrEqual(t, int64(l.Size(5)), c.live)
-			require.LessOrEqual(t, fileBytes(t, l.fs, valuesDir, ".val"), c.live*14/10+4*options.SegmentBytes)
+			require.LessOrEqual(t, fileBytes(t, l.fs, valuesDir, ".val"), c.live*14/10+options.SegmentBytes)
 			l.requireAll(l, 5)
 		})
 	}
@@ -319,6 +322,30 @@ func TestDroppedPartitionFreesItsValues(t *testing.T) {
 	require.NoError(t, store.Collect(l.Store))
 	require.Zero(t, l.valueBytes())
 	require.Less(t, l.Size(5), uint64(8<<10), "a block of Pebble")
+}
+
+// TestLogRecyclesValueFiles writes one large value to each segment. The log must not create a file for each.
+func TestLogRecyclesValueFiles(t *testing.T) {
+	const rounds, small = 20, 1 << 10
+	fs := &countingFS{FS: newQuotaFS(1 << 30)}
+	options := largeOptions(fs)
+	l := newLarge(t, options)
+	var before int64
+	for round := range 2 * rounds {
+		if round == rounds {
+			before = fs.created.Load()
+		}
+		l.put("large", storetest.Noise(l.seq, largeBytes))
+		for range options.SegmentBytes / small {
+			l.put("small", storetest.Noise(0, small))
+		}
+		require.NoError(t, l.Flush())
+		require.NoError(t, store.Collect(l.Store))
+	}
+	require.Less(t, fs.created.Load()-before, int64(rounds/2))
+	require.NoError(t, l.Close())
+	l.open(options)
+	l.requireAll(l, 5)
 }
 
 // TestReadsDuringCollection reads keys whose values are moved again and again.

@@ -138,18 +138,28 @@ func (d *disk) keepValues(seg *segment) error {
 // small ones would leave no segment to recycle.
 func (d *disk) discardValueFile(file *valueFile) error {
 	seg := &segment{number: file.number, name: d.files.name(file.number), size: file.size}
-	if seg.size != d.options.SegmentBytes || d.scarce() {
+	if seg.size != d.options.SegmentBytes || d.scarce() || !d.log.wantsSpare() {
 		return d.options.FS.Remove(seg.name)
 	}
 	var err error
 	if seg.file, err = d.options.FS.OpenReadWrite(seg.name, categoryLog); err != nil {
 		return err
 	}
+	spare, err := d.log.files.recycle(seg, d.log.nextNumber())
+	if err != nil {
+		return errors.Join(err, seg.file.Close())
+	}
 	d.log.mu.Lock()
-	unwanted := d.log.keepSpare(seg)
+	unwanted := d.log.keepSpare(spare)
 	d.log.mu.Unlock()
 	if unwanted {
-		return d.log.files.remove(seg)
+		return d.log.files.remove(spare)
 	}
 	return nil
+}
+
+func (l *log) wantsSpare() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.spare) < maxSpare
 }
