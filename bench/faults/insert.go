@@ -67,7 +67,7 @@ func (c *insertClient) key(i int) string {
 }
 
 func (c *insertClient) value(i int) []byte {
-	return bench.AppendValue(nil, []byte(c.key(i)), uint64(i), insertValueBytes)
+	return bench.AppendValue(nil, []byte(c.key(i)), uint64(i), c.w.config.valueBytes(uint64(i), insertValueBytes, insertSizes))
 }
 
 func (c *insertClient) step(ctx context.Context) {

@@ -25,6 +25,8 @@ type LoadConfig struct {
 	Transfers int
 	// Watchers is the number of clients that watch the keys that they change. Default none.
 	Watchers int
+	// MixedSizes makes some values of registers and inserts large, up to 300 KiB.
+	MixedSizes bool
 	// Pause is the average time that a client waits between two operations. Default 20 ms.
 	Pause time.Duration
 	// Increments is the number of acknowledged increments after which counting ends. 0: no limit.

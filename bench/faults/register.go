@@ -173,7 +173,7 @@ func (r *registers) carryOut(ctx context.Context, hot int, key *registerKey, o *
 	)
 	if o.kind == registerPut || o.kind == registerCAS {
 		o.value = r.values.Add(1)
-		value = bench.AppendValue(nil, []byte(key.name), o.value, registerValueBytes)
+		value = bench.AppendValue(nil, []byte(key.name), o.value, r.config.valueBytes(o.value, registerValueBytes, registerSizes))
 	}
 	switch o.kind {
 	case registerGet:

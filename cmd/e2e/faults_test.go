@@ -91,7 +91,7 @@ func TestSoak(t *testing.T) {
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = duration
-	c.Load.Inserts, c.Load.Pause = 32, 10*time.Millisecond
+	c.Load.Inserts, c.Load.Pause, c.Load.MixedSizes = 32, 10*time.Millisecond, true
 	c.LeastAcknowledged = 10_000
 	c.RecoverWithin = 3 * time.Minute // 1,024 partitions are copied to an empty disk
 	c.Plan.Kinds = chosen
