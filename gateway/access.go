@@ -35,7 +35,7 @@ func needOf(method, path string) need {
 		return needsKeys
 	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, tokensPath), !reads:
 		return needsAdmin
-	case strings.HasPrefix(path, debugPath):
+	case path == api.CheckPath, strings.HasPrefix(path, debugPath):
 		return needsAdmin
 	}
 	return needsToken

@@ -158,6 +158,7 @@ func viewCluster(c *kringv1.GetClusterResponse) api.Cluster {
 		},
 		Level:        viewLevel(c.GetLevel()),
 		Backups:      viewBackups(c.GetBackups()),
+		Checked:      viewChecked(c.GetNodes()),
 		Coordinators: &api.Count{Total: len(c.GetCoordinators())}, Nodes: api.Count{Total: len(c.GetNodes())},
 		Gateways: &gateways, Problems: []api.Problematic{}, NodeProblems: []api.NodeProblem{},
 	}

@@ -3,9 +3,12 @@ package gateway
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -15,7 +18,7 @@ import (
 const copiesTimeout = time.Minute
 
 func (g *Gateway) getCopies(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "timeout")
+	q, err := parseQuery(r.URL.RawQuery, "timeout", "from", "limit")
 	if err != nil {
 		return err
 	}
@@ -32,14 +35,40 @@ func (g *Gateway) getCopies(x *exchange, r *http.Request) error {
 	if table == nil || !table.Formed() {
 		return g.noTable()
 	}
+	page, err := copiesPage(&q, len(table.Partitions))
+	if err != nil {
+		return err
+	}
 	if !g.counting.TryLock() {
 		return kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
 	}
 	defer g.counting.Unlock()
-	return x.sendJSON(viewCopies(table, g.config.Client.CountCopies(ctx)))
+	return x.sendJSON(viewCopies(table, g.config.Client.CountCopies(ctx, page...), page...))
 }
 
-func viewCopies(table *ring.Table, answers []client.NodeCopies) api.Copies {
+// copiesPage returns the partitions that the query selects; nil: all.
+func copiesPage(q *query, partitions int) (page []ring.PartitionID, err error) {
+	from, limit := 0, partitions
+	if text, ok := q.get("from"); ok {
+		if from, err = strconv.Atoi(text); err != nil || from < 0 || from >= partitions {
+			return nil, kverr.Newf(kverr.BadRequest, "from=%s: give a partition, 0 to %d", text, partitions-1)
+		}
+	}
+	if text, ok := q.get("limit"); ok {
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 {
+			return nil, kverr.Newf(kverr.BadRequest, "limit=%s: give a number of partitions, 1 or more", text)
+		}
+	}
+	if from == 0 && limit >= partitions {
+		return nil, nil
+	}
+	for id := from; id < partitions && len(page) < limit; id++ {
+		page = append(page, ring.PartitionID(id))
+	}
+	return page, nil
+}
+
+func viewCopies(table *ring.Table, answers []client.NodeCopies, page ...ring.PartitionID) api.Copies {
 	v := api.Copies{
 		TableVersion: table.Version, Replicas: table.Settings.Replicas,
 		Silent: []api.Silent{}, Nodes: []api.NodeCopies{}, Partitions: make([]api.PartitionCopies, len(table.Partitions)),
@@ -56,7 +85,19 @@ func viewCopies(table *ring.Table, answers []client.NodeCopies) api.Copies {
 			}
 			continue
 		}
+		if page != nil { // a node answers for every named partition, even without a copy of it
+			answer.Copies = slices.DeleteFunc(slices.Clone(answer.Copies), func(c *kringv1.CountCopiesResponse_Copy) bool {
+				p := table.Partition(ring.PartitionID(c.GetPartition()))
+				return p == nil || roleOf(p, answer.Node) == "stray"
+			})
+		}
 		addNode(&v, table, answer)
+	}
+	if page != nil {
+		end := int(page[0]) + len(page)
+		if v.Partitions = v.Partitions[page[0]:end]; end < len(table.Partitions) {
+			v.Next = uint32(end)
+		}
 	}
 	for i := range v.Partitions {
 		p := &v.Partitions[i]

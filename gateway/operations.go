@@ -54,6 +54,8 @@ func (g *Gateway) operationRoutes(mux *chi.Mux, get func(string, http.HandlerFun
 		}))
 	}
 	get(api.BusyPath, g.handle(g.getBusy))
+	get(api.CheckPath, g.handle(g.serveCheck))
+	mux.Post(api.CheckPath, g.handle(g.serveCheck))
 	get("/v1/cluster/rebalance", g.handle(g.getRebalance))
 	mux.Put("/v1/cluster/rebalance", g.handle(g.putRebalance))
 	mux.Put("/v1/cluster/level", g.handle(g.putLevel))

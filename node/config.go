@@ -39,6 +39,8 @@ type Config struct {
 	BeaconEvery    time.Duration // default Lease/4
 	SilentAfter    time.Duration // default 750 ms
 	HeartbeatEvery time.Duration // default 200 ms
+	// CheckEvery is the time between the starts of two checks of all data. 0: only on request. Default DefaultCheckEvery.
+	CheckEvery time.Duration
 
 	// The most requests in flight, and their bytes, on the whole node and on one stream. A request above a limit gets
 	// Busy at once.
@@ -74,6 +76,7 @@ func DefaultConfig() Config {
 		BeaconEvery:            protocol.BeaconEvery,
 		SilentAfter:            protocol.SilentAfter,
 		HeartbeatEvery:         200 * time.Millisecond,
+		CheckEvery:             DefaultCheckEvery,
 		MaxInFlight:            16384,
 		MaxInFlightBytes:       64 << 20,
 		MaxStreamInFlight:      4096,

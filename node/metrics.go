@@ -65,6 +65,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 		m.changeFailures, m.transfers, m.sending, m.receiving, transferBytes,
 		m.strays, m.copiesDropped, m.copiesSetBack,
 	}, n.gauges()...)
+	collectors = append(collectors, n.checker.gauges()...)
 	m.registry = registry
 	for _, c := range collectors {
 		if err := registry.Register(c); err != nil {

@@ -62,6 +62,7 @@ type Node struct {
 	joins     *changer
 	fetcher   *fetcher
 	pacer     *pacer
+	checker   *checker
 	arrivals  arrivals
 	catchUp   catchUp
 	pins      pins
@@ -114,6 +115,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log = n.log
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
+	n.checker = newChecker(n)
 	var err error
 	if n.engine, err = newEngine(cfg.protocol(), cfg.Store, cfg.Clock); err != nil {
 		return nil, err
@@ -195,6 +197,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterRecordsServiceServer(server, n)
 	kringv1.RegisterBackupServiceServer(server, backupServer{node: n})
 	kringv1.RegisterRelayServiceServer(server, n)
+	kringv1.RegisterCheckServiceServer(server, checkServer{checker: n.checker})
 
 	var tasks sync.WaitGroup
 	run := func(f func(context.Context) error) {
@@ -216,6 +219,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.keepAccess)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
+	run(n.checker.run)
 	run(n.join)
 
 	var err error

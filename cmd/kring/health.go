@@ -70,6 +70,9 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 	}
 	now := time.Now()
 	rows = append(rows, backupRows(c.Backups, now)...)
+	if c.Checked != nil {
+		add("checked", "%s", checkedText(c.Checked, now))
+	}
 	for i := range c.NodeProblems {
 		n := &c.NodeProblems[i]
 		add(n.Node, "%s", nodeProblemText(n, now))

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -53,6 +54,9 @@ func newNode() *cobra.Command {
 				return err
 			}
 			config.Common = common
+			if config.CheckEvery == 0 {
+				config.CheckEvery = -1
+			}
 			delay := time.Duration(0)
 			if http.Listen != "" {
 				config.HTTP, delay = http.config(), http.ShutdownDelay
@@ -77,6 +81,8 @@ func newNode() *cobra.Command {
 	f.StringVar(&cache, "cache", "", "memory for the read cache, such as 4G; empty: an eighth of the process's memory")
 	f.DurationVar(&config.History, "history", store.DefaultHistoryFor,
 		"how long changes stay on disk for watches to resume; at most 1 GiB, half the memory and a tenth of the free disk")
+	f.DurationVar(&config.CheckEvery, "check-every", node.DefaultCheckEvery,
+		"how often all data is read and compared with other replicas; 0: only after 'kring check'")
 	settings.MayBeEmpty(f, "metrics")
 	flags.pprofFlag(f, "--metrics")
 	f.Uint32Var(&config.Weight, "weight", ring.DefaultWeight, "share of the data; 100 is the normal share")

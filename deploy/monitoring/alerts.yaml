@@ -142,3 +142,24 @@ groups:
         annotations:
           summary: "A restore stopped {{ $value | humanizeDuration }} ago, and some of its keys are missing"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#restore
+      - alert: KringCopiesDiffer
+        expr: 'kring_node_check_differing_partitions > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} copies on {{ $labels.instance }} differ from other replicas"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#silent-corruption-in-cold-data
+      - alert: KringDataDamaged
+        expr: 'kring_node_check_damaged > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that it cannot repair"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#silent-corruption-in-cold-data
+      - alert: KringCheckOld
+        expr: 'kring_node_check_age_seconds > 2 * (kring_node_check_interval_seconds > 0)'
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not checked its data for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#silent-corruption-in-cold-data

@@ -37,6 +37,7 @@ type Cluster struct {
 	Detours               []Detour        `json:"detours,omitempty"`
 	Clashes               []Clash         `json:"clashes,omitempty"`
 	Backups               *Backups        `json:"backups,omitempty"`
+	Checked               *Checked        `json:"checked,omitempty"` // nil: no node reports
 }
 
 // Wait says why partitions do not serve, and what helps.

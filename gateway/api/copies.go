@@ -15,6 +15,7 @@ type Copies struct {
 	Silent       []Silent          `json:"silent_nodes"`
 	Nodes        []NodeCopies      `json:"nodes"`
 	Partitions   []PartitionCopies `json:"partitions"`
+	Next         uint32            `json:"next,omitempty"` // the value of from for the next page; 0: there is none
 }
 
 // Silent is a node that did not answer.

@@ -76,6 +76,10 @@ var rules = map[string]rule{
 	kringv1.DataService_CountCopies_FullMethodName: {Node | Gateway | Admin, AdminToken},
 	kringv1.DataService_GetBusy_FullMethodName:     {Gateway | Admin, AdminToken}, // it names keys
 
+	kringv1.CheckService_StartCheck_FullMethodName: {Gateway | Admin, AdminToken},
+	kringv1.CheckService_GetCheck_FullMethodName:   {Gateway | Admin, AdminToken}, // it may name a damaged key
+	kringv1.CheckService_GetDigest_FullMethodName:  {Node, NoToken},
+
 	kringv1.FeedService_Feed_FullMethodName: {Node | Gateway, KeyToken},
 
 	kringv1.OperationsService_StartOperation_FullMethodName:  {Admin, AdminToken},

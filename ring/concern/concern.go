@@ -26,6 +26,8 @@ const (
 	StaleMap           Kind = "stale_map"           // a node does not receive the partition map
 	CertificateInvalid Kind = "certificate_invalid" // it has expired, or its file would not load at a restart
 	NotServing         Kind = "not_serving"         // partitions do not serve
+	Damaged            Kind = "damaged"             // a node has found damage, and too few other replicas can replace its data
+	CopiesDiffer       Kind = "copies_differ"       // in-sync copies differ at the same position
 )
 
 // Kinds that are warnings: every key can be read and written, with all redundancy.
@@ -39,7 +41,7 @@ const (
 )
 
 var (
-	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing}
+	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer}
 	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level}
 )
 

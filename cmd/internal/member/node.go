@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"path/filepath"
@@ -29,6 +30,7 @@ type NodeConfig struct {
 	Weight          uint32        // 0: the default weight
 	CacheBytes      int64         // memory for the read caches, at least the store's defaults
 	History         time.Duration // how long changes stay readable for watches; 0: the default
+	CheckEvery      time.Duration // between checks of all data; 0: the default; negative: only on request
 	HTTP            *HTTP         // a gateway in the same process; nil: none
 	FS              vfs.FS        // nil: the system's
 }
@@ -108,6 +110,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	if n.config.Weight > 0 {
 		config.Weight = n.config.Weight
 	}
+	config.CheckEvery = cmp.Or(n.config.CheckEvery, config.CheckEvery)
 	config.Joined, config.Concerns = n.joined, n.config.identityConcerns
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)

@@ -284,7 +284,7 @@ type HeartbeatRequest struct {
 	// its start.
 	KeptUnixNanos int64      `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
 	AccessVersion uint64     `protobuf:"varint,50,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"` // version of the AccessList that the sender uses
-	BackingUp     bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup or a restore since the last heartbeat
+	BackingUp     bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup, a restore or a check since the last heartbeat
 	Concerns      []*Concern `protobuf:"bytes,70,rep,name=concerns,proto3" json:"concerns,omitempty"`                                 // that the sender sees in itself, without member and time
 	Stalls        []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                     // nodes
 	unknownFields protoimpl.UnknownFields
@@ -505,10 +505,12 @@ type Load struct {
 	ErrorsPerSecond   float64                `protobuf:"fixed64,11,opt,name=errors_per_second,json=errorsPerSecond,proto3" json:"errors_per_second,omitempty"` // requests that failed because of the node, not because of the client
 	// Latency on the node, from the arrival of a request to its answer, of the last seconds. 0: no requests, or not
 	// reported.
-	P50Micros     uint64 `protobuf:"varint,12,opt,name=p50_micros,json=p50Micros,proto3" json:"p50_micros,omitempty"`
-	P99Micros     uint64 `protobuf:"varint,13,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	P50Micros         uint64 `protobuf:"varint,12,opt,name=p50_micros,json=p50Micros,proto3" json:"p50_micros,omitempty"`
+	P99Micros         uint64 `protobuf:"varint,13,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"`
+	CheckedUnixMillis int64  `protobuf:"varint,20,opt,name=checked_unix_millis,json=checkedUnixMillis,proto3" json:"checked_unix_millis,omitempty"` // end of the last complete check of all data (CheckService); 0: there was none
+	Checking          bool   `protobuf:"varint,21,opt,name=checking,proto3" json:"checking,omitempty"`                                              // such a check is running
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Load) Reset() {
@@ -630,6 +632,20 @@ func (x *Load) GetP99Micros() uint64 {
 		return x.P99Micros
 	}
 	return 0
+}
+
+func (x *Load) GetCheckedUnixMillis() int64 {
+	if x != nil {
+		return x.CheckedUnixMillis
+	}
+	return 0
+}
+
+func (x *Load) GetChecking() bool {
+	if x != nil {
+		return x.Checking
+	}
+	return false
 }
 
 type HeartbeatResponse struct {
@@ -2644,7 +2660,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"backing_up\x18< \x01(\bR\tbackingUp\x12-\n" +
 	"\bconcerns\x18F \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12'\n" +
-	"\x06stalls\x18G \x03(\v2\x0f.kring.v1.StallR\x06stalls\"\xe9\x03\n" +
+	"\x06stalls\x18G \x03(\v2\x0f.kring.v1.StallR\x06stalls\"\xb5\x04\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2661,7 +2677,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"p50_micros\x18\f \x01(\x04R\tp50Micros\x12\x1d\n" +
 	"\n" +
-	"p99_micros\x18\r \x01(\x04R\tp99Micros\"\x8b\x03\n" +
+	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
+	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
+	"\bchecking\x18\x15 \x01(\bR\bchecking\"\x8b\x03\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +

@@ -1,0 +1,251 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+const checkHelp = `Start a check of all data now. Each node reads everything that it stores, verifies the checksums, and compares its
+copies with other replicas. Clients may write meanwhile. Nodes also do this by themselves, by default once a week.
+
+A node that finds damage replaces its data from the other replicas. If copies differ, 'kring status' shows it.
+
+The check reads at the rate of moves ('kring rebalance'), and slows down if client latency rises. It resumes after a
+restart. --wait shows the progress until the end; if you interrupt it, the check continues. With --wait, the exit code is
+1 if copies differ, if damage cannot be repaired, or if some data was not checked.`
+
+const (
+	checkPollEvery   = 500 * time.Millisecond
+	checkReportEvery = 5 * time.Second
+	// checkPatience is how long --wait waits for a node or for the gateway if they do not answer. Both may be restarting.
+	checkPatience = 2 * time.Minute
+)
+
+type checkFlags struct {
+	clientFlags
+	format       string
+	wait, status bool
+}
+
+func newCheck() *cobra.Command {
+	var flags checkFlags
+	cmd := &cobra.Command{
+		Use: "check", Short: "Verify all stored data, and compare the replicas", Long: checkHelp,
+		Example: "  kring check --wait\n  kring check --status", Args: arguments(0, 0, "no arguments"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := output.Check(flags.format, output.Table, output.JSON); err != nil {
+				return exit.With(exit.Usage, err)
+			}
+			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c) })
+		},
+	}
+	flags.register(cmd)
+	outputFlag(cmd, &flags.format)
+	cmd.Flags().BoolVar(&flags.wait, "wait", false, "show the progress until the check ends")
+	cmd.Flags().BoolVar(&flags.status, "status", false, "start nothing: show the running check, or the last one")
+	return cmd
+}
+
+func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client) error {
+	first := c.StartCheck
+	if f.status {
+		first = c.Check
+	}
+	v, err := f.ask(ctx, first)
+	if err != nil {
+		return err
+	}
+	begun := v
+	if f.wait {
+		if v, err = f.follow(ctx, cmd.ErrOrStderr(), c, begun); err != nil {
+			return err
+		}
+	}
+	if f.format == output.JSON {
+		err = output.Write(cmd.OutOrStdout(), v)
+	} else {
+		err = printCheck(cmd.OutOrStdout(), begun, v, time.Now())
+	}
+	switch {
+	case err != nil:
+		return err
+	case f.wait:
+		return checkVerdict(begun, v)
+	case !f.status && f.format != output.JSON:
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), "Follow it: kring check --status --wait")
+	}
+	return err
+}
+
+func (f *checkFlags) ask(ctx context.Context, call func(context.Context) (*api.Check, error)) (*api.Check, error) {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	return call(ctx)
+}
+
+// follow returns the state once the nodes that were checking in begun have ended.
+func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Client, begun *api.Check) (*api.Check, error) {
+	ticker := time.NewTicker(checkPollEvery)
+	defer ticker.Stop()
+	for heard, reported := time.Now(), time.Now(); ; {
+		select {
+		case <-ctx.Done():
+			return nil, errors.New("interrupted; the check continues: kring check --status")
+		case <-ticker.C:
+		}
+		v, err := f.ask(ctx, c.Check)
+		if err != nil {
+			if time.Since(heard) > checkPatience {
+				return nil, err
+			}
+			continue
+		}
+		running, silent := checkProgress(begun, v)
+		if silent == 0 || running > 0 {
+			heard = time.Now()
+		}
+		if running == 0 && (silent == 0 || time.Since(heard) > checkPatience) {
+			return v, nil
+		}
+		if time.Since(reported) >= checkReportEvery {
+			reported = time.Now()
+			fmt.Fprintln(progress, checkProgressText(v))
+		}
+	}
+}
+
+func nodeCheck(v *api.Check, node string) *api.NodeCheck {
+	if i := slices.IndexFunc(v.Nodes, func(n api.NodeCheck) bool { return n.Node == node }); i >= 0 {
+		return &v.Nodes[i]
+	}
+	return nil
+}
+
+// checkProgress counts the nodes that were checking in begun, and that still do or that do not answer.
+func checkProgress(begun, now *api.Check) (running, silent int) {
+	for i := range begun.Nodes {
+		was := &begun.Nodes[i]
+		switch n := nodeCheck(now, was.Node); {
+		case !was.Running:
+		case n == nil:
+			silent++
+		case n.Running && n.Damage == "" && n.Store == was.Store && n.Completed == was.Completed:
+			running++
+		}
+	}
+	return running, silent
+}
+
+func checkProgressText(v *api.Check) string {
+	var bytes uint64
+	var done, left uint32
+	for i := range v.Nodes {
+		bytes, done, left = bytes+v.Nodes[i].Bytes, done+v.Nodes[i].Partitions, left+v.Nodes[i].PartitionsLeft
+	}
+	return fmt.Sprintf("%d of %d copies checked, %s read", done, done+left, output.Size(bytes))
+}
+
+// checkVerdict returns an error unless all data was checked, and is intact or being repaired.
+func checkVerdict(begun, v *api.Check) error {
+	var findings []string
+	for i := range v.Nodes {
+		switch n, was := &v.Nodes[i], nodeCheck(begun, v.Nodes[i].Node); {
+		case n.Damage != "":
+			findings = append(findings, n.Node+" has damaged data")
+		case len(n.Differences) > 0:
+			findings = append(findings, "copies on "+n.Node+" differ from others")
+		case n.NotCompared > 0:
+			findings = append(findings, "some copies on "+n.Node+" were not compared")
+		case was == nil || was.Store == n.Store && (n.Completed == 0 || was.Running && n.Completed == was.Completed):
+			findings = append(findings, n.Node+" was not checked")
+		}
+	}
+	for _, s := range v.Silent {
+		findings = append(findings, s.Node+" did not answer")
+	}
+	if len(findings) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(findings, "; "))
+}
+
+func printCheck(w io.Writer, begun, v *api.Check, now time.Time) error {
+	var rows [][]string
+	var notes []string
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		last, copies := "never", strconv.Itoa(int(n.Partitions))
+		if !n.CompletedAt.IsZero() {
+			last = output.Span(max(now.Sub(n.CompletedAt), 0)) + " ago"
+		}
+		if n.Running {
+			copies = fmt.Sprintf("%d of %d", n.Partitions, n.Partitions+n.PartitionsLeft)
+		}
+		rows = append(rows, []string{n.Node, checkResult(nodeCheck(begun, n.Node), n), copies, output.Size(n.Bytes), last})
+		for _, d := range n.Differences {
+			notes = append(notes, fmt.Sprintf("partition %d: the copy on %s differs from %s", d.Partition, n.Node, strings.Join(d.From, ", ")))
+		}
+		if n.Damage != "" {
+			notes = append(notes, n.Node+": "+n.Damage)
+		}
+	}
+	for _, s := range v.Silent {
+		notes = append(notes, "not known for "+s.Node+": "+s.Error)
+	}
+	if err := output.Rows(w, []string{"NODE", "RESULT", "COPIES", "READ", "LAST COMPLETE"}, rows); err != nil {
+		return err
+	}
+	for _, note := range notes {
+		if _, err := fmt.Fprintln(w, output.Escape(note)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkResult describes a node's check. was is its state when the command began; nil: not known.
+func checkResult(was, n *api.NodeCheck) string {
+	switch {
+	case was != nil && was.Store != n.Store:
+		return "data directory replaced, refilled from other replicas"
+	case n.Damage != "":
+		return "damaged"
+	case len(n.Differences) > 0:
+		return "copies differ"
+	case n.Running:
+		return "running"
+	case n.Completed == 0:
+		return "-"
+	case n.NotCompared > 0:
+		return fmt.Sprintf("intact, %d not compared", n.NotCompared)
+	}
+	return "intact"
+}
+
+// checkedText describes the background check for kring status.
+func checkedText(c *api.Checked, now time.Time) string {
+	text := "all data, " + output.Span(max(now.Sub(c.Oldest), 0)) + " ago"
+	switch {
+	case c.Oldest.IsZero():
+		text = "not yet"
+	case c.Never > 0:
+		text = fmt.Sprintf("not yet on %d of the nodes; on the others, %s", c.Never, text)
+	}
+	if c.Running > 0 {
+		text += fmt.Sprintf("; running on %d of the nodes", c.Running)
+	}
+	return text
+}

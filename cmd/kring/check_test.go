@@ -1,0 +1,47 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+)
+
+func TestCheckResults(t *testing.T) {
+	begun := &api.Check{Nodes: []api.NodeCheck{{Node: "n1", Store: "a", Completed: 3, Running: true}}}
+	for _, c := range []struct {
+		now              api.NodeCheck
+		printed, verdict string
+	}{
+		{api.NodeCheck{Store: "a", Completed: 4}, "intact", ""},
+		{api.NodeCheck{Store: "b"}, "data directory replaced", ""},
+		{api.NodeCheck{Store: "a", Completed: 3, Running: true, Damage: "a checksum"}, "n1: a checksum", "n1 has damaged data"},
+		{api.NodeCheck{Store: "a", Completed: 4, NotCompared: 2}, "2 not compared", "were not compared"},
+		{
+			api.NodeCheck{Store: "a", Completed: 4, Differences: []api.Difference{{Partition: 7, From: []string{"n2", "n3"}}}},
+			"partition 7: the copy on n1 differs from n2, n3", "copies on n1 differ",
+		},
+	} {
+		c.now.Node = "n1"
+		now := &api.Check{Nodes: []api.NodeCheck{c.now}}
+		running, silent := checkProgress(begun, now)
+		require.Zero(t, running+silent, c.printed)
+		var b strings.Builder
+		require.NoError(t, printCheck(&b, begun, now, time.Now()))
+		require.Contains(t, b.String(), c.printed)
+		if err := checkVerdict(begun, now); c.verdict == "" {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, c.verdict)
+		}
+	}
+	running, _ := checkProgress(begun, begun)
+	require.Equal(t, 1, running)
+	gone := &api.Check{Silent: []api.Silent{{Node: "n1"}}}
+	_, silent := checkProgress(begun, gone)
+	require.Equal(t, 1, silent)
+	require.ErrorContains(t, checkVerdict(begun, gone), "n1 did not answer")
+}

@@ -1,0 +1,74 @@
+package gateway
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+func TestCheckedNamesTheOldestCheck(t *testing.T) {
+	node := func(copies uint32, checked int64, checking bool) *kringv1.NodeInfo {
+		return &kringv1.NodeInfo{Copies: copies, Load: &kringv1.Load{CheckedUnixMillis: checked, Checking: checking}}
+	}
+	require.Nil(t, viewChecked([]*kringv1.NodeInfo{{Copies: 1}}))
+	require.Equal(t, &api.Checked{Oldest: time.UnixMilli(2000).UTC(), Never: 1, Running: 1},
+		viewChecked([]*kringv1.NodeInfo{node(1, 3000, false), node(1, 2000, false), node(0, 1000, false), node(1, 0, true)}))
+}
+
+func TestCopiesInPages(t *testing.T) {
+	table := newTwin().table
+	last := len(table.Partitions) - 1
+	for query, want := range map[string][]ring.PartitionID{"": nil, "limit=2": {0, 1}, "from=1&limit=1": {1}} {
+		q, err := parseQuery(query, "from", "limit")
+		require.NoError(t, err)
+		page, err := copiesPage(&q, len(table.Partitions))
+		require.NoError(t, err)
+		require.Equal(t, want, page, query)
+	}
+	for _, query := range []string{"from=-1", "from=100000", "from=x", "limit=0"} {
+		q, err := parseQuery(query, "from", "limit")
+		require.NoError(t, err)
+		_, err = copiesPage(&q, len(table.Partitions))
+		require.Error(t, err, query)
+	}
+	answers := []client.NodeCopies{{Node: "without-copies", Copies: []*kringv1.CountCopiesResponse_Copy{{Partition: 1}}}}
+	for _, m := range table.Members {
+		answers = append(answers, client.NodeCopies{Node: m.Node, Copies: []*kringv1.CountCopiesResponse_Copy{{Partition: 1, Keys: 2}}})
+	}
+	v := viewCopies(table, answers, 1)
+	require.True(t, v.Complete)
+	require.Len(t, v.Partitions, 1)
+	require.EqualValues(t, 2, v.Next)
+	require.Zero(t, viewCopies(table, nil, ring.PartitionID(last)).Next)
+}
+
+func (t *twin) Check(_ context.Context, start bool) []client.NodeCheck {
+	return []client.NodeCheck{
+		{Node: "n1", State: &kringv1.CheckState{
+			Running: start, Completed: 2, CompletedUnixMillis: 1 << 40,
+			Differences: []*kringv1.CheckState_Difference{{Partition: 3, From: []*kringv1.Replica{{NodeId: "n2"}}}},
+		}},
+		{Node: "n2", Err: errors.New("connection refused")},
+	}
+}
+
+func TestOnlyPostStartsACheck(t *testing.T) {
+	h := start(t)
+	for method, running := range map[string]bool{http.MethodGet: false, http.MethodPost: true} {
+		var v api.Check
+		require.NoError(t, json.Unmarshal([]byte(h.do(method, api.CheckPath, nil).body), &v))
+		require.Equal(t, running, v.Nodes[0].Running, method)
+		require.Equal(t, []api.Difference{{Partition: 3, From: []string{"n2"}}}, v.Nodes[0].Differences)
+		require.Equal(t, []api.Silent{{Node: "n2", Error: "connection refused"}}, v.Silent)
+	}
+}

@@ -1,0 +1,281 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// DefaultCheckEvery is the default of Config.CheckEvery.
+const DefaultCheckEvery = 7 * 24 * time.Hour
+
+const (
+	// A scheduled check reads so fast that it takes 1/checkShare of the interval, but at least checkLeastRate bytes a
+	// second. The limit for transfers applies to every check, and with it the guard of the clients' latency.
+	checkShare     = 7
+	checkLeastRate = 4 << 20
+	checkPaceBytes = 256 << 10                        // a check waits for the limits each time it has read this much
+	checkBucket    = ring.PartitionID(math.MaxUint32) // no partition, so never one that is being repaired
+
+	checkSaveEvery  = 10 * time.Second
+	checkRetryAfter = 30 * time.Second
+	maxDifferences  = 128 // listed by one node
+)
+
+// checker reads all data of the node in the background, so that damage is found while other copies can still repair it.
+// A check has two parts:
+//
+//  1. It verifies the checksums of all tables.
+//  2. It reads each in-sync copy in ranges, with all values, and compares each range with another replica
+//     (check_compare.go).
+//
+// Damage stops the node, as it does when a read finds it. The node then starts again with an empty directory. If that
+// would make partitions unavailable, the node only reports the damage, and tries again later.
+type checker struct {
+	node    *Node
+	disk    store.Checker // nil: the store cannot be checked
+	due     chan struct{} // capacity 1: a check was requested
+	serving chan struct{} // one token for each digest that is computed for another node
+
+	// Only run uses these.
+	limit  *rate.Limiter
+	unpaid int // bytes that were read since the last wait
+	saved  time.Time
+
+	mu      sync.Mutex
+	record  *kringv1.CheckRecord
+	restart bool // a check was requested, and run has not begun it yet
+}
+
+// errRestart ends a scheduled check in favour of a requested one.
+var errRestart = errors.New("another check was requested")
+
+func newChecker(n *Node) *checker {
+	c := &checker{node: n, due: make(chan struct{}, 1), serving: make(chan struct{}, digestsAtOnce), record: new(kringv1.CheckRecord)}
+	c.disk, _ = n.cfg.Store.(store.Checker)
+	if c.disk != nil {
+		b, err := c.disk.CheckRecord()
+		if err = errors.Join(err, proto.Unmarshal(b, c.record)); err != nil {
+			n.log.Warn("the progress of the background check is lost", "error", err)
+			c.record.Reset()
+		}
+	}
+	if c.record.State == nil {
+		c.record = &kringv1.CheckRecord{State: new(kringv1.CheckState), SinceUnixMillis: time.Now().UnixMilli()}
+	}
+	return c
+}
+
+// update changes the record, and returns a copy of it.
+func (c *checker) update(change func(r *kringv1.CheckRecord)) *kringv1.CheckRecord {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(c.record)
+	return proto.CloneOf(c.record)
+}
+
+func (c *checker) progress() *kringv1.CheckRecord { return c.update(func(*kringv1.CheckRecord) {}) }
+
+// run checks until ctx ends. It returns an error only for damage that other nodes can repair.
+func (c *checker) run(ctx context.Context) error {
+	if c.disk == nil {
+		return nil
+	}
+	for c.awaitTurn(ctx) {
+		err := c.check(ctx)
+		switch {
+		case err == nil || ctx.Err() != nil || errors.Is(err, errRestart):
+			c.save()
+		case store.Damaged(err) && repairable(c.node.table.Load(), c.node.self()):
+			return fmt.Errorf("node: the background check has found damage, so this node stops: %w", err)
+		default:
+			c.noteFailure(err)
+			c.pause(ctx, checkRetryAfter)
+		}
+	}
+	return nil
+}
+
+func (c *checker) pause(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-c.due:
+	case <-timer.C:
+	}
+}
+
+// awaitTurn waits until a check is to begin or to resume. It returns false when ctx ends.
+func (c *checker) awaitTurn(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		wait := time.Second
+		if c.node.formed() {
+			wait = c.begin(time.Now())
+		}
+		if wait <= 0 {
+			return true
+		}
+		// A node that restarts more often than it checks must remember when it first started.
+		if c.saved.IsZero() && wait > time.Second {
+			c.save()
+		}
+		c.pause(ctx, min(wait, time.Hour))
+	}
+	return false
+}
+
+// begin begins a check if one is due. Otherwise it returns the time until then.
+func (c *checker) begin(now time.Time) (wait time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	old := c.record.GetState()
+	every := c.node.cfg.CheckEvery
+	switch {
+	case c.restart:
+	case old.GetRunning() && (every > 0 || old.GetRequested()):
+		return 0
+	case every <= 0:
+		old.Running = false
+		return time.Hour
+	default:
+		if wait := nextCheck(c.record, every, c.node.self().Store).Sub(now); wait > 0 {
+			return wait
+		}
+	}
+	c.record = &kringv1.CheckRecord{SinceUnixMillis: c.record.GetSinceUnixMillis(), State: &kringv1.CheckState{
+		Completed: old.GetCompleted(), CompletedUnixMillis: old.GetCompletedUnixMillis(), Differences: old.GetDifferences(),
+		StartedUnixMillis: now.UnixMilli(), Running: true, Requested: c.restart,
+	}}
+	c.restart = false
+	return 0
+}
+
+// nextCheck returns when the next scheduled check begins. The first one is between a quarter and three quarters of the
+// interval after the first start, so that nodes that start together do not check together.
+func nextCheck(r *kringv1.CheckRecord, every time.Duration, id ring.StoreID) time.Time {
+	if started := r.GetState().GetStartedUnixMillis(); started != 0 {
+		return time.UnixMilli(started).Add(every)
+	}
+	return time.UnixMilli(r.GetSinceUnixMillis()).Add(every/4 + time.Duration(uint64(id)%uint64(every/2+1)))
+}
+
+func unlimited() *rate.Limiter { return rate.NewLimiter(rate.Inf, checkPaceBytes) }
+
+// check continues the running check to its end.
+func (c *checker) check(ctx context.Context) error {
+	r := c.progress()
+	c.limit = unlimited()
+	if !r.GetState().GetRequested() {
+		stats := c.node.cfg.Store.Stats()
+		c.limit.SetLimit(rate.Limit(max(checkLeastRate, checkShare*float64(stats.DataBytes+stats.LogBytes)/c.node.cfg.CheckEvery.Seconds())))
+	}
+	c.save()
+	if !r.GetTablesDone() {
+		if err := c.checkTables(ctx, r.GetTable()); err != nil {
+			return err
+		}
+	}
+	if err := c.checkPartitions(ctx); err != nil {
+		return err
+	}
+	state := c.update(func(r *kringv1.CheckRecord) {
+		s := r.GetState()
+		s.Running, s.Damage, s.Completed, s.CompletedUnixMillis = false, "", s.GetCompleted()+1, time.Now().UnixMilli()
+	}).GetState()
+	c.node.log.Info("checked all data", "partitions", state.GetPartitions(), "bytes", state.GetBytes(),
+		"not_compared", state.GetNotCompared(), "differing", len(c.state().GetDifferences()))
+	return nil
+}
+
+// checkTables checks the tables with numbers above after. Compactions verify what they read, so a table that one has
+// written meanwhile is left for the next check.
+func (c *checker) checkTables(ctx context.Context, after uint64) error {
+	numbers, err := c.disk.Tables()
+	if err != nil {
+		return err
+	}
+	for _, number := range slices.DeleteFunc(numbers, func(n uint64) bool { return n <= after }) {
+		if err := c.disk.CheckTable(number, func(bytes int) error { return c.pace(ctx, bytes) }); err != nil {
+			return err
+		}
+		c.update(func(r *kringv1.CheckRecord) { r.Table = number })
+	}
+	c.update(func(r *kringv1.CheckRecord) { r.TablesDone = true })
+	return nil
+}
+
+// pace counts bytes that were read, waits until the limits allow more, and saves the progress from time to time.
+func (c *checker) pace(ctx context.Context, bytes int) error {
+	c.mu.Lock()
+	c.record.State.Bytes += uint64(bytes)
+	restart := c.restart
+	c.mu.Unlock()
+	if restart {
+		return errRestart
+	}
+	for c.unpaid += bytes; c.unpaid >= checkPaceBytes; c.unpaid -= checkPaceBytes {
+		if err := c.limit.WaitN(ctx, checkPaceBytes); err != nil {
+			return err
+		}
+		if err := c.node.pacer.wait(ctx, checkBucket, checkPaceBytes, time.Hour, func() error { return nil }); err != nil {
+			return err
+		}
+	}
+	if time.Since(c.saved) >= checkSaveEvery {
+		c.save()
+	}
+	return ctx.Err()
+}
+
+// save stores the progress. If that fails, a restart only repeats some work.
+func (c *checker) save() {
+	c.saved = time.Now()
+	b, err := proto.Marshal(c.progress())
+	if err == nil {
+		err = c.disk.KeepCheckRecord(b)
+	}
+	if err != nil && !errors.Is(err, store.ErrClosed) {
+		c.node.log.Warn("the progress of the background check cannot be saved", "error", err)
+	}
+}
+
+// noteFailure reports why the check cannot continue now.
+func (c *checker) noteFailure(err error) {
+	if !store.Damaged(err) {
+		c.node.log.Warn("the background check pauses", "error", err)
+		return
+	}
+	c.node.log.Error("the background check has found damage; this node continues, because too few other replicas are in sync", "error", err)
+	c.update(func(r *kringv1.CheckRecord) { r.State.Damage = damageText(err) })
+	c.save()
+}
+
+// damageText returns a bounded text of err that a protocol message can hold.
+func damageText(err error) string {
+	const most = 1 << 10
+	text := []rune(err.Error())
+	return string(text[:min(len(text), most)])
+}
+
+// repairable reports whether every partition of self continues to serve without it, as far as the settings allow.
+func repairable(t *ring.Table, self ring.Replica) bool {
+	needed := max(1, int(min(t.Settings.MinInSync, t.Settings.Replicas-1)))
+	for i := range t.Partitions {
+		if p := &t.Partitions[i]; p.IsInSync(self) && len(othersInSync(t, p, self)) < needed {
+			return false
+		}
+	}
+	return true
+}

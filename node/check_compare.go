@@ -1,0 +1,261 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+// A node compares a range of keys with another replica in these steps. No write waits for them.
+//
+//  1. It reads the range at its applied position, and keeps a hash of each key (store.Sums).
+//  2. The other replica waits until it has applied as much. It returns its own position and digest.
+//  3. The node advances its hashes through its log to that position, and compares the digests.
+//
+// Each replica compares with the next one in the order of node IDs. So all copies are equal if no node finds a difference.
+// If a node finds one, it compares with all replicas, which shows the copy that is wrong.
+const (
+	rangeKeys  = 8192
+	rangeBytes = 4 << 20
+
+	compareTimeout  = 5 * time.Second // for steps 2 and 3
+	compareAttempts = 3
+	historyBytes    = 1 << 20
+)
+
+// checkPartitions checks the in-sync copies in the order of their partitions, from where the record says.
+func (c *checker) checkPartitions(ctx context.Context) error {
+	peers := peerConnections{node: c.node, open: make(map[string]*grpc.ClientConn)}
+	defer peers.close()
+	for {
+		r := c.progress()
+		left := inSyncFrom(c.node.table.Load(), c.node.self(), ring.PartitionID(r.GetPartition()))
+		if len(left) == 0 {
+			return nil
+		}
+		if id := uint32(left[0]); id != r.GetPartition() {
+			r = c.update(func(r *kringv1.CheckRecord) { moveTo(r, id) })
+		}
+		result, err := c.checkRange(ctx, &peers, left[0], r.GetKey())
+		if err != nil {
+			return err
+		}
+		c.update(func(r *kringv1.CheckRecord) { c.noteRange(r, &result) })
+		if err := c.pace(ctx, result.bytes); err != nil {
+			return err
+		}
+	}
+}
+
+// inSyncFrom returns the partitions from first on in which self is in sync.
+func inSyncFrom(t *ring.Table, self ring.Replica, first ring.PartitionID) (ids []ring.PartitionID) {
+	for i := int(first); t != nil && i < len(t.Partitions); i++ {
+		if t.Partitions[i].IsInSync(self) {
+			ids = append(ids, ring.PartitionID(i))
+		}
+	}
+	return ids
+}
+
+// othersInSync returns the other in-sync replicas of p that are up. The one after self in the order of node IDs is first.
+func othersInSync(t *ring.Table, p *ring.Partition, self ring.Replica) []*ring.Member {
+	var before, after []*ring.Member
+	for _, r := range slices.SortedFunc(slices.Values(p.InSync), func(a, b ring.Replica) int { return cmp.Compare(a.Node, b.Node) }) {
+		switch m := t.Member(r.Node); {
+		case m == nil || m.Store != r.Store || m.State == ring.MemberDown:
+		case r.Node < self.Node:
+			before = append(before, m)
+		case r.Node > self.Node:
+			after = append(after, m)
+		}
+	}
+	return append(after, before...)
+}
+
+// rangeResult is what the check of one range has found.
+type rangeResult struct {
+	next      []byte // the first key of the next range; empty: the partition is done
+	bytes     int
+	missed    bool // no other replica has answered
+	differing []ring.Replica
+}
+
+func moveTo(r *kringv1.CheckRecord, partition uint32) {
+	r.Partition, r.Key, r.Differing, r.Missed = partition, nil, nil, false
+}
+
+// noteRange adds the result for the range at which the record is. An earlier difference counts until all of the
+// partition was compared again.
+func (c *checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
+	s := r.GetState()
+	r.Key, r.Missed, s.Damage = result.next, r.GetMissed() || result.missed, ""
+	for _, other := range result.differing {
+		if !slices.ContainsFunc(r.GetDiffering(), func(known *kringv1.Replica) bool { return ringpb.ToReplica(known) == other }) {
+			r.Differing = append(r.Differing, ringpb.FromReplica(other))
+			c.node.log.Error("the copies of a partition differ at the same position", "partition", r.GetPartition(), "other", other.Node)
+		}
+	}
+	done := len(result.next) == 0
+	if len(r.GetDiffering()) > 0 || done && !r.GetMissed() {
+		s.Differences = slices.DeleteFunc(s.GetDifferences(), func(d *kringv1.CheckState_Difference) bool { return d.GetPartition() == r.GetPartition() })
+	}
+	if len(r.GetDiffering()) > 0 && len(s.GetDifferences()) < maxDifferences {
+		s.Differences = append(s.Differences, &kringv1.CheckState_Difference{Partition: r.GetPartition(), From: slices.Clone(r.GetDiffering())})
+	}
+	if !done {
+		return
+	}
+	if s.Partitions++; r.GetMissed() {
+		s.NotCompared++
+	}
+	moveTo(r, r.GetPartition()+1)
+}
+
+// checkRange reads the range that begins at from, and compares it. The error is one of this node's disk.
+func (c *checker) checkRange(ctx context.Context, peers *peerConnections, id ring.PartitionID, from []byte) (result rangeResult, err error) {
+	retry := backoff.Backoff{Base: 250 * time.Millisecond, Max: time.Second}
+	for attempt := 1; ; attempt++ {
+		sums, err := c.disk.Sums(id, store.SumRange{From: from, Keys: rangeKeys, Bytes: rangeBytes, Values: true})
+		if err != nil {
+			return result, err
+		}
+		result = rangeResult{next: sums.To, bytes: result.bytes + sums.Bytes}
+		failure := c.compareWithOthers(ctx, peers, id, sums, &result)
+		if result.missed = failure != nil; !result.missed || ctx.Err() != nil {
+			return result, ctx.Err()
+		}
+		if attempt == compareAttempts || status.Code(failure) == codes.Unimplemented {
+			c.node.log.Debug("a range of keys was not compared", "partition", id, "error", failure)
+			return result, nil
+		}
+		backoff.Pause(ctx, retry.Next())
+	}
+}
+
+var errUnsettled = errors.New("the log has not been applied again since the start")
+
+// compareWithOthers compares with the first replica that answers. If that one differs, it compares with the others too.
+// It returns an error if there are replicas and none has answered.
+func (c *checker) compareWithOthers(ctx context.Context, peers *peerConnections, id ring.PartitionID, sums *store.Sums, result *rangeResult) (failure error) {
+	t := c.node.table.Load()
+	for _, m := range othersInSync(t, t.Partition(id), c.node.self()) {
+		if sums.Unsettled {
+			return errUnsettled
+		}
+		equal, err := c.compare(ctx, peers, m, id, sums)
+		switch {
+		case err != nil:
+			failure = err
+		case !equal:
+			result.differing = append(result.differing, ring.Replica{Node: m.Node, Store: m.Store})
+		case len(result.differing) == 0:
+			return nil
+		}
+	}
+	if len(result.differing) > 0 {
+		return nil
+	}
+	return failure
+}
+
+// compare does steps 2 and 3 with one replica.
+func (c *checker) compare(ctx context.Context, peers *peerConnections, m *ring.Member, id ring.PartitionID, sums *store.Sums) (equal bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	defer cancel()
+	conn, err := peers.to(m.Address)
+	if err != nil {
+		return false, err
+	}
+	theirs, err := kringv1.NewCheckServiceClient(conn).GetDigest(ctx, &kringv1.GetDigestRequest{
+		ClusterId: c.node.clusterID(), Replica: ringpb.FromReplica(ring.Replica{Node: m.Node, Store: m.Store}),
+		Partition: uint32(id), From: sums.From, To: sums.To, LeastApplied: sums.Applied,
+	})
+	if err != nil {
+		return false, err
+	}
+	if err := c.advance(ctx, id, sums, theirs.GetApplied()); err != nil {
+		return false, err
+	}
+	return sums.Digest() == theirs.GetDigest(), nil
+}
+
+// advance applies the entries up to position to sums.
+func (c *checker) advance(ctx context.Context, id ring.PartitionID, sums *store.Sums, position uint64) error {
+	if err := c.awaitApplied(ctx, id, position); err != nil {
+		return err
+	}
+	for sums.Applied != position {
+		encoded, err := c.disk.History(id, sums.Applied, position, historyBytes)
+		if err != nil {
+			return err
+		}
+		if len(encoded) == 0 {
+			return fmt.Errorf("the log does not lead from entry %d to %d", sums.Applied, position)
+		}
+		for _, b := range encoded {
+			var e entry.Entry
+			if err := entry.Decode(b, &e); err != nil {
+				return err
+			}
+			sums.Advance(&e)
+		}
+	}
+	return nil
+}
+
+// awaitApplied waits until an entry that another replica has applied is applied here. A follower learns of a commit with
+// the next entry or beacon. It polls, so that the path of writes needs to know nothing of checks.
+func (c *checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uint64) error {
+	poll := backoff.Backoff{Base: time.Millisecond, Max: 20 * time.Millisecond}
+	for c.disk.LastApplied(id) < seq {
+		if !backoff.Pause(ctx, poll.Exact()) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// peerConnections keeps the connections of one check.
+type peerConnections struct {
+	node *Node
+	open map[string]*grpc.ClientConn // by address
+}
+
+const maxPeerConnections = 16
+
+func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
+	if conn := p.open[address]; conn != nil {
+		return conn, nil
+	}
+	if len(p.open) >= maxPeerConnections {
+		p.close()
+	}
+	conn, err := grpc.NewClient(address, p.node.dialOptions()...)
+	if err == nil {
+		p.open[address] = conn
+	}
+	return conn, err
+}
+
+func (p *peerConnections) close() {
+	for address, conn := range p.open {
+		if err := conn.Close(); err != nil {
+			p.node.log.Debug("closing a connection of the background check", "address", address, "error", err)
+		}
+	}
+	clear(p.open)
+}

@@ -1,0 +1,181 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+const (
+	digestsAtOnce = 2
+	// digestSlack is how many times larger a range may be here than on the calling node, which has read it a moment earlier.
+	digestSlack = 16
+)
+
+// checkServer serves the calls of the background check.
+type checkServer struct {
+	kringv1.UnimplementedCheckServiceServer
+	*checker
+}
+
+func (s checkServer) admit(ctx context.Context) error {
+	if s.disk == nil {
+		return kverr.ToGRPC(kverr.New(kverr.BadRequest, "this node's store cannot be checked"))
+	}
+	return s.node.checkCluster(ctx)
+}
+
+// StartCheck starts a check now.
+func (s checkServer) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) (*kringv1.CheckState, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	if state := s.record.GetState(); !state.GetRunning() || !state.GetRequested() {
+		s.restart = true
+	}
+	s.mu.Unlock()
+	state := s.state() // before the check can end, so that the caller sees Completed rise
+	wake(s.due)
+	return state, nil
+}
+
+// GetCheck returns the state of the check.
+func (s checkServer) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kringv1.CheckState, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	return s.state(), nil
+}
+
+// GetDigest returns the digest of a range for another replica.
+func (s checkServer) GetDigest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	resp, err := s.digest(ctx, req)
+	return resp, kverr.ToGRPC(err)
+}
+
+func (c *checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
+	n, id := c.node, ring.PartitionID(req.GetPartition())
+	switch {
+	case req.GetClusterId() != n.clusterID() || ringpb.ToReplica(req.GetReplica()) != n.self():
+		return nil, kverr.Newf(kverr.WrongStore, "this is %v of cluster %s", n.self(), n.clusterID())
+	case len(req.GetTo()) > 0 && bytes.Compare(req.GetFrom(), req.GetTo()) > 0:
+		return nil, kverr.New(kverr.BadRequest, "the range ends before it begins")
+	case !c.inSync(id):
+		return nil, kverr.Newf(kverr.StaleEpoch, "this node has no in-sync copy of partition %d", id)
+	}
+	if err := c.awaitApplied(ctx, id, req.GetLeastApplied()); err != nil {
+		return nil, err
+	}
+	select {
+	case c.serving <- struct{}{}:
+		defer func() { <-c.serving }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	sums, err := c.disk.Sums(id, store.SumRange{From: req.GetFrom(), To: req.GetTo(), Keys: digestSlack * rangeKeys, Bytes: digestSlack * rangeBytes})
+	switch {
+	case err != nil:
+		return nil, err
+	case sums.Unsettled || !c.inSync(id):
+		return nil, kverr.Newf(kverr.Unavailable, "the copy of partition %d is catching up", id)
+	case !bytes.Equal(sums.To, req.GetTo()):
+		return nil, kverr.New(kverr.Busy, "the range has too many keys here")
+	}
+	return &kringv1.GetDigestResponse{Applied: sums.Applied, Digest: sums.Digest()}, nil
+}
+
+func (c *checker) inSync(id ring.PartitionID) bool {
+	t := c.node.table.Load()
+	return t != nil && t.Partition(id) != nil && t.Partition(id).IsInSync(c.node.self())
+}
+
+// state returns the state of the check. It omits differences from copies that are no longer in sync.
+func (c *checker) state() *kringv1.CheckState {
+	var restart bool
+	r := c.update(func(*kringv1.CheckRecord) { restart = c.restart })
+	s, t, self := r.GetState(), c.node.table.Load(), c.node.self()
+	if restart {
+		s.Running, s.Requested, s.Bytes, s.Partitions, s.NotCompared, r.Partition = true, true, 0, 0, 0, 0
+	}
+	if s.Replica = ringpb.FromReplica(self); s.GetRunning() {
+		s.PartitionsLeft = uint32(len(inSyncFrom(t, self, ring.PartitionID(r.GetPartition()))))
+	}
+	s.Differences = slices.DeleteFunc(s.GetDifferences(), func(d *kringv1.CheckState_Difference) bool {
+		id := ring.PartitionID(d.GetPartition())
+		if t == nil || t.Partition(id) == nil || !t.Partition(id).IsInSync(self) {
+			return true
+		}
+		d.From = slices.DeleteFunc(d.GetFrom(), func(r *kringv1.Replica) bool { return !t.Partition(id).IsInSync(ringpb.ToReplica(r)) })
+		return len(d.GetFrom()) == 0
+	})
+	return s
+}
+
+// report adds the state of the check to a heartbeat. While a check reads, the coordinators guard the clients' latency.
+func (c *checker) report(req *kringv1.HeartbeatRequest) {
+	c.mu.Lock()
+	s := c.record.GetState()
+	req.Load.CheckedUnixMillis, req.Load.Checking = s.GetCompletedUnixMillis(), s.GetRunning()
+	req.BackingUp = req.GetBackingUp() || s.GetRunning() && s.GetDamage() == ""
+	findings := s.GetDamage() != "" || len(s.GetDifferences()) > 0
+	c.mu.Unlock()
+	if findings {
+		req.Concerns = append(req.Concerns, checkConcerns(c.state())...)
+	}
+}
+
+func checkConcerns(s *kringv1.CheckState) (out []*kringv1.Concern) {
+	if s.GetDamage() != "" {
+		out = append(out, concern.New(concern.Damaged, "bring the other replicas in sync, and the node repairs itself; without any, restore a backup",
+			"has damaged data, and too few other replicas are in sync to replace it"))
+	}
+	if len(s.GetDifferences()) == 0 {
+		return out
+	}
+	var others []string
+	for _, d := range s.GetDifferences() {
+		for _, r := range d.GetFrom() {
+			others = append(others, r.GetNodeId())
+		}
+	}
+	slices.Sort(others)
+	return append(out, concern.New(concern.CopiesDiffer, "'kring check --status' shows which node differs from all others; start that one with an empty directory",
+		"has copies that differ from those on %s", strings.Join(slices.Compact(others), ", ")))
+}
+
+func (c *checker) gauges() []prometheus.Collector {
+	gauge := func(name, help string, value func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
+	}
+	return []prometheus.Collector{
+		gauge("kring_node_check_age_seconds", "Time since the last complete check of all data; before the first, since the node's first start.", func() float64 {
+			r := c.progress()
+			return time.Since(time.UnixMilli(cmp.Or(r.GetState().GetCompletedUnixMillis(), r.GetSinceUnixMillis()))).Seconds()
+		}),
+		gauge("kring_node_check_interval_seconds", "Time between scheduled checks; 0: there are none.", func() float64 {
+			return max(c.node.cfg.CheckEvery, 0).Seconds()
+		}),
+		gauge("kring_node_check_differing_partitions", "Partitions whose copy on this node differs from another in-sync copy.", func() float64 {
+			return float64(len(c.state().GetDifferences()))
+		}),
+		gauge("kring_node_check_damaged", "1 if the check has found damage that the node cannot repair yet.", func() float64 {
+			return float64(min(len(c.progress().GetState().GetDamage()), 1))
+		}),
+	}
+}
