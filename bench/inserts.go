@@ -28,6 +28,13 @@ func newInserts(first uint64) *inserts {
 // readable returns the limit below which every key is written.
 func (n *inserts) readable() uint64 { return n.limit.Load() }
 
+// end returns the number after the last one that take has returned.
+func (n *inserts) end() uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.next
+}
+
 // take returns the number of a key to insert. The caller must call ended afterwards.
 func (n *inserts) take() uint64 {
 	n.mu.Lock()

@@ -59,6 +59,12 @@ func (p *Printer) Second(s Second) {
 
 // Summary prints the result.
 func (p *Printer) Summary(r *Result) {
+	p.Figures(r)
+	p.printf("\n%s\n", r.Verdict())
+}
+
+// Figures prints the result without the verdict.
+func (p *Printer) Figures(r *Result) {
 	p.printf("\n%s: workload %s, %s", r.Target.Name, r.Settings.Workload, loopText(r.Settings))
 	if r.Settings.Keys > 0 {
 		p.printf(", %d keys %s, values of %s bytes", r.Settings.Keys, r.Settings.Distribution, r.Settings.ValueSizes)
@@ -81,10 +87,9 @@ func (p *Printer) Summary(r *Result) {
 	p.processes(r)
 	g := r.Generator
 	p.printf("\ngenerator: %.1f CPU seconds, %.0f%% of what it may use\n", g.CPUSeconds, 100*g.CPUShare)
-	for _, n := range g.Notes {
+	for _, n := range slices.Concat(g.Notes, r.Notes) {
 		p.printf("note: %s\n", n)
 	}
-	p.printf("\n%s\n", r.Verdict())
 }
 
 // Verdict returns the result in one sentence: whether the target held the rate, or what it reached, and how fast it was.

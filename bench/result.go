@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/proto/kverr"
@@ -44,6 +45,8 @@ type Result struct {
 	ProcessSeconds  []ProcessSecond `json:"process_seconds,omitempty"`
 	UserBytes       uint64          `json:"user_bytes_written"`
 	DiskPerUserByte float64         `json:"disk_bytes_per_user_byte,omitempty"`
+	// Notes name circumstances that a reader needs to judge the result, such as the state of the keys.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // ByKind holds the figures of one kind of operation in a Result.
@@ -108,7 +111,7 @@ func (r *Runner) result(ctx context.Context, stopped time.Time, u usage) (*Resul
 	res := &Result{
 		Format: ResultFormat, Started: r.start.UTC(), Elapsed: max(0, stopped.Sub(r.start).Seconds()), Interrupted: ctx.Err() != nil,
 		Target: c.Target.Describe(), Settings: r.settings(), Machine: readMachine(), Versions: readVersions(),
-		Errors: byName(total.errors), CutOff: total.interrupted,
+		Errors: byName(total.errors), CutOff: total.interrupted, Notes: slices.Clone(c.Notes),
 		Kinds: map[string]ByKind{}, Events: append([]Event{}, rec.events...), Seconds: append([]Second{}, rec.seconds...),
 	}
 	for _, n := range total.errors {

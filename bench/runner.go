@@ -83,6 +83,8 @@ type Config struct {
 	// Processes, if not nil, returns the processes whose CPU and memory are measured, by name. It is called every
 	// second, because processes start and stop.
 	Processes func() map[string]ProcessRef
+	// Notes are copied to the result.
+	Notes []string
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.

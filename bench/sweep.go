@@ -92,6 +92,9 @@ func (s Sweep) Run(ctx context.Context) (*SweepResult, error) {
 	return r, err
 }
 
+// Check returns the error with which Run would refuse the settings.
+func (s Sweep) Check() error { return s.setDefaults() }
+
 func (s *Sweep) setDefaults() error {
 	if s.Growth == 0 {
 		s.Growth = defaultGrowth
@@ -278,11 +281,17 @@ func (p *Printer) Step(s SweepStep) {
 
 // Sweep prints the summary of a sweep.
 func (p *Printer) Sweep(r *SweepResult) {
+	p.SweepFigures(r)
+	p.printf("%s\n", r.Verdict)
+}
+
+// SweepFigures prints the summary of a sweep without the verdict.
+func (p *Printer) SweepFigures(r *SweepResult) {
 	if r.Closed != nil {
 		p.printf("\na closed loop of %d workers reached %.0f/s", defaultWorkers, r.Closed.Throughput)
 		if r.Closed.Bottleneck {
 			p.printf(", held back by the generator")
 		}
 	}
-	p.printf("\np99 may be at most %s\n%s\n", formatMicros(r.LimitP99), r.Verdict)
+	p.printf("\np99 may be at most %s\n", formatMicros(r.LimitP99))
 }

@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -36,6 +37,9 @@ type Keys struct {
 
 // DefaultKeyPrefix is the key prefix of YCSB.
 const DefaultKeyPrefix = "user"
+
+// CounterPrefix follows the key prefix in the keys of the workload incr.
+const CounterPrefix = "counter"
 
 const keyDigits = 12
 
@@ -98,10 +102,9 @@ var mixes = map[string]mixKind{
 }
 
 const (
-	workloadIncr  = "incr"
-	workloadPage  = "page" // pages of pageKeys keys
-	workloadList  = "list" // all keys at a time
-	counterPrefix = "counter"
+	workloadIncr = "incr"
+	workloadPage = "page" // pages of pageKeys keys
+	workloadList = "list" // all keys at a time
 
 	pageKeys = 100
 )
@@ -119,7 +122,7 @@ func NewMix(c MixConfig) (*Mix, error) {
 		return nil, fmt.Errorf("unknown workload %q: write one of %s", c.Workload, strings.Join(WorkloadNames(), ", "))
 	}
 	if c.Workload == workloadIncr {
-		c.Keys.Prefix += counterPrefix // the values of other workloads are not numbers
+		c.Keys.Prefix += CounterPrefix // the values of other workloads are not numbers
 	}
 	if c.Distribution == "" {
 		c.Distribution = base.distribution
@@ -139,6 +142,23 @@ func (m *Mix) Name() string { return m.Workload }
 
 // ReadsLoaded reports whether the workload uses the keys that Load writes.
 func (m *Mix) ReadsLoaded() bool { return m.Workload != workloadIncr }
+
+// Reads reports whether the workload reads or lists keys, which must exist then.
+func (m *Mix) Reads() bool { return m.has(OpGet) || m.has(OpScan) }
+
+// Writes reports whether the workload changes keys.
+func (m *Mix) Writes() bool {
+	return slices.ContainsFunc(m.shares, func(s share) bool { return s.kind.Mutates() })
+}
+
+func (m *Mix) has(kind Kind) bool {
+	return slices.ContainsFunc(m.shares, func(s share) bool { return s.kind == kind })
+}
+
+// Range returns the keys of the workload, including those that it has begun to insert.
+func (m *Mix) Range() KeyRange {
+	return KeyRange{Prefix: m.Keys.Prefix, Count: m.keys.end(), Counters: m.has(OpIncr), Empty: m.Sizes.Least() == 0}
+}
 
 // Verifies reports whether Check can detect a wrong value.
 func (m *Mix) Verifies() bool { return m.Sizes.Least() >= MinValueSize }
@@ -194,7 +214,11 @@ func (s *mixSource) Next(op *Operation) {
 			op.Limit = 1 + s.random.IntN(pageKeys) // as in YCSB
 		}
 	case OpPut, OpInsert, OpReadModifyWrite:
-		s.value = AppendValue(s.value[:0], s.key, s.mix.counter.Add(1), s.mix.Sizes.next(s.random))
+		counter, size := s.mix.counter.Add(1), s.mix.Sizes.next(s.random)
+		if size < MinValueSize { // without a checksum, only a value that follows from the key shows who wrote it
+			counter = loadCounter + number
+		}
+		s.value = AppendValue(s.value[:0], s.key, counter, size)
 		op.Value = s.value
 	}
 }

@@ -33,7 +33,7 @@ func NewCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
-	cmd.AddCommand(newLoad(), newRun(), audit, newScenario(), newReport(), newDiff(), newRatio(), newHandler(),
+	cmd.AddCommand(newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff(), newRatio(), newHandler(),
 		newCompare(), newCompareTurn(), newStandard(), newCost(), newVolume())
 	return cmd
 }

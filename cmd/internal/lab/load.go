@@ -55,7 +55,16 @@ func newLoad() *cobra.Command {
 			config.Keys, config.Seed = keys.Keys, keys.seed
 			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
 				config.Target = t
-				return benchLoad(ctx, config, cmd.OutOrStdout(), quiet)
+				text := cmd.OutOrStdout()
+				loaded, err := benchLoad(ctx, config, text, quiet)
+				if !quiet && loaded.Keys > 0 {
+					left := bench.KeyRange{Prefix: keys.Prefix, First: config.First, Count: keys.Count, Empty: config.Sizes.Least() == 0}
+					target.printLeft(text, left, err == nil)
+				}
+				if err == nil {
+					printLoaded(text, loaded)
+				}
+				return err
 			})
 		},
 	}
@@ -71,15 +80,12 @@ func newLoad() *cobra.Command {
 }
 
 // benchLoad writes the keys. It prints a line a second unless quiet is set.
-func benchLoad(ctx context.Context, c bench.LoadConfig, text io.Writer, quiet bool) error {
-	if !quiet {
-		c.OnSecond = func(written uint64) { fmt.Fprintf(text, "load: %d of %d keys\n", written, c.Keys.Count) }
-	}
-	loaded, err := bench.Load(ctx, c)
-	if err != nil {
-		return err
-	}
+func benchLoad(ctx context.Context, c bench.LoadConfig, text io.Writer, quiet bool) (bench.Loaded, error) {
+	c.OnSecond = progressLines(text, quiet, fmt.Sprintf("load: %%d of %d keys\n", c.Keys.Count))
+	return bench.Load(ctx, c)
+}
+
+func printLoaded(text io.Writer, loaded bench.Loaded) {
 	seconds := loaded.Elapsed.Seconds()
 	fmt.Fprintf(text, "loaded %d keys in %.1f s: %.0f/s\n", loaded.Keys, seconds, float64(loaded.Keys)/max(seconds, 1e-9))
-	return nil
 }

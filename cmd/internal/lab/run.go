@@ -33,8 +33,9 @@ Workloads, those of one letter as in YCSB, with its zipfian keys unless said oth
   page  lists 100 keys at a time
   list  lists all keys at a time
 
-Reads expect the keys to be there: 'kring bench load' or --load writes them first. Every value carries a checksum, and one
-that is read back wrong counts as the error "corrupt", which makes the command fail.
+Keys: the run first loads the keys that the workload reads, if they are missing. If one of its keys holds a value of another
+program, it stops and changes nothing. At the end it names the keys that it leaves; --clean removes them. Every value carries
+a checksum. A value that is read back wrong counts as the error "corrupt", and the command exits with 1.
 
 --sweep runs one open loop after the other, faster each time, until p99 or the throughput says that the rate is not held;
 then it halves the gap to find the knee. If the generator was what gave up, it says so: the knee is then a lower bound.
@@ -66,6 +67,8 @@ type runFlags struct {
 	warmUp       time.Duration
 	duration     time.Duration
 	load         bool
+	noLoad       bool
+	clean        bool
 	unverified   bool
 	repeat       int
 	quiet        bool
@@ -94,7 +97,9 @@ func newRun() *cobra.Command {
 	flags.DurationVar(&f.pace.MaxLag, "max-lag", 10*time.Second, "open loop: operations that are later than this are skipped")
 	flags.DurationVar(&f.warmUp, "warm-up", 0, "load before the measured part")
 	flags.DurationVar(&f.duration, "duration", 10*time.Second, "of the measured part; 0: until interrupted")
-	flags.BoolVar(&f.load, "load", false, "first write every key once")
+	flags.BoolVar(&f.load, "load", false, "first write every key, whatever it holds (otherwise only missing keys are written)")
+	flags.BoolVar(&f.noLoad, "no-load", false, "neither check nor load the keys: reads of missing keys fail with not_found")
+	flags.BoolVar(&f.clean, "clean", false, "remove the keys after the run")
 	flags.BoolVar(&f.unverified, "no-verify", false, "do not check the values read")
 	flags.IntVar(&f.repeat, "repeat", 1, "runs, one after the other; --json keeps them all, for kring bench diff")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
@@ -114,15 +119,24 @@ func (f *runFlags) newWorkload() (*bench.Mix, error) {
 	})
 }
 
-func (f *runFlags) run(cmd *cobra.Command) error {
-	if f.pace.Rate > 0 && f.closed > 0 {
+// check returns an error for flags that contradict each other.
+func (f *runFlags) check() error {
+	switch {
+	case f.pace.Rate > 0 && f.closed > 0:
 		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")
-	}
-	if f.repeat < 1 || f.repeat > 1 && (f.sweep.on || f.outputs.html+f.outputs.csv+f.outputs.histograms != "") {
+	case f.repeat < 1 || f.repeat > 1 && (f.sweep.on || f.outputs.html+f.outputs.csv+f.outputs.histograms != ""):
 		return exit.Usagef("--repeat %d: write 1 or more, and of repeats only --json", f.repeat)
-	}
-	if f.sweep.on && f.closed > 0 {
+	case f.sweep.on && f.closed > 0:
 		return exit.Usagef("--sweep and --closed: a sweep is of open loops")
+	case f.load && f.noLoad:
+		return exit.Usagef("--load and --no-load: give one of them")
+	}
+	return nil
+}
+
+func (f *runFlags) run(cmd *cobra.Command) error {
+	if err := f.check(); err != nil {
+		return err
 	}
 	workload, err := f.newWorkload()
 	if err != nil {
@@ -147,42 +161,66 @@ func (f *runFlags) run(cmd *cobra.Command) error {
 		if err := config.Validate(); err != nil {
 			return exit.With(exit.Usage, err)
 		}
+		if err := f.sweep.check(config); err != nil {
+			return err
+		}
 		out, err := f.outputs.open(cmd, f.quiet || f.sweep.on)
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, out.close()) }()
-		if f.load {
-			load := bench.LoadConfig{Target: target, Keys: workload.Keys, Sizes: workload.Sizes, Seed: workload.Seed}
-			if err := benchLoad(ctx, load, out.text, f.quiet); err != nil {
-				return err
+		keys := runKeys{flags: f, cmd: cmd, target: target, mix: workload, text: out.text}
+		if err := keys.prepare(ctx); err != nil {
+			if ctx.Err() != nil {
+				err = errors.New("interrupted before the run began")
 			}
+			return errors.Join(err, keys.finish())
 		}
-		if f.sweep.on {
-			return f.sweep.run(ctx, config, out, f.quiet)
+		config.Notes = keys.notes
+		verdict, err := f.measure(ctx, config, out)
+		err = errors.Join(err, keys.finish())
+		if verdict != "" { // scripts read it from the last line
+			fmt.Fprintf(out.text, "\n%s\n", verdict)
 		}
-		for n := range f.repeat {
-			if f.repeat > 1 {
-				fmt.Fprintf(out.text, "\nrun %d of %d\n", n+1, f.repeat)
-			}
-			if err := runOnce(ctx, config, out); err != nil || ctx.Err() != nil {
-				return err
-			}
-		}
-		return nil
+		return err
 	})
 }
 
-func runOnce(ctx context.Context, c bench.Config, out *benchOutput) error {
+// measure carries out the runs or the sweep. It prints all results except the last verdict, which it returns.
+func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput) (verdict string, err error) {
+	if f.sweep.on {
+		return f.sweep.run(ctx, c, out, f.quiet)
+	}
+	for n := range f.repeat {
+		if n > 0 {
+			fmt.Fprintf(out.text, "\n%s\n", verdict)
+		}
+		if f.repeat > 1 {
+			fmt.Fprintf(out.text, "\nrun %d of %d\n", n+1, f.repeat)
+		}
+		result, err := runOnce(ctx, c, out)
+		if result == nil {
+			return "", err
+		}
+		verdict = result.Verdict()
+		if err != nil || ctx.Err() != nil {
+			return verdict, err
+		}
+	}
+	return verdict, nil
+}
+
+// runOnce returns the result if the run took place, even with an error.
+func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (*bench.Result, error) {
 	out.attach(&c)
 	runner, err := bench.NewRunner(c)
 	if err != nil {
-		return exit.With(exit.Usage, err)
+		return nil, exit.With(exit.Usage, err)
 	}
 	result, err := runner.Run(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	out.printer.Summary(result)
-	return errors.Join(out.save(result, runPage(result)), result.Err())
+	out.printer.Figures(result)
+	return result, errors.Join(out.save(result, runPage(result)), result.Err())
 }

@@ -29,7 +29,16 @@ func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags.DurationVar(&f.limit, "p99-limit", 0, "sweep: a rate with a higher p99 is not held (ten times the first rate's unless given)")
 }
 
-func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) error {
+// check returns an error for a sweep that cannot run, before any key is loaded.
+func (f *sweepFlags) check(c bench.Config) error {
+	if !f.on {
+		return nil
+	}
+	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growth, Limit: f.limit}.Check())
+}
+
+// run carries out the sweep. It prints the result except for the verdict, which it returns.
+func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) (verdict string, err error) {
 	s := bench.Sweep{Config: c, Growth: f.growth, Refine: f.refine, Limit: f.limit}
 	if s.Refine == 0 {
 		s.Refine = -1
@@ -39,16 +48,16 @@ func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, 
 	}
 	result, err := s.Run(ctx)
 	if result == nil {
-		return exit.With(exit.Usage, err)
+		return "", exit.With(exit.Usage, err)
 	}
 	if quiet {
 		for _, step := range result.Steps {
 			out.printer.Step(step)
 		}
 	}
-	out.printer.Sweep(result)
+	out.printer.SweepFigures(result)
 	if err != nil {
 		err = fmt.Errorf("%w; what was measured so far is above", err)
 	}
-	return errors.Join(err, out.save(result, sweepPage(result)))
+	return result.Verdict, errors.Join(err, out.save(result, sweepPage(result)))
 }

@@ -1,0 +1,222 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// MaxKeys is the number of keys that twelve digits can name.
+const MaxKeys = 1_000_000_000_000
+
+// KeyRange names the keys First to First+Count-1 of the harness.
+type KeyRange struct {
+	Prefix       string
+	First, Count uint64
+	Counters     bool // the values are the decimal numbers of the workload incr
+	Empty        bool // the harness was asked for values of 0 bytes, so it owns empty values
+}
+
+func (r KeyRange) key(number uint64) []byte { return Keys{Prefix: r.Prefix}.Append(nil, number) }
+
+// String returns the first and the last key.
+func (r KeyRange) String() string {
+	return fmt.Sprintf("%s to %s", r.key(r.First), r.key(r.First+max(r.Count, 1)-1))
+}
+
+// number returns the number of a key. ok is false unless the key is the prefix and exactly twelve digits.
+func (r KeyRange) number(key []byte) (number uint64, ok bool) {
+	digits, ok := bytes.CutPrefix(key, []byte(r.Prefix))
+	if !ok || len(digits) != keyDigits {
+		return 0, false
+	}
+	number, err := strconv.ParseUint(string(digits), 10, 64)
+	return number, err == nil
+}
+
+// owns reports whether the harness wrote the value of k. The name of a key is no proof: an application may use it, too.
+func (r KeyRange) owns(k storedKey) bool {
+	switch {
+	case r.Counters:
+		_, err := strconv.ParseUint(string(k.value), 10, 63)
+		return err == nil
+	case len(k.value) == 0:
+		return r.Empty
+	case len(k.value) < MinValueSize:
+		return bytes.Equal(k.value, AppendValue(nil, k.key, loadCounter+k.number, len(k.value)))
+	}
+	_, err := CheckValue(k.key, k.value)
+	return err == nil
+}
+
+// storedKey is a key that exists in the target.
+type storedKey struct {
+	key, value    []byte // value is nil if it was not requested
+	version, size uint64
+	number        uint64 // set by keyWalk
+}
+
+// change is a conditional write or delete of one key.
+type change struct {
+	key, value []byte
+	version    uint64 // that the key must have; 0: the key must be absent
+	remove     bool
+}
+
+// bulk is a Target that reads and changes many keys in one request. Servers of older releases refuse these requests.
+type bulk interface {
+	// page lists the first keys from start on and below end. more is false if no key follows them.
+	page(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error)
+	// batch returns the error of each change, or one error for the whole request.
+	batch(ctx context.Context, changes []change) ([]error, error)
+}
+
+// Limits of one request to a bulk target.
+const (
+	pageLimit  = 2000    // keys
+	batchLimit = 500     // changes
+	batchBytes = 1 << 20 // of values; the last value may exceed it
+	pageBytes  = 8 << 20 // likewise; a gateway has the same limit
+)
+
+// errNoListing means that a target cannot list its keys.
+var errNoListing = errors.New("the target does not list keys")
+
+// refused reports whether a target lacks a kind of request, or does not allow it. A retry would not help.
+func refused(ctx context.Context, err error) bool {
+	code := kverr.CodeOf(err)
+	return err != nil && ctx.Err() == nil && !kverr.Retryable(code) && code != kverr.OutcomeUnknown
+}
+
+// keyWalk visits the keys of a range that exist.
+type keyWalk struct {
+	target Target
+	keys   KeyRange
+	values func() bool             // reports whether the next page needs values
+	visit  func([]storedKey) error // gets the keys in order
+}
+
+// list walks by listings. It returns errNoListing if the target refuses one. Keys that were visited before are below
+// w.keys.First then, so that read can continue.
+func (w *keyWalk) list(ctx context.Context) error {
+	target, ok := w.target.(bulk)
+	if !ok {
+		return errNoListing
+	}
+	limit := w.keys.First + w.keys.Count
+	start, end := w.keys.key(w.keys.First), append(w.keys.key(limit-1), 0)
+	for more := true; more; {
+		var page []storedKey
+		err := retry(ctx, loadAttempts, func() (err error) {
+			page, more, err = target.page(ctx, start, end, w.values())
+			return err
+		})
+		switch {
+		case refused(ctx, err):
+			return fmt.Errorf("%w: %w", errNoListing, err)
+		case err != nil:
+			return fmt.Errorf("list the keys: %w", err)
+		case len(page) == 0:
+			return nil
+		}
+		start = append(bytes.Clone(page[len(page)-1].key), 0)
+		var numbered []storedKey
+		for _, k := range page {
+			k.number, ok = w.keys.number(k.key)
+			if ok {
+				numbered = append(numbered, k)
+				w.keys.First, w.keys.Count = k.number+1, limit-k.number-1
+			}
+		}
+		if err := w.visit(numbered); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read walks with one read for each number of the range.
+func (w *keyWalk) read(ctx context.Context) error {
+	for w.keys.Count > 0 {
+		found := make([]storedKey, min(w.keys.Count, defaultWorkers))
+		err := each(ctx, uint64(len(found)), len(found), func(ctx context.Context, _ int, i uint64) error {
+			number := w.keys.First + i
+			key := w.keys.key(number)
+			err := retry(ctx, loadAttempts, func() error {
+				got, err := w.target.Get(ctx, key, nil)
+				if err == nil {
+					found[i] = storedKey{key: key, value: append([]byte{}, got.Value...), version: got.Version, size: uint64(len(got.Value)), number: number}
+				}
+				return err
+			})
+			if err != nil && kverr.CodeOf(err) != kverr.NotFound {
+				return fmt.Errorf("read key %q: %w", key, err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		w.keys.First, w.keys.Count = w.keys.First+uint64(len(found)), w.keys.Count-uint64(len(found))
+		if err := w.visit(slices.DeleteFunc(found, func(k storedKey) bool { return k.key == nil })); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// apply makes the changes, and returns how many took effect. It skips a change whose condition fails. The conditions
+// make every retry safe.
+func apply(ctx context.Context, t Target, changes []change) (uint64, error) {
+	var applied atomic.Uint64
+	if target, ok := t.(bulk); ok && len(changes) > 0 {
+		// Whatever the batch leaves undone is sent key by key, with retries. That also reports the cause of a failure.
+		failures, err := target.batch(ctx, changes)
+		if err == nil {
+			var undone []change
+			for i, failure := range failures {
+				if failure == nil {
+					applied.Add(1)
+				} else {
+					undone = append(undone, changes[i])
+				}
+			}
+			changes = undone
+		}
+	}
+	err := each(ctx, uint64(len(changes)), defaultWorkers, func(ctx context.Context, _ int, i uint64) error {
+		err := retry(ctx, loadAttempts, func() error { return applyOne(ctx, t, changes[i]) })
+		switch code := kverr.CodeOf(err); {
+		case err == nil:
+			applied.Add(1)
+		case code != kverr.PreconditionFailed && code != kverr.NotFound:
+			return fmt.Errorf("key %q: %w", changes[i].key, err)
+		}
+		return nil
+	})
+	return applied.Load(), err
+}
+
+// versionDeleter is a Target that can delete a key only if it has a given version.
+type versionDeleter interface {
+	deleteVersion(ctx context.Context, key []byte, version uint64) error
+}
+
+func applyOne(ctx context.Context, t Target, c change) (err error) {
+	conditional, ok := t.(versionDeleter)
+	switch {
+	case !c.remove:
+		_, err = t.CompareAndSwap(ctx, c.key, c.value, c.version)
+	case ok:
+		err = conditional.deleteVersion(ctx, c.key, c.version)
+	default:
+		_, err = t.Delete(ctx, c.key)
+	}
+	return err
+}

@@ -1,0 +1,155 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// surveyBytes limits the values that a survey reads. Of later keys it lists only names and sizes, so that a large data
+// set is not read before each run.
+const surveyBytes = 256 << 20
+
+// Survey is the state of a workload's keys before a run.
+type Survey struct {
+	// Missing counts the keys that the workload reads and that Load must write first. They are absent, or an earlier
+	// run left a value that is too short for a checksum.
+	Missing uint64
+	// Foreign counts the keys with a value that the harness did not write. FirstForeign is one of them.
+	Foreign      uint64
+	FirstForeign string
+	// OtherSize counts the keys that the workload reads and whose value has another size than the workload writes.
+	OtherSize uint64
+	// End is the number after the last key of the harness. Earlier inserts can put it above the workload's keys.
+	End uint64
+	// Listed is false if the target does not list keys. The survey then knows only the keys that the workload reads.
+	Listed bool
+
+	mix  *Mix
+	gaps []gap  // in order
+	next uint64 // number after the last visited key
+	read uint64 // bytes of values
+}
+
+// gap is a run of keys to write, each only if it has this version.
+type gap struct{ first, count, version uint64 }
+
+// TakeSurvey looks at the keys of m in the target, and changes none. onSecond, if not nil, is called once a second with
+// the number of keys found.
+func TakeSurvey(ctx context.Context, t Target, m *Mix, onSecond func(found uint64)) (*Survey, error) {
+	s := &Survey{mix: m, Listed: true}
+	found, stop := progress(onSecond)
+	defer stop()
+	walk := keyWalk{target: t, keys: m.Range(), values: func() bool { return s.read < surveyBytes }}
+	walk.visit = func(keys []storedKey) error {
+		for _, k := range keys {
+			s.add(k)
+		}
+		found.Add(uint64(len(keys)))
+		return nil
+	}
+	if m.has(OpInsert) {
+		walk.keys.Count = MaxKeys
+	}
+	err := walk.list(ctx)
+	if errors.Is(err, errNoListing) {
+		s.Listed, err = false, nil
+		if m.Reads() {
+			walk.keys.Count = m.Keys.Count - min(walk.keys.First, m.Keys.Count)
+			err = walk.read(ctx)
+		}
+	}
+	s.absentBelow(m.Keys.Count)
+	return s, err
+}
+
+func (s *Survey) add(k storedKey) {
+	s.absentBelow(k.number)
+	s.next, s.read = k.number+1, s.read+uint64(len(k.value))
+	if k.value != nil && !s.mix.Range().owns(k) {
+		s.Foreign++
+		if s.Foreign == 1 {
+			s.FirstForeign = string(k.key)
+		}
+		return
+	}
+	s.End = k.number + 1
+	size, fixed := s.mix.Sizes.Fixed()
+	switch {
+	case !s.mix.Reads() || k.number >= s.mix.Keys.Count:
+	case k.size < MinValueSize && s.mix.Verifies():
+		s.gaps, s.Missing = append(s.gaps, gap{first: k.number, count: 1, version: k.version}), s.Missing+1
+	case fixed && k.size != uint64(size):
+		s.OtherSize++
+	}
+}
+
+// absentBelow records that no key exists between the last visited one and number.
+func (s *Survey) absentBelow(number uint64) {
+	number = min(number, s.mix.Keys.Count)
+	if s.mix.Reads() && s.next < number {
+		s.gaps, s.Missing = append(s.gaps, gap{first: s.next, count: number - s.next}), s.Missing+number-s.next
+	}
+}
+
+// loadBatches is the number of batches that Survey.Load has in progress.
+const loadBatches = 4
+
+// Load writes the missing keys, with the values that the function Load gives them. It overwrites no key that has
+// changed since the survey. onSecond, if not nil, is called once a second with the number of finished keys. Load may be
+// called once.
+func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64)) (Loaded, error) {
+	start := time.Now()
+	done, stop := progress(onSecond)
+	defer stop()
+	var mu sync.Mutex // guards s.gaps and loaded
+	var loaded Loaded
+	err := each(ctx, loadBatches, loadBatches, func(ctx context.Context, _ int, _ uint64) error {
+		for {
+			mu.Lock()
+			changes, bytes := s.nextBatch()
+			mu.Unlock()
+			if len(changes) == 0 {
+				return nil
+			}
+			if _, err := apply(ctx, t, changes); err != nil {
+				return fmt.Errorf("load %w", err)
+			}
+			mu.Lock()
+			loaded.Keys, loaded.Bytes = done.Add(uint64(len(changes))), loaded.Bytes+bytes
+			mu.Unlock()
+		}
+	})
+	loaded.Elapsed = time.Since(start)
+	return loaded, err
+}
+
+// nextBatch takes the next keys out of the gaps. bytes counts their names and values.
+func (s *Survey) nextBatch() (changes []change, bytes uint64) {
+	for len(s.gaps) > 0 && len(changes) < batchLimit && bytes < batchBytes {
+		g := &s.gaps[0]
+		key := s.mix.Keys.Append(nil, g.first)
+		size := s.mix.Sizes.next(rand.New(rand.NewPCG(s.mix.Seed, g.first)))
+		changes = append(changes, change{key: key, value: AppendValue(nil, key, loadCounter+g.first, size), version: g.version})
+		bytes += uint64(len(key) + size)
+		g.first, g.count = g.first+1, g.count-1
+		if g.count == 0 {
+			s.gaps = s.gaps[1:]
+		}
+	}
+	return changes, bytes
+}
+
+// progress returns a counter, and calls onSecond with it once a second until stop is called. onSecond may be nil.
+func progress(onSecond func(uint64)) (counter *atomic.Uint64, stop func()) {
+	counter = new(atomic.Uint64)
+	return counter, everySecond(func() {
+		if onSecond != nil {
+			onSecond(counter.Load())
+		}
+	})
+}

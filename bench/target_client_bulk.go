@@ -1,0 +1,49 @@
+package bench
+
+import (
+	"context"
+
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// page implements bulk.
+func (t *Client) page(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error) {
+	bytes := 0
+	for item, err := range t.client.Scan(ctx, client.Range{Start: start, End: end, Limit: pageLimit, Values: values}) {
+		if err != nil {
+			return nil, false, kverr.As(err)
+		}
+		k := storedKey{key: append([]byte{}, item.Key...), version: item.Version, size: item.Size}
+		if values {
+			k.value = append([]byte{}, item.Value...)
+		}
+		keys, bytes = append(keys, k), bytes+len(k.value)
+		if bytes >= pageBytes {
+			return keys, true, nil
+		}
+	}
+	return keys, len(keys) == pageLimit, nil
+}
+
+// batch implements bulk.
+func (t *Client) batch(ctx context.Context, changes []change) ([]error, error) {
+	ops := make([]client.Op, len(changes))
+	for i, c := range changes {
+		ops[i] = client.Op{Kind: client.OpPut, Key: c.key, Value: c.value, Options: []client.Option{client.IfVersion(c.version)}}
+		if c.remove {
+			ops[i].Kind = client.OpDelete
+		}
+	}
+	failures := make([]error, len(changes))
+	for i, r := range t.client.Batch(ctx, ops) {
+		failures[i] = r.Err
+	}
+	return failures, nil
+}
+
+// deleteVersion implements versionDeleter.
+func (t *Client) deleteVersion(ctx context.Context, key []byte, expected uint64) error {
+	_, err := version(t.client.Delete(ctx, key, client.IfVersion(expected)))
+	return err
+}

@@ -1,0 +1,154 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/service"
+)
+
+// runKeys prepares the keys of a run, and afterwards names or removes them.
+type runKeys struct {
+	flags  *runFlags
+	cmd    *cobra.Command
+	target bench.Target
+	mix    *bench.Mix
+	text   io.Writer
+
+	notes    []string // about the state of the keys, for the result
+	end      uint64   // number after the last key that earlier runs inserted
+	touched  bool     // the run may have written keys
+	complete bool     // every key of the workload exists
+}
+
+// prepare makes sure that the keys which the workload reads exist, and that it overwrites no key of an application.
+func (k *runKeys) prepare(ctx context.Context) error {
+	f := k.flags
+	switch {
+	case f.noLoad:
+		k.touched = k.mix.Writes()
+		if k.mix.Reads() {
+			k.notes = append(k.notes, "with --no-load, keys that were never loaded count as not_found: leave it out, or use kring bench load")
+		}
+		return nil
+	case f.load:
+		loaded, err := benchLoad(ctx, bench.LoadConfig{Target: k.target, Keys: k.mix.Keys, Sizes: k.mix.Sizes, Seed: k.mix.Seed}, k.text, f.quiet)
+		k.touched, k.complete = loaded.Keys > 0, err == nil
+		if k.complete {
+			printLoaded(k.text, loaded)
+		}
+		return err
+	}
+	survey, err := bench.TakeSurvey(ctx, k.target, k.mix, progressLines(k.text, f.quiet, "check: %d keys found\n"))
+	if err != nil {
+		return fmt.Errorf("check the keys before the run: %w", err)
+	}
+	checksValues := k.mix.Reads() && k.mix.Verifies() && !f.unverified
+	if survey.Foreign > 0 && (checksValues || survey.Listed && k.mix.Writes()) {
+		return exit.Usagef("%s of this run, such as %q, with a value that kring bench did not write: choose another --key-prefix. "+
+			"To overwrite such keys, use kring bench load", keyCount(survey.Foreign), survey.FirstForeign)
+	}
+	if survey.OtherSize > 0 {
+		k.notes = append(k.notes, fmt.Sprintf("earlier runs left %s with another size than --value-size %s: --load writes all keys again",
+			keyCount(survey.OtherSize), k.mix.Sizes))
+	}
+	k.touched, k.end = true, survey.End
+	if survey.Missing > 0 {
+		fmt.Fprintf(k.text, "loading %s that the workload reads\n", keyCount(survey.Missing))
+		loaded, err := survey.Load(ctx, k.target, progressLines(k.text, f.quiet, fmt.Sprintf("load: %%d of %d keys\n", survey.Missing)))
+		if err != nil {
+			return err
+		}
+		printLoaded(k.text, loaded)
+	}
+	k.complete = k.mix.Reads() && survey.Foreign == 0
+	return nil
+}
+
+// finish removes the keys if --clean is given, and otherwise names them.
+func (k *runKeys) finish() error {
+	keys := k.mix.Range()
+	keys.Count = max(keys.Count, k.end)
+	if !k.touched {
+		return nil
+	}
+	if !k.flags.clean {
+		k.flags.target.printLeft(k.text, keys, k.complete && keys.Count == k.mix.Keys.Count)
+		return nil
+	}
+	ctx, stop := service.UntilSignal(k.cmd.Context()) // the first signal may have ended the run
+	defer stop()
+	if err := benchClean(ctx, k.target, keys, k.text, k.flags.quiet); err != nil {
+		return errors.Join(err, fmt.Errorf("to remove the remaining keys: %s", k.flags.target.cleanCommand(keys)))
+	}
+	return nil
+}
+
+// printLeft names the keys that stay in the cluster. all says that every key of the range exists.
+func (f *targetFlags) printLeft(w io.Writer, keys bench.KeyRange, all bool) {
+	count := keyCount(keys.Count)
+	if !all {
+		count = "up to " + count
+	}
+	fmt.Fprintf(w, "this leaves %s in the cluster: %s\nto remove them: %s\n", count, keys, f.cleanCommand(keys))
+}
+
+// cleanCommand returns the command that removes the keys from the cluster that the flags select.
+func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
+	words := []string{"kring bench clean", fmt.Sprint("--keys ", keys.Count)}
+	if keys.First > 0 {
+		words = append(words, fmt.Sprint("--first ", keys.First))
+	}
+	prefix := keys.Prefix
+	if keys.Counters {
+		prefix = strings.TrimSuffix(prefix, bench.CounterPrefix)
+		words = append(words, "--counters")
+	}
+	if keys.Empty {
+		words = append(words, "--empty")
+	}
+	for _, flag := range []struct{ name, value, unset string }{
+		{"--key-prefix", prefix, bench.DefaultKeyPrefix}, {"--target", f.kind, targetREST},
+		{"--addr", strings.Join(f.addresses, ","), cli.DefaultAddr}, {"--coordinators", strings.Join(f.coordinators, ","), ""},
+		{"--ca", f.ca, ""}, {"--token-file", f.token, ""},
+	} {
+		if flag.value != flag.unset {
+			words = append(words, flag.name, shellWord(flag.value))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWord quotes s if a shell would change it.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+func keyCount(n uint64) string {
+	if n == 1 {
+		return "1 key"
+	}
+	return fmt.Sprintf("%d keys", n)
+}
+
+// progressLines returns a function that prints a number in the format, or nil if quiet is set.
+func progressLines(w io.Writer, quiet bool, format string) func(uint64) {
+	if quiet {
+		return nil
+	}
+	return func(n uint64) { fmt.Fprintf(w, format, n) }
+}
