@@ -26,6 +26,7 @@ func (c *Coordinator) left(now time.Time) *plan.Remaining {
 		s.Bytes, s.PerSecond = s.Bytes+t.GetBytesDone(), s.PerSecond+t.GetBytesPerSecond()
 		l.Under[ring.PartitionID(t.GetPartition())] = s
 	}
+	l.Received = c.moves.Received(now)
 	c.planner.Tell(l)
 	return l
 }

@@ -25,10 +25,11 @@ const (
 // because the size of a copy on disk says little about the time to transfer a small one.
 type Pace struct {
 	mu    sync.Mutex
-	table *ring.Table // nil: none seen yet
-	begun time.Time   // of the present transfers
-	busy  time.Time   // when a copy was last in transfer or finished
-	steps []paceStep  // oldest first
+	table *ring.Table      // nil: none seen yet
+	begun time.Time        // of the present transfers
+	busy  time.Time        // when a copy was last in transfer or finished
+	steps []paceStep       // oldest first
+	joins map[uint64]Share // totals of open joins by operation, see Remaining.ofJoin
 }
 
 // paceStep counts the copies that finished within paceApart.
@@ -42,7 +43,7 @@ type paceStep struct {
 func (p *Pace) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.table, p.begun, p.busy, p.steps = nil, time.Time{}, time.Time{}, nil
+	p.table, p.begun, p.busy, p.steps, p.joins = nil, time.Time{}, time.Time{}, nil, nil
 }
 
 // look compares t with the partition map of the previous call.

@@ -18,13 +18,14 @@ type Remaining struct {
 	Moves   []Move
 	targets []ring.NodeTarget
 	// settled: the plan is up to date with Table, so a step that it does not contain is done.
-	settled bool
-	planned uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
-	Bytes   func(ring.PartitionID) uint64
-	Under   map[ring.PartitionID]Share // transfers in progress; Bytes counts the received bytes
-	View    View
-	Pace    *Pace // nil: no remaining times
-	Now     time.Time
+	settled  bool
+	planned  uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
+	Bytes    func(ring.PartitionID) uint64
+	Under    map[ring.PartitionID]Share // transfers in progress; Bytes counts the received bytes
+	Received map[ring.NodeID]uint64     // bytes a second that each node receives
+	View     View
+	Pace     *Pace // nil: no remaining times
+	Now      time.Time
 }
 
 // Share is an operation's part of the plan: copies to move, those of them in transfer, bytes, and bytes received a
@@ -141,19 +142,21 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	if s.Copies == 0 && l.predates(op) {
 		s = Share{Copies: op.GetCopiesTotal(), Bytes: op.GetBytesTotal()}
 	}
+	total := s
+	if op.GetKind() == state.OpJoin {
+		s, total = l.ofJoin(op, s)
+	}
+	s.PerSecond = l.rateOf(op, s)
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
-	p.EtaMillis = l.millisOf(op, s)
+	if op.GetKind() != state.OpJoin || l.away(op.GetNodeId()) == "" {
+		p.EtaMillis = l.millisOf(op, s)
+	}
 	shown := proto.CloneOf(op)
 	if shown.GetMessage() == "" {
 		shown.Message = l.waits(op, s)
 	}
-	// A join starts without a total, so its total includes the copies that the node already has.
-	if op.GetKind() == state.OpJoin {
-		held := l.heldBy(ring.NodeID(op.GetNodeId()))
-		s.Copies, s.Bytes = s.Copies+held.Copies, s.Bytes+held.Bytes
-	}
 	// Plans change, so raise the total to at least the remaining work.
-	shown.CopiesTotal, shown.BytesTotal = max(shown.GetCopiesTotal(), s.Copies), max(shown.GetBytesTotal(), s.Bytes)
+	shown.CopiesTotal, shown.BytesTotal = max(shown.GetCopiesTotal(), total.Copies), max(shown.GetBytesTotal(), total.Bytes)
 	p.Operation = shown
 	return p
 }
@@ -164,19 +167,29 @@ func (l *Remaining) predates(op *kringv1.Operation) bool {
 	return !l.settled && l.planned > 0 && l.planned < op.GetId()
 }
 
-// heldBy returns the in-sync copies of a node. It uses only the partition map, so the next leader returns the same.
-func (l *Remaining) heldBy(node ring.NodeID) (held Share) {
-	for i := range l.Table.Partitions {
-		p := &l.Table.Partitions[i]
-		if !state.NamesNode(p.InSync, node) {
-			continue
-		}
-		held.Copies++
-		if l.Bytes != nil {
-			held.Bytes += l.Bytes(p.ID)
+// rateOf returns the bytes a second that op moves. It uses the counters of the nodes: most transfers end between two
+// heartbeats, and so have no rate of their own. If several operations send to the same nodes, each gets a part by its
+// transfers in progress.
+func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
+	var all uint64
+	for _, rate := range l.Received {
+		all += rate
+	}
+	switch kind := op.GetKind(); {
+	case s.Copies == 0 || op.GetState() == state.OpPaused:
+		return 0
+	case kind == state.OpJoin || kind == state.OpUndrain:
+		return max(s.PerSecond, l.Received[ring.NodeID(op.GetNodeId())])
+	case l.only() != nil:
+		return max(s.PerSecond, all)
+	}
+	moving := s.moving
+	for _, other := range l.Control.Open {
+		if other.GetId() != op.GetId() {
+			moving += l.Of(other).moving
 		}
 	}
-	return held
+	return max(s.PerSecond, all*uint64(s.moving)/uint64(max(moving, 1)))
 }
 
 // waits returns why op makes no progress, or "".

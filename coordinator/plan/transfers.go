@@ -235,6 +235,19 @@ func (m *Moves) bytesPerSecond(now time.Time) uint64 {
 	return uint64(sum)
 }
 
+// Received returns the rate at which each node receives copies, in bytes a second.
+func (m *Moves) Received(now time.Time) map[ring.NodeID]uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	rates := map[ring.NodeID]uint64{}
+	for id, n := range m.nodes {
+		if rate := n.received.perSecond(now); rate > 0 {
+			rates[id] = uint64(rate)
+		}
+	}
+	return rates
+}
+
 func phaseText(p kringv1.TransferProgress_Phase) string {
 	switch p {
 	case kringv1.TransferProgress_PHASE_SNAPSHOT:
