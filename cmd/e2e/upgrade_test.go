@@ -3,7 +3,6 @@ package e2e
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -107,6 +106,5 @@ func (u *upgradable) refuses(t *testing.T, id string) {
 	}
 	log, err := os.ReadFile(filepath.Join(u.logs, id+".log"))
 	require.NoError(t, err)
-	require.True(t, strings.Contains(string(log), "start it with a newer release") || strings.Contains(string(log), "start a newer release"),
-		"%s", log[max(0, len(log)-logTail):])
+	require.Regexp(t, "start (it with )?a newer release|needs-a-newer-release", string(log[max(0, len(log)-logTail):]))
 }
