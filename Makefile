@@ -1,6 +1,6 @@
 # Needs Go (see go.mod), a C compiler (for the race detector), make and git; everything else is fetched, pinned, into bin/tools.
 #
-#   make run      build, then start a whole cluster on this machine
+#   make run      build, then start a whole cluster on this machine, with sample traffic
 #   make build    bin/kring
 #   make test     every test              make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
@@ -13,7 +13,7 @@
 #   make bench-peers    etcd, NATS and what measures them, into bin/peers, for `kring bench compare`; Redis is looked for in PATH
 #   make bench-compare  Kring beside them, into bench/results/compare.md: ROUNDS=3    make bench-peers-test  its tests with all servers
 #   make bench    the standard set, in about 5 minutes, into bench/results/standard.md: ROUNDS=3    make bench-micro  the micro-benchmarks (BENCH=)
-#   make pictures the dashboard's pictures, into reports/: the README shows one of them
+#   make pictures the dashboard's pictures, and the README's animation (docs/demo.gif), into reports/
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
 #   make test-containers    the image and the compose file    make test-kubernetes  the manifests, on a real Kubernetes
@@ -43,7 +43,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 .PHONY: run build test sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes tidy tidy-check clean clean-tools tools
 
 run: build
-	$(BIN)/kring dev
+	$(BIN)/kring dev --demo
 
 build:
 	$(GO) build -trimpath -ldflags '-X main.version=$(VERSION)' -o $(BIN)/kring ./cmd/kring
@@ -93,6 +93,7 @@ figures:
 
 pictures:
 	KRING_E2E_PICTURES=$(REPORTS)/pictures $(GO) test $(TEST_FLAGS) -count=1 -v -run '^TestPictures$$' ./cmd/e2e
+	KRING_E2E_FILM=1 KRING_E2E_PICTURES=$(REPORTS)/pictures $(GO) test $(TEST_FLAGS) -count=1 -v -run '^TestPictures$$' ./cmd/e2e
 
 # Plans and costs first, each in one process, then the whole cluster. SCALE=patient waits longer for nodes and elections, for a machine
 # that is busy with other things; SCALE=coordinators is only the deaths of leaders and of a node, at the default times, SCALE=coordinators-patient with

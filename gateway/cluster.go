@@ -65,7 +65,7 @@ func (g *Gateway) getCluster(x *exchange, r *http.Request) error {
 
 // describe adds the fields that come from this gateway's configuration.
 func (g *Gateway) describe(v api.Cluster) api.Cluster {
-	v.ClusterName = g.config.ClusterName
+	v.ClusterName, v.Dev = g.config.ClusterName, g.config.Dev != nil
 	v.Detours = viewDetours(detoursOf(g.config.Client))
 	if g.config.JoinAddresses != nil {
 		v.Join = g.config.JoinAddresses()

@@ -90,6 +90,9 @@ type Config struct {
 	// Debug serves GET requests of administrators below /debug/. In a secure cluster, gRPC calls with the context of a
 	// request carry its token. nil: there are no such paths.
 	Debug http.Handler
+	// Dev serves the requests below /v1/dev, with which the dashboard of `kring dev` starts and kills members. Only
+	// administrators may change something. nil: there are no such paths.
+	Dev http.Handler
 
 	MaxValueBytes   int64         // of the body of a PUT; at most 16 MiB
 	DefaultTimeout  time.Duration // of a request that sets none; 0: client.Config.Timeout, which is cheaper

@@ -71,7 +71,7 @@ func distance(a, b vector) float64 {
 }
 
 // TestNodeColoursDiffer checks that the colours of nodes stand out from panels. They must also stand out from each
-// other for every kind of colour vision.
+// other for every kind of colour vision. None may have the hue that means failure.
 func TestNodeColoursDiffer(t *testing.T) {
 	const (
 		leastContrast = 3     // for graphics, by the same guidelines
@@ -87,6 +87,9 @@ func TestNodeColoursDiffer(t *testing.T) {
 		for i := range 8 {
 			one := colours[fmt.Sprintf("n%d", i)][theme]
 			require.GreaterOrEqual(t, contrast(one, colours["panel"][theme]), float64(leastContrast), "n%d, %s", i, name)
+			own, bad := oklab(one), oklab(colours["bad"][theme])
+			apart := math.Remainder(math.Atan2(own[2], own[1])-math.Atan2(bad[2], bad[1]), 2*math.Pi)
+			require.Greater(t, math.Abs(apart), math.Pi/6, "n%d is red, %s", i, name)
 			for j := range i {
 				for vision, rows := range visions {
 					other := colours[fmt.Sprintf("n%d", j)][theme]

@@ -47,6 +47,7 @@ func (g *Gateway) routes() *chi.Mux {
 	mux.Post("/v1/cluster/recover", g.handle(g.postRecover))
 	g.operationRoutes(mux, get)
 	g.backupRoutes(mux)
+	g.devRoutes(mux)
 	get("/livez", g.handle(g.getLive))
 	get("/readyz", g.handle(g.getReady))
 	get("/metrics", promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{

@@ -27,19 +27,23 @@ type dashboard struct {
 	rest *rest.Client
 }
 
+func openDashboard(t *testing.T, page *browser.Page, dev *devRun) *dashboard {
+	t.Helper()
+	client, err := rest.New([]string{dev.addr})
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	page.Go(dev.addr)
+	return &dashboard{Page: page, dev: dev, rest: client}
+}
+
 // TestDashboard uses the dashboard as an operator would. It looks around, adds a node, drains it, and sees a node and
 // the gateway fail. After each step, the page must have no errors, no policy violations, no requests to other hosts and
 // no findings of axe-core.
 func TestDashboard(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	d := &dashboard{Page: browser.Open(t), dev: startDev(t)}
+	d := openDashboard(t, browser.Open(t), startDev(t))
 	require.True(t, strings.HasPrefix(d.dev.text.String(), d.dev.addr+" "), "the address of the page comes first")
-	var err error
-	d.rest, err = rest.New([]string{d.dev.addr})
-	require.NoError(t, err)
-	defer d.rest.Close()
-	d.Go(d.dev.addr)
 	newNode := d.addNode(t)
 	for _, step := range []struct {
 		name string
@@ -191,14 +195,12 @@ func (d *dashboard) testSimilarKeys(t *testing.T) {
 	d.UntilText("#panel", "different line ends")
 }
 
-// testJoin runs the command that the page shows, unchanged, in a shell.
+// testJoin runs the command that the page shows outside kring dev, unchanged, in a shell.
 func (d *dashboard) testJoin(t *testing.T, run func(command string)) {
-	d.Click("Add a node")
-	d.UntilText("#panel", "Waiting for n4")
-	require.Empty(t, d.Audit())
-	run(d.Text("#command"))
-	d.UntilText("#panel", "n4 has joined")
-	d.Click("Close")
+	var command string
+	d.Eval(`import('/dashboard/join.js').then(({ command, freeName }) => command(freeName()).flat().join(' '))`, &command)
+	require.Contains(t, command, " --data ./kring-n4 ", "the same command finds the data again")
+	run(command)
 	await.Until(t, "the page has the numbers of the cluster after the join", func() bool {
 		all, err := d.rest.Operations(t.Context())
 		require.NoError(t, err)

@@ -21,17 +21,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
 )
 
 // devRun is a `kring dev` process, started as from a terminal.
 type devRun struct {
-	cmd   *exec.Cmd
-	env   []string
-	ready chan struct{} // closed once the process reports that it is ready
-	ended chan struct{}
-	text  bytes.Buffer // output of the process; complete once ended is closed
-	addr  string
+	cmd     *exec.Cmd
+	env     []string
+	ready   chan struct{} // closed once the process reports that it is ready
+	ended   chan struct{}
+	text    bytes.Buffer // output of the process; complete once ended is closed
+	addr    string
+	runtime string // XDG_RUNTIME_DIR
 }
 
 // startDev runs kring dev with a free port and waits until it is ready.
@@ -45,7 +47,7 @@ func startDev(t *testing.T, args ...string) *devRun {
 	require.NoError(t, err)
 	http := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	d := &devRun{
-		addr: "http://" + http, ready: make(chan struct{}), ended: make(chan struct{}),
+		addr: "http://" + http, runtime: runtime, ready: make(chan struct{}), ended: make(chan struct{}),
 		env: append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "KRING_ADDR=http://"+http),
 	}
 	d.cmd = exec.Command(kring, append([]string{"dev", "--http", http}, args...)...)
@@ -230,20 +232,18 @@ func importAndExport(t *testing.T, d *devRun) {
 	require.Equal(t, version.ReplaceAllString(exported, ""), version.ReplaceAllString(again, ""))
 }
 
-// oneMoreNode starts the node whose command kring dev printed. The node's process also runs a gateway.
+// oneMoreNode starts a node by hand. The node's process also runs a gateway.
 func oneMoreNode(t *testing.T, d *devRun) {
 	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
-	_, command, found := strings.Cut(d.text.String(), "One more node for this very cluster.")
-	require.True(t, found)
-	_, command, _ = strings.Cut(command, "\n") // the rest of that line
-	command, _, _ = strings.Cut(command, "\n\n")
-	words := strings.Fields(strings.ReplaceAll(command, "\\\n", " "))
+	var cluster api.Cluster
+	require.NoError(t, json.Unmarshal([]byte(d.ok(t, "status", "-o", "json")), &cluster))
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)
 	http := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
-	cmd := exec.CommandContext(t.Context(), kring, append(words[1:], "--http", http)...)
+	cmd := exec.CommandContext(t.Context(), kring, "node", "--id", "n4", "--data", t.TempDir(), "--cluster-name", cluster.ClusterName,
+		"--join", cluster.Join[0], "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--metrics", "127.0.0.1:0", "--http", http)
 	cmd.Env = d.env
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output

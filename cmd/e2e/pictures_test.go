@@ -8,56 +8,71 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/browser"
 )
 
-// TestPictures takes pictures of the dashboard in the states that an operator sees, for a review and for the README.
-// Run `make pictures` on an otherwise idle machine.
+// TestPictures takes pictures of the demonstration for a review, and makes the README's animation. Run `make pictures` on an
+// otherwise idle machine.
 func TestPictures(t *testing.T) {
 	directory := os.Getenv("KRING_E2E_PICTURES")
 	if directory == "" {
 		t.Skip("set KRING_E2E_PICTURES to the directory for them")
 	}
 	require.NoError(t, os.MkdirAll(directory, 0o755)) //nolint:gosec // all users may read the pictures
-	d := &dashboard{Page: browser.Open(t), dev: startDev(t, "--nodes", "4")}
-	var err error
-	d.rest, err = rest.New([]string{d.dev.addr})
-	require.NoError(t, err)
-	defer d.rest.Close()
-	d.dev.ok(t, "bench", "load", "--keys", "20000", "--value-size", "4096")
-	// The low rate makes the moves last for all pictures.
-	_, err = d.rest.SetLimits(t.Context(), api.Limits{NodeBytesPerSecond: 4 << 20})
-	require.NoError(t, err)
-	d.Go(d.dev.addr)
-
-	d.UntilText("#story", "partitions on 4 nodes")
+	d := openDashboard(t, browser.Open(t), startDev(t, "--demo"))
+	d.UntilText("#traffic", "requests/s on")
+	if os.Getenv("KRING_E2E_FILM") != "" {
+		d.film(filepath.Join(directory, "demo.gif"))
+		return
+	}
 	d.pictures(directory, "idle")
 	d.Click("Add a node")
-	d.UntilText("#panel", "Waiting for n5")
-	command := d.Text("#command")
-	d.pictures(directory, "add")
-	d.addNode(t)(command)
-	d.UntilText("#panel", "n5 has joined")
-	d.Click("Close")
 	d.Until(moved(25))
 	d.pictures(directory, "join")
-	d.Until("!(" + moved(0) + ")")
-	d.Click("n5")
-	d.Click("Drain…")
+	d.UntilText("#plot", "n4 has its share")
+	d.Click("Kill n2")
+	d.UntilText("#story", "n2 is down. Every key")
+	d.pictures(directory, "down")
+	d.Click("Kill n3")
+	d.UntilText("#story", "cannot serve")
+	d.pictures(directory, "stopped")
+	d.Click("Start n2")
+	d.Click("Start n3")
+	d.UntilText("#status", "healthy")
+	d.Click("Plan to remove n1")
 	d.UntilText("#panel", "will move")
 	d.pictures(directory, "plan")
-	// The nodes still have most of the data that they gave to n5, so the drain would end within a second.
-	_, err = d.rest.SetLimits(t.Context(), api.Limits{Transfers: 2, TransfersPerNode: 1})
-	require.NoError(t, err)
-	d.Click("Drain n5")
+	d.Click("Remove n1")
 	d.Until(moved(25))
-	d.pictures(directory, "drain")
-	d.dev.ok(t, "dev", local.OrderKill, "n2")
-	d.UntilText("#story", "n2 is down")
-	d.pictures(directory, "down")
+	d.pictures(directory, "remove")
+}
+
+// film records a join, a kill and a return. A frame stands for two seconds, and is shown for half a second.
+func (d *dashboard) film(path string) {
+	d.Resize(1280, 860)
+	film := d.Film()
+	frames := func(least int, until string) {
+		for done := false; !done || least > 0; least-- {
+			d.Eval(`new Promise(go => setTimeout(go, 2000))`, nil)
+			d.Eval(`document.querySelector('main').textContent.includes(`+strconv.Quote(until)+`)`, &done)
+			film.Frame(50)
+		}
+	}
+	click := func(name string) {
+		d.Click(name)
+		d.Eval(`scrollTo(0, 0), document.querySelectorAll('tbody tr').forEach(row => row.dispatchEvent(new PointerEvent('pointerleave')))`, nil)
+	}
+	d.Eval(`new Promise(go => setTimeout(go, 15000))`, nil) // the chart gets a steady line
+	film.Frame(150)
+	click("Add a node")
+	frames(1, "n4 has its share")
+	frames(2, "")
+	click("Kill n2")
+	frames(5, "n2 is down")
+	click("Start n2")
+	frames(4, "partitions on 4 nodes")
+	film.Frame(400)
+	film.Save(path)
 }
 
 // moved returns an expression that is true in the page while an operation is in progress and that percentage of its
@@ -71,7 +86,7 @@ func moved(percent int) string {
 // comes last: after a resize alone, a headless Chromium can leave parts of the old picture.
 func (d *dashboard) pictures(directory, name string) {
 	d.Picture(filepath.Join(directory, name+".png"))
-	d.Resize(390, 844)
+	d.Resize(390, 1700) // two screens
 	d.Picture(filepath.Join(directory, name+"-phone.png"))
 	d.Resize(1440, 900)
 	d.Dark(true)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,21 +17,30 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/logging"
+	"github.com/kringdb/kring/cmd/internal/member"
 	"github.com/kringdb/kring/cmd/internal/resources"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/cmd/internal/sample"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
 const devHelp = `Run a whole cluster on this machine until Ctrl-C: by default one coordinator, three nodes and one gateway in this
 process. They use real sockets, gossip and disks, on loopback.
 
-With --data, the cluster stays in that directory and continues from there next time. You may move the directory
-while the cluster is stopped. Without --data, it uses a temporary
-directory, which is removed at the end. With --processes, each member is a process of its own. 'kring dev kill NODE'
-kills one, and 'kring dev start NODE' starts it again.
+The dashboard at --http adds, removes, kills and starts nodes, and runs sample traffic. 'kring dev add', 'kring dev kill'
+and 'kring dev start' do the same from a terminal. With --processes, each member is a process of its own, and a kill is a
+SIGKILL. In one process, a killed member only falls silent.
+
+--demo starts the sample traffic at once, and implies --processes. The traffic loads 100 MB below the prefix sample/. Then
+it reads and writes at a steady rate, and checks every acknowledged write.
+
+With --data, the cluster stays in that directory and continues from there next time. You may move the directory while the
+cluster is stopped. Without --data, it uses a temporary directory, which is removed at the end.
 
 With --secure, members encrypt their connections, and requests need a token. The command prints how to use it.`
 
-const devExamples = `  kring dev
+const devExamples = `  kring dev --demo
+  kring dev --max-value-bytes 16M
   kring dev --nodes 5 --coordinators 3 --gateways 2 --data ./cluster
   kring dev --processes              and, in another terminal: kring dev kill n2`
 
@@ -45,6 +55,8 @@ type devFlags struct {
 	nodes, coordinators, gateways int
 	data, http                    string
 	processes, secure, insecure   bool
+	demo                          bool
+	gateway                       member.HTTP // only the settings of requestFlags
 	log                           logFlags
 }
 
@@ -67,9 +79,11 @@ func newDev() *cobra.Command {
 	f.BoolVar(&flags.insecure, "insecure", false, "allow other machines to use --http, which is not encrypted: you trust the network")
 	f.BoolVar(&flags.processes, "processes", false, "run each member as a process of its own")
 	f.BoolVar(&flags.secure, "secure", false, "encrypt all connections, and require tokens")
+	f.BoolVar(&flags.demo, "demo", false, "start with sample traffic, and with --processes")
+	requestFlags(f, &flags.gateway)
 	flags.log.register(cmd, "error")
-	cmd.AddCommand(newDevOrder(local.OrderKill, "Kill a member as a crash would", devKillHelp),
-		newDevOrder(local.OrderStart, "Start a member that was killed", devStartHelp))
+	cmd.AddCommand(newDevAdd(), newDevOrder(local.OrderKill, "killed", "Kill a member as a crash would", devKillHelp),
+		newDevOrder(local.OrderStart, "started", "Start a member that was killed", devStartHelp))
 	return cmd
 }
 
@@ -78,8 +92,8 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := service.CheckAddress(flags.http, flags.insecure); err != nil {
-		return exit.With(exit.Usage, fmt.Errorf("--http: %w", err))
+	if err := flags.settle(cmd); err != nil {
+		return err
 	}
 	began := time.Now()
 	cmd.SetOut(logging.NewWriter(cmd.OutOrStdout(), nil)) // a paused terminal does not stop the cluster
@@ -116,11 +130,27 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 		return err
 	}
 	d := &dev{
-		cmd: cmd, flags: flags, dir: dir, temporary: temporary, began: began,
+		cmd: cmd, flags: flags, dir: dir, temporary: temporary, began: began, isReady: make(chan struct{}),
 		cluster: local.New(t, devRunner(cmd, flags, dir, t, logger)),
 	}
 	return d.run(ctx, logger)
 }
+
+// settle checks the flags, and applies what one implies for another.
+func (f *devFlags) settle(cmd *cobra.Command) error {
+	if err := service.CheckAddress(f.http, f.insecure); err != nil {
+		return exit.With(exit.Usage, fmt.Errorf("--http: %w", err))
+	}
+	if size := f.gateway.MaxValueBytes; size < 1 || size > largestValue {
+		return exit.Usagef("--max-value-bytes is %d: use 1 to 16M", size)
+	}
+	if f.demo && !cmd.Flags().Changed("processes") {
+		f.processes = true
+	}
+	return nil
+}
+
+const largestValue = 16 << 20
 
 // checkHTTP checks that the first gateway's address, which users know, is free before any member starts. It replaces
 // port 0 with a free port.
@@ -169,7 +199,7 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 		if err != nil {
 			return nil, false, err
 		}
-		if cmd.Flags().Changed(flag) && asked != have {
+		if cmd.Flags().Changed(flag) && asked != have && (role != local.Node || asked != t.Founders) {
 			return nil, false, exit.Usagef("%s holds a cluster with %d %ss: leave out --%s or name another directory", dir, have, role, flag)
 		}
 	}
@@ -180,18 +210,31 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 }
 
 func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topology, logger *slog.Logger) local.Runner {
+	gateways := flags.gateway
+	if socket, err := local.DevSocket(os.Getpid()); err == nil { // takeOrders reports the error
+		gateways.DevSocket = socket
+	}
 	if !flags.processes {
 		if os.Getenv("GOMAXPROCS") == "" {
 			runtime.GOMAXPROCS(resources.Threads(len(t.Of(local.Node))))
 		}
 		resources.TuneGC(0)
-		return local.InProcess{Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: resources.Memory()}
+		return local.InProcess{
+			Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: resources.Memory(), Gateways: gateways,
+		}
 	}
 	binary, err := os.Executable()
 	if err != nil {
 		binary = os.Args[0]
 	}
-	return local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members))}
+	return local.Processes{
+		Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(t.Members)),
+		Adapt: func(m local.Member, c *local.Command) {
+			if m.Role == local.Gateway {
+				c.Args = append(c.Args, requestArgs(&gateways)...)
+			}
+		},
+	}
 }
 
 // dev is a running `kring dev`.
@@ -202,22 +245,30 @@ type dev struct {
 	temporary bool
 	began     time.Time
 	cluster   *local.Cluster
+	isReady   chan struct{} // closed when the cluster has been healthy once
+
+	mu       sync.Mutex
+	traffic  *sample.Traffic // nil: it has never run
+	client   *rest.Client    // of the traffic
+	stopping bool
 }
 
 // run starts all members, watches them until ctx ends, and stops them.
 func (d *dev) run(ctx context.Context, logger *slog.Logger) (err error) {
+	publish, endControl := d.takeOrders(logger)
+	defer func() { err = errors.Join(err, endControl()) }()
 	d.announce()
 	if err := d.cluster.StartAll(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.cluster.Close()) }()
-	endControl := d.takeOrders(logger)
-	defer func() { err = errors.Join(err, endControl()) }()
+	defer d.endTraffic()
+	publish()
 	waiting, cancel := context.WithCancel(ctx)
 	told := make(chan struct{})
 	go func() { defer close(told); d.tellReady(waiting) }()
 	defer func() { cancel(); <-told }()
-	return d.watch(ctx)
+	return d.watch(ctx, publish)
 }
 
 // tellReady waits without a limit until the cluster is ready, and prints that. Until then, it prints what is missing.
@@ -227,6 +278,12 @@ func (d *dev) tellReady(ctx context.Context) {
 	}
 	for patience := readyWithin; ctx.Err() == nil; patience = reminder {
 		if d.readyWithin(ctx, patience) {
+			close(d.isReady)
+			if d.flags.demo {
+				if err := d.Traffic(true); err != nil {
+					d.printf("The sample traffic does not start: %v\n", err)
+				}
+			}
 			d.ready()
 			return
 		}
@@ -249,19 +306,25 @@ func (d *dev) readyWithin(parent context.Context, patience time.Duration) bool {
 	return false
 }
 
-// takeOrders accepts orders from kring dev kill and kring dev start until the caller calls end.
-func (d *dev) takeOrders(logger *slog.Logger) (end func() error) {
+// takeOrders accepts orders from the dashboard and from commands until the caller calls end. After a change of the members
+// that no order has made, the caller calls publish.
+func (d *dev) takeOrders(logger *slog.Logger) (publish func(), end func() error) {
 	server, err := local.NewDevServer(local.DevState{
 		Pid: os.Getpid(), Data: d.dir, Address: d.address(), Processes: d.flags.processes,
 	}, d)
 	if err != nil {
-		logger.Error("kring dev kill and kring dev start will not find this cluster", "error", err)
-		return func() error { return nil }
+		logger.Error("the dashboard and the commands of kring dev cannot change this cluster", "error", err)
+		return func() {}, func() error { return nil }
+	}
+	publish = func() {
+		if err := server.Publish(); err != nil {
+			logger.Error("the state file of kring dev is out of date", "error", err)
+		}
 	}
 	ended := make(chan error, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { ended <- server.Run(ctx) }()
-	return func() error {
+	return publish, func() error {
 		cancel()
 		return <-ended
 	}
@@ -269,10 +332,10 @@ func (d *dev) takeOrders(logger *slog.Logger) (end func() error) {
 
 // watch prints which members have ended, until ctx ends. If all members run in this process, it returns an error when
 // one fails. Members that are processes can be started again.
-func (d *dev) watch(ctx context.Context) error {
+func (d *dev) watch(ctx context.Context, publish func()) error {
 	ticker := time.NewTicker(200 * time.Millisecond)
 	defer ticker.Stop()
-	told := make(map[local.Handle]bool)
+	told := make(map[string]local.Handle)
 	for {
 		select {
 		case <-ctx.Done():
@@ -282,79 +345,33 @@ func (d *dev) watch(ctx context.Context) error {
 		}
 		for _, m := range d.cluster.Topology().Members {
 			h := d.cluster.Handle(m.ID)
-			if h == nil || told[h] || d.cluster.Running(m.ID) {
+			if h == nil || told[m.ID] == h || d.cluster.Running(m.ID) {
 				continue
 			}
-			told[h] = true
-			failure := h.Err()
-			switch {
-			case failure == nil:
-				d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, program(), m.ID)
-			case d.flags.processes:
-				d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, program(), m.ID)
-			default:
-				return fmt.Errorf("%s ended: %w", m.ID, failure)
+			told[m.ID] = h
+			if err := d.ended(ctx, &m, h.Err()); err != nil {
+				return err
 			}
+			publish()
 		}
 	}
 }
 
-// Kill, Start and Pids implement local.Controlled.
-
-// Kill ends a member at once.
-func (d *dev) Kill(id string) error { return d.cluster.Kill(id) }
-
-// Start starts a member again.
-func (d *dev) Start(id string) error {
-	if err := d.cluster.Start(id); err != nil {
-		return err
+// ended prints that a member has ended. failure is nil if it was killed. A node that the cluster has removed ends by itself.
+func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
+	switch {
+	case failure == nil:
+		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, program(), m.ID)
+	case m.Role == local.Node && d.wasRemoved(ctx, m.ID):
+		if err := d.cluster.ForgetNode(d.dir, m.ID); err != nil {
+			d.printf("%s is removed, but stays in the cluster's directory: %v\n", m.ID, err)
+			break
+		}
+		d.printf("%s is removed, and its directory is deleted.\n", m.ID)
+	case d.flags.processes:
+		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, program(), m.ID)
+	default:
+		return fmt.Errorf("%s ended: %w", m.ID, failure)
 	}
-	d.printf("%s is started.\n", id)
 	return nil
-}
-
-// Pids returns every member's pid, as in local.DevState.
-func (d *dev) Pids() map[string]int {
-	pids := make(map[string]int)
-	for _, m := range d.cluster.Topology().Members {
-		pids[m.ID] = 0
-		if d.cluster.Running(m.ID) {
-			pids[m.ID] = d.cluster.Handle(m.ID).Pid()
-		}
-	}
-	return pids
-}
-
-const devKillHelp = `Kill a member of a running kring dev, as a crash would: with --processes its process gets SIGKILL.
-
-The command acts on the cluster that you started in this folder. Name any other one with --data.`
-
-const devStartHelp = `Start a member that was killed, with its data.
-
-The command acts on the cluster that you started in this folder. Name any other one with --data.`
-
-func newDevOrder(order, short, help string) *cobra.Command {
-	var data string
-	cmd := &cobra.Command{
-		Use:     order + " NODE",
-		Short:   short,
-		Long:    help,
-		Example: "  kring dev " + order + " n2",
-		Args:    arguments(1, 1, "the name of a member, such as n2"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			state, err := local.FindDev(data)
-			if err != nil {
-				return err
-			}
-			if err := local.Order(cmd.Context(), state, order, args[0]); err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, in the cluster at %s with its data in %s\n", args[0], map[string]string{
-				local.OrderKill: "killed", local.OrderStart: "started",
-			}[order], state.Address, state.Data)
-			return err
-		},
-	}
-	cmd.Flags().StringVar(&data, "data", "", "directory of the cluster, unless it was started in this folder")
-	return cmd
 }

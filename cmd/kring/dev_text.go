@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/sample"
 )
 
 // printf prints to standard output. It ignores errors, so that the cluster keeps running when the terminal is gone.
@@ -38,7 +39,7 @@ func (d *dev) announce() {
 	if d.flags.processes {
 		how = "a process each"
 	}
-	d.printf("%s shows this cluster live. Choose \"Add a node\" there, and watch which copies move.\n", d.address())
+	d.printf("%s shows this cluster live. Add a node there, kill one, and watch which copies move.\n", d.address())
 	if t.Identities != "" {
 		d.printf("It asks for the token in %s.\n", output.Printable(filepath.Join(d.dir, tokenFile)))
 	}
@@ -80,7 +81,7 @@ func (d *dev) ready() {
 		copies = "one copy of each"
 	}
 	d.printf("Ready after %.1f s: %d partitions, %s.\n", time.Since(d.began).Seconds(), t.Partitions, copies)
-	k, addr := program(), ""
+	k, addr, nodes := program(), "", t.Of(local.Node)
 	if d.address() != defaultAddr {
 		addr = " --addr " + d.address()
 	}
@@ -102,21 +103,16 @@ Try, in another terminal:
   %[3]s get greeting%[4]s
   %[3]s status%[4]s
 
-One more node for this very cluster. It gets its share of the data; kring drain and kring remove take it away again.
-  %[5]s
-`, sampleFile(), d.address(), k, addr, d.oneMore())
-	if d.flags.processes {
-		d.printf("\nA crash, and back:\n  %[1]s dev kill n2\n  %[1]s dev start n2\n", k)
+One more node, a crash and back, and one node fewer:
+  %[3]s dev add
+  %[3]s dev kill %[5]s
+  %[3]s dev start %[5]s
+  %[3]s remove %[5]s%[4]s
+`, sampleFile(), d.address(), k, addr, nodes[min(1, len(nodes)-1)].ID)
+	if d.flags.demo {
+		d.printf("\nSample traffic writes keys below %s. The dashboard shows its counts, and stops it.\n", sample.Prefix)
 	}
 	d.printf("\nCtrl-C ends it.\n")
-}
-
-// oneMore returns the command line of a node that joins the cluster.
-func (d *dev) oneMore() string {
-	t := d.cluster.Topology()
-	id := fmt.Sprintf("n%d", len(t.Of(local.Node))+1)
-	return fmt.Sprintf("%s node --id %s --data %s --cluster-name %s --join %s \\\n      --listen 127.0.0.1:0 --gossip 127.0.0.1:0 --metrics 127.0.0.1:0",
-		program(), id, shellWord(filepath.Join(d.dir, id)), local.Name, strings.Join(t.Join(), ","))
 }
 
 // sampleFile returns the path of a file that exists, for an example.

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -67,10 +69,9 @@ func (f *httpFlags) register(cmd *cobra.Command, listen string) {
 		config.MayBeEmpty(flags, "http")
 	}
 	flags.StringVar(&f.Advertise, "advertise-http", "", "IP:PORT or NAME:PORT at which others reach --http, if different")
-	flags.StringSliceVar(&f.AllowedHosts, "allow-host", nil,
-		"host names that clients may use, besides localhost, IP addresses and the name in --advertise-http; * for any")
-	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes, "largest value, at most 16M")
-	config.Sizes(flags, "max-value-bytes")
+	requestFlags(flags, &f.HTTP)
+	flags.StringVar(&f.DevSocket, devSocketFlag, "", "socket of the kring dev that starts this gateway")
+	flags.Lookup(devSocketFlag).Hidden = true
 	flags.StringVar(&f.Secure, "https", "", "IP:PORT for REST over HTTPS; empty: none")
 	flags.StringVar(&f.Certificate, "https-cert", "",
 		"PEM file with a certificate and its key for --https, read again when it changes; empty: the gateway issues its own")
@@ -84,4 +85,26 @@ func (f *httpFlags) config() *member.HTTP {
 	c := f.HTTP
 	c.Version = versionName()
 	return &c
+}
+
+const devSocketFlag = "dev-socket"
+
+// requestFlags registers what clients may send. kring dev has these flags too.
+func requestFlags(flags *pflag.FlagSet, f *member.HTTP) {
+	flags.StringSliceVar(&f.AllowedHosts, "allow-host", nil,
+		"host names that clients may use, besides localhost, IP addresses and the name in --advertise-http; * for any")
+	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes, "largest value, at most 16M")
+	config.Sizes(flags, "max-value-bytes")
+}
+
+// requestArgs returns the arguments with which kring dev passes requestFlags and its socket on to a gateway.
+func requestArgs(f *member.HTTP) []string {
+	args := []string{"--max-value-bytes", strconv.FormatInt(f.MaxValueBytes, 10)}
+	for _, name := range f.AllowedHosts {
+		args = append(args, "--allow-host", name)
+	}
+	if f.DevSocket != "" {
+		args = append(args, "--"+devSocketFlag, f.DevSocket)
+	}
+	return args
 }

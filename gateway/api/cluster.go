@@ -17,6 +17,7 @@ type Cluster struct {
 	ClusterName           string          `json:"cluster_name,omitempty"`
 	Join                  []string        `json:"join,omitempty"`    // gossip addresses of coordinators
 	Program               string          `json:"program,omitempty"` // path of kring, for clients on the same machine
+	Dev                   bool            `json:"dev,omitempty"`     // kring dev runs the cluster
 	Identity              *Identity       `json:"identity,omitempty"`
 	Health                string          `json:"health"`
 	Formed                bool            `json:"formed"`

@@ -2,6 +2,8 @@
 
 import { busy } from './busy.js'
 import { events, operations } from './changes.js'
+import { chart } from './chart.js'
+import { addNode, followDev, traffic } from './dev.js'
 import { fill, h } from './dom.js'
 import { call, now, silence, stale, start, state, unlock } from './feed.js'
 import { hour } from './hour.js'
@@ -14,7 +16,7 @@ import { bar, button } from './parts.js'
 import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
-import { changing, compare, story } from './story.js'
+import { changing, compare, lacksCopies, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
 
 const element = id => document.getElementById(id)
@@ -79,6 +81,7 @@ async function confirm() {
 }
 
 const attempt = request => request.then(() => set({ error: '' }), e => set({ error: e.message }))
+const add = () => (state.cluster?.dev ? attempt(addNode()) : openForm({ name: freeName(), address: '' }))
 const change = (operation, verb) => attempt(call('POST', `v1/operations/${operation.id}/${verb}`))
 const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...state.rebalance.settings, paused }))
 
@@ -90,6 +93,7 @@ function draw() {
   const old = stale(), told = story(state, now(), old), compared = !told.tone && compare(state, now())
   const health = old ? 'no answer' : state.cluster?.health ?? 'connecting'
   document.documentElement.classList.toggle('stale', old)
+  document.documentElement.classList.toggle('locked', Boolean(state.locked))
   document.title = state.cluster?.cluster_name ? `${state.cluster.cluster_name} · ${health}` : 'Kring'
   fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health))
   fill(element('live'), state.heard > 0 && (old ? `as of ${clock(state.at)}` : 'live'))
@@ -101,9 +105,21 @@ function draw() {
     compared && comparison(compared))
   if (element('spoken').textContent !== told.title) element('spoken').textContent = told.title // only what is new is read out
   drawRing(told, compared)
+  fill(element('traffic'), traffic(attempt))
+  drawChart()
   fill(element('tabs'), Object.entries(views).map(([id, name]) => h('a', { key: id, href: `#/${id}`, 'aria-current': view.tab === id && !view.form ? 'page' : undefined }, name)))
   element('panel').inert = old && !state.locked
   fill(element('panel'), view.error && h('p', { key: 'error', class: 'error', role: 'alert' }, view.error, ' ', button('Dismiss', () => set({ error: '' }))), panel())
+}
+
+let plotWidth = 0, charted = ''
+new ResizeObserver(([{ contentRect }]) => { plotWidth = Math.round(contentRect.width); paint() }).observe(element('plot'))
+
+// The chart changes once a second, and the ring much more often.
+function drawChart() {
+  const version = `${plotWidth} ${state.at} ${state.hour.length} ${state.events.at(-1)?.id}`
+  if (version !== charted && plotWidth > 0 && state.at) fill(element('plot'), chart(plotWidth, state.at))
+  charted = version
 }
 
 // explanations lists what partitions wait for, and the concerns, in the words of `kring status`.
@@ -144,7 +160,7 @@ function panel() {
   if (tab === 'activity') return [hour(), operations(true, controls), busy({ changed: paint, point: lookUp }), events()]
   if (tab === 'keys') return keys({ changed: paint, point: lookUp })
   return [figures(), operations(false, controls),
-    nodes({ selected: view.node, all: view.all }, { act: plan, select, add: () => openForm({ name: freeName(), address: '' }), point: pointAt, more: () => set({ all: !view.all }) }),
+    nodes({ selected: view.node, all: view.all }, { act: plan, select, add, attempt, point: pointAt, more: () => set({ all: !view.all }) }),
     members(), events(6)]
 }
 
@@ -173,7 +189,7 @@ function drawRing({ progress }, compared) {
     members: new Map((state.members?.nodes ?? []).map(n => [n.node, { state: n.state, share: shares.get(n.node) }])),
     hub: at.modulo ? { title: percent(at.modulo.part), lines: ['of all keys', 'would move'], part: at.modulo.part }
       : progress ? { title: percent(progress.moved / progress.total), lines: [`${number(progress.moved)} of ${number(progress.total)}`, 'copies moved'], part: progress.moved / progress.total }
-      : { title: number(table.size), lines: ['partitions', `${table.replicas} ${table.replicas > 1 ? 'copies' : 'copy'} each`] },
+      : { title: number(table.size), lines: ['partitions', lacksCopies(state) ? 'copies missing' : `${table.replicas} ${table.replicas > 1 ? 'copies' : 'copy'} each`] },
   }, news)
   news = {}
 }
@@ -209,6 +225,7 @@ const route = () => { const tab = location.hash.slice(2); set({ tab: tab in view
 addEventListener('hashchange', route)
 route()
 setInterval(() => { if (!document.hidden && silence() > 1500) paint() }, 500) // ages grow while nothing comes
+followDev(paint)
 start(({ table, flights = [] }) => {
   if (table) news = { table: true, flights: [...(news.flights ?? []), ...flights].slice(-1000) }
   paint()

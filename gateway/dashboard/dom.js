@@ -2,7 +2,7 @@
 // selection and animations survive an update. Every text becomes a text node: no name can bring markup into the page.
 
 const drawn = new WeakMap() // the description that an element was last made to match
-const drawings = new Set(['svg', 'polyline', 'path', 'circle', 'line'])
+const drawings = new Set(['svg', 'polyline', 'path', 'circle', 'line', 'g', 'text'])
 
 export const h = (tag, props, ...children) => ({ tag, props: props ?? {}, children })
 

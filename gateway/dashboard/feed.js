@@ -4,7 +4,7 @@
 export const STALE = 2500 // ms of silence, after which the page says that its data is old: the gateway sends something every second
 const RETRY = 1000        // ms before a stream that the browser has given up is opened again
 const REOPEN = 12000      // ms of silence before a stream is replaced that did not end
-const KEPT = { history: 120, hour: 360, events: 500 }
+const KEPT = { history: 200, hour: 360, events: 500 }
 const POINT = 10000       // ms between two points of the last hour
 const NONE = []
 
@@ -12,7 +12,7 @@ export const state = {
   table: null,      // {version, replicas, size, nodes, primary, copies, joining, held}: see take.table
   cluster: null, members: null, rebalance: null, operations: null, // as in the REST calls of those names; null: nobody knows
   events: [],       // newest last; consecutive single steps are one entry
-  history: [],      // of each second: {requests, p99, moving}
+  history: [],      // of each second: {at, known, requests, errors, p99, moving}
   hour: [],         // of each 10 s in the last hour: {at, requests, errors, p99, moving}
   heard: 0,         // performance.now() of the last news; 0: none yet
   alive: 0,         // performance.now() when the gateway last sent anything
@@ -53,10 +53,11 @@ const take = {
     Object.assign(state, parts)
     state.at = Date.parse(time)
     const r = state.rebalance
-    state.history.push({ requests: r?.clients.requests_per_second ?? 0, p99: r?.clients.p99_us ?? 0, moving: r?.bytes_per_second ?? 0 })
+    state.history.push({ at: state.at, known: Boolean(r), requests: r?.clients.requests_per_second ?? 0, errors: Math.ceil(r?.clients.errors_per_second ?? 0),
+      p99: r?.clients.p99_us ?? 0, moving: r?.bytes_per_second ?? 0 })
     if (state.history.length > KEPT.history) state.history.shift()
     if (r && state.at - (state.hour.at(-1)?.at ?? 0) >= POINT) {
-      state.hour.push({ at: state.at, ...state.history.at(-1), errors: Math.ceil(r.clients.errors_per_second) })
+      state.hour.push(state.history.at(-1))
       if (state.hour.length > KEPT.hour) state.hour.shift()
     }
     changed({})

@@ -5,7 +5,7 @@ import { state } from './feed.js'
 import { button, dot } from './parts.js'
 
 // quote makes any name one word of a shell.
-const quote = word => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)
+export const quote = word => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)
 
 // freeName is the next one after those of all nodes that the page has heard of. The cluster refuses the directory of a removed node.
 export function freeName() {
@@ -15,12 +15,15 @@ export function freeName() {
 
 export const isLocal = () => (state.cluster?.join ?? []).every(address => /^(127\.|\[::1\])/.test(address))
 
-// command is one line for a shell on the new node's machine. On this machine, any free port and a new temporary directory will do.
+export const program = () => (state.cluster?.program ? quote(state.cluster.program) : 'kring')
+
+// command is one line for a shell on the new node's machine. On this machine, any free port will do. The same command starts the node
+// again with its data.
 export function command(name, address) {
-  const { program, cluster_name: cluster, join = [], identity } = state.cluster ?? {}
-  const start = [program ? quote(program) : 'kring', 'node', '--id', quote(name)], find = ['--cluster-name', quote(cluster ?? 'kring'), '--join', quote(join.join(','))]
+  const { cluster_name: cluster, join = [], identity } = state.cluster ?? {}
+  const start = [program(), 'node', '--id', quote(name)], find = ['--cluster-name', quote(cluster ?? 'kring'), '--join', quote(join.join(','))]
   if (identity) find.push('--identity', quote(identity.node))
-  if (isLocal()) return [[...start, '--data', `"$(mktemp -d)"`], find, ['--listen 127.0.0.1:0 --gossip 127.0.0.1:0 --metrics 127.0.0.1:0']]
+  if (isLocal()) return [[...start, '--data', quote(`./kring-${name}`)], find, ['--listen 127.0.0.1:0 --gossip 127.0.0.1:0 --metrics 127.0.0.1:0']]
   const host = quote(address || 'ADDRESS')
   return [[...start, '--data', quote(`/var/lib/kring/${name}`)], find, [!identity && '--insecure', '--listen', `${host}:7200`, '--gossip', `${host}:7202`].filter(Boolean)]
 }

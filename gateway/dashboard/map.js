@@ -14,7 +14,7 @@ export function tick(path, centre, from, to, inner, outer) {
   path.closePath()
 }
 
-// drawMap draws a view: {table, shape, colour, ink, seat, focus: {node, partition}, changing}. Nodes are places in table.nodes.
+// drawMap draws a view: {table, shape, colour, ink, seat, down, focus: {node, partition}, changing}. Nodes are places in table.nodes.
 export function drawMap(pen, view) {
   if (view.focus.modulo) return drawModulo(pen, view)
   const { table, shape, focus, changing } = view, { centre, outer, band, thin } = shape
@@ -33,7 +33,7 @@ export function drawMap(pen, view) {
       const r = outer - band - 3 - lane++ * (thin + 1.5)
       tick(into('copy', node), centre, from, to, r - thin, r)
     }
-    for (const node of table.joining[p]) tick(into('joining', node), centre, from, to, outer + 4, outer + 10)
+    for (const node of table.joining[p]) if (!view.down(node)) tick(into('joining', node), centre, from, to, outer + 4, outer + 10)
   }
   const aside = node => (focus.node >= 0 ? node !== focus.node : changing.size > 0 && !changing.has(node))
   for (const { kind, node, path } of paths.values()) {

@@ -1,6 +1,7 @@
 // The Nodes view: four figures, what is changing, and the nodes with their share, load and state.
 
 import { inOrder } from './colours.js'
+import { added, dev, killOrStart } from './dev.js'
 import { h } from './dom.js'
 import { now, state } from './feed.js'
 import { bar, button, dot, spark } from './parts.js'
@@ -12,7 +13,7 @@ export function figures() {
   const r = state.rebalance, shares = (r?.nodes ?? []).filter(n => n.share > 0)
   const fullest = shares.length ? Math.max(...shares.map(n => n.copies_before / n.share)) : 1
   const figure = (name, value, unit, below) => h('div', {}, h('dt', {}, name), h('dd', {}, h('b', {}, value), unit && h('small', {}, unit), below))
-  const line = part => spark(state.history.map(second => second[part]))
+  const line = part => spark(state.history.slice(-120).map(second => second[part]))
   return h('dl', { class: 'figures' },
     figure('Requests', r ? short(r.clients.requests_per_second) : '–', '/s',
       r?.clients.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(r.clients.errors_per_second)) : line('requests')),
@@ -40,7 +41,7 @@ function urgency(n) {
 }
 
 // nodes lists them. act is called with the kind of operation and the node, select with a name.
-export function nodes({ selected, all }, { act, add, select, point, more }) {
+export function nodes({ selected, all }, { act, add, select, point, more, attempt }) {
   const known = state.members?.nodes ?? [], shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
   const places = new Map((state.table?.nodes ?? []).map((name, i) => [name, i]))
   const held = n => state.table?.held[places.get(n.node)] ?? n.copies
@@ -55,14 +56,16 @@ export function nodes({ selected, all }, { act, add, select, point, more }) {
       h('td', { class: 'share' }, bar(held(n) / most, { name: n.node, mark: shares.has(n.node) ? shares.get(n.node) / most : undefined }), h('span', {}, number(held(n)))),
       h('td', { class: 'wide' }, load ? short(load.reads_per_second + load.writes_per_second) : '–'),
       h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
-      h('td', {}, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–')),
-    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: 5 }, details(n), actions(n, act)))]
+      h('td', { class: dev.known ? 'wide' : '' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'),
+      dev.known && h('td', { onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
+    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: dev.known ? 6 : 5 }, details(n), actions(n, act)))]
   }
   return h('section', { class: 'card' },
-    h('header', {}, h('h2', {}, sorted.length > FEW ? count(sorted.length, 'node') : 'Nodes'), button('Add a node', add, { class: 'main' })),
-    h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col' }, 'Copies ', h('small', {}, '| fair share')),
-      h('th', { scope: 'col', class: 'wide' }, 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), h('th', { scope: 'col' }, 'Disk free'))),
-    h('tbody', {}, shown.map(row))),
+    h('header', {}, h('h2', {}, sorted.length > FEW ? count(sorted.length, 'node') : 'Nodes'), button('Add a node', add, { class: 'main', disabled: dev.busy })),
+    h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col' }, 'Copies ', h('small', {}, '| fair share')),
+      h('th', { scope: 'col', class: 'wide' }, 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), h('th', { scope: 'col', class: dev.known ? 'wide' : '' }, 'Disk free'),
+      dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
+    h('tbody', {}, shown.map(row))), added(),
     sorted.length > FEW && h('p', { class: 'foot' }, button(all ? 'Show fewer' : `Show all ${sorted.length}`, more)))
 }
 

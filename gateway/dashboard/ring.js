@@ -116,6 +116,7 @@ export class Ring {
       pen.clearRect(0, 0, 2 * this.shape.centre, 2 * this.shape.centre)
       const spots = table.nodes.map((_, i) => this.spot(i, now)), colours = table.nodes.map((_, i) => this.colour(i))
       drawMap(pen, { table, focus, ink, shape: this.shape, seat: i => spots[i], colour: i => colours[i] ?? ink('bad'),
+        down: i => this.model.members.get(table.nodes[i])?.state === 'down',
         changing: new Set(table.nodes.flatMap((name, i) => (changing.has(name) ? [i] : []))) })
       this.old = false
     }

@@ -18,26 +18,69 @@ export function story(state, now, silent) {
   if (silent) return { tone: 'bad', title: 'This gateway does not answer', text: `This is the cluster as of ${clock(state.at)}, ${span(now - state.at)} ago. The page reconnects automatically.` }
   if (!table && cluster?.waiting_for) return { title: 'The cluster is forming', text: `It waits for ${cluster.waiting_for}.` }
   if (!table || !state.at) return { title: 'Connecting', text: 'Waiting for the partition map.' }
-  if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers. Every key still does',
-    text: 'Reads and writes continue. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
-  return failure(state, now) ?? movement(state) ?? rest(state)
+  if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
+    text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
+  return stopped(state) ?? lacking(state, now) ?? movement(state) ?? absent(state) ?? rest(state)
 }
 
-function failure({ cluster, members, table, rebalance }, now) {
-  const down = (members?.nodes ?? []).filter(n => n.state === 'down' && (n.copies || !n.report || now - Date.parse(n.report.state_since) < 6e5))
-  const who = list(down.map(n => n.node)), are = down.length > 1 ? 'are' : 'is'
-  const { offline = 0, leaderless = 0, blocked = 0 } = cluster.partitions
-  if (offline) return { tone: 'bad', title: `${count(offline, 'partition')} cannot serve`,
-    text: `${who ? `${who} ${are} down. ` : ''}All their up-to-date copies are on failed nodes: start one of them. The other ${number(table.size - offline)} partitions serve.` }
-  if (leaderless) return { tone: 'warn', title: who ? `${who} ${are} down. Other replicas take over` : 'Replicas take over',
-    text: `${count(leaderless, 'partition')} ${leaderless > 1 ? 'wait' : 'waits'} for a new primary. Gateways retry the requests until then.` }
-  if (blocked) return { tone: 'bad', title: `${count(blocked, 'partition')} ${blocked > 1 ? 'take' : 'takes'} no writes`, text: `The other ${number(table.size - blocked)} partitions serve.` }
-  if (!down.length) return null
-  const since = Math.max(...down.map(n => Date.parse(n.report?.state_since ?? 0))), ago = now - since, out = cluster.settings.out_after_ms
-  const next = down.length > 1 ? { if: 'If they return', else: 'their copies are' } : { if: 'If it returns', else: 'its copies are' }
-  return { tone: 'warn', title: `${who} ${are} down. Every key still answers`,
-    text: !out || ago < out ? `Other replicas took over ${span(ago)} ago. ${next.if}${out ? ` within ${span(out - ago)}` : ' soon'}, only recent writes are copied; otherwise ${next.else} re-replicated.`
-      : rebalance?.moves_left ? `The other nodes re-replicate the missing copies: ${number(rebalance.moves_left)} to go.` : 'The other nodes have re-replicated the missing copies.' }
+// A node that fails while it drains keeps the state draining.
+const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.state === 'down' || n.state === 'draining' && n.report?.suspect)
+const suspects = ({ members }) => (members?.nodes ?? []).filter(n => n.report?.suspect)
+const areDown = nodes => `${list(nodes.map(n => n.node))} ${nodes.length > 1 ? 'are' : 'is'} down`
+const copies = n => count(n, 'copy', 'copies')
+
+// stopped tells of partitions that do not serve. The page lists the reasons below, as `kring status` gives them.
+function stopped(state) {
+  const { cluster: { partitions: { offline = 0, leaderless = 0, blocked = 0 }, settings }, table } = state
+  const all = offline + leaderless + blocked, down = downOf(state), first = down.length ? `${areDown(down)}. ` : ''
+  if (!all) return null
+  // A partition without a primary gets another one only if enough of its copies are up.
+  if (all === leaderless && living(state, [...down, ...suspects(state)]).fewest >= (settings.min_in_sync ?? 1)) return { tone: 'warn', title: down.length ? `${first}Other replicas take over` : 'Replicas take over',
+    text: `${count(all, 'partition')} ${all > 1 ? 'wait' : 'waits'} for a new primary. Gateways retry the requests until then.` }
+  const others = table.size - all
+  return { tone: 'bad', title: others ? `${first}${number(all)} of ${number(table.size)} partitions cannot serve` : `${first}No partition serves`,
+    text: `Writes to ${others ? 'their keys' : 'all keys'} fail, and reads may fail too.${others ? ` The other ${count(others, 'partition')} ${others > 1 ? 'serve' : 'serves'}.` : ''}` }
+}
+
+// living counts the in-sync copies on nodes that are not away: short partitions have fewer than they should, and the poorest has fewest.
+function living(state, away = downOf(state)) {
+  const { table } = state, down = new Set(away.map(n => table.nodes.indexOf(n.node)))
+  let short = 0, fewest = table.replicas, most = 0
+  for (const nodes of table.copies) {
+    const live = down.size ? nodes.filter(n => !down.has(n)).length : nodes.length
+    if (live >= table.replicas) continue
+    short++
+    fewest = Math.min(fewest, live)
+    most = Math.max(most, live)
+  }
+  return { short, fewest, most }
+}
+
+export const lacksCopies = state => living(state).short > 0
+
+// lacking tells of partitions that serve with fewer copies than they should have, and what brings the copies back.
+function lacking(state, now) {
+  const { cluster: { settings }, members, table, rebalance } = state, { short, fewest, most } = living(state), down = downOf(state)
+  if (!short) return null
+  const have = `${short === table.size ? 'Every partition has' : `${count(short, 'partition')} ${short > 1 ? 'have' : 'has'}`} ${fewest === most ? fewest : `${fewest} to ${most}`} of ${copies(table.replicas)}.`
+  const risk = fewest <= (settings.min_in_sync ?? 1) ? ' One more failure can stop keys.' : ''
+  const up = (members?.nodes ?? []).filter(n => n.state === 'up').length, left = rebalance?.moves_left
+  const copying = rebalance?.settings.paused ? 'The missing copies are repaired although transfers are paused.' : 'Nodes are receiving the missing copies.'
+  if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
+    text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }
+  const [it, returns] = down.length > 1 ? ['they', 'return'] : ['it', 'returns']
+  const ago = now - Math.max(...down.map(n => Date.parse(n.report?.state_since ?? 0))), out = settings.out_after_ms
+  const next = up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: start ${down.length > 1 ? 'one of them' : down[0].node}, or add a node.`
+    : !out || ago < out ? `If ${it} ${returns}${out ? ` within ${span(out - ago)}` : ' soon'}, only recent writes are copied; otherwise other nodes get the missing copies.`
+    : left ? `The other nodes re-replicate the missing copies: ${number(left)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
+  return { tone: 'warn', title: `${areDown(down)}. Every key still answers`, text: `${have}${risk} ${next}` }
+}
+
+// absent tells of nodes that are down while no partition needs them.
+function absent(state) {
+  const down = downOf(state)
+  return down.length ? { tone: 'warn', title: `${areDown(down)}. No copy is missing`,
+    text: `Every partition has its ${copies(state.table.replicas)} on other nodes. Start ${down.length > 1 ? 'them' : 'it'} again, or remove ${down.length > 1 ? 'them' : 'it'}.` } : null
 }
 
 function movement(state) {
@@ -49,13 +92,15 @@ function movement(state) {
   const progress = total ? { moved, total } : undefined
   const who = list((joins.length ? joins : leaves).map(o => o.node)), one = (joins.length || leaves.length) === 1
   if (paused && (total || rebalance?.moves_left)) return { tone: 'warn', progress, title: 'Transfers are paused',
-    text: `${count(total ? total - moved : rebalance.moves_left, 'copy', 'copies')} still to move. Reads and writes continue.` }
-  const stay = `The other ${percent(1 - total / all)} stay where they are.`
+    text: `${copies(total ? total - moved : rebalance.moves_left)} still to move. Reads and writes continue.` }
+  const stalled = downOf(state).filter(n => joins.some(o => o.node === n.node))
+  if (stalled.length) return { tone: 'warn', progress, title: `${areDown(stalled)}. The join waits`, text: `${copies(total - moved)} still to move. Every partition has all its copies on other nodes.` }
+  const down = downOf(state), stay = `The other ${percent(1 - total / all)} stay where they are.${down.length ? ` ${areDown(down)}.` : ''}`
   if (joins.length) return { progress, title: `${who} ${one ? 'takes' : 'take'} a little from everyone`,
     text: `${number(total)} of ${number(all)} copies move, all to ${one ? 'the new node' : 'the new nodes'}. ${stay}` }
   if (leaves.length) return { progress, title: `${who} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
     text: `${number(total)} of ${number(all)} copies move. ${stay} Each copy is complete on its new node before the old one is deleted.` }
-  if (rebalance?.moves_left > 0) return { title: 'Evening out the load', text: `${count(rebalance.moves_left, 'copy', 'copies')} still to move.` }
+  if (rebalance?.moves_left > 0) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(down)}.` : ''}` }
   return null
 }
 

@@ -5,7 +5,7 @@
 // killed, paused and restarted (Processes).
 //
 // Each running `kring dev` has a state file in a directory of its user (DevState), and a socket beside it (DevServer).
-// `kring dev kill` and `kring dev start` send their orders there.
+// The commands of `kring dev` send their orders there, and so do the gateways for the dashboard.
 package local
 
 import (
@@ -41,6 +41,8 @@ type Handle interface {
 
 // stopGrace limits the clean stop of one member.
 const stopGrace = 10 * time.Second
+
+var errStopping = errors.New("the cluster is stopping")
 
 // Cluster is a set of members, some of which run. Its methods may be called concurrently.
 type Cluster struct {
@@ -107,7 +109,7 @@ func (c *Cluster) start(known, now *Topology, id string) error {
 	m, ok := now.Member(id)
 	switch {
 	case c.closed:
-		return errors.New("the cluster is stopping")
+		return errStopping
 	case !ok:
 		return c.unknown(id)
 	case running(c.handles[id]):

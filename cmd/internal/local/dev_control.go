@@ -12,7 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
+	"sync"
 	"time"
 )
 
@@ -20,8 +20,14 @@ import (
 type Controlled interface {
 	Kill(id string) error
 	Start(id string) error
+	// Add starts one more node, and returns its name.
+	Add(ctx context.Context) (string, error)
+	// Traffic starts or stops the sample traffic.
+	Traffic(on bool) error
 	// Pids returns every member's pid, as in DevState.Members.
 	Pids() map[string]int
+	// Describe returns what the dashboard shows of kring dev. The server encodes it as JSON.
+	Describe() any
 }
 
 // Orders that a DevServer accepts for a member.
@@ -31,29 +37,41 @@ const (
 )
 
 const (
-	orderTimeout = 10 * time.Second
+	orderTimeout = time.Minute // an added node waits for a cluster that is still starting
 	answerBytes  = 64 << 10
 )
 
 // DevServer accepts orders for one cluster. The cluster's state file exists from NewDevServer to the end of Run.
+//
+// The gateways of the cluster pass their requests below /v1/dev on to it. So no route may take a command or a path.
 type DevServer struct {
 	dir      string
-	state    DevState
 	cluster  Controlled
 	listener net.Listener
+
+	mu    sync.Mutex
+	state DevState
+	ended bool
+}
+
+// DevSocket returns the path of the socket of the kring dev with this pid.
+func DevSocket(pid int) (string, error) {
+	dir, err := stateDir()
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(dir, filePrefix+strconv.Itoa(pid)+".sock"), nil
 }
 
 // NewDevServer opens the cluster's socket and writes its state file. The caller sets all fields of state except Members, Socket
 // and Folder.
-func NewDevServer(state DevState, c Controlled) (*DevServer, error) {
-	dir, err := stateDir()
-	if err != nil {
+func NewDevServer(state DevState, c Controlled) (_ *DevServer, err error) {
+	if state.Socket, err = DevSocket(state.Pid); err != nil {
 		return nil, err
 	}
 	if state.Folder, err = os.Getwd(); err != nil {
 		return nil, err
 	}
-	state.Socket = filepath.Join(dir, filePrefix+strconv.Itoa(state.Pid)+".sock")
 	if err := removeIfThere(state.Socket); err != nil { // left by a dead process that had the same pid
 		return nil, err
 	}
@@ -62,32 +80,27 @@ func NewDevServer(state DevState, c Controlled) (*DevServer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("socket for kring dev: %w", err)
 	}
-	s := &DevServer{dir: dir, state: state, cluster: c, listener: l}
-	if err := s.publish(); err != nil {
+	s := &DevServer{dir: filepath.Dir(state.Socket), state: state, cluster: c, listener: l}
+	if err := s.Publish(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return s, nil
 }
 
-func (s *DevServer) publish() error {
+// Publish writes the present members to the state file.
+func (s *DevServer) Publish() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended {
+		return nil
+	}
 	s.state.Members = s.cluster.Pids()
 	return s.state.save(s.dir)
 }
 
-// Run carries out orders, one at a time, until ctx ends. Then it removes the socket and the state file.
+// Run carries out orders until ctx ends. Then it removes the socket and the state file.
 func (s *DevServer) Run(ctx context.Context) error {
-	orders := make(chan struct{}, 1) // a lock, held by the order in progress
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST /members/{id}/{order}", func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case orders <- struct{}{}:
-		case <-r.Context().Done():
-			return
-		}
-		defer func() { <-orders }()
-		s.answer(w, s.execute(r.PathValue("order"), r.PathValue("id")))
-	})
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: orderTimeout}
+	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: orderTimeout}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(s.listener) }()
 	var err error
@@ -99,60 +112,94 @@ func (s *DevServer) Run(ctx context.Context) error {
 	if errors.Is(err, http.ErrServerClosed) {
 		err = nil
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended = true
 	return errors.Join(err, removeIfThere(s.state.Socket), removeIfThere(stateFile(s.dir, s.state.Pid)))
 }
 
+func (s *DevServer) routes() http.Handler {
+	mux := http.NewServeMux()
+	order := func(pattern string, execute func(*http.Request) (node string, err error)) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			node, err := execute(r)
+			if err = errors.Join(err, s.Publish()); err != nil {
+				send(w, http.StatusConflict, answer{Error: err.Error(), Detail: err.Error()})
+				return
+			}
+			send(w, http.StatusOK, answer{Node: node})
+		})
+	}
+	member := func(r *http.Request) (string, error) { return "", s.execute(r.PathValue("order"), r.PathValue("id")) }
+	order("POST /members/{id}/{order}", member) // the command line of every release uses this path
+	order("POST /v1/dev/members/{id}/{order}", member)
+	order("POST /v1/dev/nodes", func(r *http.Request) (string, error) { return s.cluster.Add(r.Context()) })
+	order("PUT /v1/dev/traffic", func(*http.Request) (string, error) { return "", s.cluster.Traffic(true) })
+	order("DELETE /v1/dev/traffic", func(*http.Request) (string, error) { return "", s.cluster.Traffic(false) })
+	mux.HandleFunc("GET /v1/dev", func(w http.ResponseWriter, _ *http.Request) { send(w, http.StatusOK, s.cluster.Describe()) })
+	return mux
+}
+
 func (s *DevServer) execute(order, id string) error {
-	var err error
 	switch order {
 	case OrderKill:
-		err = s.cluster.Kill(id)
+		return s.cluster.Kill(id)
 	case OrderStart:
-		err = s.cluster.Start(id)
-	default:
-		return fmt.Errorf("there is no order %q", order)
+		return s.cluster.Start(id)
 	}
-	return errors.Join(err, s.publish())
+	return fmt.Errorf("there is no order %q", order)
 }
 
 type answer struct {
-	Error string `json:"error,omitempty"`
+	Node   string `json:"node,omitempty"` // that was added
+	Error  string `json:"error,omitempty"`
+	Detail string `json:"detail,omitempty"` // the error again, where REST clients expect it
 }
 
-func (s *DevServer) answer(w http.ResponseWriter, err error) {
-	var a answer
-	if err != nil {
-		a.Error = err.Error()
-		w.WriteHeader(http.StatusConflict)
-	}
+func send(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
 	// A write error is ignored: this client can no longer receive a response.
-	_ = json.NewEncoder(w).Encode(a)
+	_ = json.NewEncoder(w).Encode(body)
 }
 
 // Order sends an order for a member to a running cluster and waits for the result.
 func Order(ctx context.Context, state DevState, order, id string) error {
+	_, err := post(ctx, &state, "/members/"+url.PathEscape(id)+"/"+order)
+	return err
+}
+
+// OrderNode makes a running cluster start one more node, and returns its name.
+func OrderNode(ctx context.Context, state DevState) (string, error) {
+	a, err := post(ctx, &state, "/v1/dev/nodes")
+	return a.Node, err
+}
+
+func post(ctx context.Context, state *DevState, path string) (a answer, err error) {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", state.Socket)
 	}}
 	defer transport.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	target := "http://kring/members/" + url.PathEscape(id) + "/" + order
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target, strings.NewReader(""))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://kring"+path, http.NoBody)
 	if err != nil {
-		return err
+		return a, err
 	}
 	response, err := (&http.Client{Transport: transport}).Do(request)
 	if err != nil {
-		return fmt.Errorf("the cluster in %s does not answer: %w", state.Data, err)
+		return a, fmt.Errorf("the cluster in %s does not answer: %w", state.Data, err)
 	}
 	defer response.Body.Close()
-	var a answer
+	if response.StatusCode == http.StatusNotFound {
+		return a, fmt.Errorf("the cluster in %s runs an older release: start it again with this one", state.Data)
+	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, answerBytes)).Decode(&a); err != nil {
-		return fmt.Errorf("the cluster in %s answered %s: %w", state.Data, response.Status, err)
+		return a, fmt.Errorf("the cluster in %s answered %s: %w", state.Data, response.Status, err)
 	}
 	if a.Error != "" {
-		return errors.New(a.Error)
+		return a, errors.New(a.Error)
 	}
-	return nil
+	return a, nil
 }

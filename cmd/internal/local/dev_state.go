@@ -128,7 +128,7 @@ func FindDev(data string) (DevState, error) {
 	case len(found) > 1:
 		return DevState{}, fmt.Errorf("several clusters run: name one by --data, one of %s", strings.Join(all, ", "))
 	case len(all) == 0:
-		return DevState{}, errors.New("no cluster runs: start one with kring dev --processes")
+		return DevState{}, errors.New("no cluster runs: start one with kring dev")
 	case data == "":
 		return DevState{}, fmt.Errorf("no cluster was started in %s: name one by --data; running: %s", here, strings.Join(all, ", "))
 	}

@@ -23,6 +23,10 @@ func (f *fake) Kill(id string) error {
 
 func (f *fake) Start(string) error { f.running = true; return nil }
 
+func (f *fake) Add(context.Context) (string, error) { return "n2", nil }
+func (f *fake) Traffic(bool) error                  { return nil }
+func (f *fake) Describe() any                       { return nil }
+
 func (f *fake) Pids() map[string]int {
 	if f.running {
 		return map[string]int{"n1": 42}
@@ -60,6 +64,9 @@ func TestOrders(t *testing.T) {
 	require.ErrorContains(t, Order(ctx, state, OrderKill, "n1"), "only one")
 	require.ErrorContains(t, Order(ctx, state, "dance", "n1"), `no order "dance"`)
 	require.NoError(t, Order(ctx, state, OrderStart, "n1"))
+	added, err := OrderNode(ctx, state)
+	require.NoError(t, err)
+	require.Equal(t, "n2", added)
 	_, err = FindDev("/elsewhere")
 	require.ErrorContains(t, err, "running: /data")
 

@@ -21,6 +21,7 @@ type InProcess struct {
 	Version     string
 	Settings    map[string]string // of this process, see diagnosis.Process
 	MemoryBytes int64             // memory that all members together may use; 0: unknown
+	Gateways    member.HTTP       // settings of all gateways; the topology has their addresses
 }
 
 // Start opens the member and runs it.
@@ -66,11 +67,10 @@ func (r InProcess) open(t *Topology, spec Member) (*member.Member, error) {
 			Common: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics,
 		})
 	case Gateway:
-		return member.NewGateway(member.GatewayConfig{
-			Common: common,
-			// kring dev has checked the address that the user chose. All others are on loopback.
-			HTTP: member.HTTP{Listen: spec.HTTP, Secure: spec.HTTPS, InsecureHTTP: true, Version: r.Version},
-		})
+		h := r.Gateways
+		// kring dev has checked the address that the user chose. All others are on loopback.
+		h.Listen, h.Secure, h.InsecureHTTP, h.Version = spec.HTTP, spec.HTTPS, true, r.Version
+		return member.NewGateway(member.GatewayConfig{Common: common, HTTP: h})
 	}
 	return nil, fmt.Errorf("%s has the role %q, which is none", spec.ID, spec.Role)
 }

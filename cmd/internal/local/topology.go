@@ -59,6 +59,10 @@ type Topology struct {
 	OutAfter time.Duration `json:"out_after,omitempty"`
 	// Identities is the folder with the identity files of the members; empty: connections are not encrypted.
 	Identities string `json:"identities,omitempty"`
+	// Founders is how many nodes the cluster began with, and LastNode the number in the name of the newest node. Both are
+	// 0 until a node is added or removed.
+	Founders int `json:"founders,omitempty"`
+	LastNode int `json:"last_node,omitempty"`
 }
 
 // Identity returns the identity file of members with a role; empty: there is none.
@@ -124,7 +128,7 @@ func NewTopology(r Request) (*Topology, error) {
 		// One copy must be able to fail without stopping writes. With two copies, min_insync is therefore 1.
 		t.MinInSync = max(1, min(defaultMinInSync, t.Replicas-1))
 	}
-	p := &ports{taken: r.HTTP}
+	p := &ports{taken: []string{r.HTTP}}
 	for i := range r.Coordinators {
 		id := "c" + strconv.Itoa(i+1)
 		t.Members = append(t.Members, Member{
@@ -133,11 +137,7 @@ func NewTopology(r Request) (*Topology, error) {
 		})
 	}
 	for i := range r.Nodes {
-		id := "n" + strconv.Itoa(i+1)
-		t.Members = append(t.Members, Member{
-			ID: id, Role: Node, Data: filepath.Join(r.Dir, id),
-			Listen: p.next(), Gossip: p.next(), Metrics: p.next(),
-		})
+		t.Members = append(t.Members, p.node(r.Dir, "n"+strconv.Itoa(i+1)))
 	}
 	for i := range r.Gateways {
 		m := Member{ID: "g" + strconv.Itoa(i+1), Role: Gateway, Gossip: p.next(), HTTP: r.HTTP}
@@ -149,10 +149,14 @@ func NewTopology(r Request) (*Topology, error) {
 	return t, p.err
 }
 
-// ports hands out addresses. It never returns an address twice, nor the one that is taken. err is the last failure.
+// ports hands out addresses. It never returns an address twice, nor one that is taken. err is the last failure.
 type ports struct {
-	taken string
+	taken []string
 	err   error
+}
+
+func (p *ports) node(dir, id string) Member {
+	return Member{ID: id, Role: Node, Data: filepath.Join(dir, id), Listen: p.next(), Gossip: p.next(), Metrics: p.next()}
 }
 
 func (p *ports) next() string {
@@ -162,7 +166,7 @@ func (p *ports) next() string {
 		return ""
 	}
 	address := "127.0.0.1:" + strconv.Itoa(found[0])
-	if address == p.taken {
+	if slices.Contains(p.taken, address) {
 		return p.next() // terminates: freeport.Find returns each port only once
 	}
 	return address

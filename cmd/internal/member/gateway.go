@@ -35,6 +35,7 @@ type HTTP struct {
 	InsecureHTTP bool   // Listen may be reachable from other machines although the member has an identity
 
 	ShutdownDelay time.Duration // see gateway.Config
+	DevSocket     string        // of the kring dev that starts this gateway; empty: none does
 }
 
 // GatewayConfig configures a gateway that is a member of its own.
@@ -151,6 +152,9 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 	}
 	if h.MaxValueBytes > 0 {
 		config.MaxValueBytes = h.MaxValueBytes
+	}
+	if h.DevSocket != "" {
+		config.Dev = devProxy(h.DevSocket)
 	}
 	sizeGateway(&config, c.MemoryBytes)
 	limitSockets(&config, resources.OpenFiles())

@@ -44,6 +44,8 @@ type Client struct {
 type Options struct {
 	CA    string // PEM file of the authorities that sign the gateways' certificates; empty: those of the system
 	Token string // empty: none
+	// Connections is how many connections to each gateway stay open between requests; 0: two.
+	Connections int
 }
 
 // TokenVariable is the environment variable with a token. There is no flag for it, because other users of the machine
@@ -84,6 +86,7 @@ func NewWith(addresses []string, o Options) (*Client, error) {
 			DisableCompression:  true, // values arrive exactly as they are stored
 			TLSHandshakeTimeout: dialTimeout,
 			TLSClientConfig:     trusted,
+			MaxIdleConnsPerHost: o.Connections,
 		},
 		// Do not follow redirects: keys are bytes, and a redirect could lead to another key.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -1,0 +1,159 @@
+// Package sample is the sample traffic of `kring dev`. It loads keys over REST, and then reads and writes them at a steady
+// rate.
+//
+// The traffic checks every acknowledged write: it reads the key at once, again before it overwrites the key, and once
+// more when it stops. Each key has one writer, so that writer knows which values the key may have.
+package sample
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/rest"
+)
+
+// Prefix begins every key of the traffic.
+const Prefix = "sample/"
+
+// Config sets the size of the traffic.
+type Config struct {
+	Keys, ValueBytes int
+	Rate             int // requests a second after the load
+	Writers          int // each owns a part of the keys, and sends one request at a time
+}
+
+// Default returns traffic of 100 MB. Three nodes and a browser on 2 cores keep up with its rate.
+func Default() Config { return Config{Keys: 6_250, ValueBytes: 16_000, Rate: 400, Writers: 20} }
+
+// Store has the calls that the traffic needs. *rest.Client implements it.
+type Store interface {
+	Get(ctx context.Context, key []byte) (rest.Answer, error)
+	Put(ctx context.Context, key, value []byte, o rest.PutOptions) (rest.Answer, error)
+}
+
+// Phase is what the traffic does now.
+type Phase string
+
+// The phases, in their order. After Stopped, Start continues with the same keys and counts.
+const (
+	Off      Phase = "off" // it has never run
+	Loading  Phase = "loading"
+	Running  Phase = "running"
+	Checking Phase = "checking" // it reads every key a last time
+	Stopped  Phase = "stopped"
+)
+
+// Report has the counts since the first Start.
+type Report struct {
+	Phase      Phase `json:"phase"`
+	Keys       int   `json:"keys"`
+	ValueBytes int   `json:"value_bytes"`
+	Rate       int   `json:"rate"`
+	Loaded     int64 `json:"loaded"` // keys
+
+	Requests     int64  `json:"requests"`
+	Failed       int64  `json:"failed"`       // requests
+	Acknowledged int64  `json:"acknowledged"` // writes
+	Checked      int64  `json:"checked"`      // acknowledged writes whose key was read afterwards
+	Lost         int64  `json:"lost"`         // acknowledged writes whose key was absent, older or damaged
+	LastFailure  string `json:"last_failure,omitempty"`
+	LastLoss     string `json:"last_loss,omitempty"`
+}
+
+// Traffic is the traffic of one cluster. Its methods may be called concurrently.
+type Traffic struct {
+	config  Config
+	store   Store
+	seed    uint64 // tells the values of this Traffic from those of an earlier one
+	records []record
+
+	loaded, requests, failed, acknowledged, checked, lost atomic.Int64
+
+	mu                    sync.Mutex
+	phase                 Phase
+	lastFailure, lastLoss string
+	stop                  chan struct{} // closed by Stop
+	abort                 context.CancelFunc
+	ended                 chan struct{} // nil: it has never run
+}
+
+// New returns traffic that does not run yet.
+func New(store Store, config Config) *Traffic {
+	return &Traffic{config: config, store: store, seed: uint64(time.Now().UnixNano()), records: make([]record, config.Keys), phase: Off}
+}
+
+// Start starts the traffic and returns at once. It does nothing unless the phase is Off or Stopped.
+func (t *Traffic) Start() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.phase != Off && t.phase != Stopped {
+		return
+	}
+	ctx, abort := context.WithCancel(context.Background())
+	stop, ended := make(chan struct{}), make(chan struct{})
+	t.phase, t.stop, t.abort, t.ended = Loading, stop, abort, ended
+	go func() {
+		defer close(ended)
+		defer abort()
+		t.each(ctx, stop, (*writer).load)
+		t.enter(Loading, Running)
+		t.each(ctx, stop, (*writer).run)
+		t.each(ctx, nil, (*writer).checkAll)
+		t.enter(Checking, Stopped)
+	}()
+}
+
+// Stop ends the reads and writes, and returns at once. The traffic then checks every key.
+func (t *Traffic) Stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.phase == Loading || t.phase == Running {
+		t.phase = Checking
+		close(t.stop)
+	}
+}
+
+// Close ends the traffic without the last check, and waits until it has ended.
+func (t *Traffic) Close() {
+	t.Stop()
+	t.mu.Lock()
+	abort, ended := t.abort, t.ended
+	t.mu.Unlock()
+	if ended != nil {
+		abort()
+		<-ended
+	}
+}
+
+// Report returns the present counts.
+func (t *Traffic) Report() Report {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// Each count is read before the one that bounds it.
+	return Report{
+		Phase: t.phase, Keys: t.config.Keys, ValueBytes: t.config.ValueBytes, Rate: t.config.Rate, Loaded: t.loaded.Load(),
+		Lost: t.lost.Load(), Checked: t.checked.Load(), Acknowledged: t.acknowledged.Load(), Failed: t.failed.Load(), Requests: t.requests.Load(),
+		LastFailure: t.lastFailure, LastLoss: t.lastLoss,
+	}
+}
+
+func (t *Traffic) enter(from, to Phase) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.phase == from {
+		t.phase = to
+	}
+}
+
+// each runs work in all writers, and waits for them.
+func (t *Traffic) each(ctx context.Context, stop <-chan struct{}, work func(*writer, context.Context)) {
+	var writers sync.WaitGroup
+	n := t.config.Writers
+	for i := range n {
+		w := &writer{Traffic: t, from: i * t.config.Keys / n, to: (i + 1) * t.config.Keys / n, until: stop}
+		writers.Go(func() { work(w, ctx) })
+	}
+	writers.Wait()
+}

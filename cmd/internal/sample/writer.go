@@ -1,0 +1,194 @@
+package sample
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/rest"
+)
+
+const (
+	requestTimeout = 15 * time.Second // longer than a gateway retries, so that a failure has the gateway's reason
+	loadAgain      = 500 * time.Millisecond
+	numberBytes    = 8
+)
+
+// record is what the writer of a key knows of it. Writes of a key are numbered from 1. A write that has failed may still
+// be applied, so the key may have any number from least to sent.
+type record struct {
+	sent      uint64 // the newest write
+	least     uint64 // the newest write that was acknowledged or read; 0: the key may have any value
+	unchecked bool   // no read has followed the newest acknowledged write
+	loaded    bool
+}
+
+// writer sends the requests for the keys from to to, without the last.
+type writer struct {
+	*Traffic
+	from, to int
+	until    <-chan struct{} // closed when the writer must stop
+}
+
+func key(i int) []byte { return fmt.Appendf(nil, "%s%05d", Prefix, i) }
+
+// value returns the value of a write: its number, and then bytes that do not compress.
+func (t *Traffic) value(i int, number uint64) []byte {
+	var seed [32]byte
+	binary.BigEndian.PutUint64(seed[0:], t.seed)
+	binary.BigEndian.PutUint64(seed[8:], uint64(i))
+	binary.BigEndian.PutUint64(seed[16:], number)
+	value := make([]byte, max(t.config.ValueBytes, numberBytes))
+	binary.BigEndian.PutUint64(value, number)
+	_, _ = rand.NewChaCha8(seed).Read(value[numberBytes:]) // never fails
+	return value
+}
+
+// await waits for tick, and reports whether the writer may go on.
+func (w *writer) await(tick <-chan time.Time) bool {
+	select {
+	case <-w.until:
+		return false
+	case <-tick:
+		return !w.stopped()
+	}
+}
+
+func (w *writer) stopped() bool {
+	select {
+	case <-w.until:
+		return true
+	default:
+		return false
+	}
+}
+
+// load writes each key once, as fast as the cluster answers.
+func (w *writer) load(ctx context.Context) {
+	for i := w.from; i < w.to && !w.stopped(); {
+		switch r := &w.records[i]; {
+		case r.loaded:
+			i++
+		case w.write(ctx, i):
+			r.loaded = true
+			w.loaded.Add(1)
+			w.check(ctx, i)
+		default:
+			w.await(time.After(loadAgain))
+		}
+	}
+}
+
+// run goes through the keys in a circle. It checks each, and overwrites about every other one.
+func (w *writer) run(ctx context.Context) {
+	pace := time.NewTicker(time.Second * time.Duration(w.config.Writers) / time.Duration(w.config.Rate))
+	defer pace.Stop()
+	for step := 0; w.to > w.from && w.await(pace.C); step++ {
+		i := w.from + step%(w.to-w.from)
+		if w.check(ctx, i) && rand.N(2) == 0 && w.await(pace.C) && w.write(ctx, i) && w.await(pace.C) { //nolint:gosec // no secret
+			w.check(ctx, i)
+		}
+	}
+}
+
+// checkAll reads each key that has an acknowledged write. It gives up after a failure, because each may take seconds.
+func (w *writer) checkAll(ctx context.Context) {
+	for i := w.from; i < w.to; i++ {
+		if w.records[i].least > 0 && !w.check(ctx, i) {
+			return
+		}
+	}
+}
+
+// write sends the next write of a key, and reports whether it was acknowledged.
+func (w *writer) write(ctx context.Context, i int) bool {
+	r := &w.records[i]
+	r.sent++
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err := w.store.Put(limited, key(i), w.value(i, r.sent), rest.PutOptions{})
+	if !w.count(ctx, err) {
+		return false
+	}
+	r.least, r.unchecked = r.sent, true
+	w.acknowledged.Add(1)
+	return true
+}
+
+// check reads a key and compares it with its record. It reports whether the cluster answered.
+func (w *writer) check(ctx context.Context, i int) bool {
+	value, err := w.read(ctx, i)
+	if !w.count(ctx, err) {
+		return false
+	}
+	r := &w.records[i]
+	if r.unchecked {
+		r.unchecked = false
+		w.checked.Add(1)
+	}
+	if r.least == 0 {
+		return true
+	}
+	number, wrong := w.judge(i, value)
+	if r.least = number; wrong != "" {
+		w.lost.Add(1)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.lastLoss = fmt.Sprintf("%s %s", key(i), wrong)
+	}
+	return true
+}
+
+// judge returns the number of the write that a key has. If the key must not have this value, judge returns 0 and says why.
+func (w *writer) judge(i int, value []byte) (number uint64, wrong string) {
+	if value == nil {
+		return 0, "is absent"
+	}
+	if len(value) >= numberBytes {
+		number = binary.BigEndian.Uint64(value)
+	}
+	switch r := &w.records[i]; {
+	case number > r.sent || !bytes.Equal(value, w.value(i, number)):
+		return 0, "has a value that the sample traffic did not write"
+	case number < r.least:
+		return 0, fmt.Sprintf("has write %d instead of write %d", number, r.least)
+	}
+	return number, ""
+}
+
+// read returns the value of a key, or nil if the key is absent.
+func (w *writer) read(ctx context.Context, i int) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	answer, err := w.store.Get(ctx, key(i))
+	if problem := (*rest.Problem)(nil); errors.As(err, &problem) && problem.Status == http.StatusNotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	value, err := io.ReadAll(io.LimitReader(answer.Body, int64(w.config.ValueBytes)+numberBytes+1))
+	return value, errors.Join(err, answer.Body.Close())
+}
+
+// count counts a request, and reports whether it has succeeded. A request that Close has cut off does not count.
+func (w *writer) count(ctx context.Context, err error) bool {
+	if err != nil && ctx.Err() != nil {
+		return false
+	}
+	w.requests.Add(1)
+	if err == nil {
+		return true
+	}
+	w.failed.Add(1)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lastFailure = err.Error()
+	return false
+}

@@ -1,0 +1,224 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/cmd/internal/sample"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// The methods in this file implement local.Controlled. Its orders come from the dashboard, and from the commands below.
+
+const (
+	startingFor = 30 * time.Second // how long an order waits for a cluster that is still starting
+	joinWithin  = 8 * time.Second  // less than the dashboard waits for an answer
+	askWithin   = 2 * time.Second  // for a question to the cluster's own gateway
+)
+
+// Kill ends a member at once.
+func (d *dev) Kill(id string) error { return d.cluster.Kill(id) }
+
+// Start starts a member again.
+func (d *dev) Start(id string) error {
+	if err := d.cluster.Start(id); err != nil {
+		return err
+	}
+	d.printf("%s is started.\n", id)
+	return nil
+}
+
+// Add starts one more node, and returns when it has joined. If the cluster is still starting, Add waits for it first, but not for a cluster that stays
+// unhealthy: the new node may be what it lacks.
+func (d *dev) Add(ctx context.Context) (string, error) {
+	select {
+	case <-d.isReady:
+	case <-time.After(time.Until(d.began.Add(startingFor))):
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+	var taken []string // nodes that were started by hand
+	err := d.ask(ctx, func(ctx context.Context, c *rest.Client) error {
+		members, err := c.Members(ctx)
+		for i := 0; err == nil && i < len(members.Nodes); i++ {
+			taken = append(taken, members.Nodes[i].Node)
+		}
+		return err
+	})
+	if problem := (*rest.Problem)(nil); err != nil && !errors.As(err, &problem) { // a refusal: somebody has created tokens
+		return "", fmt.Errorf("the first gateway does not tell which names are free: %w", err)
+	}
+	id, err := d.cluster.AddNode(d.dir, taken)
+	if err != nil {
+		return "", err
+	}
+	node, _ := d.cluster.Topology().Member(id)
+	ctx, cancel := context.WithTimeout(ctx, joinWithin)
+	defer cancel()
+	if err := local.AwaitReady(ctx, node.Endpoint()+"/readyz"); err != nil {
+		return id, fmt.Errorf("%s is started, but has not joined yet: %w", id, err)
+	}
+	d.printf("%s is added. It receives its share of the data.\n", id)
+	return id, nil
+}
+
+// ask calls the first gateway.
+func (d *dev) ask(ctx context.Context, call func(context.Context, *rest.Client) error) error {
+	c, err := rest.New([]string{d.address()})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	return call(ctx, c)
+}
+
+// wasRemoved reports whether an operator has removed or replaced the node. If the gateway does not tell, it reports false.
+func (d *dev) wasRemoved(ctx context.Context, id string) (removed bool) {
+	err := d.ask(ctx, func(ctx context.Context, c *rest.Client) error {
+		members, err := c.Members(ctx)
+		if err != nil || slices.ContainsFunc(members.Nodes, func(n api.Node) bool { return n.Node == id }) {
+			return err
+		}
+		all, err := c.Operations(ctx)
+		removed = err == nil && slices.ContainsFunc(all.Operations, func(o api.Operation) bool {
+			return o.Node == id && o.State == "done" && (o.Kind == "remove" || o.Kind == "replace")
+		})
+		return err
+	})
+	return err == nil && removed
+}
+
+// Traffic starts or stops the sample traffic.
+func (d *dev) Traffic(on bool) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.stopping {
+		return errors.New("the cluster is stopping")
+	}
+	if d.traffic == nil { // created this late, because a secure cluster has no token before
+		options, err := rest.FromEnvironment()
+		if err != nil {
+			return err
+		}
+		config := sample.Default()
+		config.ValueBytes = int(min(int64(config.ValueBytes), d.flags.gateway.MaxValueBytes))
+		options.Connections = config.Writers
+		if d.client, err = rest.NewWith([]string{d.address()}, options); err != nil {
+			return err
+		}
+		d.traffic = sample.New(d.client, config)
+	}
+	if on {
+		d.traffic.Start()
+	} else {
+		d.traffic.Stop()
+	}
+	return nil
+}
+
+// endTraffic ends the sample traffic for good, and prints its counts.
+func (d *dev) endTraffic() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stopping = true
+	if d.traffic == nil {
+		return
+	}
+	d.traffic.Close()
+	d.client.Close()
+	r := d.traffic.Report()
+	d.printf("Sample traffic: %d of %d requests failed, %d of %d acknowledged writes lost.\n", r.Failed, r.Requests, r.Lost, r.Checked)
+}
+
+// Pids returns every member's pid, as in local.DevState.
+func (d *dev) Pids() map[string]int {
+	pids := make(map[string]int)
+	for _, m := range d.cluster.Topology().Members {
+		pids[m.ID] = 0
+		if h := d.cluster.Handle(m.ID); h != nil && d.cluster.Running(m.ID) {
+			pids[m.ID] = h.Pid()
+		}
+	}
+	return pids
+}
+
+// devView is the answer of GET /v1/dev.
+type devView struct {
+	Data      string          `json:"data"`      // directory of the cluster
+	Processes bool            `json:"processes"` // false: a kill is simulated
+	Running   map[string]bool `json:"running"`   // by member
+	Traffic   sample.Report   `json:"traffic"`
+}
+
+// Describe returns a devView.
+func (d *dev) Describe() any {
+	v := devView{Data: d.dir, Processes: d.flags.processes, Running: map[string]bool{}, Traffic: sample.Report{Phase: sample.Off}}
+	for _, m := range d.cluster.Topology().Members {
+		v.Running[m.ID] = d.cluster.Running(m.ID)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.traffic != nil {
+		v.Traffic = d.traffic.Report()
+	}
+	return v
+}
+
+const devWhich = `
+
+The command acts on the cluster that you started in this folder. Name any other one with --data.`
+
+const (
+	devKillHelp  = `Kill a member of a running kring dev, as a crash would: with --processes its process gets SIGKILL.` + devWhich
+	devStartHelp = `Start a member that was killed, with its data.` + devWhich
+	devAddHelp   = `Add a node to a running kring dev. The node receives its share of the data; 'kring operations' shows the progress.
+
+The node keeps its data in the cluster's directory, and starts with the cluster. After 'kring remove NODE', kring dev
+deletes the node's directory.` + devWhich
+)
+
+// newDevCommand returns a command that sends an order. act returns the member, and what has happened to it.
+func newDevCommand(cmd *cobra.Command, act func(context.Context, local.DevState, []string) (id, done string, err error)) *cobra.Command {
+	var data string
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		state, err := local.FindDev(data)
+		if err != nil {
+			return err
+		}
+		id, done, err := act(cmd.Context(), state, args)
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, in the cluster at %s with its data in %s\n", id, done, state.Address, state.Data)
+		return err
+	}
+	cmd.Flags().StringVar(&data, "data", "", "directory of the cluster, unless it was started in this folder")
+	return cmd
+}
+
+func newDevOrder(order, done, short, help string) *cobra.Command {
+	return newDevCommand(&cobra.Command{
+		Use: order + " NODE", Short: short, Long: help, Example: "  kring dev " + order + " n2",
+		Args: arguments(1, 1, "the name of a member, such as n2"),
+	}, func(ctx context.Context, state local.DevState, args []string) (string, string, error) {
+		return args[0], done, local.Order(ctx, state, order, args[0])
+	})
+}
+
+func newDevAdd() *cobra.Command {
+	return newDevCommand(&cobra.Command{
+		Use: "add", Short: "Add a node", Long: devAddHelp, Example: "  kring dev add", Args: arguments(0, 0, "no arguments"),
+	}, func(ctx context.Context, state local.DevState, _ []string) (string, string, error) {
+		id, err := local.OrderNode(ctx, state)
+		return id, "added", err
+	})
+}

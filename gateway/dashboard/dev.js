@@ -1,0 +1,75 @@
+// What the page can do in kring dev: add, kill and start nodes, and run sample traffic.
+
+import { h } from './dom.js'
+import { call, state } from './feed.js'
+import { program, quote } from './join.js'
+import { bar, button } from './parts.js'
+import { count, number } from './text.js'
+
+const EVERY = 500 // ms
+
+// known is the answer of GET /v1/dev; null: there is none, or the cluster is no kring dev.
+export const dev = { known: null, added: '', busy: false }
+
+let changed = () => {}
+
+async function ask() {
+  const before = JSON.stringify(dev.known)
+  dev.known = state.cluster?.dev && !state.locked ? await call('GET', 'v1/dev').catch(() => null) : null
+  if (JSON.stringify(dev.known) !== before) changed()
+}
+
+// followDev keeps dev current while the page is visible.
+export async function followDev(listener) {
+  changed = listener
+  if (!document.hidden) await ask()
+  setTimeout(() => followDev(listener), state.cluster ? EVERY : 50)
+}
+
+// order sends one order at a time, so that a double click adds one node.
+async function order(method, path) {
+  if (dev.busy) return undefined
+  dev.busy = true
+  changed()
+  try {
+    const answer = await call(method, `v1/dev/${path}`)
+    await ask()
+    return answer
+  } finally {
+    dev.busy = false
+    changed()
+  }
+}
+
+export async function addNode() {
+  dev.added = (await order('POST', 'nodes'))?.node ?? dev.added
+  changed()
+}
+
+// added teaches the command that does the same as the button.
+export const added = () => dev.known && dev.added in dev.known.running && h('p', { class: 'foot muted' }, `${dev.added} was added. In a terminal: `,
+  h('code', { id: 'command' }, `${program()} dev add --data ${quote(dev.known.data)}`))
+
+// killOrStart is the button of one node. attempt shows why an order has failed.
+export function killOrStart(node, attempt) {
+  if (!Object.hasOwn(dev.known?.running ?? {}, node)) return null // it was started by hand
+  const [verb, text] = dev.known.running[node] ? ['kill', 'Kill'] : ['start', 'Start']
+  return button(text, () => attempt(order('POST', `members/${encodeURIComponent(node)}/${verb}`)), { class: 'small', disabled: dev.busy, 'aria-label': `${text} ${node}`,
+    title: verb === 'kill' && (dev.known.processes ? 'Sends SIGKILL to its process' : 'The node falls silent. For a SIGKILL, run kring dev --processes') })
+}
+
+// traffic shows the counts of the sample traffic, and starts and stops it.
+export function traffic(attempt) {
+  if (!dev.known) return null
+  const t = dev.known.traffic, on = t.phase === 'loading' || t.phase === 'running', size = `${Math.round(t.keys * t.value_bytes / 1e6)} MB`
+  const unread = t.acknowledged - t.checked
+  const doing = { off: 'Loads about 100 MB, then reads and writes, and checks every write.', loading: `Loading ${size}`,
+    running: `${number(t.rate)} requests/s on ${size}. Each write is read back.`, checking: 'Reading every key a last time',
+    stopped: unread ? `Stopped. ${count(unread, 'more write')} could not be read back.` : 'Stopped.' }[t.phase]
+  return h('div', { class: 'traffic' },
+    h('div', {}, h('p', { id: 'counts' }, t.phase === 'off' ? 'Sample traffic' : [h('b', { class: t.failed ? 'bad' : 'good' }, `${number(t.failed)} failed`), ', ',
+      h('b', { class: t.lost ? 'bad' : 'good' }, `${number(t.lost)} of ${number(t.checked)}`), ' acknowledged writes lost']),
+    h('p', { class: 'muted doing' }, doing, t.phase === 'loading' && bar(t.loaded / t.keys)),
+    t.last_loss && h('p', { class: 'muted' }, `Last loss: ${t.last_loss}`), t.last_failure && h('p', { class: 'muted last', title: t.last_failure }, `Last failure: ${t.last_failure}`)),
+    button(on ? 'Stop traffic' : 'Start traffic', () => attempt(order(on ? 'DELETE' : 'PUT', 'traffic')), { class: on ? '' : 'main', disabled: dev.busy || t.phase === 'checking' }))
+}
