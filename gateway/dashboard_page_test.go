@@ -131,7 +131,7 @@ func TestPageAsksForTheTokenFirst(t *testing.T) {
 	h, p := start(t), browser.Open(t)
 	p.Resize(390, 844)
 	p.Go("http://" + h.address)
-	p.UntilText("#story", "partitions on")
+	p.UntilText("#panel", "n3")
 	var bottom float64
 	p.Eval(`import('/dashboard/feed.js').then(({ state }) => { state.locked = 'a token is needed' })`, nil)
 	p.Until(`document.querySelector('#token')`)

@@ -69,7 +69,7 @@ export function chart(width, now) {
       const before = all[i - 1]
       return has(p) ? `${before && has(before) && p.at - before.at <= before.gap ? 'L' : 'M'}${x(p.at)} ${y(p[kind])}h0` : ''
     }).join('')
-    return h('g', {}, h('text', { class: 'name', x: LEFT, y: top - 6 }, name),
+    return h('g', {}, h('text', { class: 'axis', x: LEFT, y: top - 6 }, name),
       scale.ticks.map(v => [h('line', { class: 'grid', x1: LEFT, x2: width - RIGHT, y1: y(v), y2: y(v) }), h('text', { class: 'tick', x: LEFT - 6, y: y(v) }, scale.text(v))]),
       lines.map(([kind, has]) => h('path', { class: kind, d: path(kind, has) })))
   }
