@@ -66,7 +66,7 @@ func TestOnlyPostStartsACheck(t *testing.T) {
 	h := start(t)
 	for method, running := range map[string]bool{http.MethodGet: false, http.MethodPost: true} {
 		var v api.Check
-		require.NoError(t, json.Unmarshal([]byte(h.do(method, api.CheckPath, nil).body), &v))
+		require.NoError(t, json.Unmarshal(h.do(method, api.CheckPath, nil).body, &v))
 		require.Equal(t, running, v.Nodes[0].Running, method)
 		require.Equal(t, []api.Difference{{Partition: 3, From: []string{"n2"}}}, v.Nodes[0].Differences)
 		require.Equal(t, []api.Silent{{Node: "n2", Error: "connection refused"}}, v.Silent)

@@ -68,7 +68,7 @@ func (d *disk) census(ctx context.Context) (_ []*fileUse, worked time.Duration, 
 				u.add(at)
 			}
 		})
-		if err = firstError(err, pause.pause()); err != nil {
+		if err := firstError(err, pause.pause()); err != nil {
 			return nil, 0, err
 		}
 	}

@@ -191,7 +191,7 @@ func (d *disk) flush(always bool) error {
 // segment before the entry was repeated (relocate.go). Its pointer must be in Pebble before that segment is dropped.
 func (d *disk) awaitApplies() {
 	d.applying.Lock()
-	defer d.applying.Unlock()
+	d.applying.Unlock() //nolint:gocritic,staticcheck // the lock is a barrier
 }
 
 // prepareFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also

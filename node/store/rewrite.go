@@ -47,7 +47,7 @@ func (d *disk) rewrite(ctx context.Context, victims []*valueFile) (err error) {
 				found = append(found, swap{dataKey: bytes.Clone(dataKey), record: bytes.Clone(record), from: at})
 			}
 		})
-		if err = firstError(err, r.pause.pause()); err != nil {
+		if err := firstError(err, r.pause.pause()); err != nil {
 			return err
 		}
 		for _, s := range found {

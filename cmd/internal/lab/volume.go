@@ -28,7 +28,7 @@ const volumeHelp = `Measure how one node copes with more data. For each volume, 
   5. deletes nine in ten keys
 
 After steps 4 and 5, it waits until the node's data takes at most 1.5 times the size of the live values. The disk needs
-free space for twice the largest volume.`
+free space for 2.5 times the largest volume.`
 
 const volumeExamples = `  kring bench volume
   kring bench volume --gigabytes 0.5,5 --value-size 64KiB`
