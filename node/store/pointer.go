@@ -30,6 +30,7 @@ type pointer struct {
 
 func (p pointer) separated() bool  { return p.file != 0 }
 func (p pointer) compressed() bool { return p.stored < p.length }
+func (p pointer) end() uint32      { return p.offset + p.stored }
 
 // pointTo returns the pointer to an uncompressed value.
 func pointTo(value []byte, file uint64, offset int64) pointer {

@@ -130,6 +130,7 @@ func TestValuesWaitForTheLevel(t *testing.T) {
 type countingFS struct {
 	vfs.FS
 	read, written atomic.Int64
+	reads         atomic.Int64
 	created       atomic.Int64 // segments of the log
 }
 
@@ -161,6 +162,7 @@ func (c *countingFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, 
 
 func (f countingFile) ReadAt(b []byte, offset int64) (int, error) {
 	f.fs.read.Add(int64(len(b)))
+	f.fs.reads.Add(1)
 	return f.File.ReadAt(b, offset)
 }
 
@@ -257,6 +259,23 @@ func TestCollectorFreesSpace(t *testing.T) {
 			l.requireAll(l, 5)
 		})
 	}
+}
+
+// TestRewriteReadsManyValuesAtOnce matters for data that is not cached.
+func TestRewriteReadsManyValuesAtOnce(t *testing.T) {
+	fs := &countingFS{FS: newQuotaFS(1 << 30)}
+	l := newLarge(t, largeOptions(fs))
+	l.fill(300, 1)
+	require.NoError(t, store.Collect(l.Store)) // it samples each file once
+	for i := 0; i < 300; i += 2 {
+		l.put(largeKey(i), "")
+	}
+	before, held := fs.reads.Load(), l.valueBytes()
+	require.NoError(t, l.Flush())
+	require.NoError(t, store.Collect(l.Store))
+	require.Less(t, l.valueBytes(), held*3/4)
+	require.Less(t, fs.reads.Load()-before, int64(50), "of 150 values")
+	l.requireAll(l, 5)
 }
 
 func TestCollectorCompresses(t *testing.T) {

@@ -103,23 +103,43 @@ func (f *valueFiles) inState(state fileState) (files []*valueFile) {
 
 // appendValue appends the value that at refers to, and checks it.
 func (f *valueFiles) appendValue(dst []byte, at pointer) ([]byte, error) {
-	start, ok := len(dst), true
 	if at.compressed() {
 		stored := make([]byte, at.stored)
 		if err := f.readAt(stored, at); err != nil {
 			return dst, err
 		}
-		dst, ok = appendDecompressed(dst, stored, int(at.length))
-	} else {
-		dst = extend(dst, int(at.length))
-		if err := f.readAt(dst[start:], at); err != nil {
-			return dst, err
-		}
+		return f.appendStored(dst, stored, at)
 	}
-	if !ok || crc32.Checksum(dst[start:], castagnoli) != at.checksum {
-		return dst, corruptLog(f.presentName(at.file), int64(at.offset), fmt.Sprintf("a value of %d bytes fails its checksum", at.length))
+	start := len(dst)
+	dst = extend(dst, int(at.length))
+	if err := f.readAt(dst[start:], at); err != nil {
+		return dst, err
 	}
-	return dst, nil
+	return dst, f.verify(dst[start:], at)
+}
+
+// appendStored is appendValue for a caller that has read the stored bytes.
+func (f *valueFiles) appendStored(dst, stored []byte, at pointer) ([]byte, error) {
+	if !at.compressed() {
+		return append(dst, stored...), f.verify(stored, at)
+	}
+	start := len(dst)
+	dst, ok := appendDecompressed(dst, stored, int(at.length))
+	if !ok {
+		return dst, f.damaged(at)
+	}
+	return dst, f.verify(dst[start:], at)
+}
+
+func (f *valueFiles) verify(value []byte, at pointer) error {
+	if crc32.Checksum(value, castagnoli) != at.checksum {
+		return f.damaged(at)
+	}
+	return nil
+}
+
+func (f *valueFiles) damaged(at pointer) error {
+	return corruptLog(f.presentName(at.file), int64(at.offset), fmt.Sprintf("a value of %d bytes fails its checksum", at.length))
 }
 
 // extend makes b longer by n bytes of any content.
