@@ -90,6 +90,17 @@ func (p *Printer) Figures(r *Result) {
 	for _, n := range slices.Concat(g.Notes, r.Notes) {
 		p.printf("note: %s\n", n)
 	}
+	p.thresholds(r.Thresholds)
+}
+
+func (p *Printer) thresholds(all []Threshold) {
+	for _, t := range all {
+		outcome := "met"
+		if !t.Met {
+			outcome = "MISSED"
+		}
+		p.printf("threshold %s: %s\n", outcome, t.Text)
+	}
 }
 
 // Verdict returns the result in one sentence: whether the target held the rate, or what it reached, and how fast it was.
@@ -98,7 +109,7 @@ func (r *Result) Verdict() string {
 	switch {
 	case r.Settings.Loop != "open":
 		reached += " reached"
-	case r.holds():
+	case r.Held():
 		reached = formatCount(r.Settings.Rate) + "/s held"
 	default:
 		reached = fmt.Sprintf("%s/s not held: %s", formatCount(r.Settings.Rate), reached+" reached")
@@ -110,8 +121,22 @@ func (r *Result) Verdict() string {
 	return text
 }
 
-// holds reports whether an open loop reached its rate.
-func (r *Result) holds() bool { return r.Throughput >= sweepHeld*r.Settings.Rate }
+// lastMoment bounds the time before the end of a run in which operations cannot be expected to finish.
+const lastMoment = 100 * time.Millisecond
+
+// Held reports whether an open loop reached its rate. It is true for a closed loop.
+//
+// Operations that are due within the usual latency of the end cannot finish in time. In a short run they are more than
+// the tolerance, so they do not count against the target.
+func (r *Result) Held() bool {
+	rate, due := r.Settings.Rate, float64(r.Generator.Scheduled)
+	if r.Throughput >= sweepHeld*rate {
+		return true
+	}
+	excused := math.Ceil(rate * min(r.Latency.P50/1e6, lastMoment.Seconds()))
+	inTime := r.Throughput * due / rate
+	return r.Operations > 0 && due > excused && float64(r.Failed) <= (1-sweepHeld)*due && inTime >= sweepHeld*(due-excused)
+}
 
 // formatCount formats a whole number with separators.
 func formatCount(n float64) string {

@@ -47,6 +47,8 @@ type Result struct {
 	DiskPerUserByte float64         `json:"disk_bytes_per_user_byte,omitempty"`
 	// Notes name circumstances that a reader needs to judge the result, such as the state of the keys.
 	Notes []string `json:"notes,omitempty"`
+	// Thresholds has the outcome of each limit in Config.Thresholds.
+	Thresholds []Threshold `json:"thresholds,omitempty"`
 }
 
 // ByKind holds the figures of one kind of operation in a Result.
@@ -150,6 +152,10 @@ func (r *Runner) result(ctx context.Context, stopped time.Time, u usage) (*Resul
 		}
 	}
 	res.Generator.blame(members, u.elapsed.Seconds())
+	if r.events != nil {
+		res.Notes = append(res.Notes, r.events.notes()...)
+	}
+	res.Thresholds = c.Thresholds.judge(res)
 	return res, nil
 }
 
@@ -237,7 +243,8 @@ func (g *Generator) judge(p Pace, p99 float64) {
 		note("%s operations waited because %d were under way: the target did not hold the rate, or --outstanding is too low",
 			formatCount(float64(g.LateBlocked)), p.Workers)
 	}
-	if g.Skipped+g.Unsent > 0 {
+	// The end of a run, and above all an interruption, leaves the slots of the last moment unsent with any target.
+	if g.Skipped > 0 || float64(g.Unsent) > p.Rate*lastMoment.Seconds() {
 		note("%s operations were never sent: the target did not hold the rate, and the latencies are a lower bound",
 			formatCount(float64(g.Skipped+g.Unsent)))
 	}

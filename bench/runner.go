@@ -85,6 +85,11 @@ type Config struct {
 	Processes func() map[string]ProcessRef
 	// Notes are copied to the result.
 	Notes []string
+	// Events, if not nil, is the cluster whose events go on the timeline. If it fails, the run continues, and the
+	// result has a note.
+	Events EventSource
+	// Thresholds are judged in Result.Thresholds.
+	Thresholds Thresholds
 }
 
 // Validate returns an error that names the wrong setting and the allowed values.
@@ -122,7 +127,8 @@ type Runner struct {
 	start    time.Time // of the measured part
 	end      time.Time // of the measured part; zero if none is planned
 	recorder *Recorder
-	meter    *meter // nil if no process is measured
+	meter    *meter         // nil if no process is measured
+	events   *eventFollower // nil if no events are recorded
 
 	claimed     atomic.Uint64 // number of claimed slots, or of operations in a closed loop
 	outstanding atomic.Int64
@@ -149,6 +155,10 @@ func (r *Runner) Mark(label string) {
 // result. An early end is not an error: Result.Interrupted reports it. At the planned end, Run waits for the operations
 // in progress, which the target ends by its own timeout. When ctx ends, they are cut off. Run may be called once.
 func (r *Runner) Run(ctx context.Context) (*Result, error) {
+	if r.config.Events != nil {
+		r.events = &eventFollower{source: r.config.Events}
+		r.events.begin(ctx)
+	}
 	r.begin = time.Now()
 	r.start = r.begin.Add(r.config.WarmUp)
 	if r.config.Duration > 0 {
@@ -165,13 +175,19 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 	done := make(chan struct{})
 	go func() { workers.Wait(); close(done) }()
 
-	usage := r.watch(ctx, done)
-	stopped := time.Now()
+	stopEvents := func() {}
+	if r.events != nil {
+		stopEvents = r.events.run(ctx, r.recorder)
+	}
+	usage, stopped := r.watch(ctx, done)
+	stopEvents()
+	r.second(stopped)
 	return r.result(ctx, stopped, usage)
 }
 
-// watch closes a second every second until the workers are done. It returns the CPU use of the measured part.
-func (r *Runner) watch(ctx context.Context, done <-chan struct{}) usage {
+// watch closes a second every second until the workers are done. It returns the CPU use of the measured part, and its
+// end. The last second stays open for late events.
+func (r *Runner) watch(ctx context.Context, done <-chan struct{}) (usage, time.Time) {
 	if r.config.WarmUp > 0 {
 		select {
 		case <-done:
@@ -193,8 +209,7 @@ func (r *Runner) watch(ctx context.Context, done <-chan struct{}) usage {
 		case <-done:
 			after := readUsage()
 			stop()
-			r.second(time.Now())
-			return after.since(before)
+			return after.since(before), time.Now()
 		}
 	}
 }

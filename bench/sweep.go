@@ -73,6 +73,11 @@ type SweepResult struct {
 	// LowerBound is true if the target may hold more: no higher rate was tried, or the generator could not produce it.
 	LowerBound bool   `json:"lower_bound"`
 	Verdict    string `json:"verdict"`
+
+	Interrupted bool        `json:"interrupted,omitempty"` // the context ended the sweep early
+	Events      []Event     `json:"events,omitempty"`      // of all steps, in seconds since Started
+	Notes       []string    `json:"notes,omitempty"`       // of all steps
+	Thresholds  []Threshold `json:"thresholds,omitempty"`
 }
 
 // Run sweeps until it finds the knee. If a step fails or ctx ends, Run returns the error with the result so far.
@@ -89,6 +94,10 @@ func (s Sweep) Run(ctx context.Context) (*SweepResult, error) {
 		return 1
 	})
 	r.judge()
+	r.Interrupted = ctx.Err() != nil
+	if least := s.Thresholds.MinRate; least > 0 {
+		r.Thresholds = []Threshold{{Name: "min_rate", Met: r.Knee >= least, Text: fmt.Sprintf("%.1f/s held, at least %g/s required", r.Knee, least)}}
+	}
 	return r, err
 }
 
@@ -203,6 +212,7 @@ func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (SweepStep, er
 	if err != nil {
 		return SweepStep{}, err
 	}
+	r.collect(res)
 	if err := ctx.Err(); err != nil { // an incomplete step says nothing
 		return SweepStep{}, fmt.Errorf("the sweep was cut short: %w", err)
 	}
@@ -214,6 +224,18 @@ func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (SweepStep, er
 		Rate: p.Rate, Throughput: res.Throughput, P50: res.Latency.P50, P99: res.Latency.P99, P999: res.Latency.P999, Failed: res.Failed,
 		Unsent: res.Generator.Skipped + res.Generator.Unsent, CPUShare: res.Generator.CPUShare, Bottleneck: res.Generator.Bottleneck,
 	}, nil
+}
+
+// collect adds the events and the new notes of a step.
+func (r *SweepResult) collect(step *Result) {
+	for _, e := range step.Events {
+		r.Events = append(r.Events, Event{At: step.Started.Sub(r.Started).Seconds() + e.At, Label: e.Label})
+	}
+	for _, note := range step.Notes {
+		if !slices.Contains(r.Notes, note) {
+			r.Notes = append(r.Notes, note)
+		}
+	}
 }
 
 func (s *SweepStep) judge(limit float64) {
@@ -294,4 +316,11 @@ func (p *Printer) SweepFigures(r *SweepResult) {
 		}
 	}
 	p.printf("\np99 may be at most %s\n", formatMicros(r.LimitP99))
+	for _, e := range r.Events {
+		p.printf("%7.1f  -- %s\n", e.At, e.Label)
+	}
+	for _, n := range r.Notes {
+		p.printf("note: %s\n", n)
+	}
+	p.thresholds(r.Thresholds)
 }

@@ -5,7 +5,9 @@ import (
 	"html"
 	"html/template"
 	"math"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // point is one value of a line. If y is NaN, the line has a gap there.
@@ -178,23 +180,36 @@ func (c *chart) draw(b *strings.Builder, s series) {
 	b.WriteString(dots.String())
 }
 
-// markRoom is the distance that the numbers of two marks need to stay readable.
-const markRoom = 16
+// Sizes of the label of a mark, in SVG units.
+const markHeight, markPadding = 16, 9
 
+// drawMarks draws a line for each mark. Marks that are too close for a label each share one, such as "3–7".
 func (c *chart) drawMarks(b *strings.Builder) {
-	taken := math.Inf(-1)
+	type label struct {
+		left, width float64
+		first       int
+		text, title string
+	}
+	var labels []label
 	for _, m := range c.marks {
 		x, ok := c.px(m.x)
 		if !ok {
 			continue
 		}
-		fmt.Fprintf(b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%d"><title>%s</title></line>`,
-			x, x, top, top+plotHeight, html.EscapeString(m.text))
-		// The numbers of marks that are close together move to the right.
-		at := max(x, taken+markRoom)
-		taken = at
-		fmt.Fprintf(b, `<g><title>%s</title><circle class="markdot" cx="%.1f" cy="%d" r="8"/><text class="marktext" text-anchor="middle" x="%.1f" y="%.1f">%d</text></g>`,
-			html.EscapeString(m.text), at, top-10, at, float64(top)-6.5, m.n)
+		fmt.Fprintf(b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%d"/>`, x, x, top, top+plotHeight)
+		l := label{left: x - markHeight/2, first: m.n, text: strconv.Itoa(m.n), title: m.text}
+		if n := len(labels) - 1; n >= 0 && l.left < labels[n].left+labels[n].width {
+			l, labels = labels[n], labels[:n]
+			l.text, l.title = fmt.Sprintf("%d–%d", l.first, m.n), l.title+"\n"+m.text
+		}
+		l.width = float64(markPadding + digitWidth*utf8.RuneCountInString(l.text))
+		labels = append(labels, l)
+	}
+	for _, l := range labels {
+		x := min(l.left, float64(c.width())-l.width)
+		fmt.Fprintf(b, `<g><title>%s</title><rect class="markdot" x="%.1f" y="%d" width="%.0f" height="%d" rx="8"/>`,
+			html.EscapeString(l.title), x, top-markHeight-2, l.width, markHeight)
+		fmt.Fprintf(b, `<text class="marktext" text-anchor="middle" x="%.1f" y="%d">%s</text></g>`, x+l.width/2, top-6, l.text)
 	}
 }
 

@@ -28,11 +28,14 @@ type timeline struct {
 func newTimeline(r *bench.Result) timeline {
 	t := timeline{seconds: slices.DeleteFunc(slices.Clone(r.Seconds), func(s bench.Second) bool { return s.Length < shortest })}
 	end := r.Settings.Duration
+	if r.Interrupted {
+		end = r.Elapsed
+	}
 	for _, s := range r.Seconds {
 		end = max(end, s.At)
 	}
 	t.x = ofTime(end)
-	for i, e := range r.Events {
+	for i, e := range eventsOf(r) {
 		t.marks = append(t.marks, mark{x: max(e.At, 0), n: i + 1, text: fmt.Sprintf("%d: %s, at %s", i+1, e.Label, seconds(e.At))})
 	}
 	return t

@@ -53,6 +53,7 @@ var page = template.Must(template.New("page").Parse(pageText))
 // view is the data for the page template.
 type view struct {
 	Title, Subtitle string
+	Verdict         *verdictView
 	Facts           []Fact
 	Warnings        []string
 	Events          []eventView
@@ -72,6 +73,7 @@ type chartView struct {
 	Half        bool
 	Legend      []legendView
 	Picture     template.HTML
+	Narrow      template.HTML // replaces Picture on a phone; may be empty
 }
 
 type legendView struct{ Name, Class string }
@@ -101,6 +103,10 @@ func (d Document) Write(w io.Writer) error {
 
 func (v *view) chart(c chart) {
 	shown := chartView{Title: c.title, Note: c.note, Half: c.half, Picture: c.svg()}
+	if len(c.marks) > 0 { // a phone must show all marks without scrolling
+		c.half = true
+		shown.Narrow = c.svg()
+	}
 	for _, s := range c.series {
 		shown.Legend = append(shown.Legend, legendView{s.name, s.class})
 	}
@@ -119,10 +125,11 @@ func (v *view) result(d Document) error {
 	if r.Generator.Bottleneck {
 		v.Warnings = append(v.Warnings, "The generator was the bottleneck: these figures say more of it than of the target.")
 	}
-	v.Warnings = append(v.Warnings, r.Generator.Notes...)
-	for i, e := range r.Events {
-		v.Events = append(v.Events, eventView{i + 1, seconds(e.At), e.Label})
+	v.Warnings = slices.Concat(v.Warnings, r.Generator.Notes, r.Notes)
+	if len(d.Facts) == 0 || r.Interrupted { // a scenario brings its own answer, in its facts
+		v.Verdict = verdictOf(r)
 	}
+	v.events(eventsOf(r))
 	t := newTimeline(r)
 	v.chart(t.throughput(r.Settings))
 	v.chart(t.latency())
@@ -162,6 +169,8 @@ func (v *view) sweep(r *bench.SweepResult) {
 	if r.Closed != nil {
 		v.Facts = append(v.Facts, Fact{Name: "Closed loop", Value: count(r.Closed.Throughput) + "/s"})
 	}
+	v.Verdict, v.Warnings = verdictOfSweep(r), r.Notes
+	v.events(r.Events)
 	v.chart(knee(r))
 	t := Table{Title: "Steps", Header: []string{"rate", "throughput", "p50", "p99", "p99.9", "failed", "unsent", "generator's CPU", "held"}}
 	for _, s := range r.Steps {

@@ -113,10 +113,13 @@ func TestLinesStandWhereTheirValuesAre(t *testing.T) {
 }
 
 func TestMarksThatComeTogetherCanBeRead(t *testing.T) {
-	c := chart{x: ofTime(100), y: linear(1), xFormat: seconds, yFormat: count, marks: []mark{{x: 50, n: 1}, {x: 50.1, n: 2}, {x: 90, n: 3}}}
-	at := regexp.MustCompile(`class="markdot" cx="([0-9.]+)"`).FindAllStringSubmatch(string(c.svg()), -1)
-	require.Len(t, at, 3)
-	assert.Equal(t, []string{"500.0", "516.0", "844.0"}, []string{at[0][1], at[1][1], at[2][1]})
+	c := chart{x: ofTime(100), y: linear(10), xFormat: seconds, yFormat: count, marks: []mark{{x: 10, n: 1}}}
+	for n := 2; n <= 80; n++ {
+		c.marks = append(c.marks, mark{x: 99, n: n})
+	}
+	svg := string(c.svg())
+	assert.Equal(t, 2, strings.Count(svg, `class="marktext"`))
+	assert.Contains(t, svg, ">2–80<")
 }
 
 func TestScales(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
 // benchmark runs kring bench with processes. It checks that the command leaves nothing in its data directory.
@@ -123,4 +125,37 @@ func TestBenchCost(t *testing.T) {
 	same, err := os.ReadFile(again)
 	require.NoError(t, err)
 	assert.Equal(t, string(drawn), string(same), "drawn later")
+}
+
+// TestBenchRunOwnsItsKeys runs on a new cluster, beside keys of an application.
+func TestBenchRunOwnsItsKeys(t *testing.T) {
+	skipIfShort(t)
+	d := startDev(t, "--nodes", "1")
+	theirs := []string{"user000000000007x", "user000000999999", "user42", "users/1"}
+	for _, key := range theirs {
+		d.ok(t, "put", key, "a value of an application")
+	}
+	run := func(flags string) (string, int) {
+		return d.kring(t, nil, strings.Fields("bench run --duration 200ms --closed 4 --quiet --max-failed 0 "+flags)...)
+	}
+	out, code := run("--keys 2100") // more than one page of a listing
+	require.Equal(t, exit.OK, code, out)
+	assert.Contains(t, out, "loaded 2100 keys")
+	assert.Contains(t, out, "this leaves 2100 keys in the cluster: user000000000000 to user000000002099")
+	assert.NotContains(t, out, "events", "no note says that they are missing")
+	_, command, _ := strings.Cut(out, "to remove them: kring ")
+	command, _, _ = strings.Cut(command, "\n")
+
+	out, code = run("--keys 2200 --workload b")
+	require.Equal(t, exit.OK, code, out)
+	assert.Contains(t, out, "loaded 100 keys")
+	assert.Contains(t, d.ok(t, strings.Fields(command)...), "removed 2100 keys")
+	for _, flags := range []string{"--keys 2200 --workload put --value-size 4", "--keys 10 --workload incr", "--keys 50 --workload d --key-prefix users"} {
+		out, code = run(flags + " --clean")
+		require.Equal(t, exit.OK, code, out)
+	}
+	_, code = run("--keys 1000000")
+	assert.Equal(t, exit.Usage, code, "a key of the application is in the range")
+	assert.Equal(t, "removed 0 keys; kept 1 key with a value that kring bench did not write\n", d.ok(t, "bench", "clean", "--quiet"))
+	assert.Equal(t, theirs, strings.Fields(d.ok(t, "ls")))
 }

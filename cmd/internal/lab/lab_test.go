@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -157,4 +158,25 @@ func TestBenchDiff(t *testing.T) {
 	code, out, _ = kring("bench", "diff", slow, fast, "--output", "json")
 	assert.Equal(t, exit.OK, code)
 	assert.Contains(t, out, `"regression": false`)
+}
+
+// TestThresholdsSetTheExitCode uses a server that refuses every second write.
+func TestThresholdsSetTheExitCode(t *testing.T) {
+	t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
+	var writes atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut && writes.Add(1)%2 == 0 {
+			w.WriteHeader(http.StatusInsufficientStorage)
+		}
+	}))
+	defer server.Close()
+	for flags, want := range map[string]int{
+		"": exit.OK, "--max-failed 100% --max-p99 1h --min-rate 0.1": exit.OK,
+		"--max-failed 0": exit.Failed, "--max-p99 1ns": exit.Failed, "--min-rate 9000000": exit.Failed,
+		"--max-failed few": exit.Usage, "--rate 10 --min-rate 11": exit.Usage, "--sweep --max-p99 1s": exit.Usage,
+	} {
+		code, _, errs := kring(strings.Fields("bench run --workload put --duration 300ms --quiet --addr " + server.URL + " " + flags)...)
+		assert.Equal(t, want, code, "%s: %s", flags, errs)
+		assert.Equal(t, want == exit.Failed, strings.Contains(errs, "thresholds missed"), "%s: %s", flags, errs)
+	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const reportHelp = `Draw a result that --json wrote as one HTML page: throughput and latency over time with what happened meanwhile, latency by
-percentile, CPU and memory of the members, a scenario's steps and moves, a sweep's knee, or what 'kring bench cost' measured. The page
+const reportHelp = `Draw a result that --json wrote as one HTML page: the verdict, throughput and latency over time with the cluster's events,
+latency by percentile, CPU and memory of the members, a scenario's steps and moves, a sweep's knee, or what 'kring bench cost' measured. The page
 holds everything: no script, nothing loaded. --html of these commands writes it at once.`
 
 func newReport() *cobra.Command {

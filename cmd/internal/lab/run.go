@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const runHelp = `Load a cluster and print what came of it: a line a second, then a summary.
+const runHelp = `Load a cluster and measure it. The command prints a line a second and the cluster's events, then a summary and a verdict.
 
 With --rate the loop is open: operations start on a schedule, and latency counts from the time they were meant to start, so
 that a stall of the cluster shows in full (service time, from the real start, is printed beside it). With --closed, each of
@@ -37,6 +37,9 @@ Keys: the run first loads the keys that the workload reads, if they are missing.
 program, it stops and changes nothing. At the end it names the keys that it leaves; --clean removes them. Every value carries
 a checksum. A value that is read back wrong counts as the error "corrupt", and the command exits with 1.
 
+Thresholds: if the run misses --max-p99, --max-failed or --min-rate, the command exits with 1. So does a run with
+thresholds that is interrupted before its --duration ends. Without thresholds, a slow run exits with 0.
+
 --sweep runs one open loop after the other, faster each time, until p99 or the throughput says that the rate is not held;
 then it halves the gap to find the knee. If the generator was what gave up, it says so: the knee is then a lower bound.
 
@@ -47,7 +50,10 @@ members are measured where kring dev runs them; --process names others.
 of the keys: --hot-operations, --hot-keys). --value-size: bytes, or uniform:16-4096, zipfian:16-4096 (small ones are the
 most frequent) or histogram:FILE.`
 
-const runExamples = `  kring bench run --load --workload b --rate 5000 --duration 30s
+const runExamples = `  kring bench run
+  kring bench run --workload b --rate 5000 --duration 30s --html run.html
+  kring bench run --rate 1000 --min-rate 1000 --max-p99 50ms \
+      --max-failed 0 --clean
   kring bench run --workload put --closed 64 --json put.json --csv put.csv
   kring bench run --workload d --rate 2000 --value-size uniform:16-1024
   kring bench run --workload b --sweep --duration 5s --p99-limit 20ms
@@ -72,6 +78,7 @@ type runFlags struct {
 	unverified   bool
 	repeat       int
 	quiet        bool
+	thresholds   thresholdFlags
 	outputs      benchOutputs
 	processes    benchProcesses
 }
@@ -103,6 +110,7 @@ func newRun() *cobra.Command {
 	flags.BoolVar(&f.unverified, "no-verify", false, "do not check the values read")
 	flags.IntVar(&f.repeat, "repeat", 1, "runs, one after the other; --json keeps them all, for kring bench diff")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
+	f.thresholds.register(cmd)
 	f.outputs.register(cmd)
 	f.processes.register(cmd)
 	return cmd
@@ -138,6 +146,10 @@ func (f *runFlags) run(cmd *cobra.Command) error {
 	if err := f.check(); err != nil {
 		return err
 	}
+	thresholds, err := f.thresholds.parse(f.pace.Rate, f.sweep.on)
+	if err != nil {
+		return err
+	}
 	workload, err := f.newWorkload()
 	if err != nil {
 		return exit.With(exit.Usage, err)
@@ -156,7 +168,7 @@ func (f *runFlags) run(cmd *cobra.Command) error {
 	return f.target.with(cmd, func(ctx context.Context, target bench.Target) (err error) {
 		config := bench.Config{
 			Target: target, Workload: workload, Pace: f.pace, WarmUp: f.warmUp, Duration: f.duration, Unverified: f.unverified,
-			Processes: processes,
+			Processes: processes, Thresholds: thresholds,
 		}
 		if err := config.Validate(); err != nil {
 			return exit.With(exit.Usage, err)
@@ -188,9 +200,21 @@ func (f *runFlags) run(cmd *cobra.Command) error {
 
 // measure carries out the runs or the sweep. It prints all results except the last verdict, which it returns.
 func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput) (verdict string, err error) {
+	c.Events, _ = c.Target.(bench.EventSource)
+	if target, ok := c.Target.(*bench.REST); ok { // in a stall, the load occupies all connections of the target
+		config := target.Config()
+		config.Connections = 1
+		events, failure := bench.NewREST(config)
+		if failure != nil {
+			return "", failure
+		}
+		defer func() { err = errors.Join(err, events.Close()) }()
+		c.Events = events
+	}
 	if f.sweep.on {
 		return f.sweep.run(ctx, c, out, f.quiet)
 	}
+	var missed []error // a missed threshold does not end the repeats
 	for n := range f.repeat {
 		if n > 0 {
 			fmt.Fprintf(out.text, "\n%s\n", verdict)
@@ -202,12 +226,12 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 		if result == nil {
 			return "", err
 		}
-		verdict = result.Verdict()
+		verdict, missed = result.Verdict(), append(missed, result.Missed())
 		if err != nil || ctx.Err() != nil {
-			return verdict, err
+			return verdict, errors.Join(append(missed, err)...)
 		}
 	}
-	return verdict, nil
+	return verdict, errors.Join(missed...)
 }
 
 // runOnce returns the result if the run took place, even with an error.

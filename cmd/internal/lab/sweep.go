@@ -59,5 +59,5 @@ func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, 
 	if err != nil {
 		err = fmt.Errorf("%w; what was measured so far is above", err)
 	}
-	return result.Verdict, errors.Join(err, out.save(result, sweepPage(result)))
+	return result.Verdict, errors.Join(err, out.save(result, sweepPage(result)), result.Missed())
 }
