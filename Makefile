@@ -2,7 +2,8 @@
 #
 #   make run      build, then start a whole cluster on this machine, with sample traffic
 #   make build    bin/kring
-#   make test     every test              make race    the concurrent packages under the race detector
+#   make test     most tests, in 5 minutes    make test-all  the other tests
+#   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date
 #   make proto    generate the protocol's Go code anew
@@ -28,9 +29,9 @@ SCRATCH := $(BIN)/proto-check
 BEFORE  := $(BIN)/proto-before
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
-# Budgets: the whole of `make lint test` has to fit in 15 minutes on 2 cores.
+# Budgets on 2 cores: 5 minutes for `make test`, and 25 for `make lint test test-all`.
 TEST_FLAGS  ?=
-TEST_TIMEOUT ?= 15m
+TEST_TIMEOUT ?= 20m
 RACE_TIMEOUT ?= 15m
 RACE_PACKAGES ?= ./bench/... ./coordinator/... ./gateway/... ./node/... ./ring/... ./cmd/internal/...
 BENCH       ?= .
@@ -40,7 +41,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -54,8 +55,11 @@ SIM   := $(GO) test ./node/replica -run 'TestSimulator$$' -v
 SEEDS ?= 1000000
 FIRST ?= 1
 
-test:
-	$(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
+test: $(TOOLS)/gotestsum
+	@.ci/tests quick $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
+
+test-all: $(TOOLS)/gotestsum
+	@.ci/tests rest $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 	cd $(PEERS) && $(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
 	$(SIM) -timeout $(TEST_TIMEOUT) -seeds 20000 -first 1000000
 
@@ -263,6 +267,7 @@ VTPROTO_VERSION  := $(shell awk '$$1 == "github.com/planetscale/vtprotobuf" { pr
 $(eval $(call tool,apidiff,golang.org/x/exp/cmd/apidiff,v0.0.0-20261211212107-2c960c75c82f))
 $(eval $(call tool,buf,github.com/bufbuild/buf/cmd/buf,v1.75.0))
 $(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,v2.15.0))
+$(eval $(call tool,gotestsum,gotest.tools/gotestsum,v1.13.0))
 $(eval $(call tool,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm,v2.48.0))
 $(eval $(call tool,protoc-gen-go,google.golang.org/protobuf/cmd/protoc-gen-go,$(PROTOBUF_VERSION)))
 $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-grpc,v1.6.2))
