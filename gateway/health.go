@@ -88,6 +88,7 @@ func (g *Gateway) getIndex(x *exchange, r *http.Request) error {
 			"GET, HEAD /v1/cluster/locate?key={key}",
 			"GET, HEAD /v1/cluster/busy",
 			"GET, HEAD /v1/cluster/copies",
+			"GET, HEAD, POST /v1/cluster/check",
 			"GET, HEAD, POST /v1/cluster/recover",
 			"GET, HEAD, PUT /v1/cluster/rebalance",
 			"PUT /v1/cluster/level",
