@@ -47,6 +47,7 @@ func tokenOf(r *http.Request) string {
 		if kind, token, ok := strings.Cut(lines[0], " "); ok && strings.EqualFold(kind, "Bearer") {
 			return strings.TrimSpace(token)
 		}
+		return basicToken(r)
 	}
 	return ""
 }

@@ -241,6 +241,9 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 		return nil
 	case op.kind != client.OpPut && op.kind != client.OpIncr:
 		return kverr.Newf(kverr.BadRequest, "ttl is for put, incr and touch, and op is %s", line.Op)
+	case strings.EqualFold(text, api.NoTTL):
+		op.options = append(op.options, client.NoDefaultTTL())
+		return nil
 	}
 	ttl, ok := parseTTL(text)
 	if !ok {

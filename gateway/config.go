@@ -118,6 +118,9 @@ type Config struct {
 	// "*" allows every name. IP addresses, localhost and the name in AdvertiseAddress are always allowed. The check stops
 	// DNS rebinding, in which a hostile page reaches the gateway under a name of its own.
 	AllowedHosts []string
+	// AllowedOrigins are the origins whose pages may use the gateway from a browser (CORS), such as
+	// "https://app.example.org". "*" allows every page to use the routes of keys. Tokens apply as usual.
+	AllowedOrigins []string
 
 	Version  string // of the binary, shown at /
 	Logger   *slog.Logger

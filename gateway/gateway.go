@@ -27,7 +27,7 @@ type Gateway struct {
 	metrics  *metrics
 	mux      *chi.Mux
 	hosts    *hostCheck
-	origins  *http.CrossOriginProtection
+	origins  *originCheck
 	idPrefix string // of the request IDs that the gateway creates
 
 	numbers     atomic.Uint64 // number of the last request
@@ -61,7 +61,7 @@ func New(config Config) (*Gateway, error) {
 		return nil, err
 	}
 	g := &Gateway{
-		config: config, log: config.Logger, registry: config.Registry, origins: http.NewCrossOriginProtection(),
+		config: config, log: config.Logger, registry: config.Registry,
 		ending: make(chan struct{}), learned: make(chan struct{}), started: time.Now(), keepAlive: eventsKeepAlive, refusals: rate.Sometimes{Interval: time.Second},
 	}
 	g.watched.gateway = g
@@ -84,6 +84,9 @@ func New(config Config) (*Gateway, error) {
 	g.latencies = newLatencies(time.Now())
 	g.hosts = newHostCheck(config.AllowedHosts, g.config.AdvertiseAddress, config.Listener.Addr())
 	var err error
+	if g.origins, err = newOriginCheck(config.AllowedOrigins); err != nil {
+		return nil, err
+	}
 	if g.metrics, err = newMetrics(g); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}

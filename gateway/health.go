@@ -70,7 +70,7 @@ type indexView struct {
 
 // getIndex answers browsers with the dashboard, and other clients with the list of calls.
 func (g *Gateway) getIndex(x *exchange, r *http.Request) error {
-	x.Header()["Vary"] = []string{"Accept"}
+	x.Header().Add("Vary", "Accept")
 	if wantsPage(r.Header) {
 		return x.sendDashboard(r, dashboardPage)
 	}
@@ -92,6 +92,7 @@ func (g *Gateway) getIndex(x *exchange, r *http.Request) error {
 			"GET, HEAD, POST /v1/cluster/recover",
 			"GET, HEAD, PUT /v1/cluster/rebalance",
 			"PUT /v1/cluster/level",
+			"GET, HEAD, PUT, DELETE /v1/cluster/default-ttls",
 			"GET, HEAD /v1/cluster/events",
 			"GET, HEAD /v1/cluster/watch",
 			"GET, HEAD, POST /v1/operations",

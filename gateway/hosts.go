@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"strings"
 	"sync/atomic"
@@ -74,4 +76,18 @@ func (c *hostCheck) judge(host string) bool {
 		return true
 	}
 	return name == "localhost" || strings.HasSuffix(name, ".localhost")
+}
+
+// errUnknownHost explains the refusal of a Host header.
+func errUnknownHost(host string) error {
+	name := host
+	if bare, _, err := net.SplitHostPort(host); err == nil {
+		name = bare
+	}
+	return &refusal{
+		status: http.StatusMisdirectedRequest, code: "misdirected", title: "Unknown host",
+		detail: fmt.Sprintf("the Host header is %q, and this gateway does not answer to that name. If clients use it, start the gateway with "+
+			"--allow-host %s. If a proxy has set it, make the proxy pass the client's Host header on (nginx: proxy_set_header Host $http_host), "+
+			"and allow that name", host, name),
+	}
 }

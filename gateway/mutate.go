@@ -6,8 +6,10 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -21,7 +23,7 @@ var (
 // putKey serves PUT, and POST with a value. It checks everything else before it reads the body. The request's timeout
 // starts after the body has arrived, because the body has a deadline of its own.
 func (g *Gateway) putKey(x *exchange, r *http.Request) error {
-	m, err := g.parseMutation(r, "ttl")
+	m, err := g.parseMutation(r, "ttl", "ID")
 	if err != nil {
 		return err
 	}
@@ -55,6 +57,10 @@ func (g *Gateway) putKey(x *exchange, r *http.Request) error {
 	ctx, cancel := g.limit(r, m.timeout)
 	defer cancel()
 	x.waits = time.Now()
+	answered, err := g.refusedByLock(ctx, x, &m)
+	if answered || err != nil {
+		return err
+	}
 	result, err := g.config.Client.Put(ctx, m.key, body, append(m.options, client.WantExisted())...)
 	x.node = time.Since(x.waits)
 	x.appendOrigin(&result)
@@ -220,11 +226,15 @@ func parseTTL(s string) (time.Duration, bool) {
 	return d, err == nil && d >= time.Millisecond && d <= maxTTL
 }
 
-// ttl returns the duration in ttl=, or 0 if there is none. Unlike a timeout, a TTL that is too long is refused. If it
-// were reduced, the value would expire too soon.
+// ttl returns the duration in ttl=, or 0 if there is none. ttl=none also adds the option that exempts the write from a
+// default TTL. Unlike a timeout, a TTL that is too long is refused. If it were reduced, the value would expire too soon.
 func (m *mutation) ttl() (time.Duration, error) {
 	s, ok := m.query.get("ttl")
 	if !ok {
+		return 0, nil
+	}
+	if strings.EqualFold(s, api.NoTTL) {
+		m.options = append(m.options, client.NoDefaultTTL())
 		return 0, nil
 	}
 	d, ok := parseTTL(s)

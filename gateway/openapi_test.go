@@ -144,6 +144,10 @@ func (fullControl) RaiseLevel(context.Context, *kringv1.RaiseLevelRequest) (*kri
 	return &kringv1.RaiseLevelResponse{Level: &kringv1.Level{}}, nil
 }
 
+func (fullControl) SetDefaultTTL(_ context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
+	return &kringv1.SetDefaultTTLResponse{Rules: []*kringv1.DefaultTTL{req.GetRule()}}, nil
+}
+
 func (fullControl) ListTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
 	return &kringv1.ListTokensResponse{}, nil
 }
@@ -172,7 +176,7 @@ func TestOpenAPISchemas(t *testing.T) {
 		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{}, api.Change{},
 		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Check{}, api.Events{},
 		api.Offline{}, api.Overrides{}, api.Overridden{}, api.Tokens{}, api.TokenRequest{},
-		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{},
+		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{},
 	} {
 		name := reflect.TypeOf(v).Name()
 		require.NotNil(t, schemas[name], name)

@@ -59,6 +59,9 @@ func (g *Gateway) operationRoutes(mux *chi.Mux, get func(string, http.HandlerFun
 	get("/v1/cluster/rebalance", g.handle(g.getRebalance))
 	mux.Put("/v1/cluster/rebalance", g.handle(g.putRebalance))
 	mux.Put("/v1/cluster/level", g.handle(g.putLevel))
+	get(api.DefaultTTLsPath, g.handle(g.listDefaultTTLs))
+	mux.Put(api.DefaultTTLsPath, g.handle(g.changeDefaultTTL))
+	mux.Delete(api.DefaultTTLsPath, g.handle(g.changeDefaultTTL))
 	get("/v1/cluster/events", g.handle(g.getEvents))
 	get("/v1/cluster/watch", g.handle(g.getWatch))
 }

@@ -126,7 +126,7 @@ func (x *exchange) problemOf(r *http.Request, e *kverr.Error) api.Problem {
 	case e.Code == kverr.NotFound && e.Message == "":
 		p.Detail = "the key does not exist"
 	case e.Code == kverr.Unauthenticated:
-		x.Header()["Www-Authenticate"] = []string{"Bearer"}
+		x.Header()["Www-Authenticate"] = challenges(r)
 	case e.Code == kverr.PreconditionFailed && e.Message != "": // of a transaction
 	case e.Code == kverr.PreconditionFailed && e.Version == 0:
 		p.Detail = "the key does not exist"

@@ -83,8 +83,13 @@ func noRoute(*exchange, *http.Request) error {
 	}
 }
 
-// wrongMethod answers with 405 and the methods that the path supports. It also answers OPTIONS.
+// wrongMethod answers with 405 and the methods that the path supports. It also answers OPTIONS, and passes on the
+// methods that the router does not know.
 func (g *Gateway) wrongMethod(x *exchange, r *http.Request) error {
+	forKey := strings.HasPrefix(r.URL.Path, keyPrefix) || strings.HasPrefix(r.URL.Path, keyBase64Prefix)
+	if forKey && (r.Method == methodLock || r.Method == methodUnlock) {
+		return g.changeLock(x, r)
+	}
 	path := r.URL.RawPath
 	if path == "" {
 		path = r.URL.Path
@@ -136,16 +141,14 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (g *Gateway) serve(x *exchange, r *http.Request) {
 	if !g.hosts.ok(r.Host) {
-		x.fail(r, &refusal{
-			status: http.StatusMisdirectedRequest, code: "misdirected", title: "Unknown host",
-			detail: fmt.Sprintf("the Host header names %q, which this gateway does not answer to: use its address, or have the name allowed", r.Host),
-		})
+		x.fail(r, errUnknownHost(r.Host))
 		return
 	}
-	if err := g.origins.Check(r); err != nil {
-		x.fail(r, &refusal{
-			status: http.StatusForbidden, code: "cross_origin", title: "Cross-origin request refused", detail: err.Error(),
-		})
+	answered, err := g.origins.admit(x, r)
+	if err != nil {
+		x.fail(r, err)
+	}
+	if answered || err != nil {
 		return
 	}
 	if err := g.authorize(x, r); err != nil {

@@ -68,6 +68,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 			return kverr.As(err)
 		}
 	}
+	n.addDefaultTTLs(req)
 	if err := r.check(req, partitions); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ package ring
 //	2  nodes store transactions
 //	3  coordinators keep tokens
 //	4  nodes serve watches and backups, and change the TTL of a key
-//	5  nodes keep large values in value files; coordinators store concerns as events, and mark recovered partitions
+//	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 const NewestLevel = 5
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -33,3 +33,6 @@ const TouchLevel = 4
 
 // ValueFilesLevel is the cluster level from which nodes keep large values in value files.
 const ValueFilesLevel = 5
+
+// DefaultTTLLevel is the cluster level from which coordinators keep default TTLs, and nodes apply them.
+const DefaultTTLLevel = 5

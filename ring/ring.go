@@ -148,13 +148,15 @@ type Member struct {
 // Replica returns m's node with its current disk.
 func (m *Member) Replica() Replica { return Replica{m.Node, m.Store} }
 
-// Settings are fixed when a cluster forms. Only Replicas, MinInSync and Level can change later.
+// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level and DefaultTTLs can change later.
 type Settings struct {
 	ClusterID  string
 	Partitions uint32 // 1 to MaxPartitions
 	Replicas   uint32 // 1 to MaxReplicas
 	MinInSync  uint32 // 1 to Replicas
 	Level      uint32 // the cluster level, see NewestLevel; it never falls
+
+	DefaultTTLs DefaultTTLs
 }
 
 // Table is the partition map: everything that is needed to route a request. A published *Table is never modified.

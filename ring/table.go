@@ -196,7 +196,7 @@ func (s Settings) Validate() error {
 	case s.MinInSync < 1 || s.MinInSync > s.Replicas:
 		return fmt.Errorf("ring: min_insync %d, want 1 to %d (replicas)", s.MinInSync, s.Replicas)
 	}
-	return nil
+	return s.DefaultTTLs.Validate()
 }
 
 // Location says where a key is stored, according to one partition map.

@@ -93,6 +93,8 @@ const devSocketFlag = "dev-socket"
 func requestFlags(flags *pflag.FlagSet, f *member.HTTP) {
 	flags.StringSliceVar(&f.AllowedHosts, "allow-host", nil,
 		"host names that clients may use, besides localhost, IP addresses and the name in --advertise-http; * for any")
+	flags.StringSliceVar(&f.AllowedOrigins, "allow-origin", nil,
+		"origins whose web pages may use this gateway (CORS), such as https://app.example.org; * allows any page to use keys")
 	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes, "largest value, at most 16M")
 	config.Sizes(flags, "max-value-bytes")
 }
@@ -102,6 +104,9 @@ func requestArgs(f *member.HTTP) []string {
 	args := []string{"--max-value-bytes", strconv.FormatInt(f.MaxValueBytes, 10)}
 	for _, name := range f.AllowedHosts {
 		args = append(args, "--allow-host", name)
+	}
+	for _, origin := range f.AllowedOrigins {
+		args = append(args, "--allow-origin", origin)
 	}
 	if f.DevSocket != "" {
 		args = append(args, "--"+devSocketFlag, f.DevSocket)

@@ -109,7 +109,8 @@ func newRoot() *cobra.Command {
 	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
 		newProbe(), newDebug())
 	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),
-		newOperation(), newRebalance(), newKeysBackup(), newKeysRestore(), newCheck(), newRecover(), newLevel(), newCerts(), newToken())
+		newOperation(), newRebalance(), newKeysBackup(), newKeysRestore(), newCheck(), newRecover(), newLevel(), newCerts(), newToken(),
+		newDefaultTTL())
 	root.AddCommand(newVersion(), newCompletion(), newManual())
 	config.Spellings(root)
 	complete(root)

@@ -95,6 +95,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.acceptMissing(c.AcceptMissing)
 	case *kringv1.CoordinatorCommand_RaiseLevel:
 		r.Err = s.raiseLevel(index, c.RaiseLevel)
+	case *kringv1.CoordinatorCommand_SetDefaultTtl:
+		r.Err = s.setDefaultTTL(index, c.SetDefaultTtl)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"strconv"
 
@@ -15,11 +16,13 @@ import (
 // itself uses only the level.
 //
 // Format 2 adds the cluster level. It is written only from level 1 on, because releases without levels cannot read it.
-// A cluster with a level refuses those releases anyway.
+// A cluster with a level refuses those releases anyway. Format 3 adds the default TTLs, and is written only if there are
+// some.
 const (
 	settingsFile        = "SETTINGS"
 	settingsFormat      = "kring-settings 1"
 	settingsFormatLevel = "kring-settings 2"
+	settingsFormatTTLs  = "kring-settings 3"
 )
 
 func encodeSettings(s ring.Settings) []byte {
@@ -33,7 +36,11 @@ func encodeSettings(s ring.Settings) []byte {
 	if s.Level == 0 {
 		return encodeText(settingsFormat, fields...)
 	}
-	return encodeText(settingsFormatLevel, append(fields, textField{"level", number(s.Level)})...)
+	fields = append(fields, textField{"level", number(s.Level)})
+	if s.DefaultTTLs == "" {
+		return encodeText(settingsFormatLevel, fields...)
+	}
+	return encodeText(settingsFormatTTLs, append(fields, textField{"default_ttls", hex.EncodeToString([]byte(s.DefaultTTLs))})...)
 }
 
 func decodeSettings(b []byte) (s ring.Settings, err error) {
@@ -43,9 +50,19 @@ func decodeSettings(b []byte) (s ring.Settings, err error) {
 	if bytes.HasPrefix(b, []byte(settingsFormatLevel+"\n")) {
 		format, names, numbers = settingsFormatLevel, append(names, "level"), append(numbers, &s.Level)
 	}
+	if bytes.HasPrefix(b, []byte(settingsFormatTTLs+"\n")) {
+		format, names, numbers = settingsFormatTTLs, append(names, "level", "default_ttls"), append(numbers, &s.Level)
+	}
 	values, err := decodeText(b, format, names...)
 	if err != nil {
 		return ring.Settings{}, err
+	}
+	if format == settingsFormatTTLs {
+		rules, err := hex.DecodeString(values[len(values)-1])
+		if err != nil {
+			return ring.Settings{}, err
+		}
+		s.DefaultTTLs = ring.DefaultTTLs(rules)
 	}
 	if s.ClusterID, err = strconv.Unquote(values[0]); err != nil {
 		return ring.Settings{}, err

@@ -57,6 +57,9 @@ func checksum(random []byte) string {
 	return encoding.EncodeToString([]byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)})
 }
 
+// ResemblesSecret reports whether text is meant to be a token, even if it has a typing error.
+func ResemblesSecret(text string) bool { return strings.HasPrefix(text, secretPrefix) }
+
 // HashOf returns the hash of a secret. It returns an error if the secret has a typing error.
 func HashOf(secret string) ([]byte, error) {
 	text, ok := strings.CutPrefix(secret, secretPrefix)
@@ -160,7 +163,7 @@ func (l *List) Find(secret string, now time.Time) (*Holder, error) {
 	}
 	if secret == "" {
 		if l.anonymous == nil {
-			return nil, kverr.New(kverr.Unauthenticated, "a token is needed: send it as 'Authorization: Bearer TOKEN', or set KRING_TOKEN")
+			return nil, kverr.New(kverr.Unauthenticated, "a token is needed: send it as 'Authorization: Bearer TOKEN' or as the password, or set KRING_TOKEN")
 		}
 		return l.anonymous, nil
 	}

@@ -104,6 +104,7 @@ type options struct {
 	wantExisted     bool
 	unary           bool
 	ttl, ttlIfNew   time.Duration
+	noDefaultTTL    bool
 	idempotencyKey  string
 	idempotencyHash []byte
 	once            bool // IdempotencyKey was given, even an empty one
@@ -127,6 +128,9 @@ func WithAttributes(a Attributes) Option { return func(o *options) { o.attribute
 // TTL makes a value that Put writes expire after d, by the primary's clock. After that, the key is absent. d is rounded
 // up to a millisecond and must not be negative; 0 sets no TTL. TTL overrides Attributes.Expires. Incr ignores it.
 func TTL(d time.Duration) Option { return func(o *options) { o.ttl = d } }
+
+// NoDefaultTTL exempts a Put or an Incr from the default TTL of its key's prefix, which an operator may have set.
+func NoDefaultTTL() Option { return func(o *options) { o.noDefaultTTL = true } }
 
 // TTLIfNew is TTL for a key that Incr creates. It needs cluster level 4.
 func TTLIfNew(d time.Duration) Option { return func(o *options) { o.ttlIfNew = d } }

@@ -25,7 +25,8 @@ type call struct {
 	condition       *kringv1.Condition
 	increment       int64
 	ttl             time.Duration // 0: none
-	idempotencyKey  string        // empty: none
+	noDefaultTTL    bool
+	idempotencyKey  string // empty: none
 	idempotencyHash []byte
 	parts           []*kringv1.Request_Part // of a transaction
 
@@ -119,7 +120,7 @@ func (c *Client) fill(w *waiter, q *call) {
 	r := &w.request
 	r.Op, r.Key, r.Value = q.op, q.key, q.value
 	r.Attributes, r.Condition, r.WantExisted = q.attributes, q.condition, q.wantExisted
-	r.Increment, r.TtlMillis = q.increment, millisUp(q.ttl)
+	r.Increment, r.TtlMillis, r.NoDefaultTtl = q.increment, millisUp(q.ttl), q.noDefaultTTL
 	r.IdempotencyKey, r.IdempotencyHash = nil, nil
 	if q.idempotencyKey != "" {
 		r.IdempotencyKey, r.IdempotencyHash = scoped(q.idempotencyKey, q.key), q.idempotencyHash

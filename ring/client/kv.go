@@ -118,7 +118,7 @@ func (q *call) apply(opts []Option) {
 		q.ttl = o.ttlIfNew
 	}
 	if q.mutation {
-		q.condition = fromCondition(&o.condition)
+		q.condition, q.noDefaultTTL = fromCondition(&o.condition), o.noDefaultTTL
 		q.idempotencyKey, q.idempotencyHash = o.idempotencyKey, o.idempotencyHash
 		if o.once && len(o.idempotencyHash) == 0 {
 			q.idempotencyHash = q.contentHash()

@@ -39,6 +39,11 @@ func (c *Coordinators) SetRebalance(ctx context.Context, req *kringv1.SetRebalan
 	return failover(ctx, c, api.SetRebalance, req, nil)
 }
 
+// SetDefaultTTL sets or removes the default TTL of a prefix. Repeating the call does no harm.
+func (c *Coordinators) SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
+	return failover(ctx, c, api.SetDefaultTTL, req, nil)
+}
+
 // RaiseLevel raises the cluster level, if every member supports the new one. Repeating the call does no harm.
 func (c *Coordinators) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
 	return failover(ctx, c, api.RaiseLevel, req, nil)

@@ -139,6 +139,7 @@ func (r *restoring) nextParts(places []uint32) (parts []*kringv1.Request_Part, b
 		part.Key, part.Condition = record.Key, condition
 		if !r.req.GetDryRun() {
 			part.Op, part.Value, part.Attributes = kringv1.Op_OP_PUT, record.Value, record.Attributes
+			part.NoDefaultTtl = true // a key that was permanent stays so
 		}
 		parts, bytes = append(parts, part), bytes+size
 	}
@@ -153,6 +154,7 @@ func (r *restoring) write(ctx context.Context, parts []*kringv1.Request_Part) (e
 		// The largest values do not fit into a transaction. But a put refuses some attributes that older releases have stored.
 		if len(parts) == 1 && q.mutation && checkAttributes(first.Attributes) == nil {
 			q = call{op: first.Op, key: first.Key, value: first.Value, attributes: first.Attributes, condition: first.Condition, mutation: true}
+			q.noDefaultTTL = true
 		}
 		resp, err := r.client.do(ctx, &q)
 		if kverr.CodeOf(err) != kverr.PreconditionFailed {

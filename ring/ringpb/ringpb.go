@@ -82,6 +82,7 @@ func ToMember(m *kringv1.Member) ring.Member {
 func FromSettings(s ring.Settings) *kringv1.Settings {
 	return &kringv1.Settings{
 		ClusterId: s.ClusterID, Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync, Level: s.Level,
+		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs),
 	}
 }
 
@@ -89,7 +90,7 @@ func FromSettings(s ring.Settings) *kringv1.Settings {
 func ToSettings(s *kringv1.Settings) ring.Settings {
 	return ring.Settings{
 		ClusterID: s.GetClusterId(), Partitions: s.GetPartitions(), Replicas: s.GetReplicas(), MinInSync: s.GetMinInSync(),
-		Level: s.GetLevel(),
+		Level: s.GetLevel(), DefaultTTLs: ToDefaultTTLs(s.GetDefaultTtls()),
 	}
 }
 

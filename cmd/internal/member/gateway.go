@@ -24,11 +24,12 @@ import (
 
 // HTTP configures a gateway, as a member of its own or as a part of a node.
 type HTTP struct {
-	Listen        string   // "IP:PORT"; empty: only Secure
-	Advertise     string   // empty: Listen
-	AllowedHosts  []string // see gateway.Config
-	MaxValueBytes int64    // 0: the default
-	Version       string   // version of this program
+	Listen         string   // "IP:PORT"; empty: only Secure
+	Advertise      string   // empty: Listen
+	AllowedHosts   []string // see gateway.Config
+	AllowedOrigins []string // likewise
+	MaxValueBytes  int64    // 0: the default
+	Version        string   // version of this program
 
 	Secure       string // "IP:PORT" for HTTPS; empty: none
 	Certificate  string // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
@@ -146,7 +147,7 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 	config := gateway.DefaultConfig()
 	config.ID, config.Listener, config.AdvertiseAddress, config.Logger = c.ID, l, advertised, c.Logger
 	config.AllowedHosts, config.Version, config.ClusterName = h.AllowedHosts, h.Version, c.ClusterName
-	config.ShutdownDelay = h.ShutdownDelay
+	config.ShutdownDelay, config.AllowedOrigins = h.ShutdownDelay, h.AllowedOrigins
 	if program, err := os.Executable(); err == nil { // without it, operators complete the command themselves
 		config.Program = program
 	}

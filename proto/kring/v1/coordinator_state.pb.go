@@ -99,6 +99,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_NoteBackup
 	//	*CoordinatorCommand_RaiseVersions
 	//	*CoordinatorCommand_NoteEvents
+	//	*CoordinatorCommand_SetDefaultTtl
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -326,6 +327,15 @@ func (x *CoordinatorCommand) GetNoteEvents() *NoteEventsCommand {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetSetDefaultTtl() *SetDefaultTTLRequest {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_SetDefaultTtl); ok {
+			return x.SetDefaultTtl
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -406,6 +416,10 @@ type CoordinatorCommand_NoteEvents struct {
 	NoteEvents *NoteEventsCommand `protobuf:"bytes,65,opt,name=note_events,json=noteEvents,proto3,oneof"` // from cluster level 5 on
 }
 
+type CoordinatorCommand_SetDefaultTtl struct {
+	SetDefaultTtl *SetDefaultTTLRequest `protobuf:"bytes,70,opt,name=set_default_ttl,json=setDefaultTtl,proto3,oneof"` // likewise
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -443,6 +457,8 @@ func (*CoordinatorCommand_NoteBackup) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_RaiseVersions) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_NoteEvents) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_SetDefaultTtl) isCoordinatorCommand_Command() {}
 
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
@@ -1958,7 +1974,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\x88\v\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xd2\v\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -1984,7 +2000,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"noteBackup\x12G\n" +
 	"\x0eraise_versions\x18= \x01(\v2\x1e.kring.v1.RaiseVersionsRequestH\x00R\rraiseVersions\x12>\n" +
 	"\vnote_events\x18A \x01(\v2\x1b.kring.v1.NoteEventsCommandH\x00R\n" +
-	"noteEventsB\t\n" +
+	"noteEvents\x12H\n" +
+	"\x0fset_default_ttl\x18F \x01(\v2\x1e.kring.v1.SetDefaultTTLRequestH\x00R\rsetDefaultTtlB\t\n" +
 	"\acommand\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
@@ -2145,20 +2162,21 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*CoordinatorSnapshot_MemberSince)(nil),          // 26: kring.v1.CoordinatorSnapshot.MemberSince
 	(*NoteBackupRequest)(nil),                        // 27: kring.v1.NoteBackupRequest
 	(*RaiseVersionsRequest)(nil),                     // 28: kring.v1.RaiseVersionsRequest
-	(*Event)(nil),                                    // 29: kring.v1.Event
-	(*Settings)(nil),                                 // 30: kring.v1.Settings
-	(*Token)(nil),                                    // 31: kring.v1.Token
-	(*Member)(nil),                                   // 32: kring.v1.Member
-	(*Partition)(nil),                                // 33: kring.v1.Partition
-	(*Replica)(nil),                                  // 34: kring.v1.Replica
-	(*Operation)(nil),                                // 35: kring.v1.Operation
-	(OperationState)(0),                              // 36: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 37: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 38: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 39: kring.v1.Table
-	(*AccessList)(nil),                               // 40: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 41: kring.v1.BackupNotes
-	(MemberState)(0),                                 // 42: kring.v1.MemberState
+	(*SetDefaultTTLRequest)(nil),                     // 29: kring.v1.SetDefaultTTLRequest
+	(*Event)(nil),                                    // 30: kring.v1.Event
+	(*Settings)(nil),                                 // 31: kring.v1.Settings
+	(*Token)(nil),                                    // 32: kring.v1.Token
+	(*Member)(nil),                                   // 33: kring.v1.Member
+	(*Partition)(nil),                                // 34: kring.v1.Partition
+	(*Replica)(nil),                                  // 35: kring.v1.Replica
+	(*Operation)(nil),                                // 36: kring.v1.Operation
+	(OperationState)(0),                              // 37: kring.v1.OperationState
+	(*Rebalance)(nil),                                // 38: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 39: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 40: kring.v1.Table
+	(*AccessList)(nil),                               // 41: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 42: kring.v1.BackupNotes
+	(MemberState)(0),                                 // 43: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2180,43 +2198,44 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	27, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
 	28, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
 	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
-	29, // 19: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	30, // 20: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	31, // 21: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	32, // 22: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	33, // 23: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	33, // 24: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	34, // 25: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	7,  // 26: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 27: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 28: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	35, // 29: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	36, // 30: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	37, // 31: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 32: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	30, // 33: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	32, // 34: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	33, // 35: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	38, // 36: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	39, // 37: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 38: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 39: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	35, // 40: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 41: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	37, // 42: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	38, // 43: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	29, // 44: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 45: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 46: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	40, // 47: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	41, // 48: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	34, // 49: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	42, // 50: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	29, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
+	30, // 20: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	31, // 21: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	32, // 22: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	33, // 23: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	34, // 24: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	34, // 25: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	35, // 26: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	7,  // 27: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 28: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 29: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	36, // 30: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	37, // 31: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	38, // 32: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	0,  // 33: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	31, // 34: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	33, // 35: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	34, // 36: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	39, // 37: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	40, // 38: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 39: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 40: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	36, // 41: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 42: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	38, // 43: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	39, // 44: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	30, // 45: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 46: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 47: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	41, // 48: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	42, // 49: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	35, // 50: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	43, // 51: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2248,6 +2267,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_NoteBackup)(nil),
 		(*CoordinatorCommand_RaiseVersions)(nil),
 		(*CoordinatorCommand_NoteEvents)(nil),
+		(*CoordinatorCommand_SetDefaultTtl)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

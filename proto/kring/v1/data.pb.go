@@ -199,6 +199,7 @@ type Request struct {
 	// transact: 1 to 128 parts with different keys of one partition. Either all are gets, or none is. Request.key is the
 	// key of the first part.
 	Parts         []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
+	NoDefaultTtl  bool            `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -357,6 +358,13 @@ func (x *Request) GetParts() []*Request_Part {
 		return x.Parts
 	}
 	return nil
+}
+
+func (x *Request) GetNoDefaultTtl() bool {
+	if x != nil {
+		return x.NoDefaultTtl
+	}
+	return false
 }
 
 // Attributes are stored with a value and returned with it.
@@ -1081,10 +1089,11 @@ type Request_Part struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Op            Op                     `protobuf:"varint,1,opt,name=op,proto3,enum=kring.v1.Op" json:"op,omitempty"` // get, put or delete; unspecified: only the condition counts
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`                           // put
-	Attributes    *Attributes            `protobuf:"bytes,4,opt,name=attributes,proto3" json:"attributes,omitempty"`                 // put
-	TtlMillis     uint64                 `protobuf:"varint,5,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"` // put: as in Request
-	Condition     *Condition             `protobuf:"bytes,6,opt,name=condition,proto3" json:"condition,omitempty"`                   // not with get
+	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`                                      // put
+	Attributes    *Attributes            `protobuf:"bytes,4,opt,name=attributes,proto3" json:"attributes,omitempty"`                            // put
+	TtlMillis     uint64                 `protobuf:"varint,5,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`            // put: as in Request
+	Condition     *Condition             `protobuf:"bytes,6,opt,name=condition,proto3" json:"condition,omitempty"`                              // not with get
+	NoDefaultTtl  bool                   `protobuf:"varint,7,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put: as in Request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1159,6 +1168,13 @@ func (x *Request_Part) GetCondition() *Condition {
 		return x.Condition
 	}
 	return nil
+}
+
+func (x *Request_Part) GetNoDefaultTtl() bool {
+	if x != nil {
+		return x.NoDefaultTtl
+	}
+	return false
 }
 
 type Response_State struct {
@@ -1601,7 +1617,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xbe\x06\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\x8a\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1625,7 +1641,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"ttl_millis\x18\x0f \x01(\x04R\tttlMillis\x12'\n" +
 	"\x0fidempotency_key\x18\x10 \x01(\fR\x0eidempotencyKey\x12)\n" +
 	"\x10idempotency_hash\x18\x11 \x01(\fR\x0fidempotencyHash\x12,\n" +
-	"\x05parts\x18\x12 \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x1a\xd4\x01\n" +
+	"\x05parts\x18\x12 \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x12$\n" +
+	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -1635,7 +1652,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"attributes\x12\x1d\n" +
 	"\n" +
 	"ttl_millis\x18\x05 \x01(\x04R\tttlMillis\x121\n" +
-	"\tcondition\x18\x06 \x01(\v2\x13.kring.v1.ConditionR\tcondition\"\x87\x02\n" +
+	"\tcondition\x18\x06 \x01(\v2\x13.kring.v1.ConditionR\tcondition\x12$\n" +
+	"\x0eno_default_ttl\x18\a \x01(\bR\fnoDefaultTtl\"\x87\x02\n" +
 	"\n" +
 	"Attributes\x12!\n" +
 	"\fcontent_type\x18\x01 \x01(\tR\vcontentType\x12)\n" +

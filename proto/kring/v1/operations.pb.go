@@ -2159,6 +2159,102 @@ func (x *LatencyCounts) GetFailed() uint64 {
 	return 0
 }
 
+type SetDefaultTTLRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rule          *DefaultTTL            `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	Remove        bool                   `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"` // the rule of this prefix
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDefaultTTLRequest) Reset() {
+	*x = SetDefaultTTLRequest{}
+	mi := &file_kring_v1_operations_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDefaultTTLRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDefaultTTLRequest) ProtoMessage() {}
+
+func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDefaultTTLRequest.ProtoReflect.Descriptor instead.
+func (*SetDefaultTTLRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *SetDefaultTTLRequest) GetRule() *DefaultTTL {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *SetDefaultTTLRequest) GetRemove() bool {
+	if x != nil {
+		return x.Remove
+	}
+	return false
+}
+
+type SetDefaultTTLResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rules         []*DefaultTTL          `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"` // all of them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDefaultTTLResponse) Reset() {
+	*x = SetDefaultTTLResponse{}
+	mi := &file_kring_v1_operations_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDefaultTTLResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDefaultTTLResponse) ProtoMessage() {}
+
+func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDefaultTTLResponse.ProtoReflect.Descriptor instead.
+func (*SetDefaultTTLResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SetDefaultTTLResponse) GetRules() []*DefaultTTL {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
 var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
@@ -2355,7 +2451,12 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x06counts\x18\x02 \x03(\x04R\x06counts\x12\x1f\n" +
 	"\vover_millis\x18\x03 \x01(\x04R\n" +
 	"overMillis\x12\x16\n" +
-	"\x06failed\x18\x04 \x01(\x04R\x06failed*\x95\x02\n" +
+	"\x06failed\x18\x04 \x01(\x04R\x06failed\"X\n" +
+	"\x14SetDefaultTTLRequest\x12(\n" +
+	"\x04rule\x18\x01 \x01(\v2\x14.kring.v1.DefaultTTLR\x04rule\x12\x16\n" +
+	"\x06remove\x18\x02 \x01(\bR\x06remove\"C\n" +
+	"\x15SetDefaultTTLResponse\x12*\n" +
+	"\x05rules\x18\x01 \x03(\v2\x14.kring.v1.DefaultTTLR\x05rules*\x95\x02\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OPERATION_KIND_JOIN\x10\x01\x12\x18\n" +
@@ -2372,12 +2473,13 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x16OPERATION_STATE_PAUSED\x10\x02\x12\x18\n" +
 	"\x14OPERATION_STATE_DONE\x10\x03\x12\x1c\n" +
 	"\x18OPERATION_STATE_CANCELED\x10\x04\x12\x1a\n" +
-	"\x16OPERATION_STATE_FAILED\x10\x052\x81\x04\n" +
+	"\x16OPERATION_STATE_FAILED\x10\x052\xd3\x04\n" +
 	"\x11OperationsService\x12S\n" +
 	"\x0eStartOperation\x12\x1f.kring.v1.StartOperationRequest\x1a .kring.v1.StartOperationResponse\x12V\n" +
 	"\x0fChangeOperation\x12 .kring.v1.ChangeOperationRequest\x1a!.kring.v1.ChangeOperationResponse\x12S\n" +
 	"\x0eListOperations\x12\x1f.kring.v1.ListOperationsRequest\x1a .kring.v1.ListOperationsResponse\x12M\n" +
-	"\fSetRebalance\x12\x1d.kring.v1.SetRebalanceRequest\x1a\x1e.kring.v1.SetRebalanceResponse\x12M\n" +
+	"\fSetRebalance\x12\x1d.kring.v1.SetRebalanceRequest\x1a\x1e.kring.v1.SetRebalanceResponse\x12P\n" +
+	"\rSetDefaultTTL\x12\x1e.kring.v1.SetDefaultTTLRequest\x1a\x1f.kring.v1.SetDefaultTTLResponse\x12M\n" +
 	"\fGetRebalance\x12\x1d.kring.v1.GetRebalanceRequest\x1a\x1e.kring.v1.GetRebalanceResponse\x12L\n" +
 	"\vWatchEvents\x12\x1c.kring.v1.WatchEventsRequest\x1a\x1d.kring.v1.WatchEventsResponse0\x01B1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
@@ -2394,7 +2496,7 @@ func file_kring_v1_operations_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_operations_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_kring_v1_operations_proto_goTypes = []any{
 	(OperationKind)(0),              // 0: kring.v1.OperationKind
 	(OperationState)(0),             // 1: kring.v1.OperationState
@@ -2425,7 +2527,10 @@ var file_kring_v1_operations_proto_goTypes = []any{
 	(*MemberOverride)(nil),          // 26: kring.v1.MemberOverride
 	(*TransferProgress)(nil),        // 27: kring.v1.TransferProgress
 	(*LatencyCounts)(nil),           // 28: kring.v1.LatencyCounts
-	(*Replica)(nil),                 // 29: kring.v1.Replica
+	(*SetDefaultTTLRequest)(nil),    // 29: kring.v1.SetDefaultTTLRequest
+	(*SetDefaultTTLResponse)(nil),   // 30: kring.v1.SetDefaultTTLResponse
+	(*Replica)(nil),                 // 31: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 32: kring.v1.DefaultTTL
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
@@ -2448,25 +2553,29 @@ var file_kring_v1_operations_proto_depIdxs = []int32{
 	9,  // 17: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
 	25, // 18: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
 	2,  // 19: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	29, // 20: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	31, // 20: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
 	3,  // 21: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	6,  // 22: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
-	11, // 23: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
-	13, // 24: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
-	17, // 25: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
-	19, // 26: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	23, // 27: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	7,  // 28: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	12, // 29: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	14, // 30: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	18, // 31: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	20, // 32: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	24, // 33: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	32, // 22: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	32, // 23: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	6,  // 24: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
+	11, // 25: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
+	13, // 26: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
+	17, // 27: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
+	29, // 28: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
+	19, // 29: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	23, // 30: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	7,  // 31: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	12, // 32: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	14, // 33: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	18, // 34: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	30, // 35: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	20, // 36: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	24, // 37: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	31, // [31:38] is the sub-list for method output_type
+	24, // [24:31] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_operations_proto_init() }
@@ -2481,7 +2590,7 @@ func file_kring_v1_operations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_operations_proto_rawDesc), len(file_kring_v1_operations_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const (
 	OperationsService_ChangeOperation_FullMethodName = "/kring.v1.OperationsService/ChangeOperation"
 	OperationsService_ListOperations_FullMethodName  = "/kring.v1.OperationsService/ListOperations"
 	OperationsService_SetRebalance_FullMethodName    = "/kring.v1.OperationsService/SetRebalance"
+	OperationsService_SetDefaultTTL_FullMethodName   = "/kring.v1.OperationsService/SetDefaultTTL"
 	OperationsService_GetRebalance_FullMethodName    = "/kring.v1.OperationsService/GetRebalance"
 	OperationsService_WatchEvents_FullMethodName     = "/kring.v1.OperationsService/WatchEvents"
 )
@@ -42,6 +43,8 @@ type OperationsServiceClient interface {
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
 	// SetRebalance changes how fast copies move, or pauses moves. It also takes effect while copies move.
 	SetRebalance(ctx context.Context, in *SetRebalanceRequest, opts ...grpc.CallOption) (*SetRebalanceResponse, error)
+	// SetDefaultTTL sets or removes the default TTL of a prefix. It needs cluster level 5, and may be repeated.
+	SetDefaultTTL(ctx context.Context, in *SetDefaultTTLRequest, opts ...grpc.CallOption) (*SetDefaultTTLResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error)
 	// WatchEvents sends the events after a given one, and then new ones as they happen, until the caller ends the stream.
@@ -98,6 +101,16 @@ func (c *operationsServiceClient) SetRebalance(ctx context.Context, in *SetRebal
 	return out, nil
 }
 
+func (c *operationsServiceClient) SetDefaultTTL(ctx context.Context, in *SetDefaultTTLRequest, opts ...grpc.CallOption) (*SetDefaultTTLResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetDefaultTTLResponse)
+	err := c.cc.Invoke(ctx, OperationsService_SetDefaultTTL_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *operationsServiceClient) GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetRebalanceResponse)
@@ -142,6 +155,8 @@ type OperationsServiceServer interface {
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
 	// SetRebalance changes how fast copies move, or pauses moves. It also takes effect while copies move.
 	SetRebalance(context.Context, *SetRebalanceRequest) (*SetRebalanceResponse, error)
+	// SetDefaultTTL sets or removes the default TTL of a prefix. It needs cluster level 5, and may be repeated.
+	SetDefaultTTL(context.Context, *SetDefaultTTLRequest) (*SetDefaultTTLResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error)
 	// WatchEvents sends the events after a given one, and then new ones as they happen, until the caller ends the stream.
@@ -169,6 +184,9 @@ func (UnimplementedOperationsServiceServer) ListOperations(context.Context, *Lis
 }
 func (UnimplementedOperationsServiceServer) SetRebalance(context.Context, *SetRebalanceRequest) (*SetRebalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetRebalance not implemented")
+}
+func (UnimplementedOperationsServiceServer) SetDefaultTTL(context.Context, *SetDefaultTTLRequest) (*SetDefaultTTLResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetDefaultTTL not implemented")
 }
 func (UnimplementedOperationsServiceServer) GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRebalance not implemented")
@@ -269,6 +287,24 @@ func _OperationsService_SetRebalance_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OperationsService_SetDefaultTTL_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetDefaultTTLRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OperationsServiceServer).SetDefaultTTL(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OperationsService_SetDefaultTTL_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OperationsServiceServer).SetDefaultTTL(ctx, req.(*SetDefaultTTLRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OperationsService_GetRebalance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetRebalanceRequest)
 	if err := dec(in); err != nil {
@@ -320,6 +356,10 @@ var OperationsService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetRebalance",
 			Handler:    _OperationsService_SetRebalance_Handler,
+		},
+		{
+			MethodName: "SetDefaultTTL",
+			Handler:    _OperationsService_SetDefaultTTL_Handler,
 		},
 		{
 			MethodName: "GetRebalance",

@@ -335,8 +335,8 @@ func (x *Member) GetStartId() uint64 {
 	return 0
 }
 
-// Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation) and level can change
-// later.
+// Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation), level and
+// default_ttls can change later.
 type Settings struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId  string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -345,7 +345,8 @@ type Settings struct {
 	MinInSync  uint32                 `protobuf:"varint,4,opt,name=min_in_sync,json=minInSync,proto3" json:"min_in_sync,omitempty"` // 1 to replicas
 	// The cluster level: which additions the members may use in logs, on disks and in the protocol (package ring:
 	// NewestLevel). It only rises.
-	Level         uint32 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
+	Level         uint32        `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
+	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"` // sorted by prefix; from cluster level 5 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,6 +416,66 @@ func (x *Settings) GetLevel() uint32 {
 	return 0
 }
 
+func (x *Settings) GetDefaultTtls() []*DefaultTTL {
+	if x != nil {
+		return x.DefaultTtls
+	}
+	return nil
+}
+
+// DefaultTTL is the time to live of the keys with a prefix, for writes that name none. The longest prefix of a key decides.
+type DefaultTTL struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`  // 1 to 255 bytes
+	Millis        uint64                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // 0: these keys do not expire
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DefaultTTL) Reset() {
+	*x = DefaultTTL{}
+	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DefaultTTL) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DefaultTTL) ProtoMessage() {}
+
+func (x *DefaultTTL) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DefaultTTL.ProtoReflect.Descriptor instead.
+func (*DefaultTTL) Descriptor() ([]byte, []int) {
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DefaultTTL) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *DefaultTTL) GetMillis() uint64 {
+	if x != nil {
+		return x.Millis
+	}
+	return 0
+}
+
 // Table is the partition map: everything that is needed to route a request. version is the coordinators' raft index of
 // the last change.
 type Table struct {
@@ -429,7 +490,7 @@ type Table struct {
 
 func (x *Table) Reset() {
 	*x = Table{}
-	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	mi := &file_kring_v1_ring_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +502,7 @@ func (x *Table) String() string {
 func (*Table) ProtoMessage() {}
 
 func (x *Table) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	mi := &file_kring_v1_ring_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +515,7 @@ func (x *Table) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Table.ProtoReflect.Descriptor instead.
 func (*Table) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Table) GetVersion() uint64 {
@@ -499,7 +560,7 @@ type TableChange struct {
 
 func (x *TableChange) Reset() {
 	*x = TableChange{}
-	mi := &file_kring_v1_ring_proto_msgTypes[5]
+	mi := &file_kring_v1_ring_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +572,7 @@ func (x *TableChange) String() string {
 func (*TableChange) ProtoMessage() {}
 
 func (x *TableChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[5]
+	mi := &file_kring_v1_ring_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +585,7 @@ func (x *TableChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableChange.ProtoReflect.Descriptor instead.
 func (*TableChange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TableChange) GetFromVersion() uint64 {
@@ -577,7 +638,7 @@ type WatchRingResponse struct {
 
 func (x *WatchRingResponse) Reset() {
 	*x = WatchRingResponse{}
-	mi := &file_kring_v1_ring_proto_msgTypes[6]
+	mi := &file_kring_v1_ring_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -589,7 +650,7 @@ func (x *WatchRingResponse) String() string {
 func (*WatchRingResponse) ProtoMessage() {}
 
 func (x *WatchRingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[6]
+	mi := &file_kring_v1_ring_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -602,7 +663,7 @@ func (x *WatchRingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingResponse.ProtoReflect.Descriptor instead.
 func (*WatchRingResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WatchRingResponse) GetUpdate() isWatchRingResponse_Update {
@@ -679,7 +740,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\rR\x06weight\x12+\n" +
 	"\x05state\x18\a \x01(\x0e2\x15.kring.v1.MemberStateR\x05state\x12\x19\n" +
-	"\bstart_id\x18\b \x01(\x04R\astartId\"\x9b\x01\n" +
+	"\bstart_id\x18\b \x01(\x04R\astartId\"\xd4\x01\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +
@@ -688,7 +749,12 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"partitions\x12\x1a\n" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x12\x1e\n" +
 	"\vmin_in_sync\x18\x04 \x01(\rR\tminInSync\x12\x14\n" +
-	"\x05level\x18\x14 \x01(\rR\x05level\"\xb2\x01\n" +
+	"\x05level\x18\x14 \x01(\rR\x05level\x127\n" +
+	"\fdefault_ttls\x18\x1e \x03(\v2\x14.kring.v1.DefaultTTLR\vdefaultTtls\"<\n" +
+	"\n" +
+	"DefaultTTL\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +
+	"\x06millis\x18\x02 \x01(\x04R\x06millis\"\xb2\x01\n" +
 	"\x05Table\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12.\n" +
 	"\bsettings\x18\x02 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12*\n" +
@@ -729,34 +795,36 @@ func file_kring_v1_ring_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_ring_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_ring_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_kring_v1_ring_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_kring_v1_ring_proto_goTypes = []any{
 	(MemberState)(0),          // 0: kring.v1.MemberState
 	(*Replica)(nil),           // 1: kring.v1.Replica
 	(*Partition)(nil),         // 2: kring.v1.Partition
 	(*Member)(nil),            // 3: kring.v1.Member
 	(*Settings)(nil),          // 4: kring.v1.Settings
-	(*Table)(nil),             // 5: kring.v1.Table
-	(*TableChange)(nil),       // 6: kring.v1.TableChange
-	(*WatchRingResponse)(nil), // 7: kring.v1.WatchRingResponse
+	(*DefaultTTL)(nil),        // 5: kring.v1.DefaultTTL
+	(*Table)(nil),             // 6: kring.v1.Table
+	(*TableChange)(nil),       // 7: kring.v1.TableChange
+	(*WatchRingResponse)(nil), // 8: kring.v1.WatchRingResponse
 }
 var file_kring_v1_ring_proto_depIdxs = []int32{
 	1,  // 0: kring.v1.Partition.primary:type_name -> kring.v1.Replica
 	1,  // 1: kring.v1.Partition.in_sync:type_name -> kring.v1.Replica
 	1,  // 2: kring.v1.Partition.joining:type_name -> kring.v1.Replica
 	0,  // 3: kring.v1.Member.state:type_name -> kring.v1.MemberState
-	4,  // 4: kring.v1.Table.settings:type_name -> kring.v1.Settings
-	3,  // 5: kring.v1.Table.members:type_name -> kring.v1.Member
-	2,  // 6: kring.v1.Table.partitions:type_name -> kring.v1.Partition
-	3,  // 7: kring.v1.TableChange.members:type_name -> kring.v1.Member
-	2,  // 8: kring.v1.TableChange.partitions:type_name -> kring.v1.Partition
-	5,  // 9: kring.v1.WatchRingResponse.table:type_name -> kring.v1.Table
-	6,  // 10: kring.v1.WatchRingResponse.change:type_name -> kring.v1.TableChange
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 4: kring.v1.Settings.default_ttls:type_name -> kring.v1.DefaultTTL
+	4,  // 5: kring.v1.Table.settings:type_name -> kring.v1.Settings
+	3,  // 6: kring.v1.Table.members:type_name -> kring.v1.Member
+	2,  // 7: kring.v1.Table.partitions:type_name -> kring.v1.Partition
+	3,  // 8: kring.v1.TableChange.members:type_name -> kring.v1.Member
+	2,  // 9: kring.v1.TableChange.partitions:type_name -> kring.v1.Partition
+	6,  // 10: kring.v1.WatchRingResponse.table:type_name -> kring.v1.Table
+	7,  // 11: kring.v1.WatchRingResponse.change:type_name -> kring.v1.TableChange
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_ring_proto_init() }
@@ -764,7 +832,7 @@ func file_kring_v1_ring_proto_init() {
 	if File_kring_v1_ring_proto != nil {
 		return
 	}
-	file_kring_v1_ring_proto_msgTypes[6].OneofWrappers = []any{
+	file_kring_v1_ring_proto_msgTypes[7].OneofWrappers = []any{
 		(*WatchRingResponse_Table)(nil),
 		(*WatchRingResponse_Change)(nil),
 	}
@@ -774,7 +842,7 @@ func file_kring_v1_ring_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_ring_proto_rawDesc), len(file_kring_v1_ring_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
