@@ -18,7 +18,8 @@
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
 #   make test-containers    the image and the compose file    make test-kubernetes  the manifests, on a real Kubernetes
-#   make test-clients    clients in Go and TypeScript, generated from /openapi.json, and libraries that watch; needs npm and python3-requests
+#   make test-clients    clients in Go and TypeScript, generated from /openapi.json, libraries that watch, ccache, OpenTofu and nginx;
+#                        needs these three, npm and python3-requests
 #   make clean   remove what was built (tools stay; clean-tools removes those)
 
 GO      ?= go
@@ -67,6 +68,7 @@ test-all: $(TOOLS)/gotestsum
 test-clients: build
 	gateway/testdata/clients/check $(BIN)/kring
 	gateway/testdata/clients/watches $(BIN)/kring
+	gateway/testdata/clients/tools $(BIN)/kring
 
 sim:
 	$(SIM) -timeout 0 -seeds $(SEEDS) -first $(FIRST)
