@@ -42,9 +42,9 @@ const (
 	// eighth of all value files.
 	rewriteSegments = 64
 
-	// The rest after a round, as a multiple of the census's work. It is short if space is scarce, or if the values
-	// have grown by an eighth.
-	longRest  = 100
+	// The rest after a round, as a multiple of the census's work. It is short if space is scarce, if the round has left
+	// files to rewrite, or if the values have grown by an eighth.
+	longRest  = 30
 	shortRest = 10
 	// roundsPerReclaim sets the least time between rounds, as a part of Options.ReclaimAfter.
 	roundsPerReclaim = 12
@@ -78,6 +78,7 @@ func (d *disk) startCollector() {
 func (d *disk) collectLoop(ctx context.Context) error {
 	var ended time.Time
 	var worked time.Duration
+	var more bool
 	for due, held := false, false; ; {
 		var again <-chan time.Time
 		if due || held {
@@ -94,11 +95,11 @@ func (d *disk) collectLoop(ctx context.Context) error {
 		case <-again:
 		}
 		var err error
-		if due && time.Since(ended) >= d.collectRest(worked) {
-			if worked, due, err = d.collect(ctx); err != nil {
+		if due && time.Since(ended) >= d.collectRest(worked, more) {
+			if worked, more, err = d.collect(ctx); err != nil {
 				return err
 			}
-			ended = time.Now()
+			ended, due = time.Now(), more
 		}
 		if held, err = d.removeRetired(); err != nil {
 			return err
@@ -107,13 +108,13 @@ func (d *disk) collectLoop(ctx context.Context) error {
 }
 
 // collectRest returns the time between two rounds. worked is the work of the last census.
-func (d *disk) collectRest(worked time.Duration) time.Duration {
+func (d *disk) collectRest(worked time.Duration, more bool) time.Duration {
 	least := d.options.ReclaimAfter / roundsPerReclaim
 	_, bytes := d.files.usage()
 	switch {
 	case d.scarce():
 		return max(min(least, collectAgain), shortRest*worked)
-	case d.sizes.growth() > bytes/8:
+	case more || d.sizes.growth() > bytes/8:
 		return max(least, shortRest*worked)
 	}
 	return max(least, longRest*worked)
