@@ -25,11 +25,13 @@ func blocks(t *testing.T, page, language string) (code []string) {
 	return code
 }
 
-// TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address differs.
+// TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address and the
+// directory differ.
 func TestDocumentedExamples(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	d := startDev(t)
+	data := t.TempDir()
+	d := startDev(t, "--data", data)
 	kring, err := binary()
 	require.NoError(t, err)
 	run := func(code string, name string, args ...string) string {
@@ -44,7 +46,8 @@ func TestDocumentedExamples(t *testing.T) {
 		if !strings.HasPrefix(code, "bin/kring") && !strings.HasPrefix(code, "curl") {
 			continue // the block fetches or builds Kring
 		}
-		code = strings.NewReplacer("bin/kring", kring, documented, d.addr, "curl", "curl --silent --show-error --fail").Replace(code)
+		code = strings.NewReplacer("bin/kring", kring, documented, d.addr, "dev add", "dev add --data "+data,
+			"curl", "curl --silent --show-error --fail").Replace(code)
 		printed.WriteString(run(code, "sh", "-ec", code))
 	}
 	for _, part := range []string{"hello", "healthy", "# Kring\n"} {
