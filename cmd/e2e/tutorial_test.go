@@ -19,7 +19,7 @@ func tutorialSteps(t *testing.T) (steps []step) {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/tutorial.md")
 	require.NoError(t, err)
-	for _, block := range regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$").FindAllStringSubmatch(string(page), -1) {
+	for _, block := range regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```").FindAllStringSubmatch(string(page), -1) {
 		switch language, text := block[1], block[2]; language {
 		case "python", "js":
 			steps = append(steps, step{language: language, code: text})
