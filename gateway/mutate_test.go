@@ -68,7 +68,7 @@ func TestIncr(t *testing.T) {
 	require.Equal(t, kverr.OutcomeNone, p.Outcome)
 	require.Empty(t, a.Header.Get("Retry-After"))
 
-	for _, bad := range []string{"", "?incr=", "?incr=1.5", "?incr=9223372036854775808", "?incr=one", "?incr=1&ttl=none", "?incr=1&incr=2"} {
+	for _, bad := range []string{"", "?incr=", "?incr=1.5", "?incr=9223372036854775808", "?incr=one", "?incr=1&ttl=never", "?incr=1&incr=2"} {
 		require.Equal(t, 400, h.do(http.MethodPost, keyPrefix+"counter"+bad, nil).StatusCode, bad)
 	}
 	require.Equal(t, 400, h.do(http.MethodPost, keyPrefix+"counter?incr=1", []byte("1")).StatusCode, "a body")
