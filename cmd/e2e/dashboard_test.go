@@ -195,10 +195,15 @@ func (d *dashboard) testSimilarKeys(t *testing.T) {
 	d.UntilText("#panel", "different line ends")
 }
 
-// testJoin runs the command that the page shows outside kring dev, unchanged, in a shell.
+// joinCommand returns the command for a new node that the page shows outside kring dev.
+func joinCommand(page *browser.Page) (command string) {
+	page.Eval(`import('/dashboard/join.js').then(({ command, freeName }) => command(freeName()).flat().join(' '))`, &command)
+	return command
+}
+
+// testJoin runs the page's command, unchanged, in a shell.
 func (d *dashboard) testJoin(t *testing.T, run func(command string)) {
-	var command string
-	d.Eval(`import('/dashboard/join.js').then(({ command, freeName }) => command(freeName()).flat().join(' '))`, &command)
+	command := joinCommand(d.Page)
 	require.Contains(t, command, " --data ./kring-n4 ", "the same command finds the data again")
 	run(command)
 	await.Until(t, "the page has the numbers of the cluster after the join", func() bool {

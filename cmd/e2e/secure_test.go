@@ -156,8 +156,8 @@ func TestDashboardAsksForToken(t *testing.T) {
 	page.UntilText("#status", "healthy")
 	require.Empty(t, page.Faults(), "the tab remembers the token")
 
-	page.Click("Add a node")
-	page.UntilText("#panel", "Waiting for n4")
-	run(page.Text("#command"))
+	run(joinCommand(page))
 	page.UntilText("#panel", "n4 has joined")
+	page.Click("Add a node")
+	page.UntilText("#panel", "n5 was added")
 }
