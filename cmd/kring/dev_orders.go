@@ -19,8 +19,8 @@ import (
 
 const (
 	startingFor = 30 * time.Second // how long an order waits for a cluster that is still starting
-	joinWithin  = 8 * time.Second  // less than the dashboard waits for an answer
-	askWithin   = 2 * time.Second  // for a question to the cluster's own gateway
+	addWithin   = 8 * time.Second  // less than the dashboard waits for an answer
+	askWithin   = 6 * time.Second  // for a question to the cluster's own gateway
 )
 
 // Kill ends a member at once.
@@ -35,7 +35,7 @@ func (d *dev) Start(id string) error {
 	return nil
 }
 
-// Add starts one more node, and returns when it has joined. If the cluster is still starting, Add waits for it first, but not for a cluster that stays
+// Add starts one more node, and waits some seconds for its join. If the cluster is still starting, Add waits for it first, but not for a cluster that stays
 // unhealthy: the new node may be what it lacks.
 func (d *dev) Add(ctx context.Context) (string, error) {
 	select {
@@ -44,29 +44,53 @@ func (d *dev) Add(ctx context.Context) (string, error) {
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
-	var taken []string // nodes that were started by hand
-	err := d.ask(ctx, func(ctx context.Context, c *rest.Client) error {
-		members, err := c.Members(ctx)
-		for i := 0; err == nil && i < len(members.Nodes); i++ {
-			taken = append(taken, members.Nodes[i].Node)
-		}
-		return err
-	})
-	if problem := (*rest.Problem)(nil); err != nil && !errors.As(err, &problem) { // a refusal: somebody has created tokens
+	ctx, cancel := context.WithTimeout(ctx, addWithin)
+	defer cancel()
+	taken, err := d.nodeNames(ctx) // some may have been started by hand
+	problem := (*rest.Problem)(nil)
+	refused := errors.As(err, &problem) // such as after somebody has created the first token
+	if err != nil && !refused {
 		return "", fmt.Errorf("the first gateway does not tell which names are free: %w", err)
 	}
 	id, err := d.cluster.AddNode(d.dir, taken)
 	if err != nil {
 		return "", err
 	}
-	node, _ := d.cluster.Topology().Member(id)
-	ctx, cancel := context.WithTimeout(ctx, joinWithin)
-	defer cancel()
-	if err := local.AwaitReady(ctx, node.Endpoint()+"/readyz"); err != nil {
-		return id, fmt.Errorf("%s is started, but has not joined yet: %w", id, err)
-	}
 	d.printf("%s is added. It receives its share of the data.\n", id)
-	return id, nil
+	if refused {
+		return id, nil
+	}
+	return id, d.awaitJoin(ctx, id)
+}
+
+// awaitJoin returns when the cluster has the node, or ctx ends: a slow node joins later. It returns an error if the node fails.
+func (d *dev) awaitJoin(ctx context.Context, id string) error {
+	h, again := d.cluster.Handle(id), time.NewTicker(100*time.Millisecond)
+	defer again.Stop()
+	for {
+		if names, err := d.nodeNames(ctx); err == nil && slices.Contains(names, id) {
+			return nil
+		}
+		select {
+		case <-h.Done():
+			return h.Err()
+		case <-ctx.Done():
+			return nil
+		case <-again.C:
+		}
+	}
+}
+
+// nodeNames returns the nodes that the cluster has now.
+func (d *dev) nodeNames(ctx context.Context) (names []string, err error) {
+	err = d.ask(ctx, func(ctx context.Context, c *rest.Client) error {
+		members, err := c.Members(ctx)
+		for i := 0; err == nil && i < len(members.Nodes); i++ {
+			names = append(names, members.Nodes[i].Node)
+		}
+		return err
+	})
+	return names, err
 }
 
 // ask calls the first gateway.
@@ -83,11 +107,10 @@ func (d *dev) ask(ctx context.Context, call func(context.Context, *rest.Client) 
 
 // wasRemoved reports whether an operator has removed or replaced the node. If the gateway does not tell, it reports false.
 func (d *dev) wasRemoved(ctx context.Context, id string) (removed bool) {
+	if names, err := d.nodeNames(ctx); err != nil || slices.Contains(names, id) {
+		return false
+	}
 	err := d.ask(ctx, func(ctx context.Context, c *rest.Client) error {
-		members, err := c.Members(ctx)
-		if err != nil || slices.ContainsFunc(members.Nodes, func(n api.Node) bool { return n.Node == id }) {
-			return err
-		}
 		all, err := c.Operations(ctx)
 		removed = err == nil && slices.ContainsFunc(all.Operations, func(o api.Operation) bool {
 			return o.Node == id && o.State == "done" && (o.Kind == "remove" || o.Kind == "replace")
