@@ -159,9 +159,11 @@ function panel() {
   if (form) return [joinForm(form, { close: closeForm, change: changeForm }), operations(false, controls)]
   if (tab === 'activity') return [hour(), operations(true, controls), busy({ changed: paint, point: lookUp }), events()]
   if (tab === 'keys') return keys({ changed: paint, point: lookUp })
-  return [figures(), operations(false, controls),
+  // In kring dev, the buttons of the nodes act at once. So no card may appear above them, and move them under the pointer.
+  const running = operations(false, controls), [above, below] = state.cluster?.dev ? [null, running] : [running, null]
+  return [figures(), above,
     nodes({ selected: view.node, all: view.all }, { act: plan, select, add, attempt, point: pointAt, more: () => set({ all: !view.all }) }),
-    members(), events(6)]
+    below, members(), events(6)]
 }
 
 // What the pointer is on comes before what was selected.

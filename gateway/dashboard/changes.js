@@ -18,7 +18,7 @@ const ends = { done: '', canceled: 'undone ', failed: 'failed ' }
 export function operations(all, { change, pauseAll }) {
   const listed = all ? (state.operations ?? []).slice(0, 50) : running(state), r = state.rebalance, paused = r?.settings.paused
   if (!listed.length && !all && !paused) return null
-  return h('section', { class: 'card operations' },
+  return h('section', { key: 'operations', class: 'card operations' },
     h('header', {}, h('h2', {}, all ? 'Operations' : 'In progress'),
       (paused || r?.moves_left > 0) && button(paused ? 'Resume all transfers' : 'Pause all transfers', () => pauseAll(!paused))),
     !listed.length && h('p', { class: 'muted' }, all ? 'None yet. Add a node to start one.' : 'All transfers except repair are paused.'),

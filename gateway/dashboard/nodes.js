@@ -60,7 +60,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
       dev.known && h('td', { onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
     open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: dev.known ? 6 : 5 }, details(n), actions(n, act)))]
   }
-  return h('section', { class: 'card' },
+  return h('section', { key: 'nodes', class: 'card' },
     h('header', {}, h('h2', {}, sorted.length > FEW ? count(sorted.length, 'node') : 'Nodes'), button('Add a node', add, { class: 'main', disabled: dev.busy })),
     h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col' }, 'Copies ', h('small', {}, '| fair share')),
       h('th', { scope: 'col', class: 'wide' }, 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), h('th', { scope: 'col', class: dev.known ? 'wide' : '' }, 'Disk free'),
