@@ -57,7 +57,7 @@ func TestAtomicRefusals(t *testing.T) {
 		"line 2":                      good + `{"key":"{o}b"}`,
 		"line 3":                      good + "\n" + `{"op":"write","key":"{o}b"}`,
 		"the body is empty":           "\n",
-		"at most 128 operations":      strings.Repeat(good, client.MaxAtomicOps+1),
+		"at most 1024 operations":     strings.Repeat(good, client.MaxAtomicOps+1),
 		"line 1: the line is not UTF": "\xff",
 	} {
 		p := h.do(http.MethodPost, atomicPath, []byte(body)).problem(t)

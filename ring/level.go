@@ -11,6 +11,7 @@ package ring
 //	3  coordinators keep tokens
 //	4  nodes serve watches and backups, and change the TTL of a key
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
+//	6  nodes run transactions over any keys
 const NewestLevel = 5
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -36,3 +37,7 @@ const ValueFilesLevel = 5
 
 // DefaultTTLLevel is the cluster level from which coordinators keep default TTLs, and nodes apply them.
 const DefaultTTLLevel = 5
+
+// AnyKeysLevel is the cluster level from which a transaction may have keys with different hash tags. From this level on,
+// nodes also know reservations and the condition that a key has stayed absent.
+const AnyKeysLevel = 6

@@ -88,11 +88,18 @@ type Condition struct {
 	IfExists      bool
 	IfAbsent      bool
 	IfNotVersions []uint64 // the key is absent, or at none of these
+	// AbsentSince means that the key is absent, and has not existed since the read that returned this Absence. The
+	// condition can also fail for a key that has stayed absent: after a change of the partition's primary, or
+	// occasionally after the deletion of another key. It needs cluster level 6.
+	AbsentSince Absence
 }
+
+// Absence is a moment at which Atomic found a key absent. It has a meaning only for that key. The zero value is no moment.
+type Absence uint64
 
 // IsZero reports whether c always holds.
 func (c *Condition) IsZero() bool {
-	return len(c.IfVersions) == 0 && !c.IfExists && !c.IfAbsent && len(c.IfNotVersions) == 0
+	return len(c.IfVersions) == 0 && !c.IfExists && !c.IfAbsent && len(c.IfNotVersions) == 0 && c.AbsentSince == 0
 }
 
 // Option changes one call.
@@ -108,6 +115,7 @@ type options struct {
 	idempotencyKey  string
 	idempotencyHash []byte
 	once            bool // IdempotencyKey was given, even an empty one
+	reservation     Reservation
 }
 
 // If makes a mutation conditional. If c does not hold, the call fails with kverr.PreconditionFailed and the current
@@ -120,6 +128,15 @@ func IfVersion(v uint64) Option {
 		return If(Condition{IfAbsent: true})
 	}
 	return If(Condition{IfVersions: []uint64{v}})
+}
+
+// IfUnchanged makes a mutation conditional on the state that an OpGet of Atomic has returned. The key must have the same
+// version, or must have stayed absent. Below cluster level 6, it is enough that an absent key is absent again.
+func IfUnchanged(read *OpResult) Option {
+	if read.Absence != 0 {
+		return If(Condition{AbsentSince: read.Absence})
+	}
+	return IfVersion(read.Version)
 }
 
 // WithAttributes stores a with the value.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -13,39 +14,102 @@ import (
 
 // Limits of Atomic.
 const (
-	MaxAtomicOps   = 128
-	MaxAtomicBytes = 4 << 20 // of all keys and values
+	MaxAtomicOps = 1024 // below cluster level 6: 128
+	// MaxAtomicBytes bounds the keys, values, attributes and conditions of all operations, with 32 more bytes for each
+	// operation. It also bounds the values that a transaction reads.
+	MaxAtomicBytes = 16 << 20
 )
 
-// Atomic runs all ops or none of them. No other client sees a state in between.
+const (
+	maxOpsOfOneTag = 128 // below ring.AnyKeysLevel
+	bytesOfOp      = 32  // at least what the log adds to each operation
+)
+
+// Atomic runs all ops or none of them. Together with all other calls for keys, transactions are strictly serializable: no
+// other client sees a state in between. The keys must be different.
 //
-// The ops are of one of two forms. Either all are OpGet: the values are then of the same moment. Or they are OpPut,
-// OpDelete and OpCheck, each with If or IfVersion if it depends on the key's state. If one of these conditions does not
-// hold, Atomic fails with ErrPreconditionFailed and changes nothing. The results then contain the current version of
-// every key that has a condition, and Err where the condition does not hold.
+// The ops are of one of two forms:
+//   - All are OpGet. The results are then of the same moment. An absent key has ErrNotFound and an Absence.
+//   - They are OpPut, OpDelete and OpCheck, each with If, IfVersion or IfUnchanged if it depends on the key's state. A
+//     transaction may consist of checks alone.
 //
-// The keys must be different and share a hash tag, such as {order-7}state and {order-7}total. Once applies to the whole
-// transaction. Atomic needs cluster level 2.
+// If a condition does not hold, Atomic fails with ErrPreconditionFailed and changes nothing. The results then have Err
+// where a condition does not hold, and the current version of keys that have a condition. Both cover only the keys of one
+// partition. Keys of other partitions have version 0 and no Err.
+//
+// If all keys share a hash tag, such as {order-7}state and {order-7}total, a transaction costs as much as a Put. It needs
+// cluster level 2. Other transactions need cluster level 6, and fail with kverr.DifferentTags below it. They take about
+// three times as long as a Put, and return no new versions: read the keys again, or use Update.
+//
+// Once applies to the whole transaction. A repeat must have the same first key.
 func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResult, error) {
 	q := call{op: kringv1.Op_OP_TRANSACT}
 	if err := q.addParts(ops); err != nil {
 		return nil, err
 	}
-	if err := c.requireLevel(ring.TransactionLevel, "transactions"); err != nil {
+	other := otherTag(ops)
+	if err := c.checkLevelFor(&q, other); err != nil {
 		return nil, err
 	}
 	q.apply(opts)
 	if q.condition != nil || q.wantExisted {
 		return nil, kverr.New(kverr.BadRequest, "conditions belong to the single operations of a transaction")
 	}
-	resp, err := c.do(ctx, &q)
-	results := q.results(ops, resp, err)
+	var results []OpResult
+	var err error
+	if other != nil && !q.mutation {
+		results, err = c.readAcross(ctx, &q)
+	} else {
+		results, err = c.transact(ctx, &q)
+	}
 	for i := range results {
-		if e := kverr.As(results[i].Err); e != nil && e.Code == kverr.PreconditionFailed {
+		r := &results[i]
+		if e := kverr.As(r.Err); e != nil && e.Code == kverr.PreconditionFailed {
 			return results, &kverr.Error{Code: e.Code, Version: e.Version, Message: unmet(ops[i].Key, e.Version)}
+		}
+		if other != nil && q.mutation && err == nil {
+			r.Version = 0 // it is known only if the tags happen to share a partition
 		}
 	}
 	return results, err
+}
+
+// transact sends a transaction as one request, to the partition of its first key.
+func (c *Client) transact(ctx context.Context, q *call) ([]OpResult, error) {
+	resp, err := c.do(ctx, q)
+	if err != nil && kverr.CodeOf(err) != kverr.PreconditionFailed {
+		return nil, err
+	}
+	return q.results(resp, c.HasLevel(ring.AnyKeysLevel)), err
+}
+
+// otherTag returns a key whose hash tag differs from that of the first key; nil if there is none.
+func otherTag(ops []Op) []byte {
+	first := ring.HashedPart(ops[0].Key)
+	for i := range ops[1:] {
+		if key := ops[i+1].Key; !bytes.Equal(ring.HashedPart(key), first) {
+			return key
+		}
+	}
+	return nil
+}
+
+// checkLevelFor returns an error if the cluster level is too low for a transaction. other is the result of otherTag.
+func (c *Client) checkLevelFor(q *call, other []byte) error {
+	const raise = "once all members run this release, run 'kring level raise'"
+	switch {
+	case c.HasLevel(ring.AnyKeysLevel):
+		return nil
+	case other != nil:
+		return kverr.Newf(kverr.DifferentTags, "the keys %.100q and %.100q have no hash tag in common, as {order-7}state and {order-7}total "+
+			"have. Such transactions need cluster level %d: %s", q.key, other, ring.AnyKeysLevel, raise)
+	case len(q.parts) > maxOpsOfOneTag:
+		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: more than %d need cluster level %d: %s",
+			len(q.parts), maxOpsOfOneTag, ring.AnyKeysLevel, raise)
+	case slices.ContainsFunc(q.parts, func(p *kringv1.Request_Part) bool { return p.GetCondition().GetAbsentSince() != 0 }):
+		return c.requireLevel(ring.AnyKeysLevel, "conditions with AbsentSince")
+	}
+	return c.requireLevel(ring.TransactionLevel, "transactions")
 }
 
 // unmet says that the condition on a key does not hold.
@@ -76,13 +140,11 @@ func (q *call) addParts(ops []Op) error {
 			return kverr.Newf(kverr.KeyTooLong, "a key has %d bytes: give at most %d", len(op.Key), ring.MaxKeyBytes)
 		case seen[string(op.Key)]:
 			return kverr.Newf(kverr.BadRequest, "the key %.100q stands twice in the transaction", op.Key)
-		case !bytes.Equal(ring.HashedPart(op.Key), ring.HashedPart(ops[0].Key)):
-			return kverr.Newf(kverr.DifferentTags, "the keys %.100q and %.100q have no hash tag in common: only keys such as {order-7}state "+
-				"and {order-7}total can change together", ops[0].Key, op.Key)
 		}
 		seen[string(op.Key)] = true
-		if size += len(op.Key) + len(op.Value); size > MaxAtomicBytes {
-			return kverr.Newf(kverr.ValueTooLarge, "the transaction has more than %d bytes of keys and values", MaxAtomicBytes)
+		size += len(op.Key) + len(op.Value) + part.GetAttributes().SizeVT() + part.GetCondition().SizeVT() + bytesOfOp
+		if size > MaxAtomicBytes {
+			return kverr.Newf(kverr.ValueTooLarge, "the transaction has more than %d bytes of keys, values and attributes", MaxAtomicBytes)
 		}
 		if op.Kind == OpGet {
 			gets++
@@ -106,6 +168,8 @@ func partOf(op *Op) (*kringv1.Request_Part, error) {
 	switch {
 	case o.once:
 		return nil, kverr.New(kverr.BadRequest, "an idempotency key belongs to the whole transaction, not to one operation")
+	case o.reservation != 0:
+		return nil, kverr.New(kverr.BadRequest, "a reservation belongs to the whole transaction, not to one operation")
 	case o.ttl < 0:
 		return nil, kverr.Newf(kverr.BadRequest, "the TTL is %v: give a positive one", o.ttl)
 	case op.Kind == OpGet && part.GetCondition() != nil:
@@ -134,26 +198,27 @@ func partOf(op *Op) (*kringv1.Request_Part, error) {
 	return part, nil
 }
 
-// results returns the result of each operation. The response has states only if nothing was logged.
-func (q *call) results(ops []Op, resp *kringv1.Response, err error) []OpResult {
-	if err != nil && kverr.CodeOf(err) != kverr.PreconditionFailed {
-		return nil
-	}
-	out := make([]OpResult, len(ops))
+// results returns the result of each part. The response has states only if nothing was logged. absences is false if the
+// cluster level does not allow their use.
+func (q *call) results(resp *kringv1.Response, absences bool) []OpResult {
+	out := make([]OpResult, len(q.parts))
 	states := resp.GetStates()
-	for i := range ops {
+	for i, p := range q.parts {
 		r := &out[i]
 		r.Result = q.result(resp)
-		if p := q.parts[i]; len(states) == 0 || p.GetOp() != kringv1.Op_OP_GET && p.GetCondition() == nil {
+		if len(states) == 0 || p.GetOp() != kringv1.Op_OP_GET && p.GetCondition() == nil {
 			continue
 		}
 		s := states[0]
 		states = states[1:]
 		r.Version = s.GetVersion()
+		if absences {
+			r.Absence = Absence(s.GetAbsence())
+		}
 		switch {
 		case s.GetFailed():
 			r.Err = &kverr.Error{Code: kverr.PreconditionFailed, Version: s.GetVersion()}
-		case ops[i].Kind != OpGet:
+		case p.GetOp() != kringv1.Op_OP_GET:
 		case !s.GetExists():
 			r.Err = kverr.New(kverr.NotFound, "")
 		default:

@@ -35,6 +35,8 @@ type OpResult struct {
 	Value        // of OpGet; the others set only Value.Result
 	Number int64 // of OpIncr: the sum; of OpDeletePrefix: the deleted keys
 	Err    error
+	// Absence is set if an OpGet of Atomic finds no value, from cluster level 6 on. See IfUnchanged.
+	Absence Absence
 }
 
 // batchLimit bounds the operations of one Batch that are in progress.

@@ -29,6 +29,7 @@ type call struct {
 	idempotencyKey  string // empty: none
 	idempotencyHash []byte
 	parts           []*kringv1.Request_Part // of a transaction
+	reservation     Reservation             // 0: none
 
 	// State of the attempts.
 	partition ring.PartitionID
@@ -60,6 +61,11 @@ type outcome struct {
 func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	if err := q.validate(); err != nil {
 		return nil, err
+	}
+	if q.condition.GetAbsentSince() != 0 {
+		if err := c.requireLevel(ring.AnyKeysLevel, "conditions with AbsentSince"); err != nil {
+			return nil, err
+		}
 	}
 	if ctx.Err() != nil {
 		return nil, contextError(ctx)
@@ -125,7 +131,7 @@ func (c *Client) fill(w *waiter, q *call) {
 	if q.idempotencyKey != "" {
 		r.IdempotencyKey, r.IdempotencyHash = scoped(q.idempotencyKey, q.key), q.idempotencyHash
 	}
-	r.Attempt, r.KnownCommitted = 0, 0
+	r.Attempt, r.KnownCommitted, r.Reservation = 0, 0, uint64(q.reservation)
 	if q.mutation {
 		c.newRequestID(q, w)
 	}

@@ -39,6 +39,9 @@ func (q *call) contentHash() []byte {
 			h.numbers(int64(v))
 		}
 	}
+	if since := c.GetAbsentSince(); since != 0 {
+		h.numbers(-1, int64(since)) // no length is negative
+	}
 	for _, p := range q.parts {
 		h.bytes(p.GetKey())
 		part := call{

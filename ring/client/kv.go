@@ -63,6 +63,10 @@ func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, opts 
 	return q.result(resp), err
 }
 
+// HasLevel reports whether the cluster has at least this cluster level, such as ring.AnyKeysLevel. It sends no request.
+// The level never falls.
+func (c *Client) HasLevel(level uint32) bool { return c.watcher.Table().Settings.Level >= level }
+
 // requireLevel returns an error if the cluster level is too low for some calls. calls names them, in the plural.
 func (c *Client) requireLevel(needed uint32, calls string) error {
 	if level := c.watcher.Table().Settings.Level; level < needed {
@@ -110,7 +114,7 @@ func (q *call) apply(opts []Option) {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	q.unary, q.wantExisted = o.unary, o.wantExisted && q.mutation
+	q.unary, q.wantExisted, q.reservation = o.unary, o.wantExisted && q.mutation, o.reservation
 	if q.op == kringv1.Op_OP_PUT {
 		q.attributes, q.ttl = fromAttributes(&o.attributes), o.ttl
 	}
@@ -164,5 +168,6 @@ func fromCondition(c *Condition) *kringv1.Condition {
 	}
 	return &kringv1.Condition{
 		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions,
+		AbsentSince: uint64(c.AbsentSince),
 	}
 }

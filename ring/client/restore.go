@@ -129,7 +129,7 @@ func (r *restoring) nextParts(places []uint32) (parts []*kringv1.Request_Part, b
 	if r.req.GetDryRun() || !r.req.GetOverwrite() {
 		condition = &kringv1.Condition{IfAbsent: true}
 	}
-	all := make([]kringv1.Request_Part, min(len(places), MaxAtomicOps))
+	all := make([]kringv1.Request_Part, min(len(places), maxOpsOfOneTag))
 	for i := range all {
 		record, part := r.req.Records[places[i]], &all[i]
 		size := record.SizeVT()

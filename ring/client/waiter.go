@@ -148,7 +148,12 @@ func (l *lane) due() bool {
 }
 
 // lane returns the lane of w. Called with mu held.
-func (s *batchStream) lane(w *waiter) *lane { return &s.lanes[laneOf(w.request.GetOp())] }
+func (s *batchStream) lane(w *waiter) *lane {
+	if w.request.GetOp() == kringv1.Op_OP_TRANSACT && w.request.GetAttempt() == 0 { // only mutations count attempts
+		return &s.lanes[laneReads]
+	}
+	return &s.lanes[laneOf(w.request.GetOp())]
+}
 
 // idle reports whether nothing is queued. Called with mu held.
 func (s *batchStream) idle() bool { return s.lanes[laneReads].empty() && s.lanes[laneWrites].empty() }

@@ -71,9 +71,12 @@ func (BackupRecord_Kind) EnumDescriptor() ([]byte, []int) {
 }
 
 type HoldWritesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hold          uint64                 `protobuf:"fixed64,1,opt,name=hold,proto3" json:"hold,omitempty"`    // random, not 0
-	Millis        uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // the hold ends after this time, at most 1,000
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Hold   uint64                 `protobuf:"fixed64,1,opt,name=hold,proto3" json:"hold,omitempty"`    // random, not 0
+	Millis uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // the hold ends after this time, at most 1,000
+	// Hold only the decisions of transactions over several partitions, and answer when all earlier ones are complete. A
+	// second call with the same hold then holds the writes. From cluster level 6 on.
+	Decisions     bool `protobuf:"varint,3,opt,name=decisions,proto3" json:"decisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +123,13 @@ func (x *HoldWritesRequest) GetMillis() uint32 {
 		return x.Millis
 	}
 	return 0
+}
+
+func (x *HoldWritesRequest) GetDecisions() bool {
+	if x != nil {
+		return x.Decisions
+	}
+	return false
 }
 
 type HoldWritesResponse struct {
@@ -1313,10 +1323,11 @@ var File_kring_v1_backup_proto protoreflect.FileDescriptor
 
 const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x15kring/v1/backup.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\"?\n" +
+	"\x15kring/v1/backup.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\"]\n" +
 	"\x11HoldWritesRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\x06R\x04hold\x12\x16\n" +
-	"\x06millis\x18\x02 \x01(\rR\x06millis\"\x14\n" +
+	"\x06millis\x18\x02 \x01(\rR\x06millis\x12\x1c\n" +
+	"\tdecisions\x18\x03 \x01(\bR\tdecisions\"\x14\n" +
 	"\x12HoldWritesResponse\")\n" +
 	"\x13GetPositionsRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\x06R\x04hold\".\n" +

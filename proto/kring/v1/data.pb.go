@@ -196,10 +196,13 @@ type Request struct {
 	TtlMillis       uint64 `protobuf:"varint,15,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`
 	IdempotencyKey  []byte `protobuf:"bytes,16,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`    // mutations: at most 255 bytes; the first answer is kept for 10 minutes. Absent: none
 	IdempotencyHash []byte `protobuf:"bytes,17,opt,name=idempotency_hash,json=idempotencyHash,proto3" json:"idempotency_hash,omitempty"` // of all that the caller asked for; 8 to 32 bytes with idempotency_key
-	// transact: 1 to 128 parts with different keys of one partition. Either all are gets, or none is. Request.key is the
-	// key of the first part.
-	Parts         []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
-	NoDefaultTtl  bool            `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
+	// transact: 1 to 1,024 parts with different keys. Either all are gets, or none is. Request.key is the key of the first
+	// part. Below cluster level 6, there are at most 128 parts, and their keys belong to one partition.
+	Parts []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
+	// A random number; 0: none. A transaction of gets reserves its keys under this number for at most 50 ms. Any other
+	// transaction or mutation passes that reservation and ends it. From cluster level 6 on.
+	Reservation   uint64 `protobuf:"fixed64,19,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	NoDefaultTtl  bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +363,13 @@ func (x *Request) GetParts() []*Request_Part {
 	return nil
 }
 
+func (x *Request) GetReservation() uint64 {
+	if x != nil {
+		return x.Reservation
+	}
+	return 0
+}
+
 func (x *Request) GetNoDefaultTtl() bool {
 	if x != nil {
 		return x.NoDefaultTtl
@@ -444,6 +454,9 @@ type Condition struct {
 	IfExists      bool                   `protobuf:"varint,2,opt,name=if_exists,json=ifExists,proto3" json:"if_exists,omitempty"`                         // If-Match: *
 	IfAbsent      bool                   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`                         // If-None-Match: *
 	IfNotVersions []uint64               `protobuf:"varint,4,rep,packed,name=if_not_versions,json=ifNotVersions,proto3" json:"if_not_versions,omitempty"` // the key is absent or at none of these versions
+	// The key is absent, and was not deleted after this Response.State.absence; 0: not set. It may also fail for a key that
+	// has stayed absent. From cluster level 6 on.
+	AbsentSince   uint64 `protobuf:"varint,5,opt,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +517,13 @@ func (x *Condition) GetIfNotVersions() []uint64 {
 		return x.IfNotVersions
 	}
 	return nil
+}
+
+func (x *Condition) GetAbsentSince() uint64 {
+	if x != nil {
+		return x.AbsentSince
+	}
+	return 0
 }
 
 type Response struct {
@@ -1185,6 +1205,8 @@ type Response_State struct {
 	Attributes    *Attributes            `protobuf:"bytes,4,opt,name=attributes,proto3" json:"attributes,omitempty"`                 // get
 	TtlMillis     uint64                 `protobuf:"varint,5,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"` // get: as in Response
 	Failed        bool                   `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`                        // the condition does not hold
+	Absence       uint64                 `protobuf:"varint,7,opt,name=absence,proto3" json:"absence,omitempty"`                      // of an absent key, in a transaction without writes: for Condition.absent_since
+	Skipped       bool                   `protobuf:"varint,8,opt,name=skipped,proto3" json:"skipped,omitempty"`                      // the state is not known, because a condition in another partition does not hold
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1257,6 +1279,20 @@ func (x *Response_State) GetTtlMillis() uint64 {
 func (x *Response_State) GetFailed() bool {
 	if x != nil {
 		return x.Failed
+	}
+	return false
+}
+
+func (x *Response_State) GetAbsence() uint64 {
+	if x != nil {
+		return x.Absence
+	}
+	return 0
+}
+
+func (x *Response_State) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
 	}
 	return false
 }
@@ -1617,7 +1653,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\x8a\a\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xac\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1641,7 +1677,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"ttl_millis\x18\x0f \x01(\x04R\tttlMillis\x12'\n" +
 	"\x0fidempotency_key\x18\x10 \x01(\fR\x0eidempotencyKey\x12)\n" +
 	"\x10idempotency_hash\x18\x11 \x01(\fR\x0fidempotencyHash\x12,\n" +
-	"\x05parts\x18\x12 \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x12$\n" +
+	"\x05parts\x18\x12 \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x12 \n" +
+	"\vreservation\x18\x13 \x01(\x06R\vreservation\x12$\n" +
 	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
@@ -1662,13 +1699,14 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x13expires_unix_millis\x18\x04 \x01(\x04R\x11expiresUnixMillis\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
 	"\tCondition\x12\x1f\n" +
 	"\vif_versions\x18\x01 \x03(\x04R\n" +
 	"ifVersions\x12\x1b\n" +
 	"\tif_exists\x18\x02 \x01(\bR\bifExists\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12&\n" +
-	"\x0fif_not_versions\x18\x04 \x03(\x04R\rifNotVersions\"\xe7\x05\n" +
+	"\x0fif_not_versions\x18\x04 \x03(\x04R\rifNotVersions\x12!\n" +
+	"\fabsent_since\x18\x05 \x01(\x04R\vabsentSince\"\x9b\x06\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x13.kring.v1.ErrorCodeR\x04code\x12\x18\n" +
@@ -1690,7 +1728,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"ttl_millis\x18\x0e \x01(\x04R\tttlMillis\x12\x1c\n" +
 	"\tforgotten\x18\x0f \x01(\bR\tforgotten\x120\n" +
-	"\x06states\x18\x10 \x03(\v2\x18.kring.v1.Response.StateR\x06states\x1a\xbc\x01\n" +
+	"\x06states\x18\x10 \x03(\v2\x18.kring.v1.Response.StateR\x06states\x1a\xf0\x01\n" +
 	"\x05State\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -1700,7 +1738,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"attributes\x12\x1d\n" +
 	"\n" +
 	"ttl_millis\x18\x05 \x01(\x04R\tttlMillis\x12\x16\n" +
-	"\x06failed\x18\x06 \x01(\bR\x06failed\"4\n" +
+	"\x06failed\x18\x06 \x01(\bR\x06failed\x12\x18\n" +
+	"\aabsence\x18\a \x01(\x04R\aabsence\x12\x18\n" +
+	"\askipped\x18\b \x01(\bR\askipped\"4\n" +
 	"\x12CountCopiesRequest\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\rR\n" +

@@ -29,7 +29,8 @@ type PeerFrame struct {
 	Acks          []*Ack                 `protobuf:"bytes,4,rep,name=acks,proto3" json:"acks,omitempty"`
 	Beacon        *Beacon                `protobuf:"bytes,5,opt,name=beacon,proto3" json:"beacon,omitempty"`
 	BeaconAck     *BeaconAck             `protobuf:"bytes,6,opt,name=beacon_ack,json=beaconAck,proto3" json:"beacon_ack,omitempty"`
-	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"` // the sender has asked for these, and the receiver leads them
+	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`   // the sender has asked for these, and the receiver leads them
+	Messages      []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"` // from cluster level 6 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +114,171 @@ func (x *PeerFrame) GetDecided() []*Partition {
 	return nil
 }
 
+func (x *PeerFrame) GetMessages() []*TransactionMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+// TransactionMessage goes from the primary of one partition to the primary of another. Package node/txn explains the
+// kinds and the fields that each of them uses. A message may be lost or arrive twice.
+type TransactionMessage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	From          uint32                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint32                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	Forwarded     bool                   `protobuf:"varint,4,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // a node that is not the primary has passed it on; no node does so again
+	Home          uint32                 `protobuf:"varint,5,opt,name=home,proto3" json:"home,omitempty"`           // the ID of the run, with the next two
+	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Number        uint64                 `protobuf:"varint,7,opt,name=number,proto3" json:"number,omitempty"`
+	Seq           uint64                 `protobuf:"varint,8,opt,name=seq,proto3" json:"seq,omitempty"` // of the entry that has locked the keys
+	AgeMillis     uint64                 `protobuf:"varint,9,opt,name=age_millis,json=ageMillis,proto3" json:"age_millis,omitempty"`
+	AgeNumber     uint64                 `protobuf:"varint,10,opt,name=age_number,json=ageNumber,proto3" json:"age_number,omitempty"`
+	Reservation   uint64                 `protobuf:"fixed64,11,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	Parts         []*Request_Part        `protobuf:"bytes,12,rep,name=parts,proto3" json:"parts,omitempty"` // the checks, then the writes
+	States        []*Response_State      `protobuf:"bytes,13,rep,name=states,proto3" json:"states,omitempty"`
+	Outcome       uint32                 `protobuf:"varint,14,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Reason        string                 `protobuf:"bytes,15,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionMessage) Reset() {
+	*x = TransactionMessage{}
+	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionMessage) ProtoMessage() {}
+
+func (x *TransactionMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionMessage.ProtoReflect.Descriptor instead.
+func (*TransactionMessage) Descriptor() ([]byte, []int) {
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TransactionMessage) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetFrom() uint32 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetTo() uint32 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetForwarded() bool {
+	if x != nil {
+		return x.Forwarded
+	}
+	return false
+}
+
+func (x *TransactionMessage) GetHome() uint32 {
+	if x != nil {
+		return x.Home
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetAgeMillis() uint64 {
+	if x != nil {
+		return x.AgeMillis
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetAgeNumber() uint64 {
+	if x != nil {
+		return x.AgeNumber
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetReservation() uint64 {
+	if x != nil {
+		return x.Reservation
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetParts() []*Request_Part {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
+func (x *TransactionMessage) GetStates() []*Response_State {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *TransactionMessage) GetOutcome() uint32 {
+	if x != nil {
+		return x.Outcome
+	}
+	return 0
+}
+
+func (x *TransactionMessage) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type Hello struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -128,7 +294,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	mi := &file_kring_v1_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -140,7 +306,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	mi := &file_kring_v1_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -153,7 +319,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Hello) GetClusterId() string {
@@ -211,7 +377,7 @@ type Append struct {
 
 func (x *Append) Reset() {
 	*x = Append{}
-	mi := &file_kring_v1_peer_proto_msgTypes[2]
+	mi := &file_kring_v1_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -223,7 +389,7 @@ func (x *Append) String() string {
 func (*Append) ProtoMessage() {}
 
 func (x *Append) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[2]
+	mi := &file_kring_v1_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -236,7 +402,7 @@ func (x *Append) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Append.ProtoReflect.Descriptor instead.
 func (*Append) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Append) GetPartition() uint32 {
@@ -338,7 +504,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_kring_v1_peer_proto_msgTypes[3]
+	mi := &file_kring_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -350,7 +516,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[3]
+	mi := &file_kring_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -363,7 +529,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Ack) GetPartition() uint32 {
@@ -465,7 +631,7 @@ type Beacon struct {
 
 func (x *Beacon) Reset() {
 	*x = Beacon{}
-	mi := &file_kring_v1_peer_proto_msgTypes[4]
+	mi := &file_kring_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +643,7 @@ func (x *Beacon) String() string {
 func (*Beacon) ProtoMessage() {}
 
 func (x *Beacon) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[4]
+	mi := &file_kring_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +656,7 @@ func (x *Beacon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beacon.ProtoReflect.Descriptor instead.
 func (*Beacon) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Beacon) GetNumber() uint64 {
@@ -534,7 +700,7 @@ type BeaconAck struct {
 
 func (x *BeaconAck) Reset() {
 	*x = BeaconAck{}
-	mi := &file_kring_v1_peer_proto_msgTypes[5]
+	mi := &file_kring_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +712,7 @@ func (x *BeaconAck) String() string {
 func (*BeaconAck) ProtoMessage() {}
 
 func (x *BeaconAck) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[5]
+	mi := &file_kring_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +725,7 @@ func (x *BeaconAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeaconAck.ProtoReflect.Descriptor instead.
 func (*BeaconAck) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BeaconAck) GetNumber() uint64 {
@@ -603,7 +769,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_kring_v1_peer_proto_msgTypes[6]
+	mi := &file_kring_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +781,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[6]
+	mi := &file_kring_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +794,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SnapshotRequest) GetClusterId() string {
@@ -680,7 +846,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_kring_v1_peer_proto_msgTypes[7]
+	mi := &file_kring_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +858,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[7]
+	mi := &file_kring_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +871,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotChunk) GetHeader() *SnapshotHeader {
@@ -756,7 +922,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_kring_v1_peer_proto_msgTypes[8]
+	mi := &file_kring_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +934,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[8]
+	mi := &file_kring_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +947,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SnapshotHeader) GetSeq() uint64 {
@@ -831,7 +997,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_kring_v1_peer_proto_msgTypes[9]
+	mi := &file_kring_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +1009,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[9]
+	mi := &file_kring_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +1022,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotItem) GetKey() []byte {
@@ -877,7 +1043,7 @@ var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\"\xa7\x02\n" +
+	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\xe1\x02\n" +
 	"\tPeerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.kring.v1.HelloR\x05hello\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12*\n" +
@@ -886,7 +1052,27 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\x06beacon\x18\x05 \x01(\v2\x10.kring.v1.BeaconR\x06beacon\x122\n" +
 	"\n" +
 	"beacon_ack\x18\x06 \x01(\v2\x13.kring.v1.BeaconAckR\tbeaconAck\x12-\n" +
-	"\adecided\x18\a \x03(\v2\x13.kring.v1.PartitionR\adecided\"\xa9\x01\n" +
+	"\adecided\x18\a \x03(\v2\x13.kring.v1.PartitionR\adecided\x128\n" +
+	"\bmessages\x18\b \x03(\v2\x1c.kring.v1.TransactionMessageR\bmessages\"\xb0\x03\n" +
+	"\x12TransactionMessage\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\rR\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\rR\x02to\x12\x1c\n" +
+	"\tforwarded\x18\x04 \x01(\bR\tforwarded\x12\x12\n" +
+	"\x04home\x18\x05 \x01(\rR\x04home\x12\x14\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06number\x18\a \x01(\x04R\x06number\x12\x10\n" +
+	"\x03seq\x18\b \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"age_millis\x18\t \x01(\x04R\tageMillis\x12\x1d\n" +
+	"\n" +
+	"age_number\x18\n" +
+	" \x01(\x04R\tageNumber\x12 \n" +
+	"\vreservation\x18\v \x01(\x06R\vreservation\x12,\n" +
+	"\x05parts\x18\f \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x120\n" +
+	"\x06states\x18\r \x03(\v2\x18.kring.v1.Response.StateR\x06states\x12\x18\n" +
+	"\aoutcome\x18\x0e \x01(\rR\aoutcome\x12\x16\n" +
+	"\x06reason\x18\x0f \x01(\tR\x06reason\"\xa9\x01\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
@@ -981,42 +1167,48 @@ func file_kring_v1_peer_proto_rawDescGZIP() []byte {
 	return file_kring_v1_peer_proto_rawDescData
 }
 
-var file_kring_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_kring_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_kring_v1_peer_proto_goTypes = []any{
-	(*PeerFrame)(nil),       // 0: kring.v1.PeerFrame
-	(*Hello)(nil),           // 1: kring.v1.Hello
-	(*Append)(nil),          // 2: kring.v1.Append
-	(*Ack)(nil),             // 3: kring.v1.Ack
-	(*Beacon)(nil),          // 4: kring.v1.Beacon
-	(*BeaconAck)(nil),       // 5: kring.v1.BeaconAck
-	(*SnapshotRequest)(nil), // 6: kring.v1.SnapshotRequest
-	(*SnapshotChunk)(nil),   // 7: kring.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),  // 8: kring.v1.SnapshotHeader
-	(*SnapshotItem)(nil),    // 9: kring.v1.SnapshotItem
-	(*Partition)(nil),       // 10: kring.v1.Partition
-	(*Replica)(nil),         // 11: kring.v1.Replica
+	(*PeerFrame)(nil),          // 0: kring.v1.PeerFrame
+	(*TransactionMessage)(nil), // 1: kring.v1.TransactionMessage
+	(*Hello)(nil),              // 2: kring.v1.Hello
+	(*Append)(nil),             // 3: kring.v1.Append
+	(*Ack)(nil),                // 4: kring.v1.Ack
+	(*Beacon)(nil),             // 5: kring.v1.Beacon
+	(*BeaconAck)(nil),          // 6: kring.v1.BeaconAck
+	(*SnapshotRequest)(nil),    // 7: kring.v1.SnapshotRequest
+	(*SnapshotChunk)(nil),      // 8: kring.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 9: kring.v1.SnapshotHeader
+	(*SnapshotItem)(nil),       // 10: kring.v1.SnapshotItem
+	(*Partition)(nil),          // 11: kring.v1.Partition
+	(*Request_Part)(nil),       // 12: kring.v1.Request.Part
+	(*Response_State)(nil),     // 13: kring.v1.Response.State
+	(*Replica)(nil),            // 14: kring.v1.Replica
 }
 var file_kring_v1_peer_proto_depIdxs = []int32{
-	1,  // 0: kring.v1.PeerFrame.hello:type_name -> kring.v1.Hello
-	2,  // 1: kring.v1.PeerFrame.appends:type_name -> kring.v1.Append
-	3,  // 2: kring.v1.PeerFrame.acks:type_name -> kring.v1.Ack
-	4,  // 3: kring.v1.PeerFrame.beacon:type_name -> kring.v1.Beacon
-	5,  // 4: kring.v1.PeerFrame.beacon_ack:type_name -> kring.v1.BeaconAck
-	10, // 5: kring.v1.PeerFrame.decided:type_name -> kring.v1.Partition
-	11, // 6: kring.v1.Hello.replica:type_name -> kring.v1.Replica
-	10, // 7: kring.v1.Append.configuration:type_name -> kring.v1.Partition
-	11, // 8: kring.v1.SnapshotRequest.replica:type_name -> kring.v1.Replica
-	8,  // 9: kring.v1.SnapshotChunk.header:type_name -> kring.v1.SnapshotHeader
-	9,  // 10: kring.v1.SnapshotChunk.items:type_name -> kring.v1.SnapshotItem
-	0,  // 11: kring.v1.PeerService.Exchange:input_type -> kring.v1.PeerFrame
-	6,  // 12: kring.v1.PeerService.Snapshot:input_type -> kring.v1.SnapshotRequest
-	0,  // 13: kring.v1.PeerService.Exchange:output_type -> kring.v1.PeerFrame
-	7,  // 14: kring.v1.PeerService.Snapshot:output_type -> kring.v1.SnapshotChunk
-	13, // [13:15] is the sub-list for method output_type
-	11, // [11:13] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	2,  // 0: kring.v1.PeerFrame.hello:type_name -> kring.v1.Hello
+	3,  // 1: kring.v1.PeerFrame.appends:type_name -> kring.v1.Append
+	4,  // 2: kring.v1.PeerFrame.acks:type_name -> kring.v1.Ack
+	5,  // 3: kring.v1.PeerFrame.beacon:type_name -> kring.v1.Beacon
+	6,  // 4: kring.v1.PeerFrame.beacon_ack:type_name -> kring.v1.BeaconAck
+	11, // 5: kring.v1.PeerFrame.decided:type_name -> kring.v1.Partition
+	1,  // 6: kring.v1.PeerFrame.messages:type_name -> kring.v1.TransactionMessage
+	12, // 7: kring.v1.TransactionMessage.parts:type_name -> kring.v1.Request.Part
+	13, // 8: kring.v1.TransactionMessage.states:type_name -> kring.v1.Response.State
+	14, // 9: kring.v1.Hello.replica:type_name -> kring.v1.Replica
+	11, // 10: kring.v1.Append.configuration:type_name -> kring.v1.Partition
+	14, // 11: kring.v1.SnapshotRequest.replica:type_name -> kring.v1.Replica
+	9,  // 12: kring.v1.SnapshotChunk.header:type_name -> kring.v1.SnapshotHeader
+	10, // 13: kring.v1.SnapshotChunk.items:type_name -> kring.v1.SnapshotItem
+	0,  // 14: kring.v1.PeerService.Exchange:input_type -> kring.v1.PeerFrame
+	7,  // 15: kring.v1.PeerService.Snapshot:input_type -> kring.v1.SnapshotRequest
+	0,  // 16: kring.v1.PeerService.Exchange:output_type -> kring.v1.PeerFrame
+	8,  // 17: kring.v1.PeerService.Snapshot:output_type -> kring.v1.SnapshotChunk
+	16, // [16:18] is the sub-list for method output_type
+	14, // [14:16] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_peer_proto_init() }
@@ -1024,6 +1216,7 @@ func file_kring_v1_peer_proto_init() {
 	if File_kring_v1_peer_proto != nil {
 		return
 	}
+	file_kring_v1_data_proto_init()
 	file_kring_v1_ring_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1031,7 +1224,7 @@ func file_kring_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_peer_proto_rawDesc), len(file_kring_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
