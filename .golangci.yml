@@ -154,6 +154,21 @@ linters:
             - {pkg: github.com/kringdb/kring/node, desc: components meet only in proto}
             - {pkg: github.com/kringdb/kring/coordinator, desc: components meet only in proto}
             - {pkg: github.com/kringdb/kring/bench, desc: components meet only in proto}
+        gateway-core-knows-no-door:
+          files: ["${base-path}/gateway/internal/core/**", "${base-path}/gateway/internal/view/**"]
+          deny:
+            - {pkg: net/http, desc: HTTP belongs in gateway/internal/web}
+            - {pkg: github.com/go-chi, desc: HTTP belongs in gateway/internal/web}
+            - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: core and view are below the doors}
+            - {pkg: github.com/kringdb/kring/gateway/internal/redis, desc: core and view are below the doors}
+        web-door-is-alone:
+          files: ["${base-path}/gateway/internal/web/**"]
+          deny:
+            - {pkg: github.com/kringdb/kring/gateway/internal/redis, desc: the doors meet only in gateway/internal/core}
+        redis-door-is-alone:
+          files: ["${base-path}/gateway/internal/redis/**"]
+          deny:
+            - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: the doors meet only in gateway/internal/core}
         node-is-alone:
           files: ["${base-path}/node/**"]
           deny:

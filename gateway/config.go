@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kringdb/kring/gateway/api"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/client"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -23,47 +22,9 @@ const (
 	MaxKeyBytes = ring.MaxKeyBytes // of a decoded key
 	// MaxAttributeBytes bounds Content-Type, Content-Encoding and Kring-Meta-* of one value together. A name counts
 	// without its prefix Kring-Meta-.
-	MaxAttributeBytes = 8 << 10
+	MaxAttributeBytes = web.MaxAttributeBytes
 	largestValueBytes = 16 << 20 // upper limit of Config.MaxValueBytes
 )
-
-// KV has the client calls that the gateway needs to serve keys. *client.Client implements it. Errors are *kverr.Error.
-// An implementation does not keep keys and values after the call.
-type KV interface {
-	Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
-	Head(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
-	Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error)
-	Delete(ctx context.Context, key []byte, options ...client.Option) (client.Result, error)
-	Incr(ctx context.Context, key []byte, delta int64, options ...client.Option) (int64, client.Result, error)
-}
-
-// Cluster has the client calls that describe and recover the cluster. *client.Client implements it.
-type Cluster interface {
-	// Table returns the newest partition map, or nil before the first one.
-	Table() *ring.Table
-	// CoordinatorsTable returns the newest partition map from the coordinators, or nil before the first one. One
-	// version is the same in every client. Table may be newer in single partitions.
-	CoordinatorsTable() *ring.Table
-	Locate(key []byte) client.Location
-	// Cluster asks a coordinator for the state of the cluster.
-	Cluster(ctx context.Context) (*kringv1.GetClusterResponse, error)
-	// CountCopies asks all nodes to count their copies on disk. It returns one entry for each member in the partition
-	// map. The entry of a node that does not answer has an error.
-	CountCopies(ctx context.Context, partitions ...ring.PartitionID) []client.NodeCopies
-	// RecoverPartitions asks a coordinator to recover partitions that have lost every in-sync copy. Each then continues
-	// with one old copy.
-	RecoverPartitions(ctx context.Context, req *kringv1.RecoverPartitionsRequest) (*kringv1.RecoverPartitionsResponse, error)
-	Stats() client.Stats
-}
-
-// Backend has all client calls that the gateway needs. *client.Client implements it.
-type Backend interface {
-	KV
-	Cluster
-}
-
-// Heartbeat sends one heartbeat to any coordinator that answers.
-type Heartbeat func(ctx context.Context, request *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error)
 
 // Config says what a gateway serves, and sets its limits. Start with DefaultConfig, and set ID, Listener and Client.
 type Config struct {
@@ -87,6 +48,13 @@ type Config struct {
 	Program       string
 	Identity      func() *api.Identity // nil: the gateway has none
 
+	// RedisListener and RedisTLSListener serve Redis's protocol. They are already bound, and the second already speaks
+	// TLS. Run closes them. Their clients share the limits below with those of Listener. nil: there is no such port.
+	RedisListener    net.Listener
+	RedisTLSListener net.Listener
+	RedisAllowFlush  bool // allows FLUSHALL, and FLUSHDB in database 0, which also holds the keys of REST
+	RedisKeyOrder    bool // a connection's commands keep their order only for each key; false: all keep it
+
 	// Debug serves GET requests of administrators below /debug/. In a secure cluster, gRPC calls with the context of a
 	// request carry its token. nil: there are no such paths.
 	Debug http.Handler
@@ -100,7 +68,7 @@ type Config struct {
 	MaxInFlight     int           // requests under /v1 at a time; more return 503
 	MaxBodyBytes    int64         // of all PUT bodies in memory together; more return 503
 	MaxAnswerBytes  int64         // of all values being sent together; more return 503
-	MaxConnections  int           // open at a time; more wait to be accepted
+	MaxConnections  int           // open at a time, at all listeners together; more wait to be accepted
 	MaxEventStreams int           // event streams at a time; more return 503
 	MaxWatchers     int           // of keys at a time, besides MaxConnections; more return 503. 0: the default
 	MaxWatchBytes   int64         // that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default
@@ -129,24 +97,25 @@ type Config struct {
 
 // DefaultConfig returns a Config with every limit set.
 func DefaultConfig() Config {
+	shared, rest := core.DefaultConfig(), web.DefaultConfig()
 	return Config{
-		HeartbeatEvery:  200 * time.Millisecond,
-		MaxValueBytes:   1 << 20,
-		MaxTimeout:      time.Minute,
-		MaxInFlight:     8192,
-		MaxBodyBytes:    256 << 20,
-		MaxAnswerBytes:  256 << 20,
-		MaxConnections:  16384,
-		MaxEventStreams: 256,
-		MaxWatchers:     defaultMaxWatchers,
-		MaxWatchBytes:   defaultMaxWatchBytes,
-		MaxHeaderBytes:  32 << 10,
-		HeaderTimeout:   10 * time.Second,
-		IdleTimeout:     2 * time.Minute,
-		BodyGrace:       5 * time.Second,
-		BodyBytesPerSec: 64 << 10,
-		StopTimeout:     1500 * time.Millisecond,
-		Version:         "development",
+		Version:         shared.Version,
+		HeartbeatEvery:  shared.HeartbeatEvery,
+		MaxValueBytes:   shared.MaxValueBytes,
+		MaxTimeout:      shared.MaxTimeout,
+		MaxInFlight:     shared.MaxInFlight,
+		MaxBodyBytes:    shared.MaxBodyBytes,
+		MaxAnswerBytes:  shared.MaxAnswerBytes,
+		MaxConnections:  shared.MaxConnections,
+		BodyGrace:       shared.BodyGrace,
+		BodyBytesPerSec: shared.BodyBytesPerSec,
+		StopTimeout:     shared.StopTimeout,
+		MaxEventStreams: rest.MaxEventStreams,
+		MaxWatchers:     rest.MaxWatchers,
+		MaxWatchBytes:   rest.MaxWatchBytes,
+		MaxHeaderBytes:  rest.MaxHeaderBytes,
+		HeaderTimeout:   rest.HeaderTimeout,
+		IdleTimeout:     rest.IdleTimeout,
 	}
 }
 
@@ -173,7 +142,7 @@ func (c *Config) Validate() error {
 	check(c.MaxConnections > 0, "MaxConnections is %d: set at least 1", c.MaxConnections)
 	check(c.MaxEventStreams > 0, "MaxEventStreams is %d: set at least 1", c.MaxEventStreams)
 	check(c.MaxWatchers >= 0, "MaxWatchers is %d: set at least 1", c.MaxWatchers)
-	check(c.MaxWatchBytes >= 0, "MaxWatchBytes is %d: set 128 MiB (%d)", c.MaxWatchBytes, defaultMaxWatchBytes)
+	check(c.MaxWatchBytes >= 0, "MaxWatchBytes is %d: set 128 MiB (%d)", c.MaxWatchBytes, web.DefaultConfig().MaxWatchBytes)
 	check(c.MaxHeaderBytes >= 16<<10, "MaxHeaderBytes is %d: set at least %d, or long keys do not fit", c.MaxHeaderBytes, 16<<10)
 	check(c.HeaderTimeout > 0, "HeaderTimeout is %v: set some seconds", c.HeaderTimeout)
 	check(c.IdleTimeout > 0, "IdleTimeout is %v: set some minutes", c.IdleTimeout)
@@ -183,4 +152,30 @@ func (c *Config) Validate() error {
 	check(c.StopTimeout >= 0, "StopTimeout is %v: set 0 or more", c.StopTimeout)
 	check(c.Heartbeat == nil || c.HeartbeatEvery > 0, "HeartbeatEvery is %v: set 200ms", c.HeartbeatEvery)
 	return errors.Join(errs...)
+}
+
+func (c *Config) forCore() core.Config {
+	return core.Config{
+		ID: c.ID, AdvertiseAddress: c.AdvertiseAddress, Version: c.Version, Client: c.Client, Secure: c.Secure,
+		Heartbeat: c.Heartbeat, HeartbeatEvery: c.HeartbeatEvery, Concerns: c.Concerns, AskAccess: c.AskAccess,
+		Logger: c.Logger, Registry: c.Registry,
+		Limits: core.Limits{
+			MaxValueBytes: c.MaxValueBytes, MaxBodyBytes: c.MaxBodyBytes, MaxAnswerBytes: c.MaxAnswerBytes,
+			MaxInFlight: c.MaxInFlight, MaxConnections: c.MaxConnections,
+			DefaultTimeout: c.DefaultTimeout, MaxTimeout: c.MaxTimeout,
+			BodyGrace: c.BodyGrace, BodyBytesPerSec: c.BodyBytesPerSec,
+			ShutdownDelay: c.ShutdownDelay, StopTimeout: c.StopTimeout,
+		},
+	}
+}
+
+func (c *Config) forWeb() web.Config {
+	return web.Config{
+		Address: c.Listener.Addr(), AdvertiseAddress: c.AdvertiseAddress,
+		AllowedHosts: c.AllowedHosts, AllowedOrigins: c.AllowedOrigins,
+		Control: c.Control, Secure: c.Secure, Debug: c.Debug, Dev: c.Dev,
+		ClusterName: c.ClusterName, JoinAddresses: c.JoinAddresses, Program: c.Program, Identity: c.Identity,
+		MaxEventStreams: c.MaxEventStreams, MaxWatchers: c.MaxWatchers, MaxWatchBytes: c.MaxWatchBytes,
+		MaxHeaderBytes: c.MaxHeaderBytes, HeaderTimeout: c.HeaderTimeout, IdleTimeout: c.IdleTimeout,
+	}
 }

@@ -1,5 +1,5 @@
 // Package api declares the JSON that gateways exchange with their clients. The gateway writes these types, and the
-// command line reads them. gateway/openapi.json describes the calls.
+// command line reads them. gateway/internal/web/openapi.json describes the calls.
 //
 // Epochs and store IDs are strings, because they may need more than the 53 bits that JSON readers keep of a number.
 package api

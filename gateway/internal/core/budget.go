@@ -1,0 +1,67 @@
+package core
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// Budget bounds the requests or the bytes that all doors hold together. It never waits: above the limit, it refuses.
+type Budget struct {
+	used  atomic.Int64
+	limit int64
+	full  error
+}
+
+// newBudget returns a Budget whose refusals name what it counts.
+func newBudget(limit int64, what string) *Budget {
+	return &Budget{limit: limit, full: kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of "+what)}
+}
+
+// Take counts n more. If that exceeds the limit, Take counts nothing and returns an error with the code kverr.Busy.
+func (b *Budget) Take(n int64) error {
+	if b.used.Add(n) > b.limit {
+		b.used.Add(-n)
+		return b.full
+	}
+	return nil
+}
+
+// TakeLarge is Take for an amount that may exceed the whole limit. If nothing else is counted, it succeeds.
+func (b *Budget) TakeLarge(n int64) error {
+	now := b.used.Add(n)
+	if now > b.limit && now > n {
+		b.used.Add(-n)
+		return b.full
+	}
+	return nil
+}
+
+// Force counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
+func (b *Budget) Force(n int64) { b.used.Add(n) }
+
+// Release gives back n of what was counted.
+func (b *Budget) Release(n int64) { b.used.Add(-n) }
+
+// Used returns how much is counted now.
+func (b *Budget) Used() int64 { return b.used.Load() }
+
+// Limit returns the limit.
+func (b *Budget) Limit() int64 { return b.limit }
+
+// SmallValue is the size up to which a value that is being sent is not counted. With the default MaxInFlight, such
+// values take at most 32 MiB together. Most of them fit into the buffers of a connection, so a slow client does not hold
+// them.
+const SmallValue = 4 << 10
+
+// HoldAnswer counts a value that is being sent in Answers. It returns the bytes that the caller must release.
+func (c *Core) HoldAnswer(size int) (held int64, err error) {
+	if size <= SmallValue {
+		return 0, nil
+	}
+	if err := c.Answers.TakeLarge(int64(size)); err != nil {
+		return 0, err
+	}
+	return int64(size), nil
+}

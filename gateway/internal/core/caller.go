@@ -1,0 +1,97 @@
+package core
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/ring/access"
+)
+
+// Caller is a client with one secret, such as a connection or a stream. Each method uses the newest list of tokens, so
+// the rights end when the token is revoked or expires. In the first seconds of a gateway, a method may wait for that list.
+// A Caller is safe for concurrent use.
+type Caller struct {
+	core  *Core
+	token access.Finder
+}
+
+// Caller returns the caller with this secret. With an empty secret, the caller is anonymous.
+func (c *Core) Caller(secret string) *Caller {
+	return &Caller{core: c, token: access.Finder{Secret: secret}}
+}
+
+// Rights returns the caller's rights at this moment. It returns nil and no error if the cluster has no tokens. A nil
+// Holder may do everything.
+func (c *Caller) Rights() (*access.Holder, error) {
+	list, err := c.core.listFor(ForKeys)
+	if err != nil || list.Version() == 0 {
+		return nil, err
+	}
+	return c.token.Find(list, time.Now())
+}
+
+// Check returns an error unless the caller's token is valid.
+func (c *Caller) Check() error {
+	_, err := c.Rights()
+	return err
+}
+
+// Take counts one request against the token's rate. All callers with one token share that rate.
+func (c *Caller) Take() error {
+	h, err := c.Rights()
+	if err != nil {
+		return err
+	}
+	return h.Take()
+}
+
+// Read returns an error unless the caller may read key.
+func (c *Caller) Read(key []byte) error {
+	h, err := c.Rights()
+	if err != nil {
+		return err
+	}
+	return h.Read(key)
+}
+
+// Write returns an error unless the caller may write key.
+func (c *Caller) Write(key []byte) error {
+	h, err := c.Rights()
+	if err != nil {
+		return err
+	}
+	return h.Write(key)
+}
+
+// List returns an error unless the caller may read every key with this prefix from start up to end. An empty end means no
+// end.
+func (c *Caller) List(prefix, start, end []byte) error {
+	h, err := c.Rights()
+	if err != nil {
+		return err
+	}
+	return h.List(prefix, start, end)
+}
+
+// Admin returns an error unless the caller is an administrator.
+func (c *Caller) Admin() error {
+	h, err := c.Rights()
+	if err != nil {
+		return err
+	}
+	return h.Admin()
+}
+
+// Anonymous reports whether the caller has no secret.
+func (c *Caller) Anonymous() bool { return c.token.Secret == "" }
+
+// Name returns the name of the caller's token, for logs.
+func (c *Caller) Name() string { return c.core.access.Load().NameOf(c.token.Secret) }
+
+// LogRefusal writes a refused request to the audit log, with further attributes for slog. A gateway logs at most one
+// refusal a second.
+func (c *Caller) LogRefusal(reason error, attrs ...any) {
+	c.core.refusals.Do(func() {
+		c.core.Log.Warn("refused a request", slices.Concat([]any{"audit", true, "by", c.Name()}, attrs, []any{"reason", reason})...)
+	})
+}

@@ -1,0 +1,108 @@
+// Package core has what all doors of a gateway share. A door serves one protocol: package web serves REST, and package
+// redis serves Redis's protocol.
+//
+// Limits hold for the gateway as a whole, whichever doors its clients use. So the doors check rights with a Caller, count
+// memory in the same Budgets, take connections from the same Slots, and report latency to Observe. They reach the cluster
+// through Client. Run starts and stops them.
+package core
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+// Config says what a Core uses. gateway.Config explains the fields.
+type Config struct {
+	ID               string
+	AdvertiseAddress string
+	Version          string
+	Client           Backend
+	Heartbeat        Heartbeat
+	HeartbeatEvery   time.Duration
+	Concerns         concern.Source
+	AskAccess        AskAccess
+	Secure           bool
+	Logger           *slog.Logger
+	Registry         *prometheus.Registry
+	Limits
+}
+
+// DefaultConfig returns a Config with every limit set.
+func DefaultConfig() Config {
+	return Config{
+		Version:        "development",
+		HeartbeatEvery: 200 * time.Millisecond,
+		Limits: Limits{
+			MaxValueBytes:   1 << 20,
+			MaxBodyBytes:    256 << 20,
+			MaxAnswerBytes:  256 << 20,
+			MaxInFlight:     8192,
+			MaxConnections:  16384,
+			MaxTimeout:      time.Minute,
+			BodyGrace:       5 * time.Second,
+			BodyBytesPerSec: 64 << 10,
+			StopTimeout:     1500 * time.Millisecond,
+		},
+	}
+}
+
+// Core is the state that the doors of one gateway share. Doors must not assign to its fields.
+type Core struct {
+	ID       string
+	Version  string // of the binary
+	Started  time.Time
+	Limits   Limits
+	Client   *Client
+	Log      *slog.Logger
+	Registry *prometheus.Registry
+
+	Requests    *Budget // in flight, at most Limits.MaxInFlight
+	Bodies      *Budget // bytes of requests in memory, at most Limits.MaxBodyBytes
+	Answers     *Budget // bytes of values being sent, at most Limits.MaxAnswerBytes
+	Connections *Slots  // at most Limits.MaxConnections
+
+	Panics    prometheus.Counter // that a door has caught
+	Anonymous prometheus.Counter // requests without a token, except those that never need one
+
+	config     Config
+	heartbeats *prometheus.CounterVec
+	latencies  *latencies
+
+	stopping atomic.Bool   // Run's context has ended
+	ending   chan struct{} // closed after Limits.ShutdownDelay
+
+	access   atomic.Pointer[access.List] // nil: not known yet
+	learned  chan struct{}               // closed when access is known
+	refusals rate.Sometimes              // limits how many refused requests are logged
+}
+
+// New builds a Core from a valid config. It starts nothing.
+func New(config Config) (*Core, error) {
+	now := time.Now()
+	c := &Core{
+		ID: config.ID, Version: config.Version, Started: now, Limits: config.Limits, Client: newClient(config.Client),
+		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
+		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
+
+		Requests:    newBudget(int64(config.MaxInFlight), "requests in flight"),
+		Bodies:      newBudget(config.MaxBodyBytes, "bytes for values that it receives"),
+		Answers:     newBudget(config.MaxAnswerBytes, "bytes for values that it sends"),
+		Connections: NewSlots(config.MaxConnections),
+
+		config: config, latencies: newLatencies(now), ending: make(chan struct{}), learned: make(chan struct{}),
+		refusals: rate.Sometimes{Interval: time.Second},
+	}
+	if err := c.register(); err != nil {
+		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
+	}
+	return c, nil
+}

@@ -1,0 +1,167 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// mapOnly is a Backend that has only a partition map, and one value for every key.
+type mapOnly struct{ Backend }
+
+func (mapOnly) Table() *ring.Table {
+	return &ring.Table{Settings: ring.Settings{ClusterID: "k-test", Level: 3}}
+}
+
+func (mapOnly) Get(context.Context, []byte, ...client.Option) (client.Value, error) {
+	return client.Value{Value: []byte("v")}, nil
+}
+
+func newCore(t *testing.T, change ...func(*Config)) *Core {
+	t.Helper()
+	config := DefaultConfig()
+	config.ID, config.Client, config.Logger = "g1", mapOnly{}, slog.New(slog.DiscardHandler)
+	for _, c := range change {
+		c(&config)
+	}
+	c, err := New(config)
+	require.NoError(t, err)
+	return c
+}
+
+func TestBudget(t *testing.T) {
+	b := newBudget(10, "bytes")
+	require.Equal(t, kverr.Busy, kverr.CodeOf(b.Take(11)))
+	require.NoError(t, b.TakeLarge(11), "nothing else is counted")
+	require.Error(t, b.TakeLarge(1))
+	b.Release(11)
+	require.NoError(t, b.Take(10))
+	require.ErrorContains(t, b.Take(1), "has reached its limit of bytes")
+	require.EqualValues(t, 10, b.Used(), "a refusal counts nothing")
+	b.Force(5)
+	require.EqualValues(t, 15, b.Used())
+}
+
+func TestCallerFollowsTheTokens(t *testing.T) {
+	c := newCore(t)
+	secret, hash, err := access.NewSecret()
+	require.NoError(t, err)
+	shop, anonymous := c.Caller(secret), c.Caller("")
+	require.NoError(t, anonymous.Admin(), "the cluster has no tokens")
+
+	c.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
+		{Name: "shop", Hash: hash, Write: [][]byte{[]byte("shop/")}, Read: [][]byte{[]byte("prices/")}},
+	}}})
+	require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(anonymous.Check()))
+	require.Equal(t, "shop", shop.Name())
+	require.NoError(t, errors.Join(shop.Take(), shop.Write([]byte("shop/a")), shop.Read([]byte("prices/a")), shop.List([]byte("shop/"), nil, nil)))
+	for _, err := range []error{shop.Write([]byte("prices/a")), shop.Read([]byte("other")), shop.List(nil, nil, nil), shop.Admin()} {
+		require.Equal(t, kverr.Forbidden, kverr.CodeOf(err))
+	}
+
+	c.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 2, Tokens: []*kringv1.Token{
+		{Name: access.Anonymous, Read: [][]byte{[]byte("prices/")}},
+	}}})
+	require.NoError(t, anonymous.Read([]byte("prices/a")))
+	key := []byte("shop/a")
+	for _, err := range []error{shop.Check(), shop.Take(), shop.Read(key), shop.Write(key), shop.List(key, nil, nil), shop.Admin()} {
+		require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(err), "the token is revoked")
+	}
+}
+
+func TestCallersShareTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCore(t)
+		c.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
+			{Name: access.Anonymous, Admin: true, RequestsPerSecond: 1},
+		}}})
+		require.NoError(t, c.Caller("").Take())
+		require.Equal(t, kverr.RateLimited, kverr.CodeOf(c.Caller("").Take()))
+	})
+}
+
+func TestCallerIsRefusedWhileTheTokensAreUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCore(t, func(c *Config) {
+			c.Heartbeat = func(context.Context, *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
+				return nil, errors.New("no leader")
+			}
+		})
+		require.ErrorContains(t, c.Caller("").Read([]byte("k")), unknownAccess)
+		require.Equal(t, accessGrace, time.Since(c.Started))
+	})
+}
+
+// TestGatewayBesideReleasedNodes: nodes of the first releases cannot tell the tokens. Below a certain cluster level there
+// are none.
+func TestGatewayBesideReleasedNodes(t *testing.T) {
+	c := newCore(t, func(c *Config) {
+		c.AskAccess = func(context.Context, string, *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error) {
+			return nil, status.Error(codes.Unimplemented, "unknown method GetAccess")
+		}
+	})
+	var table ring.Table
+	require.NotNil(t, c.askNode(t.Context(), &table, "n1"))
+	table.Settings.Level = ring.TokenLevel
+	require.Nil(t, c.askNode(t.Context(), &table, "n1"))
+}
+
+// TestOpeningWaits: a call to a gateway that has just started waits until the gateway has found its cluster.
+func TestOpeningWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opening := new(Opening)
+		c := newCore(t, func(c *Config) { c.Client = opening })
+		_, known := c.Client.Level()
+		require.False(t, known)
+		answered := make(chan error, 1)
+		go func() {
+			_, err := c.Client.Get(t.Context(), []byte("k"))
+			answered <- err
+		}()
+		synctest.Wait()
+		require.Empty(t, answered)
+		require.NoError(t, opening.Run(t.Context(), func(context.Context) (Backend, error) { return mapOnly{}, nil }))
+		require.NoError(t, <-answered)
+		level, _ := c.Client.Level()
+		require.EqualValues(t, 3, level)
+	})
+}
+
+func TestClientNamesWhatTheBackendLacks(t *testing.T) {
+	c := newCore(t).Client
+	_, err := c.Atomic(t.Context(), nil)
+	require.ErrorContains(t, err, "cannot run transactions")
+	_, err = c.Busy(t.Context(), 1)
+	require.ErrorContains(t, err, "cannot ask the nodes")
+	var errs []error
+	for _, err := range c.Scan(t.Context(), client.Range{}) {
+		errs = append(errs, err)
+	}
+	require.ErrorContains(t, errors.Join(errs...), "cannot list keys")
+}
+
+func TestObserve(t *testing.T) {
+	c := newCore(t)
+	c.Observe(time.Millisecond, false)
+	c.Observe(0, true)
+	c.Observe(NoLatency, true)
+	counts := c.latencies.take(c.Started)
+	require.EqualValues(t, 2, total(counts))
+	require.EqualValues(t, 2, counts.GetFailed())
+}

@@ -1,0 +1,73 @@
+package core
+
+import (
+	"context"
+	"time"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// Heartbeat sends one heartbeat to any coordinator that answers.
+type Heartbeat func(ctx context.Context, request *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error)
+
+// heartbeatTimeout bounds one heartbeat. The gateway sends only one at a time.
+const heartbeatTimeout = time.Second
+
+// beat sends heartbeats to the coordinators until ctx ends. A heartbeat shows operators that this gateway exists. It
+// also reports client latency to the guard, which slows transfers down. The answer brings the list of tokens. Once the
+// gateway has a list, it needs no answer: if all coordinators are unreachable, it continues, and only the metrics show
+// it.
+func (c *Core) beat(ctx context.Context) {
+	ticker := time.NewTicker(c.config.HeartbeatEvery)
+	defer ticker.Stop()
+	sent, failed := c.heartbeats.WithLabelValues("ok"), c.heartbeats.WithLabelValues("failed")
+	found := c.Client.opened()
+	for learned := false; ; {
+		if c.beatOnce(ctx) {
+			sent.Inc()
+		} else if ctx.Err() == nil {
+			failed.Inc()
+			if c.accessList() == nil {
+				c.learnFromNodes(ctx)
+			}
+		}
+		if !learned && c.accessList() != nil {
+			learned = true
+			close(c.learned)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-found: // the list of tokens may be that of another cluster
+			found = nil
+		case <-ticker.C:
+		}
+	}
+}
+
+func (c *Core) beatOnce(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	now := time.Now()
+	request := &kringv1.HeartbeatRequest{
+		Id: c.config.ID, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Address: c.config.AdvertiseAddress,
+		UnixNanos: now.UnixNano(), Load: &kringv1.Load{InFlight: uint32(max(c.Requests.Used(), 0))},
+		Latency: c.latencies.take(now), NewestLevel: ring.NewestLevel,
+		Concerns: append(c.config.Concerns.Get(), detourConcerns(c.Client.Detours())...),
+	}
+	if table := c.Client.Table(); table != nil {
+		request.ClusterId, request.TableVersion = table.Settings.ClusterID, table.Version
+	}
+	if list := c.access.Load(); list != nil && request.ClusterId != "" && !list.Of(request.ClusterId) {
+		c.access.CompareAndSwap(list, nil) // its version means nothing to this cluster
+	}
+	request.AccessVersion = c.access.Load().Version()
+	resp, err := c.config.Heartbeat(ctx, request)
+	if err != nil {
+		return false
+	}
+	c.LearnAccess(resp)
+	c.latencies.answered()
+	return true
+}

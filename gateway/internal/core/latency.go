@@ -1,0 +1,112 @@
+package core
+
+import (
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// Latencies are stored in microseconds with two significant digits. A latency above a minute counts as a minute.
+const (
+	latencyHighest = int64(time.Minute / time.Microsecond)
+	latencyDigits  = 2
+	latencyShards  = 8
+	// latencyForget is how long latencies from unanswered heartbeats are kept. The coordinators need recent latencies
+	// only.
+	latencyForget = 10 * time.Second
+)
+
+// NoLatency is the latency of a request for which the gateway did not ask the cluster.
+const NoLatency time.Duration = -1
+
+// Observe records one answered request, for the dashboard and for the guard that slows transfers down. took runs from the
+// end of the request to the start of the answer. failed means that the fault is not the client's.
+func (c *Core) Observe(took time.Duration, failed bool) {
+	if took != NoLatency {
+		c.latencies.record(rand.Uint64(), took)
+	}
+	if failed {
+		c.latencies.failed.Add(1)
+	}
+}
+
+func newLatencyHistogram() *hdr.Histogram { return hdr.New(1, latencyHighest, latencyDigits) }
+
+// latencies counts client latencies for the heartbeats: the time until the first byte of an answer about a value.
+// Requests use random shards, so that they seldom wait for one another.
+type latencies struct {
+	shards [latencyShards]latencyShard
+	failed atomic.Uint64 // requests that failed through no fault of the client
+
+	// Used only by the heartbeats.
+	spare   *hdr.Histogram // empty; replaces the histogram of a shard
+	pending *hdr.Histogram // taken from the shards since the last heartbeat that was answered
+	errors  uint64         // taken from failed, likewise
+	since   time.Time      // when that heartbeat was sent
+	taken   time.Time      // when pending was last extended
+}
+
+type latencyShard struct {
+	mu        sync.Mutex
+	histogram *hdr.Histogram // guarded by mu
+	_         [64]byte       // keeps the lock of the next shard off this cache line
+}
+
+func newLatencies(now time.Time) *latencies {
+	l := &latencies{spare: newLatencyHistogram(), pending: newLatencyHistogram(), since: now}
+	for i := range l.shards {
+		l.shards[i].histogram = newLatencyHistogram()
+	}
+	return l
+}
+
+// record counts one request. number selects the shard.
+func (l *latencies) record(number uint64, took time.Duration) {
+	micros := min(max(took.Microseconds(), 0), latencyHighest)
+	s := &l.shards[number%latencyShards]
+	s.mu.Lock()
+	_ = s.histogram.RecordValue(micros) // always in range
+	s.mu.Unlock()
+}
+
+// take returns all latencies since the last answered heartbeat. If that was more than latencyForget ago, take drops
+// them and returns nil.
+func (l *latencies) take(now time.Time) *kringv1.LatencyCounts {
+	for i := range l.shards {
+		s := &l.shards[i]
+		s.mu.Lock()
+		taken := s.histogram
+		s.histogram = l.spare
+		s.mu.Unlock()
+		_ = l.pending.Merge(taken) // all histograms have the same range, so nothing is dropped
+		taken.Reset()
+		l.spare = taken
+	}
+	l.errors += l.failed.Swap(0)
+	l.taken = now
+	over := now.Sub(l.since)
+	if over > latencyForget {
+		l.answered()
+		return nil
+	}
+	counts := &kringv1.LatencyCounts{OverMillis: uint64(max(over.Milliseconds(), 0)), Failed: l.errors}
+	for _, bar := range l.pending.Distribution() {
+		if bar.Count > 0 {
+			counts.UpperMicros = append(counts.UpperMicros, uint64(bar.To))
+			counts.Counts = append(counts.Counts, uint64(bar.Count))
+		}
+	}
+	return counts
+}
+
+// answered drops the latencies that take returned, because a coordinator has received them.
+func (l *latencies) answered() {
+	l.pending.Reset()
+	l.errors = 0
+	l.since = l.taken
+}

@@ -1,0 +1,119 @@
+package core
+
+import (
+	"errors"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// register creates the metrics that all doors share.
+func (c *Core) register() error {
+	counter := func(name, help string) prometheus.Counter {
+		return prometheus.NewCounter(prometheus.CounterOpts{Name: "kring_gateway_" + name, Help: help})
+	}
+	gauge := func(name, help string, b *Budget) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kring_gateway_" + name, Help: help}, func() float64 { return float64(b.Used()) })
+	}
+	c.Panics = counter("panics_total", "Defects caught while answering.")
+	c.Anonymous = counter("anonymous_requests_total", "Requests without a token, except those that never need one.")
+	c.heartbeats = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "kring_gateway_heartbeats_total", Help: "Heartbeats to the coordinators, by result.",
+	}, []string{"result"})
+	var errs []error
+	for _, collector := range []prometheus.Collector{
+		c.Panics, c.Anonymous, c.heartbeats, newStatsCollector(c.Client),
+		// These names are released. Despite "http", they count all doors.
+		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.Requests),
+		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.Bodies),
+		gauge("http_answer_bytes", "Bytes of values over 4 KiB being sent.", c.Answers),
+	} {
+		errs = append(errs, c.Registry.Register(collector))
+	}
+	return errors.Join(errs...)
+}
+
+// statsCollector exports the counters of the Go client as metrics. requests and lookups together show that requests for
+// keys do not go through the coordinators.
+type statsCollector struct {
+	client                                                                  *Client
+	requests, lookups, attempts, withdrawn, frames, updates, waitRefused    *prometheus.Desc
+	tableVersion, watchConnected, inFlight, waiting, partitions, membersNow *prometheus.Desc
+	relayed, unreachable                                                    *prometheus.Desc
+}
+
+func newStatsCollector(client *Client) *statsCollector {
+	desc := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc("kring_gateway_"+name, help, nil, nil)
+	}
+	return &statsCollector{
+		client:         client,
+		requests:       desc("requests_total", "Requests for keys that the client finished."),
+		lookups:        desc("master_requests_total", "Requests for keys that had to wait for a coordinator before they could be answered."),
+		attempts:       desc("attempts_total", "Requests sent to nodes, repeats included."),
+		withdrawn:      desc("attempts_withdrawn_total", "Of the attempts: given up because another node became primary meanwhile."),
+		frames:         desc("frames_total", "Batch frames sent to nodes."),
+		updates:        desc("table_updates_total", "Changes of the partition map received."),
+		tableVersion:   desc("table_version", "Version of the partition map held; 0: none."),
+		watchConnected: desc("watch_connected", "1 while the partition map is being followed at a coordinator."),
+		inFlight:       desc("client_in_flight", "Requests waiting for nodes."),
+		waiting:        desc("client_waiting", "Requests being tried again because a node refused them or is away; bounded."),
+		waitRefused:    desc("client_wait_refused_total", "Requests answered 503 at once because so many were being tried again."),
+		partitions:     desc("partitions", "Partitions in the partition map held; 0: not formed."),
+		membersNow:     desc("members", "Nodes in the partition map held."),
+		relayed:        desc("relayed_nodes", "Nodes that this gateway reaches only through another node."),
+		unreachable:    desc("unreachable_nodes", "Nodes that are up and that this gateway cannot reach."),
+	}
+}
+
+// Describe lists the metrics.
+func (s *statsCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		s.requests, s.lookups, s.attempts, s.withdrawn, s.frames, s.updates, s.waitRefused,
+		s.tableVersion, s.watchConnected, s.inFlight, s.waiting, s.partitions, s.membersNow,
+		s.relayed, s.unreachable,
+	} {
+		out <- d
+	}
+}
+
+// Collect reads the client's counters once.
+func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
+	stats := s.client.Stats()
+	counter := func(d *prometheus.Desc, v uint64) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
+	}
+	gauge := func(d *prometheus.Desc, v float64) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v)
+	}
+	counter(s.requests, stats.Requests)
+	counter(s.lookups, stats.MasterRequests)
+	counter(s.attempts, stats.Attempts)
+	counter(s.withdrawn, stats.Withdrawn)
+	counter(s.frames, stats.Frames)
+	counter(s.updates, stats.TableUpdates)
+	counter(s.waitRefused, stats.WaitRefused)
+	relayed, unreachable := 0, 0
+	for _, d := range s.client.Detours() {
+		if d.Via == "" {
+			unreachable++
+		} else {
+			relayed++
+		}
+	}
+	gauge(s.relayed, float64(relayed))
+	gauge(s.unreachable, float64(unreachable))
+	gauge(s.tableVersion, float64(stats.TableVersion))
+	connected := 0.0
+	if stats.WatchConnected {
+		connected = 1
+	}
+	gauge(s.watchConnected, connected)
+	gauge(s.inFlight, float64(stats.InFlight))
+	gauge(s.waiting, float64(stats.Waiting))
+	partitions, members := 0, 0
+	if table := s.client.Table(); table != nil {
+		partitions, members = len(table.Partitions), len(table.Members)
+	}
+	gauge(s.partitions, float64(partitions))
+	gauge(s.membersNow, float64(members))
+}

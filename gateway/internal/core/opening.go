@@ -1,0 +1,199 @@
+package core
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// Opening is the Backend of a gateway that listens before its cluster has formed. Until Run has opened the real
+// Backend, Opening refuses every call with the reason. So operators see at /readyz what is missing. Calls within the
+// first openGrace wait, because a restarted gateway usually finds its cluster within milliseconds. The zero value is
+// ready to use.
+type Opening struct {
+	backend atomic.Pointer[Client]
+	reason  atomic.Pointer[string]
+
+	begin  sync.Once
+	opened chan struct{} // closed when there is a Backend
+	refuse time.Time     // from then on, calls do not wait
+}
+
+func (o *Opening) begun() {
+	o.begin.Do(func() { o.opened, o.refuse = make(chan struct{}), time.Now().Add(openGrace) })
+}
+
+// Opening.Run gives each attempt at most openAttempt, and waits for openPause after a failure. The error of the last
+// attempt is the reason that operators see.
+const (
+	openAttempt = 2 * time.Second
+	openPause   = 200 * time.Millisecond
+	openGrace   = 2 * time.Second
+)
+
+// Run calls open until it returns a Backend, and then uses that one. If ctx ends first, Run returns its error. The
+// caller of Run closes what open has opened.
+func (o *Opening) Run(ctx context.Context, open func(ctx context.Context) (Backend, error)) error {
+	o.begun()
+	for {
+		attempt, cancel := context.WithTimeout(ctx, openAttempt)
+		backend, err := open(attempt)
+		cancel()
+		if err == nil {
+			if o.backend.Swap(newClient(backend)) == nil {
+				close(o.opened)
+			}
+			return nil
+		}
+		reason := err.Error()
+		o.reason.Store(&reason)
+		if !backoff.Pause(ctx, openPause) {
+			return fmt.Errorf("gateway: ended before the cluster was found: %w", ctx.Err())
+		}
+	}
+}
+
+// NotReady returns the reason why there is no Backend yet, or "" if there is one.
+func (o *Opening) NotReady() string {
+	if o.backend.Load() != nil {
+		return ""
+	}
+	if reason := o.reason.Load(); reason != nil {
+		return *reason
+	}
+	return noAnswer
+}
+
+func (o *Opening) get(ctx context.Context) (*Client, error) {
+	if b := o.backend.Load(); b != nil {
+		return b, nil
+	}
+	o.begun()
+	timer := time.NewTimer(time.Until(o.refuse))
+	defer timer.Stop()
+	select {
+	case <-o.opened:
+		return o.backend.Load(), nil
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return nil, notFound(o.NotReady())
+}
+
+// Get implements KV.
+func (o *Opening) Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return client.Value{}, err
+	}
+	return b.Get(ctx, key, options...)
+}
+
+// Head implements KV.
+func (o *Opening) Head(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return client.Value{}, err
+	}
+	return b.Head(ctx, key, options...)
+}
+
+// Put implements KV.
+func (o *Opening) Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return client.Result{}, err
+	}
+	return b.Put(ctx, key, value, options...)
+}
+
+// Delete implements KV.
+func (o *Opening) Delete(ctx context.Context, key []byte, options ...client.Option) (client.Result, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return client.Result{}, err
+	}
+	return b.Delete(ctx, key, options...)
+}
+
+// Incr implements KV.
+func (o *Opening) Incr(ctx context.Context, key []byte, delta int64, options ...client.Option) (int64, client.Result, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return 0, client.Result{}, err
+	}
+	return b.Incr(ctx, key, delta, options...)
+}
+
+// Table returns nil until there is a Backend.
+func (o *Opening) Table() *ring.Table {
+	if b := o.backend.Load(); b != nil {
+		return b.Table()
+	}
+	return nil
+}
+
+// CoordinatorsTable returns nil until there is a Backend.
+func (o *Opening) CoordinatorsTable() *ring.Table {
+	if b := o.backend.Load(); b != nil {
+		return b.CoordinatorsTable()
+	}
+	return nil
+}
+
+// Locate returns the zero Location until there is a Backend. Table shows whether there is one.
+func (o *Opening) Locate(key []byte) client.Location {
+	if b := o.backend.Load(); b != nil {
+		return b.Locate(key)
+	}
+	return client.Location{}
+}
+
+// Cluster asks a coordinator for the state of the cluster.
+func (o *Opening) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return b.Cluster(ctx)
+}
+
+// CountCopies returns nil until there is a Backend.
+func (o *Opening) CountCopies(ctx context.Context, partitions ...ring.PartitionID) []client.NodeCopies {
+	if b := o.backend.Load(); b != nil {
+		return b.CountCopies(ctx, partitions...)
+	}
+	return nil
+}
+
+// RecoverPartitions asks a coordinator to recover partitions.
+func (o *Opening) RecoverPartitions(
+	ctx context.Context, req *kringv1.RecoverPartitionsRequest,
+) (*kringv1.RecoverPartitionsResponse, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return b.RecoverPartitions(ctx, req)
+}
+
+// Stats returns zeros until there is a Backend.
+func (o *Opening) Stats() client.Stats {
+	if b := o.backend.Load(); b != nil {
+		return b.Stats()
+	}
+	return client.Stats{}
+}
+
+// found returns a channel that is closed when there is a Backend.
+func (o *Opening) found() <-chan struct{} {
+	o.begun()
+	return o.opened
+}

@@ -1,0 +1,103 @@
+package core
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/kringdb/kring/ring/client"
+)
+
+// Scan implements Lister.
+func (o *Opening) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	b, err := o.get(ctx)
+	if err != nil {
+		return failing[client.Item](err)
+	}
+	return b.Scan(ctx, r)
+}
+
+// CountKeys implements Lister.
+func (o *Opening) CountKeys(ctx context.Context, r client.Range) (uint64, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return b.CountKeys(ctx, r)
+}
+
+// Atomic implements Transactor.
+func (o *Opening) Atomic(ctx context.Context, ops []client.Op, opts ...client.Option) ([]client.OpResult, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return b.Atomic(ctx, ops, opts...)
+}
+
+// Touch implements Toucher.
+func (o *Opening) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...client.Option) (client.Result, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return client.Result{}, err
+	}
+	return b.Touch(ctx, key, ttl, opts...)
+}
+
+// DeletePrefix implements PrefixDeleter.
+func (o *Opening) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64) error) (uint64, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return b.DeletePrefix(ctx, prefix, progress)
+}
+
+// WatchBatches implements KeyWatcher.
+func (o *Opening) WatchBatches(ctx context.Context, r client.Range, options client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+	b, err := o.get(ctx)
+	if err != nil {
+		return failing[[]*client.Change](err)
+	}
+	return b.WatchBatches(ctx, r, options)
+}
+
+// WatchStats returns zeros until there is a Backend.
+func (o *Opening) WatchStats() client.WatchStats {
+	if b := o.backend.Load(); b != nil {
+		return b.WatchStats()
+	}
+	return client.WatchStats{}
+}
+
+// Backups returns an error until there is a Backend, and if it does not implement BackupCalls.
+func (o *Opening) Backups() (client.Backups, error) {
+	if b := o.backend.Load(); b != nil {
+		return b.Backups()
+	}
+	return client.Backups{}, ErrNoBackups
+}
+
+// Busy returns nil until there is a Backend, and if it does not implement BusyNodes.
+func (o *Opening) Busy(ctx context.Context, limit int) []client.NodeBusy {
+	if b := o.backend.Load(); b != nil && b.busy != nil {
+		return b.busy.Busy(ctx, limit)
+	}
+	return nil
+}
+
+// Check returns nil until there is a Backend, and if it does not implement CheckedNodes.
+func (o *Opening) Check(ctx context.Context, start bool) []client.NodeCheck {
+	if b := o.backend.Load(); b != nil && b.checked != nil {
+		return b.checked.Check(ctx, start)
+	}
+	return nil
+}
+
+// Detours returns nil until there is a Backend.
+func (o *Opening) Detours() []client.Detour {
+	if b := o.backend.Load(); b != nil {
+		return b.Detours()
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package view
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+func Members(c *kringv1.GetClusterResponse) api.Members {
+	v := api.Members{
+		CoordinatorsReachable: true, TableVersion: c.GetTableVersion(),
+		Coordinators: []api.Coordinator{}, Nodes: []api.Node{}, Gateways: []api.Gateway{},
+	}
+	for _, m := range c.GetCoordinators() {
+		v.Coordinators = append(v.Coordinators, api.Coordinator{
+			ID: m.GetId(), Address: m.GetAddress(), Leader: m.GetLeader(), Alive: m.GetAlive(), AppliedIndex: m.GetAppliedIndex(),
+			Started: timeOf(m.GetStartedUnixMillis()),
+		})
+	}
+	for _, n := range c.GetNodes() {
+		v.Nodes = append(v.Nodes, viewNode(n))
+	}
+	for _, m := range c.GetGateways() {
+		v.Gateways = append(v.Gateways, api.Gateway{
+			ID: m.GetId(), Address: m.GetHttpAddress(), HeartbeatMillisAgo: m.GetLastHeartbeatMillisAgo(), Started: timeOf(m.GetStartedUnixMillis()),
+		})
+	}
+	return v
+}
+
+func viewNode(n *kringv1.NodeInfo) api.Node {
+	m := n.GetMember()
+	v := api.Node{
+		Member: Member(&ring.Member{
+			Node: ring.NodeID(m.GetNodeId()), Store: ring.StoreID(m.GetStoreId()), Boot: m.GetBootCount(),
+			Address: m.GetAddress(), Zone: m.GetZone(), Weight: m.GetWeight(), State: ring.MemberState(m.GetState()),
+		}),
+		Primaries: int(n.GetPrimaries()), Copies: int(n.GetCopies()),
+		Report: &api.Report{
+			StateSince:         time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
+			Started:            timeOf(n.GetStartedUnixMillis()),
+			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), GossipAlive: n.GetGossipAlive(),
+			Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()),
+			ClockSkewMillis: n.GetClockSkewMillis(), TableVersion: n.GetTableVersion(),
+		},
+	}
+	if l := n.GetLoad(); l != nil {
+		v.Report.Load = &api.Load{
+			ReadsPerSecond: l.GetReadsPerSecond(), WritesPerSecond: l.GetWritesPerSecond(),
+			BytesOnDisk: l.GetBytesOnDisk(), LogBytes: l.GetLogBytes(), DiskFreeBytes: l.GetDiskFreeBytes(),
+			InFlight: l.GetInFlight(), PartitionsPrimary: int(l.GetPartitionsPrimary()), PartitionsHeld: int(l.GetPartitionsHeld()),
+			SyncP99Millis: l.GetSyncP99Millis(), ErrorsPerSecond: l.GetErrorsPerSecond(),
+			P50Micros: l.GetP50Micros(), P99Micros: l.GetP99Micros(),
+		}
+	}
+	return v
+}
+
+// timeOf returns the zero time for 0.
+func timeOf(unixMillis int64) time.Time {
+	if unixMillis == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(unixMillis).UTC()
+}
+
+func MembersOfTable(t *ring.Table, unreachable error) api.Members {
+	v := api.Members{CoordinatorsError: unreachable.Error(), TableVersion: t.Version, Nodes: []api.Node{}}
+	primaries, copies := make(map[ring.NodeID]int), make(map[ring.NodeID]int)
+	for i := range t.Partitions {
+		p := &t.Partitions[i]
+		primaries[p.Primary.Node]++
+		for _, r := range p.InSync {
+			copies[r.Node]++
+		}
+		for _, r := range p.Joining {
+			copies[r.Node]++
+		}
+	}
+	for i := range t.Members {
+		m := &t.Members[i]
+		v.Nodes = append(v.Nodes, api.Node{Member: Member(m), Primaries: primaries[m.Node], Copies: copies[m.Node]})
+	}
+	return v
+}

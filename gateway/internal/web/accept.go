@@ -1,0 +1,22 @@
+package web
+
+import (
+	"mime"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+// accepts reports whether the Accept header names a media type, with a quality above 0. Wildcards do not count: the gateway
+// sends special types only to clients that know them.
+func accepts(h http.Header, mediaType string) bool {
+	for part := range strings.SplitSeq(strings.Join(h["Accept"], ","), ",") {
+		named, parameters, err := mime.ParseMediaType(part) // in lower case
+		if err != nil || named != mediaType {
+			continue
+		}
+		quality, err := strconv.ParseFloat(parameters["q"], 64)
+		return err != nil || quality > 0
+	}
+	return false
+}

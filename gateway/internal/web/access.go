@@ -1,0 +1,140 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/proto/guard"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// need is what a request needs to be allowed.
+type need uint8
+
+const (
+	needsNothing need = iota
+	needsToken        // any valid one
+	needsKeys         // rights to the keys that the request names
+	needsAdmin
+)
+
+// needOf returns what a request for a path needs. Everything that is not in the table can be called by administrators
+// only.
+func needOf(method, path string) need {
+	reads := method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
+	switch {
+	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboardPath)):
+		return needsNothing
+	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, judgedByBody(path),
+		strings.HasPrefix(path, keyPrefix), strings.HasPrefix(path, keyBase64Prefix):
+		return needsKeys
+	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, tokensPath), !reads:
+		return needsAdmin
+	case path == api.CheckPath, strings.HasPrefix(path, debugPath):
+		return needsAdmin
+	}
+	return needsToken
+}
+
+// tokenOf returns the token in a request's header; empty: none.
+func tokenOf(r *http.Request) string {
+	if lines := r.Header["Authorization"]; len(lines) == 1 {
+		if kind, token, ok := strings.Cut(lines[0], " "); ok && strings.EqualFold(kind, "Bearer") {
+			return strings.TrimSpace(token)
+		}
+		return basicToken(r)
+	}
+	return ""
+}
+
+// authorize judges every request before its handler runs. It logs administrative requests, and at most one refused
+// request a second.
+func (srv *Server) authorize(x *exchange, r *http.Request) error {
+	needed := needOf(r.Method, r.URL.Path)
+	if needed == needsNothing {
+		return nil
+	}
+	if r.Header["Authorization"] == nil {
+		srv.core.Anonymous.Inc()
+	}
+	h, err := srv.holder(r)
+	if err == nil && h == nil {
+		return nil // there are no tokens
+	}
+	if err == nil {
+		err = allow(h, needed, r)
+	}
+	switch {
+	case err != nil:
+		srv.core.Caller(tokenOf(r)).LogRefusal(err, "method", r.Method, "from", r.RemoteAddr, "request_id", x.id())
+	case needed == needsAdmin && r.Method != http.MethodGet && r.Method != http.MethodHead:
+		srv.core.Log.Info("an administrator calls", "audit", true, "method", r.Method, "path", r.URL.Path, "by", h.Name(), "from", r.RemoteAddr,
+			"request_id", x.id())
+	}
+	return err
+}
+
+// allow returns an error unless h may make the request. Listings and batches name their keys in the query or in the body,
+// so their handlers ask holder as well.
+func allow(h *access.Holder, needed need, r *http.Request) error {
+	if err := h.Take(); err != nil {
+		return err
+	}
+	switch {
+	case needed == needsAdmin:
+		return h.Admin()
+	case needed != needsKeys || r.URL.Path == api.KeysPath || r.URL.Path == api.BatchPath || r.URL.Path == api.WatchKeysPath,
+		judgedByBody(r.URL.Path):
+		return nil
+	}
+	key, err := keyFromPath(r.URL)
+	if err != nil {
+		return nil //nolint:nilerr // the handler refuses the key with a better error
+	}
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return h.Read(key)
+	}
+	return h.Write(key)
+}
+
+// holder returns the present rights of the sender of a request. They end when the token is revoked or expires.
+func (srv *Server) holder(r *http.Request) (*access.Holder, error) {
+	use := core.ForKeys
+	needed := needOf(r.Method, r.URL.Path)
+	if needed == needsToken {
+		use |= core.ForState
+	}
+	if needed != needsKeys && !strings.HasPrefix(r.URL.Path, debugPath) {
+		use |= core.ForCoordinators
+	}
+	return srv.core.Rights(tokenOf(r), use)
+}
+
+// mayRun returns an error unless the sender of a batch may run one of its operations.
+func mayRun(caller *core.Caller, op *lineOp) error {
+	if op.kind == client.OpGet || op.kind == client.OpCheck {
+		return caller.Read(op.key)
+	}
+	return caller.Write(op.key)
+}
+
+// mayRunNext is mayRun for batches without a fixed size. Each operation counts as a request.
+func mayRunNext(caller *core.Caller, op *lineOp) error {
+	if err := caller.Take(); err != nil {
+		return err
+	}
+	return mayRun(caller, op)
+}
+
+// forwarding returns the context for calls to the coordinators. It has the token of the request, because the gateway's
+// own certificate allows no administrative calls.
+func (srv *Server) forwarding(r *http.Request) context.Context {
+	if !srv.config.Secure {
+		return r.Context() // a plain connection would reveal the token
+	}
+	return guard.WithToken(r.Context(), tokenOf(r))
+}

@@ -1,0 +1,44 @@
+package web
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/kringdb/kring/ring/access"
+)
+
+// Tools that know only a user and a password send the token as the password. A browser that has learned a password adds
+// it to the requests of any page. So the gateway never asks a browser for one, and ignores it in requests of other pages.
+
+// basicToken returns the token in Basic authentication; empty: none. Any other password may be meant for a proxy in
+// front of the gateway, so that request stays anonymous.
+func basicToken(r *http.Request) string {
+	_, password, ok := r.BasicAuth()
+	if password = strings.TrimSpace(password); !ok || !access.ResemblesSecret(password) || fromOtherPage(r) {
+		return ""
+	}
+	return password
+}
+
+// fromOtherPage reports whether a browser has sent a request for a page of another origin.
+func fromOtherPage(r *http.Request) bool {
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
+		return site != "same-origin" && site != "none"
+	}
+	for _, name := range []string{"Origin", "Referer"} {
+		if text := r.Header.Get(name); text != "" {
+			page, err := url.Parse(text)
+			return err != nil || page.Host != r.Host
+		}
+	}
+	return false
+}
+
+// challenges returns the WWW-Authenticate of a 401. Some libraries send a password only after it has asked for Basic.
+func challenges(r *http.Request) []string {
+	if r.Header["Sec-Fetch-Site"] != nil || r.Header["Origin"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/") {
+		return []string{"Bearer"}
+	}
+	return []string{"Bearer", `Basic realm="Kring"`}
+}

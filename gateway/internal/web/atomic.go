@@ -1,0 +1,151 @@
+package web
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// maxAtomicBody leaves room for JSON and base64.
+const maxAtomicBody = 2 * client.MaxAtomicBytes
+
+// unmetError is the error of a transaction whose conditions do not hold.
+type unmetError struct {
+	cause *kverr.Error
+	keys  []api.CheckedKey
+}
+
+func (e *unmetError) Error() string { return e.cause.Error() }
+func (e *unmetError) Unwrap() error { return e.cause }
+
+// postAtomic serves POST of /v1/batch?atomic=true: all lines are one transaction.
+func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
+	timeout, err := srv.timeoutOf(r, q)
+	if err != nil {
+		return err
+	}
+	if err := checkIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
+		return err
+	}
+	body, release, err := srv.readBodyUpTo(x, r, min(maxAtomicBody, srv.core.Limits.MaxBodyBytes),
+		kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d bytes of keys and values", client.MaxAtomicBytes))
+	defer release()
+	if err != nil {
+		return err
+	}
+	lines, ops, err := srv.parseTransaction(srv.core.Caller(tokenOf(r)), body)
+	if err != nil {
+		return err
+	}
+	var options []client.Option
+	if id := r.Header.Get("Idempotency-Key"); id != "" {
+		options = append(options, client.Once(id))
+	}
+	ctx, cancel := srv.limit(r, timeout)
+	defer cancel()
+	x.waits = time.Now()
+	results, err := srv.core.Client.Atomic(ctx, ops, options...)
+	x.node = time.Since(x.waits)
+	if err != nil {
+		return explainAtomic(err, lines, ops, results)
+	}
+	return srv.sendAtomic(x, lines, ops, results)
+}
+
+// parseTransaction returns the operations of a transaction and the number of each one's line. The sender must be allowed
+// to run all of them.
+func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []uint64, ops []client.Op, err error) {
+	reader := newLineReader(bytes.NewReader(body), len(body))
+	for {
+		text, err := reader.next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		op, err := parseLine(text, srv.core.Limits.MaxValueBytes)
+		if err == nil && op == nil {
+			continue
+		}
+		if err == nil {
+			err = mayRun(caller, op)
+		}
+		if err != nil {
+			e := kverr.As(err)
+			return nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", reader.number, e.Message)
+		}
+		if len(ops) == client.MaxAtomicOps {
+			return nil, nil, kverr.Newf(kverr.BadRequest, "a transaction has at most %d operations; nothing was changed", client.MaxAtomicOps)
+		}
+		lines = append(lines, reader.number)
+		ops = append(ops, client.Op{Kind: op.kind, Key: op.key, Value: op.value, Delta: op.delta, Options: op.options})
+	}
+	if len(ops) == 0 {
+		return nil, nil, kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
+	}
+	return lines, ops, nil
+}
+
+// explainAtomic adds the current versions to the error of a transaction whose conditions do not hold.
+func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.OpResult) error {
+	e := kverr.As(err)
+	if e.Code != kverr.PreconditionFailed {
+		return err
+	}
+	unmet := &unmetError{cause: e}
+	for i := range results {
+		r := &results[i]
+		if asked := client.AskedBy(ops[i].Options...); asked.Condition.IsZero() {
+			continue
+		}
+		key := viewKey(&client.Item{Key: ops[i].Key}, false)
+		unmet.keys = append(unmet.keys, api.CheckedKey{
+			Line: lines[i], Key: key.Key, KeyBase64: key.KeyBase64, Version: r.Version, Failed: r.Err != nil,
+		})
+	}
+	return unmet
+}
+
+// sendAtomic sends one line for each operation of a transaction that has succeeded.
+func (srv *Server) sendAtomic(x *exchange, lines []uint64, ops []client.Op, results []client.OpResult) error {
+	size := 0
+	for i := range results {
+		size += len(results[i].Value.Value)
+	}
+	held, err := srv.core.HoldAnswer(size)
+	if err != nil {
+		return err
+	}
+	x.held += held
+	var text []byte
+	for i := range results {
+		r := &results[i]
+		answer := api.BatchAnswer{Line: lines[i], Version: r.Version, Replayed: r.Replayed}
+		switch {
+		case r.Err != nil: // a key that does not exist
+			text = append(text, failedLine(lines[i], kverr.As(r.Err), true).text...)
+			continue
+		case ops[i].Kind == client.OpGet:
+			key := viewKey(&client.Item{
+				Key: ops[i].Key, Version: r.Version, Size: r.Size, Value: r.Value.Value, Attributes: r.Attributes,
+			}, true)
+			answer.Key = &key
+		case ops[i].Kind == client.OpCheck:
+			answer.Version = 0
+		}
+		text = append(text, encodeLine(&answer)...)
+	}
+	header := x.Header()
+	header["Content-Type"] = []string{ndjson}
+	header["Cache-Control"] = []string{"no-store"}
+	x.send(text)
+	return nil
+}

@@ -1,0 +1,203 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/go-chi/chi/v5"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/wire"
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	maxBackupCalls = 32 // at a time; each holds a page or a batch of keys
+	backupTimeout  = 30 * time.Second
+	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
+	maxMessageFields = api.MaxRestoreKeys + 16
+	// messageSlack is the room for what kring restore sends beside a large value: its key, its attributes, and 1 MiB of other keys.
+	messageSlack = 2 << 20
+)
+
+func (srv *Server) backupRoutes(mux *chi.Mux) {
+	notes := new(noteLimit)
+	mux.Post(api.BackupPositionsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.Positions)))
+	mux.Post(api.BackupPagePath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadPage)))
+	mux.Post(api.BackupNotesPath, backupRoute(srv, mayNote, notes.guard(onBackups(srv, client.Backups.Note))))
+	mux.Post(api.BackupTokensPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.ListTokens)))
+	mux.Post(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, onBackups(srv, client.Backups.RestoreKeys)))
+	mux.Post(api.RestoreVersionsPath, backupRoute(srv, mayAdminister, onBackups(srv, client.Backups.RaiseVersions)))
+	mux.Post(api.RestoreTokenPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.PutToken)))
+}
+
+// judgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
+// tokens, so a refusal of that call does not belong in the audit log.
+func judgedByBody(path string) bool {
+	switch path {
+	case api.BackupPositionsPath, api.BackupPagePath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
+		return true
+	}
+	return false
+}
+
+// mayBackUp requires the right to read every key.
+func mayBackUp[Request any](h *access.Holder, _ Request) error {
+	if h.List(nil, nil, nil) != nil {
+		return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys: create one with --read ''", h.Name())
+	}
+	return nil
+}
+
+func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
+	if r := req.GetRestore(); r != nil && h.Write(r.GetToPrefix()) != nil {
+		return kverr.Newf(kverr.Forbidden, "the token %s may not restore these keys: create one with --write %.100q", h.Name(), r.GetToPrefix())
+	}
+	if req.GetBackupUnixMillis() != 0 {
+		return mayBackUp(h, req)
+	}
+	return nil
+}
+
+// mayRestore requires the right to write each key. Only an administrator may exceed MaxValueBytes: other tokens could
+// otherwise store values here that a PUT refuses.
+func (srv *Server) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
+	for _, r := range req.GetRecords() {
+		if err := h.Write(r.GetKey()); err != nil {
+			return err
+		}
+		if int64(len(r.GetValue())) > srv.core.Limits.MaxValueBytes && h.Admin() != nil {
+			return kverr.Newf(kverr.ValueTooLarge, "the value of %.100q has more than %d bytes: restore as an administrator, or raise "+
+				"the gateway's --max-value-bytes", r.GetKey(), srv.core.Limits.MaxValueBytes)
+		}
+	}
+	return nil
+}
+
+func mayAdminister[Request any](h *access.Holder, _ Request) error { return h.Admin() }
+
+// message is a message of backup.proto or access.proto.
+type message = proto.Message
+
+// backupCall is the work of one route. h is the caller, whose rights are checked.
+type backupCall[Request, Response any] func(ctx context.Context, h *access.Holder, req Request) (Response, error)
+
+func onBackups[Request, Response any](
+	srv *Server, method func(client.Backups, context.Context, Request) (Response, error),
+) backupCall[Request, Response] {
+	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
+		b, err := srv.core.Client.Backups()
+		if err != nil {
+			return none, err
+		}
+		return method(b, ctx, req)
+	}
+}
+
+func onTokens[Request, Response any](
+	srv *Server, method func(Tokens, context.Context, Request) (Response, error),
+) backupCall[Request, Response] {
+	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
+		if srv.tokens == nil {
+			return none, core.ErrNoBackups
+		}
+		return method(srv.tokens, ctx, req)
+	}
+}
+
+// backupRoute returns a handler that decodes a message, checks the rights, makes one call and encodes the answer.
+func backupRoute[T any, Request interface {
+	*T
+	message
+}, Response message](srv *Server, may func(*access.Holder, Request) error, call backupCall[Request, Response]) http.HandlerFunc {
+	return srv.handle(func(x *exchange, r *http.Request) error {
+		x.streams = true // waits for the limit for transfers are no client latency
+		defer srv.backupCalls.Add(-1)
+		if srv.backupCalls.Add(1) > maxBackupCalls {
+			return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of calls for backups and restores")
+		}
+		body, release, err := srv.readMessage(x, r)
+		defer release()
+		if err != nil {
+			return err
+		}
+		req := Request(new(T))
+		if err := decodeMessage(body, req); err != nil {
+			return err
+		}
+		h, err := srv.holder(r)
+		if err != nil {
+			return err
+		}
+		if err := may(h, req); err != nil {
+			return err
+		}
+		ctx, cancel, err := srv.backupContext(r)
+		if err != nil {
+			return err
+		}
+		defer cancel()
+		resp, err := call(ctx, h, req)
+		if err != nil {
+			return err
+		}
+		return x.sendMessage(resp)
+	})
+}
+
+// readMessage is readBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
+// messageSlack, if the gateway holds no other body.
+func (srv *Server) readMessage(x *exchange, r *http.Request) (body []byte, release func(), err error) {
+	limit := min(srv.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
+	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
+	x.largeBody = r.ContentLength > 0
+	return srv.readBodyUpTo(x, r, limit, tooLarge)
+}
+
+func (srv *Server) backupContext(r *http.Request) (context.Context, context.CancelFunc, error) {
+	q, err := parseQuery(r.URL.RawQuery, "timeout")
+	if err != nil {
+		return nil, nil, err
+	}
+	timeout, err := srv.timeoutOf(r, &q)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(srv.forwarding(r), cmp.Or(timeout, backupTimeout))
+	return ctx, cancel, nil
+}
+
+func decodeMessage(body []byte, into message) error {
+	for rest, fields := body, 0; len(rest) > 0; fields++ {
+		_, _, n := protowire.ConsumeField(rest)
+		if n < 0 || fields == maxMessageFields {
+			return kverr.Newf(kverr.BadRequest, "the body is no message of backup.proto with at most %d items", api.MaxRestoreKeys)
+		}
+		rest = rest[n:]
+	}
+	if err := wire.Unmarshal(body, into); err != nil {
+		return kverr.Newf(kverr.BadRequest, "the body is not the message that this call takes: %v", err)
+	}
+	return nil
+}
+
+func (x *exchange) sendMessage(m message) error {
+	body, err := wire.Marshal(m)
+	if err != nil {
+		return err
+	}
+	x.Header().Set("Content-Type", api.ProtobufType)
+	x.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	x.send(body)
+	return nil
+}

@@ -1,0 +1,64 @@
+package web
+
+import (
+	"bytes"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/await"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// TestBackupRightsFollowTheBody: the test's backend has no backups, so an allowed call returns 503.
+func TestBackupRightsFollowTheBody(t *testing.T) {
+	h, tokens := start(t), newHolders(t)
+	tokens.use(h.server)
+	own, other := &kringv1.BackupRecord{Key: []byte("shop/1")}, &kringv1.BackupRecord{Key: []byte("other")}
+	large := &kringv1.BackupRecord{Key: own.Key, Value: make([]byte, h.server.core.Limits.MaxValueBytes+1)}
+	for i, c := range []struct {
+		status int
+		path   string
+		body   message
+	}{
+		{503, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own}}},
+		{403, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own, other}, DryRun: true}},
+		{413, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own, large}}},
+		{503, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{ToPrefix: []byte("shop/")}}},
+		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{}, Forget: true}},
+		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{BackupUnixMillis: 1}},
+		{403, api.BackupTokensPath, &kringv1.ListTokensRequest{}},
+		{403, api.RestoreTokenPath, &kringv1.PutTokenRequest{}},
+	} {
+		body, err := proto.Marshal(c.body)
+		require.NoError(t, err)
+		require.Equal(t, c.status, h.do(http.MethodPost, c.path, body, "Authorization: Bearer "+tokens.secrets["narrow"]).StatusCode, i)
+	}
+}
+
+func FuzzDecodeMessage(f *testing.F) {
+	f.Add([]byte("\x12\x03\n\x01a\x18\x01"))
+	f.Add(bytes.Repeat([]byte("\x12\x00"), maxMessageFields+1))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		var req kringv1.RestoreKeysRequest
+		if decodeMessage(body, &req) == nil {
+			require.LessOrEqual(t, len(req.Records), maxMessageFields)
+		}
+	})
+}
+
+// TestRestoreOfTheLargestValue: a gateway with little memory has room for one value, but a restore also sends keys.
+func TestRestoreOfTheLargestValue(t *testing.T) {
+	const largest = 1000
+	h := start(t, func(c *settings) { c.MaxValueBytes, c.MaxBodyBytes = largest, largest })
+	for bytes, want := range map[int]string{largest: core.ErrNoBackups.Message, 4 << 20: "--max-value-bytes"} {
+		body, err := (&kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{{Key: []byte("k"), Value: make([]byte, bytes)}}}).MarshalVT()
+		require.NoError(t, err)
+		require.Contains(t, h.do(http.MethodPost, api.RestoreKeysPath, body).problem(t).Detail, want)
+		await.Until(t, "the gateway has released the body", func() bool { return h.server.core.Bodies.Used() == 0 })
+	}
+}

@@ -1,0 +1,404 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/inorder"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	batchLines  = 256         // operations of one request that are in progress
+	batchBytes  = 4 << 20     // what they hold, unless the gateway has little memory
+	batchPause  = time.Minute // longest silence of the client between two lines
+	batchDigits = 20          // of a line number in an idempotency key
+	// batchSilence is how long the client must be silent before it gets answers ahead of the body's end. Some clients wait
+	// for an answer before they send the next line.
+	batchSilence = 500 * time.Millisecond
+	// batchAnswers is how many bytes of answers wait for the body's end.
+	batchAnswers = 8 << 20
+)
+
+// batch is one request of POST /v1/batch. One goroutine reads lines and starts their operations. The handler's goroutine
+// writes the answers, in the order of the lines.
+//
+// The answers wait until the body has ended, up to a limit: many proxies forward nothing more of a request once its answer
+// has begun.
+type batch struct {
+	server      *Server
+	exchange    *exchange
+	caller      *core.Caller
+	control     *http.ResponseController
+	lines       *lineReader
+	window      int64 // bytes that operations in progress may hold
+	timeout     time.Duration
+	idempotency string
+	quiet       bool
+	summary     bool // the last line has the totals
+
+	body  *patientBody
+	ended error // why reading stopped before the end of the body; set before the last answer is due
+
+	text  []byte // answers that are not yet sent
+	held  int64  // bytes of text that are counted in Core.Answers
+	total api.BatchTotal
+}
+
+// batchAnswer is the encoded answer to one line.
+type batchAnswer struct {
+	text   []byte
+	failed bool
+	held   int64 // counted in Core.Answers
+}
+
+// postBatch serves POST of /v1/batch.
+func (srv *Server) postBatch(x *exchange, r *http.Request) error {
+	q, err := parseQuery(r.URL.RawQuery, "atomic", "quiet", "summary", "timeout")
+	if err != nil {
+		return err
+	}
+	atomic, err := boolOf(&q, "atomic")
+	switch {
+	case err != nil:
+		return err
+	case atomic:
+		return srv.postAtomic(x, r, &q)
+	}
+	b := &batch{server: srv, exchange: x, caller: srv.core.Caller(tokenOf(r)), control: http.NewResponseController(x.ResponseWriter)}
+	if b.quiet, err = boolOf(&q, "quiet"); err != nil {
+		return err
+	}
+	if b.summary, err = boolOf(&q, "summary"); err != nil {
+		return err
+	}
+	if b.timeout, err = srv.timeoutOf(r, &q); err != nil {
+		return err
+	}
+	if err := checkIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
+		return err
+	}
+	b.idempotency = r.Header.Get("Idempotency-Key")
+	if len(b.idempotency) > client.MaxIdempotencyKeyBytes-batchDigits-1 {
+		return kverr.Newf(kverr.BadRequest, "Idempotency-Key has %d bytes: for a batch at most %d, because the line number is added",
+			len(b.idempotency), client.MaxIdempotencyKeyBytes-batchDigits-1)
+	}
+	if r.ContentLength == 0 {
+		return kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
+	}
+	b.window = min(batchBytes, max(srv.core.Limits.MaxBodyBytes/4, 1))
+	if err := srv.core.Bodies.Take(b.window); err != nil {
+		return err
+	}
+	defer srv.core.Bodies.Release(b.window)
+	return b.serve(r)
+}
+
+func (b *batch) serve(r *http.Request) error {
+	// The client may send and read at the same time. Otherwise, net/http would read the whole body before the first answer.
+	if err := b.control.EnableFullDuplex(); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	b.exchange.body, b.exchange.streams = bodyDone, true // this request sets the deadlines of its body
+	source := &patientBody{body: r.Body, control: b.control}
+	b.body = source
+	b.lines = newLineReader(source, longestLine(b.server.core.Limits.MaxValueBytes))
+	header := b.exchange.Header()
+	header["Content-Type"] = []string{ndjson}
+	header["Cache-Control"] = []string{"no-store"}
+	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
+
+	// A gateway that stops takes no more lines, and answers those that it has.
+	over := make(chan struct{})
+	var stopping sync.WaitGroup
+	stopping.Go(func() {
+		select {
+		case <-b.server.core.Ending():
+			source.stop(kverr.New(kverr.Unavailable, "this gateway is stopping: send the rest to another one"))
+		case <-over:
+		}
+	})
+	unwatch := sync.OnceFunc(func() { close(over); stopping.Wait() })
+	defer unwatch()
+
+	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway.
+	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
+	err := inorder.Run(context.WithoutCancel(r.Context()), limit, b.tasks,
+		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
+		func() error {
+			if !source.silent(batchSilence) {
+				return nil
+			}
+			return b.unblock(source, b.flush())
+		})
+	defer func() { b.server.core.Answers.Release(b.held) }()
+	if err == nil {
+		err = b.finish()
+	}
+	if err != nil {
+		b.server.metrics.unsent.Inc() // the client has disconnected, or does not read
+		unwatch()                     // it sets deadlines, too
+		b.exchange.cut()
+		panic(http.ErrAbortHandler)
+	}
+	return nil
+}
+
+// unblock ends the reading of the body after an error.
+func (b *batch) unblock(source *patientBody, err error) error {
+	if err != nil {
+		source.stop(err)
+	}
+	return err
+}
+
+// tasks yields one task for each line. A malformed line fails alone.
+func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
+	for {
+		text, err := b.lines.next()
+		if err != nil {
+			if !errors.Is(err, io.EOF) {
+				b.ended = err
+			}
+			return
+		}
+		number := b.lines.number
+		op, err := parseLine(text, b.server.core.Limits.MaxValueBytes)
+		if err == nil && op == nil {
+			continue
+		}
+		if err == nil && op.kind == client.OpCheck {
+			err = kverr.New(kverr.BadRequest, "check is for ?atomic=true only")
+		}
+		if err == nil && op.kind == client.OpDeletePrefix && b.idempotency != "" {
+			err = errPrefixOptions
+		}
+		task := inorder.Task[batchAnswer]{Bytes: int64(len(text))}
+		if err != nil {
+			task.Run = func(context.Context) batchAnswer { return failedLine(number, kverr.As(err), false) }
+		} else {
+			task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
+			task.Run = func(ctx context.Context) batchAnswer { return b.run(ctx, number, op) }
+		}
+		if !yield(task) {
+			return
+		}
+	}
+}
+
+// run runs the operation of one line.
+func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer {
+	timeout := cmp.Or(b.timeout, b.server.core.Limits.DefaultTimeout)
+	if op.kind == client.OpDeletePrefix {
+		timeout = cmp.Or(b.timeout, b.server.core.Limits.MaxTimeout)
+	}
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	if b.idempotency != "" && op.kind != client.OpGet {
+		op.options = append(op.options, client.Once(b.idempotency+"/"+strconv.FormatUint(number, 10)))
+	}
+	if err := mayRunNext(b.caller, op); err != nil {
+		return failedLine(number, kverr.As(err), false)
+	}
+	kv := b.server.core.Client
+	answer := api.BatchAnswer{Line: number}
+	var result client.Result
+	var held int64
+	var err error
+	switch op.kind {
+	case client.OpGet:
+		var v client.Value
+		if v, err = kv.Get(ctx, op.key); err == nil {
+			held, err = b.server.core.HoldAnswer(len(v.Value))
+		}
+		if err == nil {
+			key := viewKey(&client.Item{
+				Key: op.key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes,
+			}, true)
+			answer.Key = &key
+		}
+		result = v.Result
+	case client.OpDelete:
+		result, err = kv.Delete(ctx, op.key, op.options...)
+	case client.OpIncr:
+		var sum int64
+		sum, result, err = kv.Incr(ctx, op.key, op.delta, op.options...)
+		answer.Number = &sum
+	case client.OpTouch:
+		result, err = kv.Touch(ctx, op.key, op.ttl, op.options...)
+	case client.OpDeletePrefix:
+		var deleted uint64
+		deleted, err = b.server.deleteFor(ctx, b.exchange.request, op.key, nil)
+		answer.Deleted = &deleted
+	default:
+		result, err = kv.Put(ctx, op.key, op.value, op.options...)
+	}
+	if err != nil {
+		return failedLine(number, kverr.As(err), op.kind == client.OpGet)
+	}
+	answer.Version, answer.Replayed = result.Version, result.Replayed
+	return batchAnswer{text: encodeLine(&answer), held: held}
+}
+
+// failedLine returns the answer to a line that failed.
+func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
+	answer := api.BatchAnswer{
+		Line: number, Version: e.Version, Error: e.Message, Code: kverr.Name(e.Code),
+		Retryable: kverr.Retryable(e.Code) || e.RetryAfter > 0, Outcome: kverr.OutcomeOf(e.Code),
+	}
+	if read {
+		answer.Outcome = kverr.OutcomeNone
+	}
+	switch {
+	case answer.Error != "":
+	case e.Code == kverr.NotFound, e.Code == kverr.PreconditionFailed && e.Version == 0:
+		answer.Error = "the key does not exist"
+	case e.Code == kverr.PreconditionFailed:
+		answer.Error = "the current version is " + strconv.FormatUint(e.Version, 10)
+	default:
+		answer.Error = e.Error()
+	}
+	return batchAnswer{text: encodeLine(&answer), failed: true}
+}
+
+func encodeLine(v any) []byte {
+	line, err := json.Marshal(v)
+	if err != nil { // strings, numbers and booleans always encode
+		panic(err)
+	}
+	return append(line, '\n')
+}
+
+// deliver takes the answer to the next line.
+func (b *batch) deliver(a batchAnswer) error {
+	b.total.Lines++
+	if a.failed {
+		b.total.Failed++
+	}
+	if a.failed || !b.quiet {
+		b.text = append(b.text, a.text...)
+	}
+	b.server.core.Answers.Force(int64(len(b.text)) - b.held)
+	b.server.core.Answers.Release(a.held)
+	b.held = int64(len(b.text))
+	if len(b.text) < streamWrites || !b.body.ended.Load() && b.held < batchAnswers && b.server.core.Answers.Used() < b.server.core.Limits.MaxAnswerBytes/2 {
+		return nil
+	}
+	return b.flush()
+}
+
+// flush sends the collected answers.
+func (b *batch) flush() error {
+	if len(b.text) == 0 {
+		return nil
+	}
+	if err := b.write(); err != nil {
+		return err
+	}
+	return b.control.Flush()
+}
+
+// write writes the collected answers. The last of them leave with the end of the answer.
+func (b *batch) write() error {
+	err := b.control.SetWriteDeadline(time.Now().Add(streamPatient))
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	if _, err := b.exchange.Write(b.text); err != nil {
+		return err
+	}
+	b.server.core.Answers.Release(b.held)
+	b.held = 0
+	if b.text = b.text[:0]; cap(b.text) > 8*streamWrites {
+		b.text = nil
+	}
+	return nil
+}
+
+// finish sends the last line.
+func (b *batch) finish() error {
+	if b.ended != nil {
+		// The client must learn which lines had no effect, although it sent them.
+		e := kverr.As(b.ended)
+		e = &kverr.Error{Code: e.Code, Message: e.Message + "; this line and those after it had no effect", RetryAfter: e.RetryAfter}
+		b.text = append(b.text, failedLine(b.lines.number+1, e, true).text...)
+	} else if b.quiet || b.summary {
+		b.text = append(b.text, encodeLine(b.total)...)
+	}
+	if b.ended != nil {
+		return errors.Join(b.flush(), b.ended)
+	}
+	if b.exchange.status == 0 {
+		b.exchange.WriteHeader(http.StatusOK)
+		if err := b.control.Flush(); err != nil { // so that all answers are streams, also short ones
+			return err
+		}
+	}
+	return b.write()
+}
+
+// patientBody reads a request's body, and waits for each part for batchPause.
+type patientBody struct {
+	body    io.Reader
+	control *http.ResponseController
+	set     time.Time             // when the deadline was last set
+	stopped atomic.Pointer[error] // why nothing more may be read
+	waiting atomic.Int64          // since when Read waits for the client, in Unix nanoseconds; 0: it does not
+	ended   atomic.Bool           // all of the body has arrived
+}
+
+// silent reports whether the client has sent nothing for that long, or has sent everything.
+func (p *patientBody) silent(least time.Duration) bool {
+	since := p.waiting.Load()
+	return p.ended.Load() || since != 0 && time.Now().UnixNano()-since >= int64(least)
+}
+
+func (p *patientBody) Read(into []byte) (int, error) {
+	if now := time.Now(); now.Sub(p.set) > time.Second {
+		if err := p.control.SetReadDeadline(now.Add(batchPause)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return 0, err
+		}
+		p.set = now
+	}
+	if why := p.stopped.Load(); why != nil {
+		return 0, *why
+	}
+	p.waiting.Store(time.Now().UnixNano())
+	n, err := p.body.Read(into)
+	p.waiting.Store(0)
+	if err == nil {
+		return n, nil
+	}
+	if why := p.stopped.Load(); why != nil {
+		return 0, *why
+	}
+	if errors.Is(err, io.EOF) {
+		p.ended.Store(true)
+		// If the deadline stayed, it would cancel the request's context while the cluster works.
+		if err := p.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return 0, err
+		}
+		return n, io.EOF
+	}
+	return 0, kverr.Newf(kverr.BadRequest, "the body ended early, or nothing arrived for %s", batchPause)
+}
+
+// stop makes this and every later Read return err.
+func (p *patientBody) stop(err error) {
+	p.stopped.Store(&err)
+	_ = p.control.SetReadDeadline(time.Unix(1, 0)) // without a connection, nothing blocks
+}

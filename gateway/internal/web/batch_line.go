@@ -1,0 +1,271 @@
+package web
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/jsontext"
+	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const exampleLine = `{"key":"a","value":"1"}`
+
+// longestLine returns the limit for a line with a value of up to maxValue bytes. JSON needs six bytes for a control character.
+func longestLine(maxValue int64) int { return int(6*maxValue) + 64<<10 }
+
+// lineReader splits a body into lines, and skips empty ones.
+type lineReader struct {
+	from    *bufio.Reader
+	longest int
+	number  uint64 // of the last line, counted from 1
+}
+
+func newLineReader(r io.Reader, longest int) *lineReader {
+	return &lineReader{from: bufio.NewReaderSize(parse.Reader(r), 64<<10), longest: longest}
+}
+
+// next returns the next line in memory of its own. It returns nil for a line that is too long, and nothing for a line that
+// the end of the connection has cut off.
+func (l *lineReader) next() ([]byte, error) {
+	for {
+		line, size, err := l.read()
+		if err != nil && (!errors.Is(err, io.EOF) || size == 0) {
+			return nil, err
+		}
+		l.number++
+		if size > l.longest {
+			return nil, nil
+		}
+		if line = bytes.TrimSpace(line); len(line) > 0 {
+			return line, nil
+		}
+	}
+}
+
+// read reads up to the end of a line. It drops what is over the limit.
+func (l *lineReader) read() (line []byte, size int, err error) {
+	for {
+		part, err := l.from.ReadSlice('\n')
+		if size += len(part); size <= l.longest {
+			line = append(line, part...)
+		} else {
+			line = nil
+		}
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return line, size, err
+		}
+	}
+}
+
+// lineOp is the operation of one line.
+type lineOp struct {
+	kind    client.OpKind
+	key     []byte // or the prefix
+	value   []byte
+	delta   int64
+	ttl     time.Duration // of a touch
+	options []client.Option
+}
+
+var opKinds = map[string]client.OpKind{
+	"": client.OpPut, "put": client.OpPut, "get": client.OpGet, "delete": client.OpDelete, "incr": client.OpIncr,
+	"check": client.OpCheck, "touch": client.OpTouch, "delete_prefix": client.OpDeletePrefix,
+}
+
+// lineTerms turns an explanation of a body into one of a line.
+var lineTerms = strings.NewReplacer("the body", "the line", "in line 1, column", "at column")
+
+// parseLine parses one line, and refuses fields that would have no effect. A value has at most maxValue bytes. The
+// operation is nil if the line only ends a listing.
+func parseLine(text []byte, maxValue int64) (*lineOp, error) {
+	if text == nil {
+		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", longestLine(maxValue), maxValue)
+	}
+	if !utf8.Valid(text) { // the JSON decoder would replace such bytes
+		return nil, kverr.New(kverr.BadRequest, "the line is not UTF-8: send other bytes in key_base64 and value_base64")
+	}
+	if jsontext.HasHalfPair(text) { // here too
+		return nil, kverr.New(kverr.BadRequest, `the line has half of a surrogate pair, such as \ud83d alone, which is no character: send other bytes in key_base64 and value_base64`)
+	}
+	var line api.BatchLine
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&line); err != nil {
+		return nil, kverr.Newf(kverr.BadRequest, "%s", lineTerms.Replace(explainJSON(err, text, &line, exampleLine)))
+	}
+	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
+		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
+	}
+	if line.Complete {
+		return nil, nil
+	}
+	kind, known := opKinds[line.Op]
+	if !known {
+		return nil, kverr.Newf(kverr.BadRequest, "op is %q: use put, get, delete, incr, touch, delete_prefix or check", line.Op)
+	}
+	op := &lineOp{kind: kind, delta: 1}
+	var err error
+	if op.key, err = lineTarget(kind, &line); err != nil {
+		return nil, err
+	}
+	if err := op.setValue(&line); err != nil {
+		return nil, err
+	}
+	if err := op.setTTL(&line); err != nil {
+		return nil, err
+	}
+	if int64(len(op.value)) > maxValue {
+		return nil, core.TooLarge(maxValue)
+	}
+	if line.By != nil {
+		if kind != client.OpIncr {
+			return nil, kverr.New(kverr.BadRequest, "by is for incr only")
+		}
+		op.delta = *line.By
+	}
+	return op, op.setCondition(&line)
+}
+
+// given reports whether a field is there. null stands for a field that is not, as many libraries write it.
+func given(field json.RawMessage) bool { return len(field) > 0 && string(field) != "null" }
+
+// lineTarget returns the key of a line, or its prefix.
+func lineTarget(kind client.OpKind, line *api.BatchLine) ([]byte, error) {
+	hasPrefix := line.Prefix != "" || line.PrefixBase64 != ""
+	switch {
+	case kind != client.OpDeletePrefix && hasPrefix:
+		return nil, kverr.New(kverr.BadRequest, "prefix is for delete_prefix only")
+	case kind != client.OpDeletePrefix:
+		return lineKey("key", line.Key, line.KeyBase64)
+	case line.Key != "" || line.KeyBase64 != "":
+		return nil, kverr.New(kverr.BadRequest, "delete_prefix takes prefix in place of key")
+	case !hasPrefix:
+		return nil, errEmptyPrefix
+	}
+	return lineKey("prefix", line.Prefix, line.PrefixBase64)
+}
+
+func lineKey(field, plain, encoded string) ([]byte, error) {
+	if encoded == "" {
+		return core.CheckKey([]byte(plain))
+	}
+	if plain != "" {
+		return nil, kverr.Newf(kverr.BadRequest, "give %s or %[1]s_base64, not both", field)
+	}
+	key, err := decodeBase64(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return core.CheckKey(key)
+}
+
+// setValue sets the value and the attributes of a put.
+func (op *lineOp) setValue(line *api.BatchLine) error {
+	some := given(line.Value) || line.ValueBase64 != nil
+	if op.kind != client.OpPut {
+		if some {
+			return kverr.Newf(kverr.BadRequest, "value is for put only, and op is %s", line.Op)
+		}
+		return nil
+	}
+	switch {
+	case !some:
+		return kverr.New(kverr.BadRequest, `the line has no value; an empty one is "value":""`)
+	case line.ValueBase64 != nil && given(line.Value):
+		return kverr.New(kverr.BadRequest, "give value or value_base64, not both")
+	case line.ValueBase64 != nil:
+		value, err := decodeBase64(*line.ValueBase64)
+		if err != nil {
+			return kverr.New(kverr.BadRequest, "value_base64 is not base64url (RFC 4648)")
+		}
+		op.value = value
+	case line.Value[0] == '"':
+		var value string
+		if err := json.Unmarshal(line.Value, &value); err != nil {
+			return kverr.New(kverr.BadRequest, "value is not a JSON string")
+		}
+		op.value = []byte(value)
+	default:
+		op.value = line.Value
+	}
+	return op.setAttributes(line)
+}
+
+func (op *lineOp) setAttributes(line *api.BatchLine) error {
+	a := client.Attributes{ContentType: line.ContentType, ContentEncoding: line.ContentEncoding}
+	size := len(a.ContentType) + len(a.ContentEncoding)
+	if len(line.Meta)+len(line.MetaBase64) > 0 {
+		a.Metadata = make(map[string]string, len(line.Meta)+len(line.MetaBase64))
+	}
+	for name, encoded := range line.MetaBase64 {
+		value, err := decodeBase64(encoded)
+		if err != nil {
+			return kverr.Newf(kverr.BadRequest, "meta_base64 of %s is not base64url (RFC 4648)", name)
+		}
+		a.Metadata[strings.ToLower(name)] = string(value)
+		size += len(name) + len(value)
+	}
+	for name, value := range line.Meta {
+		a.Metadata[strings.ToLower(name)] = value
+		size += len(name) + len(value)
+	}
+	if size > MaxAttributeBytes {
+		return kverr.Newf(kverr.BadRequest, "content_type, content_encoding and meta have %d bytes together: at most %d are kept",
+			size, MaxAttributeBytes)
+	}
+	if line.Expires != nil {
+		a.Expires = *line.Expires
+	}
+	if size > 0 || line.Expires != nil {
+		op.options = append(op.options, client.WithAttributes(a))
+	}
+	return nil
+}
+
+func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
+	text := strings.Trim(string(line.TTL), `"`)
+	switch {
+	case op.kind == client.OpTouch:
+		op.ttl, err = parseNewTTL(text)
+		return err
+	case !given(line.TTL):
+		return nil
+	case op.kind != client.OpPut && op.kind != client.OpIncr:
+		return kverr.Newf(kverr.BadRequest, "ttl is for put, incr and touch, and op is %s", line.Op)
+	case strings.EqualFold(text, api.NoTTL):
+		op.options = append(op.options, client.NoDefaultTTL())
+		return nil
+	}
+	ttl, ok := parseTTL(text)
+	if !ok {
+		return kverr.New(kverr.BadRequest, `ttl must be a duration such as "30s", or seconds such as 30, from 1ms to 100 years`)
+	}
+	op.options = append(op.options, client.TTL(ttl), client.TTLIfNew(ttl)) // for a put, and for an increment
+	return nil
+}
+
+func (op *lineOp) setCondition(line *api.BatchLine) error {
+	c := client.Condition{IfExists: line.IfExists, IfAbsent: line.IfAbsent}
+	switch {
+	case line.IfVersion == nil && !line.IfExists && !line.IfAbsent:
+		return nil
+	case op.kind == client.OpGet || op.kind == client.OpDeletePrefix:
+		return kverr.New(kverr.BadRequest, "conditions are for put, delete, incr, touch and check")
+	case line.IfVersion != nil && *line.IfVersion == 0:
+		c.IfAbsent = true
+	case line.IfVersion != nil:
+		c.IfVersions = []uint64{*line.IfVersion}
+	}
+	op.options = append(op.options, client.If(c))
+	return nil
+}

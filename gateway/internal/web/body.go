@@ -1,0 +1,232 @@
+package web
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// bodyStep is how many bytes of a body are read under one deadline.
+const bodyStep = 64 << 10
+
+// bodyTime returns how long size bytes take at rate bytes per second.
+func bodyTime(size, rate int64) time.Duration {
+	return time.Duration(float64(size) / float64(rate) * float64(time.Second))
+}
+
+// bodyState says how far the gateway has read the request's body.
+type bodyState uint8
+
+const (
+	bodyDone   bodyState = iota // there is no body, or all of it has been read
+	bodyUnread                  // announced; no deadline is set
+	bodyTimed                   // a deadline is set
+)
+
+// leaveBody prepares an answer that is sent before the whole request body was read. It closes the connection after the
+// answer, and sets a deadline for the rest of the body if there is none.
+//
+// net/http has no deadline of its own for that rest. It reads all of it before the answer's header if the connection
+// stays open, and some of it after the answer otherwise. So a stalled sender would keep its request in flight and its
+// connection open forever.
+func (x *exchange) leaveBody(header http.Header) {
+	header["Connection"] = valuesClose
+	if x.body != bodyUnread {
+		return
+	}
+	x.body = bodyTimed
+	// An error needs no handling: there is no connection, or it has ended.
+	_ = http.NewResponseController(x.ResponseWriter).SetReadDeadline(time.Now().Add(x.server.core.Limits.BodyGrace))
+}
+
+// Bounds for what still arrives after the answer to a refused request.
+const (
+	restBytes = 64 << 20
+	restTime  = 20 * time.Second
+	abortTime = 500 * time.Millisecond // the same for an answer that is cut off
+)
+
+// dropRest reads and drops the rest of a body after the answer. Most clients read the answer only after they have sent
+// everything. If the gateway closed the connection before that, the client's system would drop the answer, and the client
+// would see a broken connection instead of the reason.
+func (x *exchange) dropRest() {
+	if x.body == bodyDone || !x.request.ProtoAtLeast(1, 0) || x.request.ProtoMajor > 1 {
+		return
+	}
+	control := http.NewResponseController(x.ResponseWriter)
+	err := control.Flush()
+	// An error ends the connection, as the end of the body does.
+	for rest, end := int64(restBytes), time.Now().Add(restTime); err == nil && rest > 0; rest -= bodyStep {
+		now := time.Now()
+		if now.After(end) || control.SetReadDeadline(now.Add(x.server.core.Limits.BodyGrace)) != nil {
+			return
+		}
+		_, err = io.CopyN(io.Discard, x.request.Body, bodyStep)
+	}
+}
+
+// cut ends the connection after an answer that is not complete. It closes the sending direction, and then drops what the client
+// still sends: otherwise the client's system could drop the answer.
+func (x *exchange) cut() {
+	c, ok := x.request.Context().Value(connKey{}).(net.Conn)
+	if half, is := c.(interface{ CloseWrite() error }); !ok || !is || half.CloseWrite() != nil {
+		return // the connection has ended, or belongs to another server
+	}
+	if c.SetReadDeadline(time.Now().Add(abortTime)) == nil {
+		_, _ = io.CopyN(io.Discard, c, restBytes) // the client closes the connection, or the time is up
+	}
+}
+
+// readBody reads the whole body of a request. It enforces the limits on size, on time, and on the bytes that all
+// requests hold together. The caller must call release, also after an error: it gives the held bytes back. The body is
+// a new slice.
+func (srv *Server) readBody(x *exchange, r *http.Request) (body []byte, release func(), err error) {
+	return srv.readBodyUpTo(x, r, srv.core.Limits.MaxValueBytes, core.TooLarge(srv.core.Limits.MaxValueBytes))
+}
+
+// readBodyUpTo is readBody for a body of at most limit bytes. For a larger one, it returns tooLarge.
+func (srv *Server) readBodyUpTo(
+	x *exchange, r *http.Request, limit int64, tooLarge error,
+) (body []byte, release func(), err error) {
+	if r.ContentLength > limit {
+		return nil, nothing, tooLarge
+	}
+	if r.ContentLength == 0 {
+		return nil, nothing, nil
+	}
+	b := bodyReader{
+		server: srv, exchange: x, started: time.Now(), control: http.NewResponseController(x.ResponseWriter),
+		limit: limit, tooLarge: tooLarge,
+	}
+	// MaxBytesReader needs the writer of net/http. At the limit, it tells that writer to stop reading the body.
+	b.source = http.MaxBytesReader(x.ResponseWriter, r.Body, limit)
+	release = func() { srv.core.Bodies.Release(b.held) }
+	if r.ContentLength > 0 {
+		body, err = b.readSized(r.ContentLength)
+	} else {
+		body, err = b.readChunked()
+	}
+	if err != nil {
+		return nil, release, b.explain(err)
+	}
+	// If the deadline stayed, it would cancel the request's context while the cluster works.
+	if err := b.setDeadline(time.Time{}); err != nil {
+		return nil, release, err
+	}
+	x.body = bodyDone
+	return body, release, nil
+}
+
+type bodyReader struct {
+	server   *Server
+	exchange *exchange
+	source   io.Reader
+	control  *http.ResponseController
+	started  time.Time
+	held     int64 // counted in Core.Bodies
+	limit    int64
+	tooLarge error
+}
+
+// hold counts n more bytes against the limit that all requests share.
+func (b *bodyReader) hold(n int64) error {
+	bodies := b.server.core.Bodies
+	take := bodies.Take
+	if b.exchange.largeBody {
+		take = bodies.TakeLarge
+	}
+	if err := take(n); err != nil {
+		return err
+	}
+	b.held += n
+	return nil
+}
+
+func (b *bodyReader) readSized(size int64) ([]byte, error) {
+	if err := b.hold(size); err != nil {
+		return nil, err
+	}
+	body := make([]byte, size)
+	for have := 0; have < len(body); {
+		step := min(len(body)-have, bodyStep)
+		if err := b.allow(have + step); err != nil {
+			return nil, err
+		}
+		n, err := io.ReadFull(b.source, body[have:have+step])
+		have += n
+		if err != nil {
+			return nil, err
+		}
+	}
+	return body, nil
+}
+
+func (b *bodyReader) readChunked() ([]byte, error) {
+	limit := int(b.limit) + 1 // one byte more, to detect a body that is too large
+	var body []byte
+	for {
+		if len(body) == cap(body) {
+			grown := min(max(2*cap(body), 4<<10), limit)
+			if err := b.hold(int64(grown - cap(body))); err != nil {
+				return nil, err
+			}
+			body = append(make([]byte, 0, grown), body...)
+		}
+		step := min(cap(body)-len(body), bodyStep)
+		if err := b.allow(len(body) + step); err != nil {
+			return nil, err
+		}
+		n, err := b.source.Read(body[len(body) : len(body)+step])
+		body = body[:len(body)+n]
+		if errors.Is(err, io.EOF) {
+			return body, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// allow sets the deadline for the first size bytes of the body.
+func (b *bodyReader) allow(size int) error {
+	c := &b.server.core.Limits
+	b.exchange.body = bodyTimed
+	return b.setDeadline(b.started.Add(c.BodyGrace + bodyTime(int64(size), c.BodyBytesPerSec)))
+}
+
+func (b *bodyReader) setDeadline(t time.Time) error {
+	err := b.control.SetReadDeadline(t)
+	if err != nil && !errors.Is(err, http.ErrNotSupported) { // without a connection, no client is slow
+		return fmt.Errorf("setting a deadline for the body: %w", err)
+	}
+	return nil
+}
+
+func (b *bodyReader) explain(err error) error {
+	var tooLarge *http.MaxBytesError
+	var ours *kverr.Error
+	switch {
+	case errors.As(err, &ours):
+		return ours
+	case errors.As(err, &tooLarge):
+		return b.tooLarge
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return errSlowBody
+	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
+		return &refusal{
+			status: http.StatusBadRequest, code: "incomplete_body", title: "Incomplete request body",
+			detail: "the body ended before its announced length; nothing was written", retryable: true, close: true,
+		}
+	}
+	return &refusal{
+		status: http.StatusBadRequest, code: "bad_request", title: "Bad request",
+		detail: "the body is malformed; nothing was written", close: true,
+	}
+}

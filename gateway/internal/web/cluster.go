@@ -1,0 +1,185 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/view"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// askCluster asks a coordinator for the state of the cluster. The first error means that no coordinator answered. The
+// caller then answers from the partition map, because the cluster also serves without coordinators. The second error
+// ends the request.
+func (srv *Server) askCluster(r *http.Request) (*kringv1.GetClusterResponse, error, error) {
+	q, err := parseQuery(r.URL.RawQuery, "timeout")
+	if err != nil {
+		return nil, nil, err
+	}
+	timeout, err := srv.timeoutOf(r, &q)
+	if err != nil {
+		return nil, nil, err
+	}
+	if timeout == 0 {
+		timeout = view.CoordinatorTimeout
+	}
+	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
+	defer cancel()
+	response, unreachable := srv.core.Client.Cluster(ctx)
+	return response, unreachable, nil
+}
+
+func (srv *Server) getCluster(x *exchange, r *http.Request) error {
+	response, unreachable, err := srv.askCluster(r)
+	if err != nil {
+		return err
+	}
+	if unreachable == nil {
+		return x.sendJSON(srv.describe(view.Cluster(response)))
+	}
+	table := srv.core.Client.Table()
+	if table == nil {
+		return srv.core.Client.NoTable()
+	}
+	return x.sendJSON(srv.describe(view.ClusterOfTable(table, unreachable)))
+}
+
+// describe adds the fields that come from this gateway's configuration.
+func (srv *Server) describe(v api.Cluster) api.Cluster {
+	v.ClusterName, v.Dev = srv.config.ClusterName, srv.config.Dev != nil
+	v.Detours = view.Detours(srv.core.Client.Detours())
+	if srv.config.JoinAddresses != nil {
+		v.Join = srv.config.JoinAddresses()
+	}
+	if srv.config.Identity != nil {
+		v.Identity = srv.config.Identity()
+	}
+	if srv.hosts.loopback {
+		v.Program = srv.config.Program
+	}
+	return v
+}
+
+func (srv *Server) getMembers(x *exchange, r *http.Request) error {
+	response, unreachable, err := srv.askCluster(r)
+	if err != nil {
+		return err
+	}
+	if unreachable == nil {
+		return x.sendJSON(view.Members(response))
+	}
+	table := srv.core.Client.Table()
+	if table == nil {
+		return srv.core.Client.NoTable()
+	}
+	return x.sendJSON(view.MembersOfTable(table, unreachable))
+}
+
+// ringCache keeps the JSON of the newest partition map. It is large, is requested often and changes seldom.
+type ringCache struct{ newest atomic.Pointer[renderedRing] }
+
+type renderedRing struct {
+	table *ring.Table
+	body  []byte
+}
+
+func (c *ringCache) render(table *ring.Table) ([]byte, error) {
+	if have := c.newest.Load(); have != nil && have.table == table {
+		return have.body, nil
+	}
+	body, err := view.TableJSON(table)
+	if err != nil {
+		return nil, err
+	}
+	c.newest.Store(&renderedRing{table, body})
+	return body, nil
+}
+
+func (srv *Server) getRing(x *exchange, r *http.Request) error {
+	if _, err := parseQuery(r.URL.RawQuery, "timeout"); err != nil {
+		return err
+	}
+	conditions, err := parseConditions(r.Header)
+	if err != nil {
+		return err
+	}
+	// Client.Table may include newer configurations that nodes reported. One version would then have several bodies.
+	table := srv.core.Client.CoordinatorsTable()
+	if table == nil {
+		return srv.core.Client.NoTable()
+	}
+	header := x.Header()
+	header["Cache-Control"] = valuesNoCache
+	switch conditions.forRead(table.Version) {
+	case http.StatusPreconditionFailed:
+		return &kverr.Error{Code: kverr.PreconditionFailed, Version: table.Version}
+	case http.StatusNotModified:
+		x.appendETag(table.Version)
+		x.WriteHeader(http.StatusNotModified)
+		return nil
+	}
+	body, err := srv.ring.render(table)
+	if err != nil {
+		return err
+	}
+	x.appendETag(table.Version)
+	header["Content-Type"] = valuesJSON
+	x.appendLength(uint64(len(body)))
+	x.WriteHeader(http.StatusOK)
+	x.send(body)
+	return nil
+}
+
+// keyFromQuery returns the key from key= or key_base64=. In key=, a + is a space, as in HTML forms.
+func keyFromQuery(r *http.Request) ([]byte, error) {
+	q, err := parseQuery(r.URL.RawQuery, "key", "key_base64", "timeout")
+	if err != nil {
+		return nil, err
+	}
+	plain, isPlain := q.get("key")
+	encoded, isEncoded := q.get("key_base64")
+	switch {
+	case isPlain == isEncoded:
+		return nil, kverr.New(kverr.BadRequest, "give either key= or key_base64=")
+	case isPlain:
+		return core.CheckKey([]byte(plain))
+	}
+	key, err := decodeBase64(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return core.CheckKey(key)
+}
+
+func (srv *Server) getLocate(x *exchange, r *http.Request) error {
+	key, err := keyFromQuery(r)
+	if err != nil {
+		return err
+	}
+	table := srv.core.Client.Table()
+	if table == nil || !table.Formed() {
+		return srv.core.Client.NoTable()
+	}
+	location := srv.core.Client.Locate(key)
+	v := api.Location{
+		Partition: view.Partition(&location.Partition), PreferredNode: string(location.Preferred), TableVersion: location.TableVersion,
+		Members: []api.Member{},
+	}
+	if utf8.Valid(key) {
+		v.Key = string(key)
+	} else {
+		v.KeyBase64 = encodeBase64(key)
+	}
+	for i := range location.Members {
+		v.Members = append(v.Members, view.Member(&location.Members[i]))
+	}
+	x.text = appendEpoch(x.text, location.Partition.Epoch)
+	x.field("Kring-Epoch")
+	return x.sendJSON(v)
+}

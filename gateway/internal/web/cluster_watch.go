@@ -1,0 +1,141 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/view"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// getWatch streams all that a live view of the cluster needs: the partition map and its changes, the state of the
+// members, and events. The stream starts at once with what this gateway knows, whether or not a coordinator answers.
+//
+// A slow client costs no memory. The stream remembers what it has sent. When the client is ready for more, the stream
+// sends the difference to the newest state.
+func (srv *Server) getWatch(x *exchange, r *http.Request) error {
+	req, err := eventsAsked(r)
+	if err != nil {
+		return err
+	}
+	return srv.streamEvents(x, r, req, func(ctx context.Context, events *eventStream, ended <-chan error) error {
+		srv.feed.Enter()
+		defer srv.feed.Leave()
+		s := &watchStream{eventStream: events, source: &srv.feed}
+		return s.run(ctx, ended)
+	})
+}
+
+// watchStream is the answer to one request. It is an eventStream that also sends the state of the cluster.
+type watchStream struct {
+	*eventStream
+	source *view.ClusterFeed
+	table  *ring.Table // the last one that was sent
+	parts  [len(view.PartNames)]uint64
+	round  uint64 // of the last state that was sent
+}
+
+// run sends changes until one side ends the stream.
+func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
+	srv := s.x.server
+	keepAlive := time.NewTicker(min(srv.keepAlive, view.RefreshEvery)) // clients take a silent gateway for dead after some seconds
+	defer keepAlive.Stop()
+	s.begin()
+	s.text = append(s.text, '\n')
+	if past, problem := srv.history.JSON(); problem != nil {
+		return problem
+	} else if past != nil {
+		s.appendBlock("history", past)
+	}
+	err := s.write(s.text)
+	for err == nil {
+		state, changed := s.source.Newest()
+		if err = s.sendState(state); err != nil {
+			break
+		}
+		select {
+		case <-changed:
+		case resp := <-s.answers:
+			err = s.sendEvents(resp)
+		case <-keepAlive.C:
+			err = s.write([]byte(":\n\n"))
+		case err := <-ended: // the client reconnects
+			srv.core.Log.Debug("the coordinators' events ended, and with them a stream", "error", err)
+			return nil
+		case <-srv.core.Ending():
+			return nil
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	srv.metrics.unsent.Inc() // the client has disconnected, or does not read
+	return nil
+}
+
+// sendState sends the partition map or its changes, and then the parts of the state that have changed since the last
+// call.
+func (s *watchStream) sendState(state view.ClusterState) error {
+	s.text = s.text[:0]
+	if state.Table != s.table {
+		name, data := s.source.TableNews(s.table, state.Table)
+		s.appendBlock(name, data)
+		s.table = state.Table
+	}
+	if state.Round != s.round {
+		s.round = state.Round
+		s.text = append(s.text, "event: now\ndata: {\"time\":\""...)
+		s.text = state.At.UTC().AppendFormat(s.text, "2006-01-02T15:04:05.000Z07:00")
+		s.text = append(s.text, '"')
+		for i := range state.Parts {
+			part := &state.Parts[i]
+			if part.Version == s.parts[i] {
+				continue
+			}
+			s.parts[i] = part.Version
+			s.text = append(s.text, ",\""...)
+			s.text = append(s.text, view.PartNames[i]...)
+			s.text = append(s.text, "\":"...)
+			s.text = append(s.text, part.Data...)
+		}
+		s.text = append(s.text, "}\n\n"...)
+	}
+	if len(s.text) == 0 {
+		return nil
+	}
+	return s.write(s.text)
+}
+
+func (s *watchStream) appendBlock(name string, data []byte) {
+	s.text = append(s.text, "event: "...)
+	s.text = append(s.text, name...)
+	s.text = append(s.text, "\ndata: "...)
+	s.text = append(s.text, data...)
+	s.text = append(s.text, "\n\n"...)
+}
+
+// sendEvents sends events under one name, so that a page needs no list of their types.
+func (s *watchStream) sendEvents(resp *kringv1.WatchEventsResponse) error {
+	s.text = s.text[:0]
+	if resp.GetLost() {
+		s.appendBlock("lost", []byte(`{"text":"some events before the next one are no longer remembered"}`))
+	}
+	for _, e := range resp.GetEvents() {
+		if err := s.append(e, "happened"); err != nil {
+			return err
+		}
+	}
+	if !s.placed && !resp.GetMore() {
+		// A client that reconnects can resume from this ID, even if nothing has happened yet.
+		s.placed = true
+		s.text = append(s.text, "id: "...)
+		s.text = strconv.AppendUint(s.text, resp.GetNewestId(), 10)
+		s.text = append(s.text, "\n\n"...)
+	}
+	if len(s.text) == 0 {
+		return nil
+	}
+	return s.write(s.text)
+}

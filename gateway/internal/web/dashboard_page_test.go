@@ -1,0 +1,156 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/browser"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// These tests open the page in a real browser, with a simulated cluster. The tests in cmd/e2e use a real cluster.
+
+// TestPageLocatesKeys checks that the page calculates the partition of a key as package ring does.
+func TestPageLocatesKeys(t *testing.T) {
+	golden, err := os.ReadFile("../../../ring/testdata/partitions.golden")
+	require.NoError(t, err)
+	var keys [][]byte
+	var want []string
+	for line := range strings.Lines(string(golden)) {
+		quoted, err := strconv.QuotedPrefix(line)
+		require.NoError(t, err)
+		key, err := strconv.Unquote(quoted)
+		require.NoError(t, err)
+		places := line[len(quoted):]
+		if times, found := strings.CutPrefix(places, "×"); found { // a long key, of one byte repeated
+			count, rest, _ := strings.Cut(times, " ")
+			n, err := strconv.Atoi(count)
+			require.NoError(t, err)
+			key, places = strings.Repeat(key, n), rest
+		}
+		keys, want = append(keys, []byte(key)), append(want, strings.TrimSpace(places))
+	}
+	require.Greater(t, len(keys), 20)
+	sent, err := json.Marshal(keys)
+	require.NoError(t, err)
+	h, p := start(t), browser.Open(t)
+	p.Go("http://" + h.address)
+	var got []string
+	p.Eval(fmt.Sprintf(`import('/dashboard/place.js').then(({ locate }) => %s.map(key => [1, 7, 1024, 4096, 16384].map(size =>
+		locate(Uint8Array.from(atob(key), c => c.charCodeAt(0)), size).partition + '/' + size).join(' ')))`, sent), &got)
+	require.Equal(t, want, got)
+}
+
+// TestPageShowsHostileNamesAsText checks that the page shows markup in names and texts literally.
+func TestPageShowsHostileNamesAsText(t *testing.T) {
+	const markup = `<img src=x onerror="document.title='taken'">`
+	names := []string{markup, `"><script>document.title='taken'</script>`, `'; $(touch taken); '`}
+	h := start(t, func(c *settings) { c.ClusterName = markup })
+	table := *h.twin.table
+	table.Members = append([]ring.Member(nil), table.Members...)
+	for i, name := range names {
+		table.Members[i].Node = ring.NodeID(name)
+		h.twin.cluster.Nodes[i].Member.NodeId, h.twin.cluster.Nodes[i].Member.Zone = name, markup
+	}
+	h.twin.table = &table
+	h.control.events[1].Text = markup
+	h.control.operations = []*kringv1.Operation{{
+		Id: 1, Kind: kringv1.OperationKind_OPERATION_KIND_DRAIN, NodeId: names[1], CopiesTotal: 4, Message: markup,
+		State: kringv1.OperationState_OPERATION_STATE_RUNNING, StartedUnixMillis: twinStarted,
+	}}
+	p := browser.Open(t)
+	p.Go("http://" + h.address)
+	for _, name := range names {
+		p.UntilText("#panel", name)
+	}
+	p.Click(names[0])
+	p.UntilText("#panel", "Zone")
+	p.Click("Drain…")
+	p.UntilText("#panel", "Drain "+names[0])
+	p.Keys(browser.Escape)
+	p.Click("Activity")
+	p.UntilText("#panel", markup)
+	var brought int
+	p.Eval(`document.querySelectorAll('main img, main script, header img').length`, &brought)
+	require.Equal(t, 1, brought, "only the icon")
+	require.Contains(t, p.Text("#status"), markup)
+	require.Empty(t, p.Faults())
+}
+
+// TestPageTellsWhatHappens checks the title and the text for each state of the cluster.
+func TestPageTellsWhatHappens(t *testing.T) {
+	h, p := start(t), browser.Open(t)
+	p.Go("http://" + h.address)
+	const at = 1_700_000_100_000
+	for _, test := range []struct{ name, change, title, text string }{
+		{"rest", ``, "4 partitions on 3 nodes", "Add a node"},
+		{"silence", `silent = true`, "This gateway does not answer", "20 s ago"},
+		{"forming", `s.table = null; s.cluster.waiting_for = '2 more nodes'`, "The cluster is forming", "It waits for 2 more nodes."},
+		{"no coordinator", `s.cluster.health = 'unknown'`, "No coordinator answers", "last partition map"},
+		{"takeover", `down('n2', 400); s.cluster.partitions.leaderless = 1`, "n2 is down. Other replicas take over", "1 partition waits for a new primary"},
+		{"no takeover", `down('n2', 400); down('n3', 400); s.cluster.partitions.leaderless = 4`, "n2 and n3 are down. No partition serves", "all keys fail"},
+		{"two silent", `s.members.nodes[0].report.suspect = s.members.nodes[1].report.suspect = true; s.cluster.partitions.leaderless = 4`, "No partition serves", "all keys fail"},
+		{"offline", `down('n2', 400); s.cluster.partitions.offline = 2`, "n2 is down. 2 of 4 partitions cannot serve", "The other 2 partitions serve."},
+		{"full disk", `s.cluster.partitions.blocked = 3`, "3 of 4 partitions cannot serve", "The other 1 partition serves."},
+		{"catching up", `s.table.copies[0] = [0, 1]`, "Copies are missing. Every key still answers", "1 partition has 2 of 3 copies."},
+		{"repair", `more('n4'); down('n2', 40000); s.rebalance.moves_left = 12`, "n2 is down. Every key still answers", "missing copies: 12 to go"},
+		{"no repair", `more('n4'); down('n2', 40000)`, "n2 is down. Every key still answers", "No copy moves now"},
+		{"stalled join", `more('n4'); down('n4', 4000); run('join', 'n4', 3, 2)`, "n4 is down. The join waits", "2 copies still to move"},
+		{"join", `run('join', 'n3', 3, 1)`, "n3 takes a little from everyone", "3 of 12 copies move, all to the new node. The other 75% stay where they are."},
+		{"drain", `run('drain', 'n3', 4, 4)`, "n3 hands its copies to the others", "4 of 12 copies move."},
+		{"paused", `run('drain', 'n3', 4, 3); s.operations[0].state = 'paused'`, "Transfers are paused", "3 copies still to move"},
+		{"levelling", `s.rebalance.moves_left = 1`, "Evening out the load", "1 copy still to move."},
+	} {
+		var told struct{ Title, Text string }
+		p.Eval(fmt.Sprintf(`import('/dashboard/story.js').then(({ story }) => {
+			const now = %d, node = name => ({ node: name, state: 'up', copies: 4, report: { state_since: new Date(now - 6e6) } })
+			const s = { at: now, table: { size: 4, replicas: 3, nodes: ['n1', 'n2', 'n3'], held: [4, 4, 4], copies: Array(4).fill([0, 1, 2]) }, operations: [],
+				cluster: { health: 'healthy', partitions: {}, settings: { out_after_ms: 30000, min_in_sync: 2 } },
+				members: { nodes: ['n1', 'n2', 'n3'].map(node) }, rebalance: { settings: {}, moves_left: 0 } }
+			let silent = false
+			const down = (name, ago) => Object.assign(s.members.nodes.find(n => n.node === name), { state: 'down', report: { state_since: new Date(now - ago) } })
+			const more = name => { s.table.nodes.push(name); s.members.nodes.push(node(name)) }
+			const run = (kind, node, copies_total, copies_left) => s.operations.push({ kind, node, copies_total, state: 'running', progress: { copies_left } })
+			%s
+			return story(s, silent ? now + 20000 : now, silent)
+		})`, at, test.change), &told)
+		require.Equal(t, test.title, told.Title, test.name)
+		require.Contains(t, told.Text, test.text, test.name)
+	}
+}
+
+// TestPageAsksForTheTokenFirst opens a locked page on a phone.
+func TestPageAsksForTheTokenFirst(t *testing.T) {
+	h, p := start(t), browser.Open(t)
+	p.Resize(390, 844)
+	p.Go("http://" + h.address)
+	p.UntilText("#panel", "n3")
+	var bottom float64
+	p.Eval(`import('/dashboard/feed.js').then(({ state }) => { state.locked = 'a token is needed' })`, nil)
+	p.Until(`document.querySelector('#token')`)
+	p.Eval(`document.querySelector('#token').getBoundingClientRect().bottom`, &bottom)
+	require.Less(t, bottom, 844.0)
+	var lookup bool
+	p.Eval(`document.querySelector('#key').checkVisibility()`, &lookup)
+	require.False(t, lookup, "no field shows a token that is typed into it")
+}
+
+// TestOnlyKringDevTakesOrders checks that other clusters have neither the routes nor the buttons.
+func TestOnlyKringDevTakesOrders(t *testing.T) {
+	h, p := start(t), browser.Open(t)
+	require.Equal(t, 404, h.do("POST", devPath+"/nodes", nil).StatusCode)
+	require.Equal(t, 404, h.do("GET", devPath, nil).StatusCode)
+	p.Go("http://" + h.address)
+	p.UntilText("#plot", "Latency, p99")
+	p.UntilText("#panel", "n3")
+	require.NotContains(t, p.Text("main"), "Kill")
+	require.NotContains(t, p.Text("main"), "traffic")
+	require.Empty(t, p.Faults())
+}

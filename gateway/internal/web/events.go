@@ -1,0 +1,295 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/view"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// Times of an event stream.
+const (
+	eventsKeepAlive  = 15 * time.Second // between two comments that keep the connection open
+	eventsWriteLimit = 10 * time.Second // for the client to receive one write
+	eventsRetry      = time.Second      // before a browser reconnects
+)
+
+// getEvents sends server-sent events until the client disconnects or the gateway stops. The stream continues when a
+// coordinator fails. A client that reconnects sends the last ID that it received. It then gets all later events that
+// the coordinators still remember.
+func (srv *Server) getEvents(x *exchange, r *http.Request) error {
+	req, err := eventsAsked(r)
+	if err != nil {
+		return err
+	}
+	if wantsJSON(r.Header) {
+		return srv.listEvents(x, r, req)
+	}
+	return srv.streamEvents(x, r, req, func(ctx context.Context, s *eventStream, ended <-chan error) error {
+		return s.run(ctx, r, ended)
+	})
+}
+
+// streamEvents takes one of the gateway's limited streams, and follows the coordinators' events while run sends the
+// answer. run receives the events from s.answers, and the reason for their end from ended.
+func (srv *Server) streamEvents(
+	x *exchange, r *http.Request, req *kringv1.WatchEventsRequest, run func(ctx context.Context, s *eventStream, ended <-chan error) error,
+) error {
+	if srv.config.Control == nil {
+		return kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
+	}
+	if r.Method == http.MethodHead {
+		newEventStream(x).begin()
+		return nil
+	}
+	if srv.eventStreams.Add(1) > int64(srv.config.MaxEventStreams) {
+		srv.eventStreams.Add(-1)
+		return x.laterEvents(r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
+	}
+	defer srv.eventStreams.Add(-1)
+	ctx, cancel := context.WithCancel(srv.forwarding(r))
+	s := newEventStream(x)
+	ended := make(chan error, 1)
+	go func() {
+		defer close(ended)
+		ended <- srv.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
+			select {
+			case s.answers <- resp:
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+	}()
+	err := run(ctx, s, ended)
+	cancel()
+	for range ended { // WatchEvents has returned once this loop ends
+		continue
+	}
+	return err
+}
+
+// wantsJSON reports whether the client gets a list instead of a stream. Its Accept header must name JSON, and must not
+// name event streams.
+func wantsJSON(h http.Header) bool {
+	return accepts(h, "application/json") && !accepts(h, "text/event-stream")
+}
+
+var errAllTold = errors.New("all that is remembered has been told")
+
+// listEvents answers with the events that the coordinators remember. It does not wait for new ones.
+func (srv *Server) listEvents(x *exchange, r *http.Request, req *kringv1.WatchEventsRequest) error {
+	ctx, cancel, _, err := srv.ask(r, "after")
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	v := api.Events{Events: []api.Event{}}
+	err = srv.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
+		v.NewestID, v.Lost = resp.GetNewestId(), v.Lost || resp.GetLost()
+		for _, e := range resp.GetEvents() {
+			v.Events = append(v.Events, view.Event(e))
+		}
+		if resp.GetMore() {
+			return nil
+		}
+		return errAllTold
+	})
+	if !errors.Is(err, errAllTold) {
+		return err
+	}
+	return x.sendJSON(v)
+}
+
+// eventsAsked returns the request for the coordinators. Events start after the ID in Last-Event-ID, or else in ?after=.
+// An ID of 0 requests all events that the coordinators remember. Without an ID, only new events are sent.
+func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
+	q, err := parseQuery(r.URL.RawQuery, "after", "timeout", lastEventID)
+	if err != nil {
+		return nil, err
+	}
+	text, given := q.get("after")
+	if last := lastEventOf(r, &q); last != "" {
+		text, given = last, true // a browser that reconnects repeats the first URL
+	}
+	if !given {
+		return &kringv1.WatchEventsRequest{}, nil
+	}
+	id, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return nil, kverr.Newf(kverr.BadRequest, "%q is no event's id: ids are numbers; 0 asks for all that are remembered", text)
+	}
+	return &kringv1.WatchEventsRequest{AfterId: id, All: id == 0}, nil
+}
+
+// eventStream is the answer to one request for events. getEvents sends the header with the first answer of a
+// coordinator, so that it can still return an error before that.
+type eventStream struct {
+	x       *exchange
+	control *http.ResponseController
+	answers chan *kringv1.WatchEventsResponse
+	placed  bool // the client has received an ID from which it can resume
+	text    []byte
+}
+
+func newEventStream(x *exchange) *eventStream {
+	return &eventStream{
+		x: x, control: http.NewResponseController(x.ResponseWriter), answers: make(chan *kringv1.WatchEventsResponse),
+	}
+}
+
+// isEventSource reports whether the client is a browser's EventSource. An EventSource never reconnects after an answer
+// other than 200. So a temporary problem must not return an error to it.
+func isEventSource(h http.Header) bool {
+	return accepts(h, "text/event-stream")
+}
+
+// laterEvents refuses a stream because of a temporary problem. An EventSource gets a stream that ends at once, and then
+// reconnects.
+func (x *exchange) laterEvents(r *http.Request, code kverr.Code, why string) error {
+	if !isEventSource(r.Header) {
+		return kverr.Retry(code, time.Second, why)
+	}
+	return newEventStream(x).beginWithout(why)
+}
+
+// run sends events until one side ends the stream.
+func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan error) error {
+	srv := s.x.server
+	first := time.NewTimer(view.CoordinatorTimeout)
+	defer first.Stop()
+	keepAlive := time.NewTicker(srv.keepAlive)
+	defer keepAlive.Stop()
+	followed := srv.core.Client.Stats().WatchConnected
+	for {
+		var err error
+		select {
+		case resp := <-s.answers:
+			first.Stop()
+			err = s.send(resp)
+		case <-keepAlive.C:
+			if s.x.status == 0 {
+				continue
+			}
+			follows := srv.core.Client.Stats().WatchConnected
+			if !follows && (followed || !s.placed) { // the stream must not look alive: the client tries another gateway
+				return nil
+			}
+			followed, err = follows, s.write([]byte(":\n\n"))
+		case <-first.C:
+			const why = "no coordinator tells what happens: none answered in time"
+			if !isEventSource(r.Header) {
+				return kverr.Retry(kverr.Unavailable, time.Second, why)
+			}
+			err = s.beginWithout(why)
+		case err := <-ended:
+			if s.x.status != 0 || ctx.Err() != nil {
+				return nil // the client can reconnect
+			}
+			return err
+		case <-srv.core.Ending():
+			if s.x.status == 0 {
+				return s.x.laterEvents(r, kverr.Unavailable, "this gateway is stopping")
+			}
+			return nil
+		case <-ctx.Done():
+			return nil
+		}
+		if err != nil {
+			s.x.server.metrics.unsent.Inc() // the client has disconnected, or does not read
+			return nil
+		}
+	}
+}
+
+// beginWithout starts the stream with a comment, before a coordinator has answered.
+func (s *eventStream) beginWithout(why string) error {
+	s.begin()
+	s.text = append(s.text, ": "+why+"\n\n"...)
+	return s.write(s.text)
+}
+
+// begin sends the header and starts the first block of the stream. The caller completes that block.
+func (s *eventStream) begin() {
+	s.x.streams = true
+	header := s.x.Header()
+	header["Content-Type"] = []string{"text/event-stream"}
+	header["Cache-Control"] = []string{"no-store"}
+	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
+	s.x.WriteHeader(http.StatusOK)
+	s.text = append(s.text[:0], "retry: "...)
+	s.text = strconv.AppendInt(s.text, eventsRetry.Milliseconds(), 10)
+	s.text = append(s.text, '\n')
+}
+
+// place adds an ID without an event. If the connection breaks before the first event, the client resumes from this ID.
+func (s *eventStream) place(position uint64) {
+	s.placed = true
+	s.text = append(s.text, "id: "...)
+	s.text = strconv.AppendUint(s.text, position, 10)
+	s.text = append(s.text, "\n\n"...)
+}
+
+func (s *eventStream) send(resp *kringv1.WatchEventsResponse) error {
+	s.text = s.text[:0]
+	if s.x.status == 0 {
+		s.begin()
+	}
+	if !s.placed {
+		position := resp.GetNewestId()
+		if events := resp.GetEvents(); len(events) > 0 {
+			position = events[0].GetId() - 1
+		}
+		s.place(position)
+	}
+	if resp.GetLost() {
+		s.text = append(s.text, "event: lost\ndata: {\"text\":\"some events before the next one are no longer remembered\"}\n\n"...)
+	}
+	for _, e := range resp.GetEvents() {
+		if err := s.append(e, view.EventTypes[e.GetType()]); err != nil {
+			return err
+		}
+	}
+	if len(s.text) == 0 {
+		return nil
+	}
+	return s.write(s.text)
+}
+
+// append adds an event to s.text, under the name that the client listens for.
+func (s *eventStream) append(e *kringv1.Event, name string) error {
+	data, err := json.Marshal(view.Event(e))
+	if err != nil {
+		return err
+	}
+	s.text = append(s.text, "id: "...)
+	s.text = strconv.AppendUint(s.text, e.GetId(), 10)
+	s.text = append(s.text, "\nevent: "...)
+	s.text = append(s.text, name...)
+	s.text = append(s.text, "\ndata: "...)
+	s.text = append(s.text, data...)
+	s.text = append(s.text, "\n\n"...)
+	return nil
+}
+
+// write sends text under a deadline. Without it, a client that does not read would keep one of the limited streams
+// open.
+func (s *eventStream) write(text []byte) error {
+	if _, err := s.x.server.holder(s.x.request); err != nil {
+		return err // the token was revoked
+	}
+	if err := s.control.SetWriteDeadline(time.Now().Add(eventsWriteLimit)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	if _, err := s.x.Write(text); err != nil {
+		return err
+	}
+	return s.control.Flush()
+}

@@ -1,0 +1,84 @@
+package web
+
+import (
+	"net/http"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/view"
+)
+
+// healthView is the answer of /livez and /readyz.
+type healthView struct {
+	Status       string       `json:"status"`
+	TableVersion uint64       `json:"table_version,omitempty"`
+	Detours      []api.Detour `json:"detours,omitempty"`
+}
+
+func (srv *Server) getLive(x *exchange, _ *http.Request) error {
+	return x.sendJSON(healthView{Status: "live"})
+}
+
+// getReady reports whether the gateway can serve keys.
+func (srv *Server) getReady(x *exchange, _ *http.Request) error {
+	if err := srv.core.Ready(); err != nil {
+		return err
+	}
+	return x.sendJSON(healthView{Status: "ready", TableVersion: srv.core.Client.Table().Version, Detours: view.Detours(srv.core.Client.Detours())})
+}
+
+// indexView is the answer of / in JSON.
+type indexView struct {
+	Name    string   `json:"name"`
+	Version string   `json:"version"`
+	Gateway string   `json:"gateway"`
+	Calls   []string `json:"calls"`
+}
+
+// getIndex answers browsers with the dashboard, and other clients with the list of calls.
+func (srv *Server) getIndex(x *exchange, r *http.Request) error {
+	x.Header().Add("Vary", "Accept")
+	if wantsPage(r.Header) {
+		return x.sendDashboard(r, dashboardPage)
+	}
+	return x.sendJSON(indexView{
+		Name: "kring", Version: srv.core.Version, Gateway: srv.core.ID,
+		Calls: []string{
+			"GET, HEAD, PUT, POST, PATCH, DELETE /v1/kv/{key}",
+			"GET, HEAD, PUT, POST, PATCH, DELETE /v1/kv-base64/{base64url of the key}",
+			"GET, HEAD, DELETE /v1/kv?prefix={first part of the keys}",
+			"POST /v1/batch",
+			"GET, HEAD, POST /v1/watch?prefix={first part of the keys}",
+			"GET, HEAD /v1/cluster",
+			"GET, HEAD /v1/cluster/members",
+			"GET, HEAD /v1/cluster/ring",
+			"GET, HEAD /v1/cluster/locate?key={key}",
+			"GET, HEAD /v1/cluster/busy",
+			"GET, HEAD /v1/cluster/copies",
+			"GET, HEAD, POST /v1/cluster/check",
+			"GET, HEAD, POST /v1/cluster/recover",
+			"GET, HEAD, PUT /v1/cluster/rebalance",
+			"PUT /v1/cluster/level",
+			"GET, HEAD, PUT, DELETE /v1/cluster/default-ttls",
+			"GET, HEAD /v1/cluster/events",
+			"GET, HEAD /v1/cluster/watch",
+			"GET, HEAD, POST /v1/operations",
+			"GET, HEAD /v1/operations/{id}",
+			"POST /v1/operations/{id}/pause",
+			"POST /v1/operations/{id}/resume",
+			"POST /v1/operations/{id}/cancel",
+			"POST /v1/backup/positions",
+			"POST /v1/backup/page",
+			"POST /v1/backup/notes",
+			"POST /v1/backup/tokens",
+			"POST /v1/restore/keys",
+			"POST /v1/restore/versions",
+			"POST /v1/restore/token",
+			"GET, HEAD /v1/tokens",
+			"PUT, DELETE /v1/tokens/{name}",
+			"GET, HEAD /livez",
+			"GET, HEAD /readyz",
+			"GET, HEAD /metrics",
+			"GET, HEAD /openapi.json",
+		},
+	})
+}

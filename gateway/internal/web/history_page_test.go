@@ -1,0 +1,37 @@
+package web
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/browser"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// TestWatchBeginsWithTheHistory checks that a new stream has the figures from before it was opened, once.
+func TestWatchBeginsWithTheHistory(t *testing.T) {
+	h := start(t)
+	await.Until(t, "the gateway has asked for figures", func() bool {
+		text, err := h.server.history.JSON()
+		require.NoError(t, err)
+		return text != nil
+	})
+	e := h.events(watchPath)
+	require.Equal(t, "retry: 1000", e.block())
+	require.Contains(t, e.block(), "event: history\ndata: {\"points\":[[")
+}
+
+func TestPageShowsTheLastHour(t *testing.T) {
+	h, p := start(t), browser.Open(t)
+	for i := range 300 {
+		h.server.history.Add(&kringv1.GetRebalanceResponse{Clients: &kringv1.ClientLatency{RequestsPerSecond: 98765, P99Micros: 4100}},
+			time.Now().Add(time.Duration(i-300)*view.HistoryEvery))
+	}
+	p.Go("http://" + h.address + "/#/activity")
+	p.UntilText("#panel", "98.8k/s")
+	require.Empty(t, p.Audit())
+}

@@ -1,0 +1,42 @@
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/kringdb/kring/gateway/internal/view"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// Levels is implemented by a Control that can also raise the cluster level, such as *client.Coordinators.
+type Levels interface {
+	RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error)
+}
+
+// putLevel raises the cluster level. Level 0 stands for the newest level that the coordinators support.
+func (srv *Server) putLevel(x *exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	if srv.levels == nil {
+		return kverr.New(kverr.Unavailable, "this gateway cannot raise the cluster level")
+	}
+	var body struct {
+		Level uint32 `json:"level"`
+	}
+	if err := srv.readControl(x, r, &body, exampleLevel); err != nil {
+		return err
+	}
+	if body.Level > ring.NewestLevel {
+		return kverr.Newf(kverr.BadRequest, "level %d is not known to this release, the newest is %d", body.Level, ring.NewestLevel)
+	}
+	resp, err := srv.levels.RaiseLevel(ctx, &kringv1.RaiseLevelRequest{Level: body.Level})
+	if err != nil {
+		return err
+	}
+	return x.sendJSON(view.Level(resp.GetLevel()))
+}

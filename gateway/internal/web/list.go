@@ -1,0 +1,334 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// Bounds of a page. A stream has none: it holds one write at a time.
+const (
+	pageKeys      = 1000
+	maxPageKeys   = 10_000
+	maxPageBytes  = 8 << 20 // of keys and values
+	listTimeout   = 10 * time.Second
+	streamWrites  = 32 << 10         // bytes that are sent at a time
+	streamPatient = 10 * time.Second // for the client to receive one write
+	listPatience  = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
+	streamHolds   = 1 << 20          // bytes that a listing counts for in Config.MaxAnswerBytes
+	ndjson        = "application/x-ndjson"
+)
+
+// listing is one request for keys.
+type listing struct {
+	client.Range
+	page    int    // keys on a page
+	scope   uint64 // hash of the range, so that a cursor of another listing is refused
+	stream  bool
+	summary bool // the last line of a stream says that it is complete
+}
+
+// listKeys serves GET of /v1/kv.
+func (srv *Server) listKeys(x *exchange, r *http.Request) error {
+	q, err := parseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
+		"reverse", "limit", "cursor", "values", "count", "summary", "timeout")
+	if err != nil {
+		return err
+	}
+	timeout, err := srv.timeoutOf(r, &q)
+	if err != nil {
+		return err
+	}
+	l, err := parseListing(&q, accepts(r.Header, ndjson))
+	if err != nil {
+		return err
+	}
+	h, err := srv.holder(r)
+	if err == nil {
+		err = h.List(l.Prefix, l.Start, l.End)
+	}
+	if err != nil {
+		return err
+	}
+	counts, err := boolOf(&q, "count")
+	if err != nil {
+		return err
+	}
+	if l.stream && !counts {
+		if r.Method == http.MethodHead {
+			x.sendStreamHeader()
+			return nil
+		}
+		return srv.streamKeys(x, r, l)
+	}
+	if timeout == 0 {
+		timeout = listTimeout
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	if counts {
+		return x.sendCount(ctx, l)
+	}
+	return x.sendPage(ctx, l)
+}
+
+func parseListing(q *query, stream bool) (*listing, error) {
+	l := &listing{page: pageKeys, stream: stream}
+	hash := xxhash.New()
+	for _, bound := range []struct {
+		name string
+		into *[]byte
+	}{{"prefix", &l.Prefix}, {"start", &l.Start}, {"end", &l.End}} {
+		var err error
+		if *bound.into, _, err = keyParameter(q, bound.name); err != nil {
+			return nil, err
+		}
+		// The length keeps "a", "b" apart from "ab", "".
+		_, _ = hash.WriteString(strconv.Itoa(len(*bound.into)) + " ") // a hash never fails
+		_, _ = hash.Write(*bound.into)
+	}
+	l.scope = hash.Sum64()
+	var err error
+	if l.Reverse, err = boolOf(q, "reverse"); err != nil {
+		return nil, err
+	}
+	if l.Values, err = boolOf(q, "values"); err != nil {
+		return nil, err
+	}
+	if l.summary, err = boolOf(q, "summary"); err != nil {
+		return nil, err
+	}
+	if text, ok := q.get("limit"); ok {
+		n, err := parse.Uint(text, 31)
+		if err != nil || n == 0 || !stream && n > maxPageKeys {
+			return nil, kverr.Newf(kverr.BadRequest,
+				"limit must be a number from 1 to %d; more keys come on the next page, or all in a stream (Accept: %s)", maxPageKeys, ndjson)
+		}
+		l.page = int(n)
+		if stream {
+			l.Limit = int(n)
+		}
+	}
+	if text, ok := q.get("cursor"); ok && text != "" {
+		return l, l.resume(text)
+	}
+	return l, nil
+}
+
+// keyParameter returns the bytes of name= or of name_base64=.
+func keyParameter(q *query, name string) (key []byte, given bool, err error) {
+	text, plain := q.get(name)
+	encoded, other := q.get(name + "_base64")
+	if plain && other {
+		return nil, false, kverr.Newf(kverr.BadRequest, "give %s= or %[1]s_base64=, not both", name)
+	}
+	if key = []byte(text); other {
+		key, err = decodeBase64(encoded)
+	}
+	if len(key) > core.MaxKeyBytes {
+		err = kverr.Newf(kverr.KeyTooLong, "%s= is longer than a key can be: %d bytes", name, core.MaxKeyBytes)
+	}
+	return key, plain || other, err
+}
+
+// A cursor holds the last key of a page, and what it was a page of. It names no node and no partition, so it stays valid
+// whatever happens to the cluster.
+const cursorFormat = 1
+
+func (l *listing) cursor(last []byte) string {
+	b := make([]byte, 0, 10+len(last))
+	direction := byte(0)
+	if l.Reverse {
+		direction = 1
+	}
+	b = append(b, cursorFormat, direction)
+	for shift := 0; shift < 64; shift += 8 {
+		b = append(b, byte(l.scope>>shift))
+	}
+	return encodeBase64(append(b, last...))
+}
+
+// resume continues after the last key of the page before.
+func (l *listing) resume(text string) error {
+	b, err := decodeBase64(text)
+	if err != nil || len(b) < 11 || len(b) > 10+core.MaxKeyBytes || b[0] != cursorFormat || b[1] > 1 {
+		return kverr.New(kverr.BadRequest, "cursor= is none: copy it from next in the page before")
+	}
+	last := b[10:]
+	if l.cursor(last) != encodeBase64(b) {
+		return kverr.New(kverr.BadRequest,
+			"cursor= belongs to another listing: repeat prefix=, start=, end= and reverse= of the page before")
+	}
+	if l.Reverse {
+		l.End = last
+	} else {
+		l.Start = append(last, 0)
+	}
+	return nil
+}
+
+func (x *exchange) sendPage(ctx context.Context, l *listing) error {
+	if l.Values {
+		release, err := x.server.holdPage(l.page)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	page := api.Keys{Keys: []api.Key{}}
+	l.Limit = l.page + 1 // the one more says whether there is a next page
+	var last []byte
+	size := 0
+	for item, err := range x.server.core.Client.Scan(ctx, l.Range) {
+		if err != nil {
+			return err
+		}
+		if len(page.Keys) == l.page || size >= maxPageBytes {
+			page.Next = l.cursor(last)
+			break
+		}
+		page.Keys = append(page.Keys, viewKey(&item, l.Values))
+		size += len(item.Key) + len(item.Value)
+		last = item.Key
+	}
+	if l.Values {
+		x.server.pages.learn(len(page.Keys), size)
+	}
+	if page.Next != "" {
+		next := x.request.URL.Query()
+		next.Set("cursor", page.Next)
+		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
+	}
+	return x.sendJSON(&page)
+}
+
+func (x *exchange) sendCount(ctx context.Context, l *listing) error {
+	n, err := x.server.core.Client.CountKeys(ctx, l.Range)
+	if err != nil {
+		return err
+	}
+	if !l.stream {
+		return x.sendJSON(api.KeyCount{Count: n})
+	}
+	x.sendStreamHeader()
+	x.send(encodeLine(api.KeyCount{Count: n}))
+	return nil
+}
+
+// listStream sends all keys of a listing, one on each line.
+type listStream struct {
+	exchange *exchange
+	control  *http.ResponseController
+	listing  *listing
+	text     []byte // lines that are not yet sent
+	keys     uint64
+	last     []byte
+}
+
+// streamKeys sends all keys. A line that has error ends a stream that could not be completed.
+func (srv *Server) streamKeys(x *exchange, r *http.Request, l *listing) error {
+	held, err := srv.core.HoldAnswer(streamHolds)
+	if err != nil {
+		return err
+	}
+	x.held += held
+	s := &listStream{exchange: x, control: http.NewResponseController(x.ResponseWriter), listing: l}
+	s.text = make([]byte, 0, streamWrites+4<<10)
+	longest := int(2 * srv.core.Limits.MaxValueBytes)
+	for item, err := range srv.core.Client.Scan(r.Context(), l.Range) {
+		if err != nil {
+			return s.fail(kverr.As(err))
+		}
+		s.text = appendKey(s.text, &item, l.Values, longest)
+		s.last = item.Key
+		s.keys++
+		if len(s.text) < streamWrites {
+			continue
+		}
+		if _, err := srv.holder(r); err != nil {
+			return s.fail(kverr.As(err)) // the token was revoked
+		}
+		if err := s.flush(); err != nil {
+			return s.abort()
+		}
+	}
+	if l.summary {
+		s.text = append(s.text, encodeLine(api.KeyTotal{Complete: true, Keys: s.keys})...)
+	}
+	if err := s.flush(); err != nil {
+		return s.abort()
+	}
+	return nil
+}
+
+// flush sends the collected lines. The first call sends the header, also if there are no lines.
+func (s *listStream) flush() error {
+	x := s.exchange
+	if x.status == 0 {
+		x.sendStreamHeader()
+	}
+	err := s.control.SetWriteDeadline(time.Now().Add(listPatience))
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	if len(s.text) == 0 {
+		return nil
+	}
+	_, err = x.Write(s.text)
+	s.text = s.text[:0]
+	return err
+}
+
+// fail ends a stream that cannot be completed. If nothing was sent, the answer is the error.
+func (s *listStream) fail(e *kverr.Error) error {
+	if s.exchange.status == 0 && len(s.text) == 0 {
+		return e
+	}
+	s.text = append(s.text, encodeLine(map[string]any{
+		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.cursor(s.last),
+	})...)
+	_ = s.flush() // the client has gone, or learns it from the end of the connection
+	return s.abort()
+}
+
+// abort breaks the connection, so that the client does not take the keys for all.
+func (s *listStream) abort() error {
+	s.exchange.server.metrics.unsent.Inc()
+	s.exchange.breakOff()
+	panic(http.ErrAbortHandler)
+}
+
+// sendStreamHeader starts an answer of lines.
+func (x *exchange) sendStreamHeader() { x.sendStreamHeaderAs(ndjson) }
+
+func (x *exchange) sendStreamHeaderAs(contentType string) {
+	x.streams = true
+	header := x.Header()
+	header["Content-Type"] = []string{contentType}
+	header["Cache-Control"] = []string{"no-store"}
+	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
+	x.WriteHeader(http.StatusOK)
+}
+
+// breakOff makes the end of the connection an error for its reader. In HTTP/1.0, the normal end of a connection is also the
+// end of a complete answer.
+func (x *exchange) breakOff() {
+	if x.request.ProtoAtLeast(1, 1) {
+		return // the last chunk is missing
+	}
+	c, _ := x.request.Context().Value(connKey{}).(net.Conn)
+	if tcp := socketOf(c); tcp != nil {
+		_ = tcp.SetLinger(0) // without a connection, there is no reader either
+	}
+}

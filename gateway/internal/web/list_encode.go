@@ -1,0 +1,131 @@
+package web
+
+import (
+	"encoding/base64"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// viewKey returns the JSON of a key. values adds its value and attributes.
+func viewKey(item *client.Item, values bool) api.Key {
+	k := api.Key{Version: item.Version, Bytes: item.Size}
+	if utf8.Valid(item.Key) {
+		k.Key = string(item.Key)
+	} else {
+		k.KeyBase64 = encodeBase64(item.Key)
+	}
+	a := &item.Attributes
+	if !a.Expires.IsZero() {
+		expires := a.Expires.UTC()
+		k.Expires = &expires
+	}
+	if !values {
+		return k
+	}
+	k.ContentType, k.ContentEncoding = textOf(a.ContentType), textOf(a.ContentEncoding)
+	k.Meta, k.MetaBase64 = splitMeta(a.Metadata)
+	if utf8.Valid(item.Value) {
+		text := string(item.Value)
+		k.Value = &text
+	} else {
+		k.ValueBase64 = encodeBase64(item.Value)
+	}
+	return k
+}
+
+// appendKey appends the JSON of a key as a line. It has the fields of viewKey. A text whose JSON takes more than longest bytes
+// becomes value_base64, so that POST /v1/batch accepts the line.
+func appendKey(text []byte, item *client.Item, values bool, longest int) []byte {
+	if utf8.Valid(item.Key) {
+		text = jsontext.AppendString(append(text, `{"key":`...), item.Key)
+	} else {
+		text = appendBase64(append(text, `{"key_base64":`...), item.Key)
+	}
+	text = strconv.AppendUint(append(text, `,"version":`...), item.Version, 10)
+	text = strconv.AppendUint(append(text, `,"bytes":`...), item.Size, 10)
+	a := &item.Attributes
+	if values {
+		text = appendValue(text, item.Value, longest)
+		text = appendField(text, `,"content_type":`, textOf(a.ContentType))
+		text = appendField(text, `,"content_encoding":`, textOf(a.ContentEncoding))
+		plain, encoded := splitMeta(a.Metadata)
+		text = appendMeta(text, `,"meta":{`, plain)
+		text = appendMeta(text, `,"meta_base64":{`, encoded)
+	}
+	if !a.Expires.IsZero() {
+		text = a.Expires.UTC().AppendFormat(append(text, `,"expires":"`...), time.RFC3339Nano)
+		text = append(text, '"')
+	}
+	return append(text, "}\n"...)
+}
+
+func appendValue(text, value []byte, longest int) []byte {
+	if utf8.Valid(value) {
+		begin := len(text)
+		if text = jsontext.AppendString(append(text, `,"value":`...), value); len(text)-begin <= longest {
+			return text
+		}
+		text = text[:begin]
+	}
+	return appendBase64(append(text, `,"value_base64":`...), value)
+}
+
+func appendMeta(text []byte, separator string, meta map[string]string) []byte {
+	if len(meta) == 0 {
+		return text
+	}
+	for _, name := range slices.Sorted(maps.Keys(meta)) {
+		text = jsontext.AppendString(append(text, separator...), name)
+		text = jsontext.AppendString(append(text, ':'), meta[name])
+		separator = ","
+	}
+	return append(text, '}')
+}
+
+// splitMeta returns the metadata that is UTF-8, and the rest in base64url. HTTP headers carry any bytes above 0x7f, such as
+// text in ISO 8859-1, and JSON does not.
+func splitMeta(meta map[string]string) (plain, encoded map[string]string) {
+	plain = meta
+	for name, value := range meta {
+		if utf8.ValidString(value) {
+			continue
+		}
+		if encoded == nil {
+			plain, encoded = maps.Clone(meta), map[string]string{}
+		}
+		delete(plain, name)
+		encoded[name] = encodeBase64([]byte(value))
+	}
+	return plain, encoded
+}
+
+// textOf returns a content type or encoding as text. One that is not UTF-8 is taken for ISO 8859-1, as HTTP did.
+func textOf(field string) string {
+	if utf8.ValidString(field) {
+		return field
+	}
+	text := make([]rune, 0, len(field))
+	for i := range len(field) {
+		text = append(text, rune(field[i]))
+	}
+	return string(text)
+}
+
+// appendField appends a field unless it is empty.
+func appendField(text []byte, name, value string) []byte {
+	if value == "" {
+		return text
+	}
+	return jsontext.AppendString(append(text, name...), value)
+}
+
+func appendBase64(text, b []byte) []byte {
+	return append(base64.RawURLEncoding.AppendEncode(append(text, '"'), b), '"')
+}

@@ -1,0 +1,125 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+var (
+	errEmptyPrefix = kverr.New(kverr.BadRequest, "the prefix is missing or empty and would select every key: give one, such as cache/")
+	// A repeat deletes the values that were written since the first request. So it cannot keep the promise of an
+	// Idempotency-Key.
+	errPrefixOptions = kverr.New(kverr.BadRequest, "the deletion of a prefix takes no condition and no Idempotency-Key: leave them out")
+)
+
+// deletedEvery is the least time between two lines of progress.
+const deletedEvery = 250 * time.Millisecond
+
+// deleteKeys serves DELETE of /v1/kv.
+func (srv *Server) deleteKeys(x *exchange, r *http.Request) error {
+	q, err := parseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "timeout")
+	if err != nil {
+		return err
+	}
+	timeout, err := srv.timeoutOf(r, &q)
+	if err != nil {
+		return err
+	}
+	l, err := parseListing(&q, accepts(r.Header, ndjson))
+	if err == nil {
+		err = srv.mayDelete(r, l.Prefix)
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(l.Prefix) == 0:
+		return errEmptyPrefix
+	case r.Header["If-Match"] != nil, r.Header["If-None-Match"] != nil, r.Header["Idempotency-Key"] != nil:
+		return errPrefixOptions
+	}
+	if err := x.noBody(r); err != nil {
+		return err
+	}
+	x.streams = true // its duration depends on the number of keys, and is no latency
+	ctx := r.Context()
+	if timeout > 0 || !l.stream {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, cmp.Or(timeout, srv.core.Limits.MaxTimeout))
+		defer cancel()
+	}
+	if l.stream {
+		return srv.streamDeletion(ctx, x, l.Prefix)
+	}
+	deleted, err := srv.deleteFor(ctx, r, l.Prefix, nil)
+	if err != nil {
+		return err
+	}
+	return x.sendJSON(api.Deleted{Deleted: deleted, Complete: true})
+}
+
+// mayDelete returns an error unless the sender of r may write every key of a prefix. Rights are prefixes too, so the right
+// to the prefix as a key is enough.
+func (srv *Server) mayDelete(r *http.Request, prefix []byte) error {
+	return srv.core.Caller(tokenOf(r)).Write(prefix)
+}
+
+// deleteFor deletes a prefix for the sender of r, whose right the caller has checked. It stops when the sender loses the
+// right, or when the gateway stops. progress may be nil.
+func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte, progress func(uint64) error) (uint64, error) {
+	held, err := srv.core.HoldAnswer(streamHolds)
+	if err != nil {
+		return 0, err
+	}
+	defer srv.core.Answers.Release(held)
+	return srv.core.Client.DeletePrefix(ctx, prefix, func(deleted uint64) error {
+		select {
+		case <-srv.core.Ending():
+			return kverr.New(kverr.Unavailable, "this gateway is stopping")
+		default:
+		}
+		if err := srv.mayDelete(r, prefix); err != nil || progress == nil {
+			return err
+		}
+		return progress(deleted)
+	})
+}
+
+// streamDeletion deletes a prefix and sends the progress. After an error, the last line has it and the connection breaks.
+func (srv *Server) streamDeletion(ctx context.Context, x *exchange, prefix []byte) error {
+	control := http.NewResponseController(x.ResponseWriter)
+	var sent time.Time
+	send := func(line api.Deleted) error {
+		sent = time.Now()
+		if err := control.SetWriteDeadline(sent.Add(listPatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return err
+		}
+		if x.status == 0 {
+			x.sendStreamHeader()
+		}
+		if _, err := x.Write(encodeLine(line)); err != nil {
+			return err
+		}
+		return control.Flush()
+	}
+	deleted, err := srv.deleteFor(ctx, x.request, prefix, func(deleted uint64) error {
+		if time.Since(sent) < deletedEvery {
+			return nil
+		}
+		return send(api.Deleted{Deleted: deleted})
+	})
+	if err == nil {
+		return send(api.Deleted{Deleted: deleted, Complete: true})
+	}
+	if x.status == 0 {
+		return err
+	}
+	e := kverr.As(err)
+	defer x.breakOff()
+	return errors.Join(err, send(api.Deleted{Deleted: deleted, Error: e.Message, Code: kverr.Name(e.Code)}))
+}

@@ -1,0 +1,130 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/view"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// getRecover lists the offline partitions and the copies that are left. It changes nothing.
+func (srv *Server) getRecover(x *exchange, r *http.Request) error {
+	ctx, cancel, err := srv.recoverContext(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	v, _, err := srv.offline(ctx)
+	if err != nil {
+		return err
+	}
+	return x.sendJSON(v)
+}
+
+func (srv *Server) recoverContext(r *http.Request) (context.Context, context.CancelFunc, error) {
+	q, err := parseQuery(r.URL.RawQuery, "timeout")
+	if err != nil {
+		return nil, nil, err
+	}
+	timeout, err := srv.timeoutOf(r, &q)
+	if err != nil {
+		return nil, nil, err
+	}
+	if timeout == 0 {
+		timeout = min(copiesTimeout, srv.core.Limits.MaxTimeout)
+	}
+	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
+	return ctx, cancel, nil
+}
+
+// offline asks the coordinators which partitions are offline, and the nodes which copies of them they have.
+func (srv *Server) offline(ctx context.Context) (*api.Offline, *ring.Table, error) {
+	response, err := srv.core.Client.Cluster(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	table := srv.core.Client.CoordinatorsTable()
+	if table == nil || !table.Formed() {
+		return nil, nil, srv.core.Client.NoTable()
+	}
+	v := &api.Offline{TableVersion: table.Version, Partitions: []api.OfflinePartition{}, Silent: []api.Silent{}}
+	var ids []ring.PartitionID
+	for _, problem := range response.GetProblems() {
+		p := table.Partition(ring.PartitionID(problem.GetPartition()))
+		if p == nil || problem.GetKind() != kringv1.PartitionProblem_KIND_OFFLINE {
+			continue
+		}
+		ids = append(ids, p.ID)
+		v.Partitions = append(v.Partitions, api.OfflinePartition{
+			Partition: uint32(p.ID), Epoch: p.Epoch.String(), Since: time.UnixMilli(problem.GetSinceUnixMillis()).UTC(),
+			InSync: view.Replicas(p.InSync), Copies: []api.LeftCopy{},
+		})
+	}
+	if len(ids) == 0 {
+		return v, table, nil
+	}
+	answers, err := srv.count(ctx, ids)
+	if err != nil {
+		return nil, nil, err
+	}
+	epochs := make([]map[string]ring.Epoch, len(v.Partitions)) // of the last entry, by node
+	for i := range epochs {
+		epochs[i] = map[string]ring.Epoch{}
+	}
+	for _, answer := range answers {
+		if answer.Err != nil {
+			v.Silent = append(v.Silent, api.Silent{Node: string(answer.Node), Error: answer.Err.Error()})
+			continue
+		}
+		addCopies(v, epochs, answer)
+	}
+	for i := range v.Partitions {
+		sortCopies(v.Partitions[i].Copies, epochs[i])
+	}
+	return v, table, nil
+}
+
+// count asks all nodes to count their copies. Only one audit runs at a time.
+func (srv *Server) count(ctx context.Context, ids []ring.PartitionID) ([]client.NodeCopies, error) {
+	if !srv.counting.TryLock() {
+		return nil, kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
+	}
+	defer srv.counting.Unlock()
+	return srv.core.Client.CountCopies(ctx, ids...), nil
+}
+
+// addCopies adds the copies of one node. It leaves out copies without any entry.
+func addCopies(v *api.Offline, epochs []map[string]ring.Epoch, answer client.NodeCopies) {
+	for _, c := range answer.Copies {
+		i := slices.IndexFunc(v.Partitions, func(p api.OfflinePartition) bool { return p.Partition == c.GetPartition() })
+		if i < 0 || c.GetLast() == 0 {
+			continue
+		}
+		left := api.LeftCopy{
+			Node: string(answer.Node), Store: view.Hex64(c.GetStoreId()), Applied: c.GetApplied(), Last: c.GetLast(),
+			LastEpoch: ring.Epoch(c.GetLastEpoch()).String(), Keys: c.GetKeys(),
+		}
+		if millis := c.GetNewestUnixMillis(); millis != 0 {
+			newest := time.UnixMilli(int64(millis)).UTC()
+			left.Newest = &newest
+		}
+		epochs[i][left.Node] = ring.Epoch(c.GetLastEpoch())
+		v.Partitions[i].Copies = append(v.Partitions[i].Copies, left)
+	}
+}
+
+// sortCopies puts the copy with the newest data first. It compares the epoch of the last entry, then the last entry,
+// then the last applied entry.
+func sortCopies(copies []api.LeftCopy, epochs map[string]ring.Epoch) {
+	slices.SortStableFunc(copies, func(a, b api.LeftCopy) int {
+		return cmp.Or(cmp.Compare(epochs[b.Node], epochs[a.Node]), cmp.Compare(b.Last, a.Last), cmp.Compare(b.Applied, a.Applied))
+	})
+}

@@ -1,0 +1,160 @@
+package web
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-chi/chi/v5"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/view"
+)
+
+// Config has the settings of HTTP. gateway.Config explains them.
+type Config struct {
+	Address          net.Addr // of the listener
+	AdvertiseAddress string
+	AllowedHosts     []string
+	AllowedOrigins   []string
+
+	Control       Control
+	Secure        bool
+	ClusterName   string
+	JoinAddresses func() []string
+	Program       string
+	Identity      func() *api.Identity
+	Debug, Dev    http.Handler
+
+	MaxEventStreams int
+	MaxWatchers     int
+	MaxWatchBytes   int64
+	MaxHeaderBytes  int
+	HeaderTimeout   time.Duration
+	IdleTimeout     time.Duration
+}
+
+// DefaultConfig returns a Config with every limit set.
+func DefaultConfig() Config {
+	return Config{
+		MaxEventStreams: 256,
+		MaxWatchers:     defaultMaxWatchers,
+		MaxWatchBytes:   defaultMaxWatchBytes,
+		MaxHeaderBytes:  32 << 10,
+		HeaderTimeout:   10 * time.Second,
+		IdleTimeout:     2 * time.Minute,
+	}
+}
+
+// Server is the door for HTTP. It implements core.Door and http.Handler.
+type Server struct {
+	core        *core.Core
+	config      Config
+	metrics     *metrics
+	mux         *chi.Mux
+	http        *http.Server
+	connections *connections
+	hosts       *hostCheck
+	origins     *originCheck
+	idPrefix    string // of the request IDs that the gateway creates
+
+	// The optional interfaces of Config.Control; nil: it lacks that one.
+	tokens      Tokens
+	levels      Levels
+	defaultTTLs DefaultTTLs
+
+	numbers     atomic.Uint64 // number of the last request
+	backupCalls atomic.Int64  // in progress
+	pages       pageBytes
+
+	eventStreams atomic.Int64  // at most config.MaxEventStreams
+	keepAlive    time.Duration // between two comments in an event stream
+	feed         view.ClusterFeed
+	history      view.History
+	watchers     watchers
+
+	ring     ringCache
+	counting sync.Mutex // held by an audit of copies: only one may run
+}
+
+// New builds the door. It starts nothing.
+func New(c *core.Core, config Config) (*Server, error) {
+	srv := &Server{core: c, config: config, keepAlive: eventsKeepAlive}
+	srv.tokens, _ = config.Control.(Tokens)
+	srv.levels, _ = config.Control.(Levels)
+	srv.defaultTTLs, _ = config.Control.(DefaultTTLs)
+	srv.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: srv.describe}
+	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
+	var random [6]byte
+	if _, err := rand.Read(random[:]); err != nil {
+		return nil, fmt.Errorf("gateway: cannot draw random bytes: %w", err)
+	}
+	srv.idPrefix = hex.EncodeToString(random[:]) + "-"
+	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
+	var err error
+	if srv.origins, err = newOriginCheck(config.AllowedOrigins); err != nil {
+		return nil, err
+	}
+	if srv.metrics, err = newMetrics(srv); err != nil {
+		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
+	}
+	srv.mux = srv.routes()
+	srv.connections = newConnections(c.Connections, config.MaxHeaderBytes)
+	srv.http = srv.newHTTPServer()
+	return srv, nil
+}
+
+// newHTTPServer returns the http.Server that reads the requests.
+func (srv *Server) newHTTPServer() *http.Server {
+	c, limits := &srv.config, &srv.core.Limits
+	return &http.Server{
+		Handler:                      srv,
+		DisableGeneralOptionsHandler: true,
+		ReadHeaderTimeout:            c.HeaderTimeout,
+		IdleTimeout:                  c.IdleTimeout,
+		// WriteTimeout runs from the end of the request's header to the end of the answer. It covers the body, the
+		// cluster, and a client that reads the largest value at the minimum rate.
+		WriteTimeout:   limits.MaxTimeout + 2*(limits.BodyGrace+bodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
+		MaxHeaderBytes: c.MaxHeaderBytes,
+		// These are errors of single connections, such as clients that disconnect.
+		ErrorLog:    slog.NewLogLogger(srv.core.Log.Handler(), slog.LevelDebug),
+		ConnContext: connContext,
+		ConnState:   srv.connections.connState,
+	}
+}
+
+// Serve implements core.Door. It also records the dashboard's history, so a Server takes only one listener.
+func (srv *Server) Serve(l net.Listener) error {
+	var recording sync.WaitGroup
+	defer recording.Wait()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	if srv.config.Control != nil {
+		recording.Go(func() { srv.history.Record(ctx, srv.config.Control, srv.core.Log) })
+	}
+	if err := srv.http.Serve(srv.connections.listen(l)); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}
+
+// Shutdown implements core.Door. Watchers send their position before they end.
+func (srv *Server) Shutdown(ctx context.Context) error {
+	srv.watchers.stop()
+	defer srv.watchers.close(ctx)
+	srv.connections.endSilent(silentGrace)
+	defer time.AfterFunc(silentGrace, func() { srv.connections.endSilent(0) }).Stop()
+	if err := srv.http.Shutdown(ctx); err != nil {
+		return errors.Join(err, srv.http.Close())
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// The http backend of Terraform and OpenTofu locks its state with the methods LOCK and UNLOCK. Their body is a JSON object
+// that describes the holder, with its ID. The lock of a key is an ordinary key beside it, which has that object as its value.
+const (
+	methodLock   = "LOCK"
+	methodUnlock = "UNLOCK"
+	lockSuffix   = ".tflock"
+	maxLockBytes = 64 << 10
+	lockAttempts = 5 // while the lock changes between a read and a write
+)
+
+var errLockChanges = kverr.Retry(kverr.Busy, time.Second, "the lock changes its holder too often")
+
+// stateLock is the stored lock of a key.
+type stateLock struct {
+	client.Value // Version is 0 if the key is not locked
+	id           string
+}
+
+// lockID returns the ID in the description of a holder; empty: it has none.
+func lockID(description []byte) (id string, err error) {
+	var holder struct {
+		ID string `json:"ID"`
+	}
+	err = json.Unmarshal(description, &holder)
+	return holder.ID, err
+}
+
+func lockKeyOf(key []byte) []byte { return slices.Concat(key, []byte(lockSuffix)) }
+
+func (srv *Server) readLock(ctx context.Context, key []byte) (stateLock, error) {
+	v, err := srv.core.Client.Get(ctx, lockKeyOf(key))
+	if kverr.CodeOf(err) == kverr.NotFound {
+		return stateLock{}, nil
+	}
+	id, _ := lockID(v.Value) // any other value is the lock of an unknown holder
+	return stateLock{v, id}, err
+}
+
+// sendHolder answers 423. The body is the description of the holder, which Terraform shows to its user.
+func (x *exchange) sendHolder(l *stateLock) {
+	header := x.Header()
+	header["Content-Type"], header["Cache-Control"] = valuesJSON, valuesNoCache
+	x.appendLength(uint64(len(l.Value.Value)))
+	x.WriteHeader(http.StatusLocked)
+	x.send(l.Value.Value)
+}
+
+// changeLock serves LOCK and UNLOCK. Both may be repeated. An UNLOCK without an ID removes any lock: Terraform's
+// force-unlock sends that.
+func (srv *Server) changeLock(x *exchange, r *http.Request) error {
+	m, err := srv.parseMutation(r)
+	if err != nil {
+		return err
+	}
+	body, release, err := srv.readBodyUpTo(x, r, maxLockBytes, kverr.Newf(kverr.BadRequest, "a lock takes at most %d bytes", maxLockBytes))
+	defer release()
+	if err != nil {
+		return err
+	}
+	id, err := lockID(body)
+	locks := r.Method == methodLock
+	if locks && id == "" || len(body) > 0 && err != nil {
+		return kverr.Newf(kverr.BadRequest, `%s takes a JSON object with the ID of the holder, such as {"ID":"7f9c24e5","Who":"ann"}`, r.Method)
+	}
+	ctx, cancel := srv.limit(r, m.timeout)
+	defer cancel()
+	for range lockAttempts {
+		l, err := srv.readLock(ctx, m.key)
+		switch held := l.Version != 0; {
+		case err != nil:
+			return err
+		case held && id != "" && l.id != id:
+			x.sendHolder(&l)
+			return nil
+		case locks && !held:
+			_, err = srv.core.Client.Put(ctx, lockKeyOf(m.key), body, client.If(client.Condition{IfAbsent: true}),
+				client.WithAttributes(client.Attributes{ContentType: "application/json"}), client.NoDefaultTTL())
+		case !locks && held:
+			_, err = srv.core.Client.Delete(ctx, lockKeyOf(m.key), client.If(client.Condition{IfVersions: []uint64{l.Version}}))
+		}
+		if kverr.CodeOf(err) == kverr.PreconditionFailed {
+			continue
+		}
+		if err == nil {
+			x.WriteHeader(http.StatusOK)
+		}
+		return err
+	}
+	return errLockChanges
+}
+
+// refusedByLock answers 423 if a write with ID= meets the lock of another holder. Without a lock, the write is allowed:
+// Terraform may keep its lock at another address.
+func (srv *Server) refusedByLock(ctx context.Context, x *exchange, m *mutation) (answered bool, err error) {
+	id, given := m.query.get("ID")
+	if !given {
+		return false, nil
+	}
+	l, err := srv.readLock(ctx, m.key)
+	if err != nil || l.Version == 0 || l.id == id {
+		return false, err
+	}
+	x.sendHolder(&l)
+	return true, nil
+}

@@ -1,0 +1,148 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+	"unicode/utf8"
+
+	"github.com/go-chi/chi/v5"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+)
+
+const (
+	tokensPath   = api.TokensPath
+	exampleToken = `{"write":["shop/"],"read":["prices/"]}`
+)
+
+// Tokens is implemented by a Control that can also change the list of tokens, such as *client.Coordinators.
+type Tokens interface {
+	PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error)
+	RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error)
+	ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
+}
+
+// askTokens is ask for calls about tokens.
+func (srv *Server) askTokens(r *http.Request) (context.Context, context.CancelFunc, Tokens, error) {
+	ctx, cancel, _, err := srv.ask(r)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if srv.tokens == nil {
+		cancel()
+		return nil, nil, nil, kverr.New(kverr.Unavailable, "this gateway cannot change tokens")
+	}
+	return ctx, cancel, srv.tokens, nil
+}
+
+func (srv *Server) listTokens(x *exchange, r *http.Request) error {
+	ctx, cancel, tokens, err := srv.askTokens(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	resp, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
+	if err != nil {
+		return err
+	}
+	v := api.Tokens{Open: resp.GetList() == nil, Tokens: []api.Token{}, Behind: resp.GetBehind()}
+	for _, t := range resp.GetList().GetTokens() {
+		v.Tokens = append(v.Tokens, viewToken(t))
+	}
+	return x.sendJSON(v)
+}
+
+func viewToken(t *kringv1.Token) api.Token {
+	v := api.Token{Name: t.GetName(), Admin: t.GetAdmin(), RequestsPerSecond: t.GetRequestsPerSecond()}
+	for _, p := range t.GetRead() {
+		v.Read = append(v.Read, string(p))
+	}
+	for _, p := range t.GetWrite() {
+		v.Write = append(v.Write, string(p))
+	}
+	if ms := t.GetExpiresUnixMillis(); ms != 0 {
+		at := time.UnixMilli(ms).UTC()
+		v.Expires = &at
+	}
+	if ms := t.GetCreatedUnixMillis(); ms != 0 {
+		at := time.UnixMilli(ms).UTC()
+		v.Created = &at
+	}
+	return v
+}
+
+// tokenName returns the name in the path.
+func tokenName(r *http.Request) (string, error) {
+	name, err := url.PathUnescape(chi.URLParam(r, "name")) // chi takes it from the path as it was sent
+	if err != nil {
+		return "", kverr.Newf(kverr.BadRequest, "the path is malformed: %v", err)
+	}
+	return name, access.CheckName(name)
+}
+
+// putToken creates a token and returns its secret, which is stored nowhere.
+func (srv *Server) putToken(x *exchange, r *http.Request) error {
+	ctx, cancel, tokens, err := srv.askTokens(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	name, err := tokenName(r)
+	if err != nil {
+		return err
+	}
+	var body api.TokenRequest
+	if err := srv.readControl(x, r, &body, exampleToken); err != nil {
+		return err
+	}
+	t := &kringv1.Token{
+		Name: name, Admin: body.Admin, RequestsPerSecond: body.RequestsPerSecond, CreatedUnixMillis: time.Now().UnixMilli(),
+	}
+	for _, p := range body.Read {
+		t.Read = append(t.Read, []byte(p))
+	}
+	for _, p := range body.Write {
+		t.Write = append(t.Write, []byte(p))
+	}
+	if body.Expires != nil {
+		t.ExpiresUnixMillis = body.Expires.UnixMilli()
+	}
+	secret := ""
+	if t.GetName() != access.Anonymous {
+		if secret, t.Hash, err = access.NewSecret(); err != nil {
+			return err
+		}
+	}
+	if _, err := tokens.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
+		return err
+	}
+	v := viewToken(t)
+	v.Secret = secret
+	return x.sendJSON(v)
+}
+
+func (srv *Server) deleteToken(x *exchange, r *http.Request) error {
+	ctx, cancel, tokens, err := srv.askTokens(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	name, err := url.PathUnescape(chi.URLParam(r, "name"))
+	if err != nil || !utf8.ValidString(name) {
+		return kverr.New(kverr.BadRequest, "the name is not UTF-8")
+	}
+	resp, err := tokens.RevokeToken(ctx, &kringv1.RevokeTokenRequest{Name: name})
+	switch {
+	case err != nil:
+		return err
+	case !resp.GetExisted():
+		return refusedControl(kverr.Newf(kverr.NotFound, "there is no token %s", name))
+	}
+	x.WriteHeader(http.StatusNoContent)
+	return nil
+}

@@ -1,0 +1,313 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	defaultMaxWatchers = 65536
+	maxWatchBody       = 1 << 20 // of a POST: the position of the largest cluster fits
+)
+
+// watchers has all watchers of a gateway.
+type watchers struct {
+	encoder changeEncoder
+	large   largeChanges
+	places  *sendPlaces
+	waiting atomic.Int64 // requests with wait=
+
+	mu      sync.Mutex
+	all     map[*watcher]struct{}
+	ended   bool
+	running sync.WaitGroup
+}
+
+// watcher is one request of /v1/watch. A connection of net/http takes about 35 KB for its buffers and goroutines. So after
+// the header, the watcher takes the connection over. It then counts as neither a request nor a connection.
+type watcher struct {
+	server  *Server
+	keys    client.Range
+	lines   bool // NDJSON; otherwise server-sent events
+	partial bool // it is sending the present state
+	caller  *core.Caller
+	stop    context.CancelFunc
+	out     *watchOutput // nil until the header is sent; set with watchers.mu held
+}
+
+// watchKeys serves /v1/watch. It sends the header with the first batch, so that every change after the header arrives.
+func (srv *Server) watchKeys(x *exchange, r *http.Request) error {
+	keys, options, err := x.parseWatch(r)
+	if err != nil {
+		return err
+	}
+	w := &watcher{server: srv, keys: keys, lines: accepts(r.Header, ndjson), caller: srv.core.Caller(tokenOf(r))}
+	if err := w.allowed(); err != nil {
+		return err
+	}
+	if r.Method == http.MethodHead {
+		w.sendHeader(x)
+		return nil
+	}
+	var ctx context.Context
+	ctx, w.stop = context.WithCancel(context.Background()) // it outlives the request, and must not keep it in memory
+	if err := srv.watchers.add(w, cmp.Or(srv.config.MaxWatchers, defaultMaxWatchers)); err != nil {
+		w.stop()
+		x.Header()["Connection"] = valuesClose // refused watchers must not use up the connections of other clients
+		return err
+	}
+	defer context.AfterFunc(r.Context(), w.stop)()
+	began, opened := make(chan error), make(chan struct{})
+	go w.run(srv.core.Client.WatchBatches(ctx, keys, options), began, opened)
+	if err := <-began; err != nil {
+		return err
+	}
+	out, ended := w.open(x)
+	srv.watchers.mu.Lock()
+	w.out = out
+	srv.watchers.mu.Unlock()
+	close(opened)
+	if ended != nil {
+		<-ended
+	}
+	return nil
+}
+
+// parseWatch reads the parameters. A POST may have them in its body, as a form.
+func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.WatchOptions, err error) {
+	raw := r.URL.RawQuery
+	if r.Method == http.MethodPost {
+		form, release, err := x.server.readBodyUpTo(x, r, maxWatchBody,
+			kverr.Newf(kverr.BadRequest, "this call takes a form of at most %d bytes", maxWatchBody))
+		defer release()
+		if err != nil {
+			return keys, o, err
+		}
+		raw += "&" + strings.TrimSpace(string(form))
+	}
+	q, err := parseQuery(raw, "key", "key_base64", "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
+		"initial", "values", "since", lastEventID)
+	if err != nil {
+		return keys, o, err
+	}
+	l, err := parseListing(&q, true)
+	if err != nil {
+		return keys, o, err
+	}
+	key, oneKey, err := keyParameter(&q, "key")
+	switch keys = l.Range; {
+	case err != nil:
+		return keys, o, err
+	case oneKey && (len(l.Prefix)+len(l.Start)+len(l.End) > 0 || len(key) == 0):
+		return keys, o, kverr.New(kverr.BadRequest, "give key= with a key, or prefix=; without both, the watch has all keys")
+	case oneKey:
+		keys = client.OneKey(key)
+		keys.Values = l.Values
+	}
+	since, _ := q.get("since")
+	o.Since = client.Position(cmp.Or(lastEventOf(r, &q), since)) // a client that reconnects repeats the first URL
+	o.Initial, err = boolOf(&q, "initial")
+	return keys, o, err
+}
+
+// lastEventID is the parameter in which some libraries send Last-Event-ID, because they cannot set headers.
+const lastEventID = "lastEventId"
+
+// lastEventOf returns the ID after which a client of server-sent events resumes; empty: none.
+func lastEventOf(r *http.Request, q *query) string {
+	id, _ := q.get(lastEventID)
+	return cmp.Or(r.Header.Get("Last-Event-Id"), id)
+}
+
+// allowed returns an error unless the watcher's token may read its keys now.
+func (w *watcher) allowed() error {
+	return w.caller.List(w.keys.Prefix, w.keys.Start, w.keys.End)
+}
+
+func (w *watcher) sendHeader(x *exchange) {
+	if w.lines {
+		x.sendStreamHeader()
+	} else {
+		x.sendStreamHeaderAs("text/event-stream; charset=utf-8") // without it, Python's requests assumes ISO 8859-1
+	}
+}
+
+// watchLater answers a browser whose watch has met a temporary problem, and reports whether it did. An EventSource never
+// reconnects after a status other than 200, so it gets a stream that ends at once.
+func (x *exchange) watchLater(r *http.Request, p *api.Problem) bool {
+	if !p.Retryable || r.URL.Path != api.WatchKeysPath || !isEventSource(r.Header) {
+		return false
+	}
+	newEventStream(x).begin()
+	x.send(appendRetry([]byte(": " + strconv.Quote(p.Detail) + "\n")))
+	return true
+}
+
+// run sends the batches. It reports to began whether there is a first one, and then waits until the header is sent. It
+// checks the rights before each batch, and even an idle watch has one every 15 s.
+func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- error, opened <-chan struct{}) {
+	defer w.server.watchers.remove(w)
+	first := true
+	for batch, err := range batches {
+		if err == nil {
+			batch, err = untilStall(batch)
+		}
+		if first && len(batch) == 0 && err != nil {
+			began <- err
+			return
+		}
+		if first {
+			began <- nil
+			<-opened
+		}
+		if kverr.CodeOf(err) == kverr.Canceled { // the client has left, or resumes at another gateway
+			break
+		}
+		if refusal := w.allowed(); refusal != nil {
+			batch, err = nil, refusal
+		}
+		if w.send(first, batch, err) != nil {
+			w.server.metrics.unsent.Inc()
+			break
+		}
+		first = false
+		if err != nil {
+			break
+		}
+	}
+	w.out.close()
+}
+
+// untilStall returns an error if the batch has a stall that ends the watch, and the changes before it. A watch continues
+// only if it still gets some changes, and no other gateway would get more.
+func untilStall(batch []*client.Change) ([]*client.Change, error) {
+	for i, c := range batch {
+		if c.Stall != nil && (!c.Stall.Offline || !c.Stall.Partial) {
+			return batch[:i], kverr.Retry(kverr.Unavailable, time.Second, c.Stall.Reason)
+		}
+	}
+	return batch, nil
+}
+
+// watchBuffers are shared, so that an idle watcher has none.
+var watchBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// send writes a batch, and then the error that ends the watch.
+func (w *watcher) send(first bool, batch []*client.Change, failure error) error {
+	buffer := watchBuffers.Get().(*[]byte)
+	text := (*buffer)[:0]
+	defer func() {
+		if *buffer = text; cap(text) <= 4*watchPiece {
+			watchBuffers.Put(buffer)
+		}
+	}()
+	if first && !w.lines {
+		text = appendRetry(text)
+	}
+	if len(batch) == 0 && failure == nil {
+		text = append(text, '\n') // keeps proxies from closing the connection
+	}
+	counted := w.partial
+	if counted {
+		held, err := w.server.holdState(batch)
+		if err != nil {
+			return w.refuse(err)
+		}
+		defer w.server.core.Answers.Release(held)
+	}
+	for _, change := range batch {
+		if change.Position != "" {
+			w.partial = change.Position.Partial()
+		}
+		large := len(change.Value) > watchPiece/2
+		if large || len(text) >= watchPiece/2 {
+			if err := w.write(text); err != nil {
+				return err
+			}
+			text = text[:0]
+		}
+		if !large || counted {
+			text = w.server.watchers.encoder.append(text, change, w.lines)
+		} else if err := w.sendLarge(change); err != nil {
+			return err
+		}
+	}
+	if failure != nil {
+		text = appendWatchError(text, kverr.As(failure), w.lines)
+	}
+	return w.write(text)
+}
+
+// refuse tells the client why the watch ends within a batch. It always returns an error.
+func (w *watcher) refuse(why error) error {
+	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.lines)))
+}
+
+func (ws *watchers) add(w *watcher, most int) error {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	switch {
+	case ws.ended:
+		return kverr.Retry(kverr.Unavailable, time.Second, "this gateway is stopping")
+	case len(ws.all) >= most:
+		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of watchers: use another gateway, or give it more memory and open files")
+	case ws.all == nil:
+		ws.all = make(map[*watcher]struct{})
+	}
+	ws.all[w] = struct{}{}
+	ws.running.Add(1)
+	return nil
+}
+
+func (ws *watchers) remove(w *watcher) {
+	w.stop()
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	delete(ws.all, w)
+	ws.running.Done()
+}
+
+func (ws *watchers) count() int {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.all)
+}
+
+// stop refuses new watchers. The others send their exact position and end.
+func (ws *watchers) stop() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.ended = true
+	for w := range ws.all {
+		w.stop()
+	}
+}
+
+// close stops all watchers and waits for them. When ctx ends, it closes the connections of those that do not read.
+func (ws *watchers) close(ctx context.Context) {
+	ws.stop()
+	keep := context.AfterFunc(ctx, func() {
+		ws.mu.Lock()
+		defer ws.mu.Unlock()
+		for w := range ws.all {
+			if w.out != nil {
+				w.out.abort() // its client resumes from an earlier position
+			}
+		}
+	})
+	defer keep()
+	ws.running.Wait()
+}

@@ -1,0 +1,118 @@
+package web
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	// maxEventID is the longest position that a browser can send back: proxies allow 8 KB for a header.
+	maxEventID = 7 << 10
+	// The encoder remembers small changes, in about 4 MB at most.
+	encodedChanges  = 1024
+	maxEncodedBytes = 1 << 10
+)
+
+// changeEncoder encodes a change once for all watchers that send it at about the same time.
+type changeEncoder struct {
+	events, lines [encodedChanges]atomic.Pointer[encodedChange]
+}
+
+type encodedChange struct {
+	change *client.Change
+	text   string
+}
+
+func (e *changeEncoder) append(text []byte, c *client.Change, lines bool) []byte {
+	if c.Key == nil {
+		return appendPosition(text, c, lines)
+	}
+	slots := &e.events
+	if lines {
+		slots = &e.lines
+	}
+	slot := &slots[(xxhash.Sum64(c.Key)+c.Version+uint64(len(c.Value)))%encodedChanges]
+	if known := slot.Load(); known != nil && known.change == c {
+		return append(text, known.text...)
+	}
+	begin := len(text)
+	if text = appendChange(text, c, lines); len(text)-begin <= maxEncodedBytes {
+		slot.Store(&encodedChange{c, string(text[begin:])})
+	}
+	return text
+}
+
+// appendChange appends a put or a delete. Both formats have the same JSON: that of a listing, with the event in front.
+func appendChange(text []byte, c *client.Change, lines bool) []byte {
+	if !lines {
+		text = append(append(append(text, "event: "...), c.Kind.String()...), "\ndata: "...)
+	}
+	text = append(append(append(text, `{"event":"`...), c.Kind.String()...), '"')
+	if c.Expired {
+		text = append(text, `,"expired":true`...)
+	}
+	brace := len(text)
+	text = appendKey(text, &c.Item, c.Value != nil, 2*len(c.Value)+maxEncodedBytes)
+	text[brace] = ','
+	text = escapeLineEnds(text, brace)
+	if !lines {
+		text = append(text, '\n')
+	}
+	return text
+}
+
+// appendPosition appends an event without a key. A server-sent event always has data, because libraries ignore the ID of
+// one without.
+func appendPosition(text []byte, c *client.Change, lines bool) []byte {
+	name, at := c.Kind.String(), c.Position
+	if !lines {
+		text = append(text, "event: "+name+"\ndata: "...)
+	}
+	text = append(text, `{"event":"`+name+`"`...)
+	if c.Stall != nil {
+		text = strconv.AppendInt(append(text, `,"partitions":`...), int64(len(c.Stall.Partitions)), 10)
+		text = appendField(text, `,"reason":`, c.Stall.Reason)
+	}
+	if lines {
+		return append(append(append(text, `,"position":"`...), at...), "\"}\n"...)
+	}
+	if len(at) > maxEventID {
+		at = client.NoPosition
+	}
+	return append(append(append(text, "}\nid: "...), at...), "\n\n"...)
+}
+
+// lineEnds escapes the characters beyond ASCII at which Python's splitlines ends a line. JSON allows them in strings.
+var lineEnds = strings.NewReplacer("\u0085", `\u0085`, "\u2028", `\u2028`, "\u2029", `\u2029`)
+
+// escapeLineEnds applies lineEnds to the JSON in text[begin:].
+func escapeLineEnds(text []byte, begin int) []byte {
+	line := text[begin:]
+	if !bytes.Contains(line, []byte("\u0085")) && !bytes.Contains(line, []byte("\u2028")) && !bytes.Contains(line, []byte("\u2029")) {
+		return text
+	}
+	return append(text[:begin], lineEnds.Replace(string(line))...)
+}
+
+// appendRetry tells a browser when to reconnect. The time is random, so that the watchers of a gateway spread out.
+func appendRetry(text []byte) []byte {
+	after := eventsRetry/2 + rand.N(2*eventsRetry)
+	return append(strconv.AppendInt(append(text, "retry: "...), after.Milliseconds(), 10), "\n\n"...)
+}
+
+func appendWatchError(text []byte, e *kverr.Error, lines bool) []byte {
+	line := encodeLine(api.Change{Event: api.ChangeError, Error: e.Error(), Code: kverr.Name(e.Code), Retryable: kverr.Retryable(e.Code)})
+	if lines {
+		return append(text, line...)
+	}
+	return append(append(append(text, "event: error\ndata: "...), line...), '\n')
+}

@@ -1,0 +1,84 @@
+package web
+
+import (
+	"sync"
+
+	"github.com/kringdb/kring/ring/client"
+)
+
+// A watcher holds its batch until its client has read it. Thousands of watchers may do that at once. So large values and
+// the present state count against Config.MaxAnswerBytes. Above that limit, a watch ends with "busy", and its client resumes.
+
+// changeBytes is the memory of a change without its contents.
+const changeBytes = 192
+
+// holdState counts a batch of the present state, and returns how many bytes it has counted. Watchers do not share such
+// batches.
+func (srv *Server) holdState(batch []*client.Change) (int64, error) {
+	size := 0
+	for _, c := range batch {
+		size += changeBytes + len(c.Key) + len(c.Value)
+	}
+	return srv.core.HoldAnswer(size)
+}
+
+// largeChanges has the changes with large values that watchers are sending. Each is encoded and counted once.
+type largeChanges struct {
+	mu      sync.Mutex
+	sending map[largeChange]*largeText
+}
+
+type largeChange struct {
+	change *client.Change
+	lines  bool
+}
+
+type largeText struct {
+	get     func() []byte
+	held    int64 // counted in Core.Answers
+	senders int
+}
+
+// holdLarge returns the text of a change. Unless it returns an error, the caller must call releaseLarge.
+func (srv *Server) holdLarge(c largeChange) (*largeText, error) {
+	all := &srv.watchers.large
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	text := all.sending[c]
+	if text == nil {
+		held, err := srv.core.HoldAnswer(len(c.change.Value))
+		if err != nil {
+			return nil, err
+		}
+		text = &largeText{held: held, get: sync.OnceValue(func() []byte { return appendChange(nil, c.change, c.lines) })}
+		if all.sending == nil {
+			all.sending = make(map[largeChange]*largeText)
+		}
+		all.sending[c] = text
+	}
+	text.senders++
+	return text, nil
+}
+
+func (srv *Server) releaseLarge(c largeChange) {
+	all := &srv.watchers.large
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	text := all.sending[c]
+	text.senders--
+	if text.senders == 0 {
+		delete(all.sending, c)
+		srv.core.Answers.Release(text.held)
+	}
+}
+
+// sendLarge writes a change with a large value.
+func (w *watcher) sendLarge(change *client.Change) error {
+	c := largeChange{change, w.lines}
+	text, err := w.server.holdLarge(c)
+	if err != nil {
+		return w.refuse(err)
+	}
+	defer w.server.releaseLarge(c)
+	return w.write(text.get())
+}

@@ -1,0 +1,252 @@
+package web
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A watcher whose client does not read holds its batch, a buffer, and data in its socket. So a watcher needs one of a
+// limited number of places to send more than a little. It keeps the place until the kernel has sent the data. While
+// memory is short, a watcher loses its connection after a second in its place. Its client resumes from its last position.
+const (
+	defaultMaxWatchBytes = 128 << 20 // half for the places, half for the queues of changes
+
+	watchPiece       = 16 << 10 // bytes of one write
+	watchUnsentBytes = 4 << 10  // that a socket may hold without a place
+	placeBytes       = 3 * watchPiece
+	watchSocketBytes = 128 << 10 // that are sent and not acknowledged
+
+	// watchPatience is the time for one piece. TCP reports a reader's progress in steps of 64 KiB and more, so a client
+	// that reads 2 KB a second looks stalled for most of a minute.
+	watchPatience = time.Minute
+	tightPatience = time.Second
+)
+
+var errSlowWatcher = errors.New("the watcher does not read")
+
+// sendPlaces bounds the watchers that wait for their clients.
+type sendPlaces struct {
+	taken      chan struct{}
+	wanted     atomic.Int64 // by watchers that wait for a place
+	queueBytes int64
+	patience   time.Duration // with a holder while memory is short
+}
+
+func newSendPlaces(bytes int64) *sendPlaces {
+	half := cmp.Or(bytes, defaultMaxWatchBytes) / 2
+	return &sendPlaces{taken: make(chan struct{}, max(half/placeBytes, 1)), queueBytes: half, patience: tightPatience}
+}
+
+// take waits for a place. That ends, because every holder leaves within tightPatience while a place is wanted.
+func (p *sendPlaces) take() {
+	select {
+	case p.taken <- struct{}{}:
+	default:
+		p.wanted.Add(1)
+		p.taken <- struct{}{}
+		p.wanted.Add(-1)
+	}
+}
+
+func (p *sendPlaces) release() { <-p.taken }
+
+// watchMemoryShort reports whether watchers that wait for their clients hold memory that others need.
+func (srv *Server) watchMemoryShort() bool {
+	places := srv.watchers.places
+	if places.wanted.Load() > 0 || srv.core.Answers.Used() > srv.core.Limits.MaxAnswerBytes/2 {
+		return true
+	}
+	return int64(srv.core.Client.WatchStats().QueuedBytes) > places.queueBytes
+}
+
+// deadlineWriter is a connection, or an answer where the server cannot give its connection away.
+type deadlineWriter interface {
+	io.WriteCloser
+	SetWriteDeadline(time.Time) error
+}
+
+// watchOutput is the body of a watcher's answer.
+type watchOutput struct {
+	to      deadlineWriter
+	socket  *net.TCPConn // below to; nil: unknown
+	chunked bool         // to is a connection that needs the chunks of HTTP/1.1
+	unsent  int          // at most so many bytes wait in the socket
+
+	mu    sync.Mutex
+	ended bool // it is aborted or closed
+}
+
+// open sends the header. If ended is not nil, the handler must wait for it.
+func (w *watcher) open(x *exchange) (out *watchOutput, ended <-chan struct{}) {
+	control := http.NewResponseController(x.ResponseWriter)
+	own := x.served && x.request.ProtoMajor == 1 && x.body == bodyDone
+	if own {
+		x.Header()["Connection"] = valuesClose
+	}
+	w.sendHeader(x)
+	if own && control.Flush() == nil {
+		if c, _, err := control.Hijack(); err == nil {
+			// Libraries pass on each chunk at once. Without chunks, some wait until their buffer is full.
+			out = &watchOutput{to: c, socket: socketOf(c), chunked: x.request.ProtoAtLeast(1, 1)}
+			if out.socket != nil && errors.Join(out.socket.SetWriteBuffer(watchSocketBytes), limitUnsent(out.socket, watchUnsentBytes)) != nil {
+				out.socket = nil // the kernel's own limits apply
+			}
+			w.server.watchers.running.Go(func() { w.awaitClose(c) })
+			return out, nil
+		}
+	}
+	answer := &flushedAnswer{ResponseController: control, to: x.ResponseWriter, closed: make(chan struct{})}
+	return &watchOutput{to: answer}, answer.closed
+}
+
+// awaitClose stops the watcher when its client closes the connection.
+func (w *watcher) awaitClose(c net.Conn) {
+	defer w.stop()
+	if own, ok := c.(*conn); ok {
+		c = own.Conn
+	}
+	for ignored := make([]byte, 16); ; {
+		if _, err := c.Read(ignored); err != nil {
+			return
+		}
+	}
+}
+
+// write sends text in pieces. If it fails, the connection is aborted.
+func (w *watcher) write(text []byte) error {
+	for len(text) > 0 {
+		piece := text[:min(len(text), watchPiece)]
+		if err := w.writePiece(piece); err != nil {
+			w.out.abort()
+			return err
+		}
+		w.server.metrics.sent.Add(float64(len(piece)))
+		text = text[len(piece):]
+	}
+	return nil
+}
+
+func (w *watcher) writePiece(piece []byte) error {
+	out := w.out
+	out.unsent += len(piece)
+	if out.unsent < watchUnsentBytes {
+		return out.write(piece)
+	}
+	places := w.server.watchers.places
+	places.take()
+	defer places.release()
+	defer w.abortWhenShort()()
+	if err := out.write(piece); err != nil {
+		return err
+	}
+	out.unsent = 0
+	return awaitSent(out.socket)
+}
+
+// abortWhenShort looks every second whether memory is short, and then aborts the connection. The caller must call stop.
+func (w *watcher) abortWhenShort() (stop func()) {
+	patience := w.server.watchers.places.patience
+	var mu sync.Mutex
+	var timer *time.Timer
+	stopped := false
+	mu.Lock()
+	defer mu.Unlock()
+	timer = time.AfterFunc(patience, func() {
+		short := w.server.watchMemoryShort()
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case stopped:
+		case short:
+			w.out.abort()
+		default:
+			timer.Reset(patience)
+		}
+	})
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		stopped = true
+		timer.Stop()
+	}
+}
+
+func (o *watchOutput) write(piece []byte) error {
+	if err := o.allow(watchPatience); err != nil {
+		return err
+	}
+	if o.chunked {
+		buffer := watchBuffers.Get().(*[]byte)
+		defer watchBuffers.Put(buffer)
+		chunk := append(strconv.AppendInt((*buffer)[:0], int64(len(piece)), 16), "\r\n"...)
+		*buffer = append(append(chunk, piece...), "\r\n"...)
+		piece = *buffer
+	}
+	_, err := o.to.Write(piece)
+	return err
+}
+
+// allow sets the deadline for the next write, unless the output has ended.
+func (o *watchOutput) allow(patience time.Duration) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.ended {
+		return errSlowWatcher
+	}
+	if err := o.to.SetWriteDeadline(time.Now().Add(patience)); !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	return nil
+}
+
+// abort makes writes fail, and resets the connection. After a normal close, the kernel would keep the unsent data for
+// minutes. Any goroutine may call it.
+func (o *watchOutput) abort() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.ended {
+		return
+	}
+	o.ended = true
+	// These calls fail only if the connection has ended already.
+	_ = o.to.SetWriteDeadline(time.Now())
+	if o.socket != nil {
+		_ = o.socket.SetLinger(0)
+		_ = o.socket.Close()
+	}
+}
+
+// close ends the body.
+func (o *watchOutput) close() {
+	if o.chunked && o.write(nil) != nil { // the last chunk is empty
+		o.abort()
+	}
+	o.mu.Lock()
+	o.ended = true
+	o.mu.Unlock()
+	_ = o.to.Close() // everything is sent, or cannot be
+}
+
+// flushedAnswer is an answer that sends each write at once.
+type flushedAnswer struct {
+	*http.ResponseController
+	to     io.Writer
+	closed chan struct{}
+}
+
+func (a *flushedAnswer) Write(p []byte) (int, error) {
+	n, err := a.to.Write(p)
+	return n, errors.Join(err, a.Flush())
+}
+
+func (a *flushedAnswer) Close() error {
+	close(a.closed)
+	return nil
+}
