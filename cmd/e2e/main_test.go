@@ -98,6 +98,7 @@ type fixture struct {
 	*local.Cluster
 	bases []string       // addresses of the gateways: http://IP:PORT
 	rest  []*rest.Client // one for each gateway
+	redis []string       // with Request.Redis, one for each gateway: IP:PORT
 	loads int            // calls of loaded
 }
 
@@ -121,6 +122,9 @@ func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local
 		require.NoError(t, err)
 		t.Cleanup(c.Close)
 		f.bases, f.rest = append(f.bases, base), append(f.rest, c)
+		if m.Redis != "" {
+			f.redis = append(f.redis, m.Redis)
+		}
 	}
 	t.Cleanup(func() {
 		if err := f.Close(); err != nil {

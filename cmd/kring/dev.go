@@ -37,9 +37,12 @@ it reads and writes at a steady rate, and checks every acknowledged write.
 With --data, the cluster stays in that directory and continues from there next time. You may move the directory while the
 cluster is stopped. Without --data, it uses a temporary directory, which is removed at the end.
 
+With --redis, the first gateway also serves Redis's protocol, and allows FLUSHALL. The command prints a line for redis-cli.
+
 With --secure, members encrypt their connections, and requests need a token. The command prints how to use it.`
 
 const devExamples = `  kring dev --demo
+  kring dev --redis 127.0.0.1:6379
   kring dev --max-value-bytes 16M
   kring dev --nodes 5 --coordinators 3 --gateways 2 --data ./cluster
   kring dev --processes              and, in another terminal: kring dev kill n2`
@@ -56,12 +59,13 @@ type devFlags struct {
 	data, http                    string
 	processes, secure, insecure   bool
 	demo                          bool
-	gateway                       member.HTTP // only the settings of requestFlags
+	gateway                       member.HTTP  // only the settings of requestFlags
+	redis                         member.Redis // of the first gateway
 	log                           logFlags
 }
 
 func newDev() *cobra.Command {
-	var flags devFlags
+	flags := devFlags{redis: member.Redis{AllowFlush: true}}
 	cmd := &cobra.Command{
 		Use:     "dev",
 		Short:   "Run a whole cluster on this machine",
@@ -76,11 +80,12 @@ func newDev() *cobra.Command {
 	f.IntVar(&flags.gateways, "gateways", 1, "gateways; the first is at --http")
 	f.StringVar(&flags.data, "data", "", "directory of the cluster; empty: a temporary one")
 	f.StringVar(&flags.http, "http", gatewayHTTP, "IP:PORT of the first gateway; port 0: a free one")
-	f.BoolVar(&flags.insecure, "insecure", false, "allow other machines to use --http, which is not encrypted: you trust the network")
+	f.BoolVar(&flags.insecure, "insecure", false, "allow other machines to use --http and --redis, which are not encrypted: you trust the network")
 	f.BoolVar(&flags.processes, "processes", false, "run each member as a process of its own")
 	f.BoolVar(&flags.secure, "secure", false, "encrypt all connections, and require tokens")
 	f.BoolVar(&flags.demo, "demo", false, "start with sample traffic, and with --processes")
 	requestFlags(f, &flags.gateway)
+	redisFlags(f, &flags.redis)
 	flags.log.register(cmd, "error")
 	cmd.AddCommand(newDevAdd(), newDevOrder(local.OrderKill, "killed", "Kill a member as a crash would", devKillHelp),
 		newDevOrder(local.OrderStart, "started", "Start a member that was killed", devStartHelp))
@@ -119,6 +124,9 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 		return err
 	}
 	if err := checkHTTP(t, flags.insecure); err != nil {
+		return err
+	}
+	if err := placeRedis(t, flags, t.Identities != "" || flags.secure && created); err != nil {
 		return err
 	}
 	if flags.secure && created {

@@ -90,9 +90,9 @@ func (d *dev) ready() {
 Every request needs a token. In another terminal, first:
   export KRING_ADDR=https://%s KRING_CA=%s KRING_TOKEN="$(cat %s)"
   curl --cacert "$KRING_CA" -H "Authorization: Bearer $KRING_TOKEN" $KRING_ADDR/v1/kv/some/key
-
+%s
 Ctrl-C ends it.
-`, t.First(local.Gateway).HTTPS, shellWord(filepath.Join(t.Identities, "ca.pem")), shellWord(filepath.Join(d.dir, tokenFile)))
+`, t.First(local.Gateway).HTTPS, shellWord(filepath.Join(t.Identities, "ca.pem")), shellWord(filepath.Join(d.dir, tokenFile)), redisLines(t))
 		return
 	}
 	d.printf(`
@@ -102,13 +102,13 @@ Try, in another terminal:
   %[3]s put greeting hello%[4]s
   %[3]s get greeting%[4]s
   %[3]s status%[4]s
-
+%[6]s
 One more node, a crash and back, and one node fewer:
   %[3]s dev add
   %[3]s dev kill %[5]s
   %[3]s dev start %[5]s
   %[3]s remove %[5]s%[4]s
-`, sampleFile(), d.address(), k, addr, nodes[min(1, len(nodes)-1)].ID)
+`, sampleFile(), d.address(), k, addr, nodes[min(1, len(nodes)-1)].ID, redisLines(t))
 	if d.flags.demo {
 		d.printf("\nSample traffic writes keys below %s. The dashboard shows its counts, and stops it.\n", sample.Prefix)
 	}

@@ -17,7 +17,7 @@ import (
 const gatewayHelp = `Run a gateway, which serves REST. It caches the partition map and sends each request directly to the right node, so it
 also serves while no coordinator runs. A gateway stores nothing. Run as many as you like.
 
-/metrics, /livez and /readyz are served at --http too.`
+/metrics, /livez and /readyz are served at --http too. With --redis or --redis-tls, the gateway also serves Redis's protocol.`
 
 const gatewayExamples = `  kring gateway --id g1
   kring gateway --id g1 --insecure --http 10.0.0.9:8080 --gossip 10.0.0.9:7302 \
@@ -70,13 +70,14 @@ func (f *httpFlags) register(cmd *cobra.Command, listen string) {
 	}
 	flags.StringVar(&f.Advertise, "advertise-http", "", "IP:PORT or NAME:PORT at which others reach --http, if different")
 	requestFlags(flags, &f.HTTP)
+	redisFlags(flags, &f.Redis)
 	flags.StringVar(&f.DevSocket, devSocketFlag, "", "socket of the kring dev that starts this gateway")
 	flags.Lookup(devSocketFlag).Hidden = true
 	flags.StringVar(&f.Secure, "https", "", "IP:PORT for REST over HTTPS; empty: none")
 	flags.StringVar(&f.Certificate, "https-cert", "",
 		"PEM file with a certificate and its key for --https, read again when it changes; empty: the gateway issues its own")
 	flags.BoolVar(&f.InsecureHTTP, "insecure-http", false,
-		"with --identity: allow other machines to use --http, which is not encrypted, such as a proxy that serves HTTPS")
+		"with --identity: allow other machines to use --http and --redis, which are not encrypted, such as a proxy that serves TLS")
 	flags.DurationVar(&f.ShutdownDelay, "shutdown-delay", shutdownDelay,
 		"continue to serve requests for this time after SIGTERM, while /readyz returns 503, so that load balancers change to another gateway")
 }

@@ -178,7 +178,7 @@ func runMember(cmd *cobra.Command, logger *slog.Logger, delay time.Duration, ope
 		return err
 	}
 	logger.Info("started", "version", versionName(), "grpc", m.GRPC(), "gossip", m.Gossip(), "http", m.HTTP(), "https", m.HTTPS(),
-		"metrics", m.Metrics(), "pid", os.Getpid())
+		"redis", m.Redis(), "redis_tls", m.RedisTLS(), "metrics", m.Metrics(), "pid", os.Getpid())
 	context.AfterFunc(ctx, func() { logger.Info("stopping") })
 	if err := m.Run(ctx); err != nil {
 		return err

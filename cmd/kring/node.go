@@ -60,6 +60,8 @@ func newNode() *cobra.Command {
 			delay := time.Duration(0)
 			if http.Listen != "" {
 				config.HTTP, delay = http.config(), http.ShutdownDelay
+			} else if http.Redis.Listen != "" || http.Redis.Secure != "" {
+				return exit.Usagef("--redis and --redis-tls need a gateway in this process: also give --http")
 			}
 			resources.TuneGC(0)
 			if config.CacheBytes, err = cacheBytes(cache); err != nil {

@@ -118,7 +118,7 @@ func TestRotationRenewsHTTPS(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	idle := make(chan struct{}, 16)
-	secured := NewListener(l, certificates)
+	secured := NewListener(l, certificates, "http/1.1")
 	server := &http.Server{
 		Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadHeaderTimeout: time.Minute,
 		ConnState: func(c net.Conn, state http.ConnState) {

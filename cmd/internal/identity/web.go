@@ -158,11 +158,11 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 	return w.current, nil
 }
 
-// NewListener returns a listener for HTTPS with these certificates. Clients cannot resume sessions: that would skip the
-// check of the certificate, also after it was replaced.
-func NewListener(l net.Listener, w *WebCertificates) net.Listener {
+// NewListener returns a listener for TLS with these certificates. It offers protocols with ALPN, such as "http/1.1". Clients
+// cannot resume sessions: that would skip the check of the certificate, also after it was replaced.
+func NewListener(l net.Listener, w *WebCertificates, protocols ...string) net.Listener {
 	return webListener{hidden{tls.NewListener(l, &tls.Config{
-		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: []string{"http/1.1"},
+		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: protocols,
 	})}, w}
 }
 

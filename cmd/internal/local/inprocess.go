@@ -70,6 +70,7 @@ func (r InProcess) open(t *Topology, spec Member) (*member.Member, error) {
 		h := r.Gateways
 		// kring dev has checked the address that the user chose. All others are on loopback.
 		h.Listen, h.Secure, h.InsecureHTTP, h.Version = spec.HTTP, spec.HTTPS, true, r.Version
+		h.Redis = member.Redis{Listen: spec.Redis, Secure: spec.RedisTLS, AllowFlush: t.RedisFlush, KeyOrder: t.RedisKeyOrder}
 		return member.NewGateway(member.GatewayConfig{Common: common, HTTP: h})
 	}
 	return nil, fmt.Errorf("%s has the role %q, which is none", spec.ID, spec.Role)

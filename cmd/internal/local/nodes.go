@@ -32,7 +32,7 @@ func (c *Cluster) AddNode(dir string, taken []string) (string, error) {
 	p := &ports{}
 	for i := range t.Members { // a member that is dead keeps its ports
 		m := &t.Members[i]
-		p.taken = append(p.taken, m.Listen, m.Raft, m.Gossip, m.Metrics, m.HTTP, m.HTTPS)
+		p.taken = append(p.taken, m.Listen, m.Raft, m.Gossip, m.Metrics, m.HTTP, m.HTTPS, m.Redis, m.RedisTLS)
 	}
 	node := p.node(dir, id)
 	if p.err != nil {

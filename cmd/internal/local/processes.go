@@ -57,7 +57,15 @@ func Args(t *Topology, m Member) []string {
 	add("--metrics", m.Metrics)
 	add("--http", m.HTTP)
 	add("--https", m.HTTPS)
-	if m.HTTP != "" && service.CheckAddress(m.HTTP, false) != nil {
+	add("--redis", m.Redis)
+	add("--redis-tls", m.RedisTLS)
+	if m.Redis != "" || m.RedisTLS != "" {
+		args = append(args, "--redis-flush="+strconv.FormatBool(t.RedisFlush))
+		if t.RedisKeyOrder {
+			add("--redis-order", "key")
+		}
+	}
+	if exposed(m.HTTP) || exposed(m.Redis) {
 		args = append(args, "--insecure-http") // kring dev has checked the address that the user chose
 	}
 	add("--identity", t.Identity(m.Role))
@@ -72,4 +80,9 @@ func Args(t *Topology, m Member) []string {
 		}
 	}
 	return args
+}
+
+// exposed reports whether address is set and is not on loopback.
+func exposed(address string) bool {
+	return address != "" && service.CheckAddress(address, false) != nil
 }

@@ -38,6 +38,10 @@ type Member struct {
 	Metrics string `json:"metrics,omitempty"` // coordinators and nodes; gateways have metrics at HTTP
 	HTTP    string `json:"http,omitempty"`    // gateways
 	HTTPS   string `json:"https,omitempty"`   // gateways: "IP:PORT"
+
+	// Gateways may have ports for Redis's protocol.
+	Redis    string `json:"redis,omitempty"`
+	RedisTLS string `json:"redis_tls,omitempty"`
 }
 
 // Endpoint returns the URL under which the member serves /livez, /readyz and /metrics.
@@ -63,6 +67,9 @@ type Topology struct {
 	// 0 until a node is added or removed.
 	Founders int `json:"founders,omitempty"`
 	LastNode int `json:"last_node,omitempty"`
+	// RedisFlush and RedisKeyOrder stand for --redis-flush and --redis-order key, at the gateways that have a Redis port.
+	RedisFlush    bool `json:"redis_flush,omitempty"`
+	RedisKeyOrder bool `json:"redis_key_order,omitempty"`
 }
 
 // Identity returns the identity file of members with a role; empty: there is none.
@@ -84,6 +91,10 @@ type Request struct {
 	Replicas     uint32        // 0: 3, or as many as there are nodes
 	MinInSync    uint32        // 0: 2, or 1 with fewer than 3 copies
 	OutAfter     time.Duration // 0: 30 s, short enough to watch
+
+	Redis         bool // every gateway gets a free port for Redis's protocol
+	RedisFlush    bool // see Topology
+	RedisKeyOrder bool // likewise
 }
 
 // Defaults of a cluster.
@@ -115,6 +126,7 @@ func NewTopology(r Request) (*Topology, error) {
 		return nil, err
 	}
 	t := &Topology{Partitions: r.Partitions, Replicas: r.Replicas, MinInSync: r.MinInSync, OutAfter: r.OutAfter}
+	t.RedisFlush, t.RedisKeyOrder = r.RedisFlush, r.RedisKeyOrder
 	if t.OutAfter == 0 {
 		t.OutAfter = defaultOutAfter
 	}
@@ -143,6 +155,9 @@ func NewTopology(r Request) (*Topology, error) {
 		m := Member{ID: "g" + strconv.Itoa(i+1), Role: Gateway, Gossip: p.next(), HTTP: r.HTTP}
 		if i > 0 || m.HTTP == "" {
 			m.HTTP = p.next()
+		}
+		if r.Redis {
+			m.Redis = p.next()
 		}
 		t.Members = append(t.Members, m)
 	}
@@ -211,7 +226,7 @@ func (t *Topology) Moved(ids ...string) (*Topology, error) {
 		if !slices.Contains(ids, m.ID) {
 			continue
 		}
-		for _, address := range []*string{&m.Listen, &m.Raft, &m.Gossip, &m.Metrics, &m.HTTP} {
+		for _, address := range []*string{&m.Listen, &m.Raft, &m.Gossip, &m.Metrics, &m.HTTP, &m.Redis} {
 			host, _, err := net.SplitHostPort(*address)
 			if *address == "" {
 				continue
@@ -234,7 +249,7 @@ func (t *Topology) Moved(ids ...string) (*Topology, error) {
 
 // Place moves the addresses of m to another host. The ports stay.
 func (m *Member) Place(host string) error {
-	for _, address := range []*string{&m.Listen, &m.Raft, &m.Gossip, &m.Metrics, &m.HTTP, &m.HTTPS} {
+	for _, address := range []*string{&m.Listen, &m.Raft, &m.Gossip, &m.Metrics, &m.HTTP, &m.HTTPS, &m.Redis, &m.RedisTLS} {
 		if *address == "" {
 			continue
 		}

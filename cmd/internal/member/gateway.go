@@ -33,7 +33,9 @@ type HTTP struct {
 
 	Secure       string // "IP:PORT" for HTTPS; empty: none
 	Certificate  string // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
-	InsecureHTTP bool   // Listen may be reachable from other machines although the member has an identity
+	InsecureHTTP bool   // Listen and Redis.Listen may be reachable from other machines although the member has an identity
+
+	Redis Redis
 
 	ShutdownDelay time.Duration // see gateway.Config
 	DevSocket     string        // of the kring dev that starts this gateway; empty: none does
@@ -81,6 +83,12 @@ func (m *Member) serveHTTP(
 	m.onClose(coordinators.Close)
 	b := &backend{coordinators: coordinators, gossip: m.gossip}
 	config := gatewayConfig(c, h, l, advertised)
+	if config.RedisListener, err = m.listenRedis(c, &h); err != nil {
+		return nil, err
+	}
+	if config.RedisTLSListener, err = m.listenRedisTLS(c, &h); err != nil {
+		return nil, err
+	}
 	config.Registry, config.Client, config.Heartbeat, config.Control = registry, b, coordinators.Heartbeat, coordinators
 	config.AskAccess = askAccess(c.Security.DialOptions(identity.Node))
 	config.Secure = c.Security.File != nil && !c.Security.SendPlain
@@ -148,6 +156,7 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 	config.ID, config.Listener, config.AdvertiseAddress, config.Logger = c.ID, l, advertised, c.Logger
 	config.AllowedHosts, config.Version, config.ClusterName = h.AllowedHosts, h.Version, c.ClusterName
 	config.ShutdownDelay, config.AllowedOrigins = h.ShutdownDelay, h.AllowedOrigins
+	config.RedisAllowFlush, config.RedisKeyOrder = h.Redis.AllowFlush, h.Redis.KeyOrder
 	if program, err := os.Executable(); err == nil { // without it, operators complete the command themselves
 		config.Program = program
 	}

@@ -11,16 +11,27 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-// exposedHTTP says how to serve other machines from a gateway with an identity. It counts as service.ErrExposed, but has
+// exposedPort says how to serve other machines from a gateway with an identity. It counts as service.ErrExposed, but has
 // none of its advice, which is for members without an identity.
-type exposedHTTP struct{ address string }
+type exposedPort struct{ address, secureFlag string }
 
-func (e exposedHTTP) Error() string {
-	return fmt.Sprintf("http: address %s is reachable from other machines, and nothing is encrypted there: serve them with --https, or give "+
-		"--insecure-http if the network is trusted or a proxy encrypts", e.address)
+func (e exposedPort) Error() string {
+	return fmt.Sprintf("address %s is reachable from other machines, and nothing is encrypted there: serve them with %s, or give "+
+		"--insecure-http if the network is trusted or a proxy encrypts", e.address, e.secureFlag)
 }
 
-func (exposedHTTP) Is(target error) bool { return target == service.ErrExposed }
+func (exposedPort) Is(target error) bool { return target == service.ErrExposed }
+
+// allowPlain reports whether the gateway may serve other machines without TLS. If a gateway with an identity may not, and
+// address is not on loopback, allowPlain returns an error that recommends secureFlag.
+func allowPlain(c *Common, h *HTTP, address, secureFlag string) (bool, error) {
+	// A member that accepts others without an identity also accepts applications without TLS.
+	plain := c.Insecure || h.InsecureHTTP || c.Security.AcceptPlain
+	if c.Security.File != nil && errors.Is(service.CheckAddress(address, plain), service.ErrExposed) {
+		return false, exposedPort{address, secureFlag}
+	}
+	return plain, nil
+}
 
 // listenHTTP opens the listeners of a gateway, for HTTP, HTTPS or both. It returns them as one, with the address that the
 // gateway announces: that of HTTPS if there is one.
@@ -31,10 +42,9 @@ func (m *Member) listenHTTP(c *Common, h *HTTP) (net.Listener, string, error) {
 		}
 		return m.listenHTTPS(c, h)
 	}
-	// A member that accepts others without an identity also accepts applications without HTTPS.
-	plain := c.Insecure || h.InsecureHTTP || c.Security.AcceptPlain
-	if err := service.CheckAddress(h.Listen, plain); err != nil && c.Security.File != nil && errors.Is(err, service.ErrExposed) {
-		return nil, "", exposedHTTP{h.Listen}
+	plain, err := allowPlain(c, h, h.Listen, "--https")
+	if err != nil {
+		return nil, "", fmt.Errorf("http: %w", err)
 	}
 	l, advertised, err := m.listenTCP("http", h.Listen, h.Advertise, plain)
 	if err != nil || h.Secure == "" {
@@ -50,11 +60,7 @@ func (m *Member) listenHTTP(c *Common, h *HTTP) (net.Listener, string, error) {
 }
 
 func (m *Member) listenHTTPS(c *Common, h *HTTP) (net.Listener, string, error) {
-	hosts := h.AllowedHosts
-	if host, _, err := net.SplitHostPort(h.Advertise); err == nil && !slices.Contains(hosts, host) {
-		hosts = append(slices.Clone(hosts), host)
-	}
-	certificates, err := identity.Web(c.Security.File, h.Certificate, hosts, c.Logger)
+	certificates, err := m.webCertificates(c, h)
 	if err != nil {
 		return nil, "", fmt.Errorf("https: %w", err)
 	}
@@ -62,8 +68,22 @@ func (m *Member) listenHTTPS(c *Common, h *HTTP) (net.Listener, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	m.https, m.web = secured.Addr().String(), certificates
-	return identity.NewListener(secured, certificates), advertised, nil
+	m.https = secured.Addr().String()
+	return identity.NewListener(secured, certificates, "http/1.1"), advertised, nil
+}
+
+// webCertificates returns the certificates that all TLS listeners of the gateway share.
+func (m *Member) webCertificates(c *Common, h *HTTP) (*identity.WebCertificates, error) {
+	if m.web != nil {
+		return m.web, nil
+	}
+	hosts := h.AllowedHosts
+	if host, _, err := net.SplitHostPort(h.Advertise); err == nil && !slices.Contains(hosts, host) {
+		hosts = append(slices.Clone(hosts), host)
+	}
+	certificates, err := identity.Web(c.Security.File, h.Certificate, hosts, c.Logger)
+	m.web = certificates
+	return certificates, err
 }
 
 // both accepts the connections of two listeners. Its address is that of the first.

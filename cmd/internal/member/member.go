@@ -70,7 +70,7 @@ type Member struct {
 	logger   *slog.Logger
 	gossip   *gossip.Gossip
 	registry *prometheus.Registry
-	web      *identity.WebCertificates // nil: no HTTPS
+	web      *identity.WebCertificates // nil: the member serves no clients over TLS
 	// services in start order
 	services []service.Service
 	closers  []func() error // in the order of opening
@@ -80,7 +80,7 @@ type Member struct {
 	halt     func()                     // ends the node as a crash would; nil without a node
 	delay    time.Duration              // the gateway takes this much longer to stop
 	// bound addresses, "IP:PORT"; empty if the member has no such listener
-	grpc, http, https, metrics string
+	grpc, http, https, redis, redisTLS, metrics string
 }
 
 // ID returns the member's id.
