@@ -78,13 +78,14 @@ linters:
             - {pkg: sync, desc: package ring has no goroutines}
             - {pkg: context, desc: package ring does not block}
         replica-is-pure:
-          files: ["${base-path}/node/replica/**", "!$test"]
+          files: ["${base-path}/node/replica/**", "${base-path}/node/txn/**", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/node/entry$
+            - github.com/kringdb/kring/node/txn$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: the protocol knows only ring and node/entry}
+            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/entry and node/txn"}
             - {pkg: google.golang.org, desc: the protocol is pure}
             - {pkg: github.com/cockroachdb, desc: the protocol is pure}
             - {pkg: log/slog, desc: the protocol does not log}
@@ -266,7 +267,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|coordinator/state|coordinator/plan|coordinator/health)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

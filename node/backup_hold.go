@@ -16,6 +16,10 @@ import (
 //   - It covers everything that a client has seen before T, because the lease rules out a later primary.
 //
 // So if a write is in the backup, then so is every write that was acknowledged or read before it was sent.
+//
+// A transaction over several partitions is several entries, and the holds could fall between them. So a hold returns no
+// position that covers a decision without the entry that forgets it. To make such positions rare, the gateway first makes
+// every primary pause its decisions and complete the earlier ones.
 
 const (
 	maxHold = time.Second
@@ -32,6 +36,11 @@ type backupState struct {
 	timer       *time.Timer // ends the hold
 	restsUntil  replica.Time
 	retainUntil replica.Time
+
+	pause       uint64 // the hold for which decisions are paused; 0: none
+	pausedSince replica.Time
+	pauseRests  replica.Time  // no pause begins before
+	settled     chan struct{} // closed and set to nil once no decision is left; nil: no call waits for that
 }
 
 // HoldWrites stops applying entries until GetPositions ends the hold, or until its time is over.
@@ -44,6 +53,9 @@ func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesReq
 		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "a hold has a number, and lasts at most %v", maxHold))
 	}
 	e := s.node.engine
+	if req.GetDecisions() {
+		return &kringv1.HoldWritesResponse{}, kverr.ToGRPC(e.pauseDecisions(ctx, id, limit))
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	b, now := &e.backup, e.now()
@@ -57,6 +69,43 @@ func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesReq
 		e.endHold(id)
 	})
 	return &kringv1.HoldWritesResponse{}, nil
+}
+
+// pauseDecisions pauses the decisions of transactions until GetPositions ends the hold, or until limit has passed. It returns
+// when all earlier decisions are forgotten.
+func (e *engine) pauseDecisions(ctx context.Context, id uint64, limit time.Duration) error {
+	settled := make(chan struct{})
+	var rest time.Duration
+	e.do(func(now replica.Time, core *replica.Core) {
+		b := &e.backup
+		if rest = time.Duration(b.pauseRests - now); rest <= 0 {
+			b.pause, b.pausedSince, b.pauseRests, b.settled = id, now, now+replica.Time((1+holdRest)*limit), settled
+			core.Step(now, &replica.Pause{Until: now + replica.Time(limit)})
+		}
+	})
+	if rest > 0 {
+		return kverr.Retry(kverr.Busy, rest, "this node has just paused transactions for a backup")
+	}
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-settled:
+		return nil
+	case <-timer.C:
+		return kverr.New(kverr.Unavailable, "a transaction waits for one of its partitions: see kring status")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// endPause ends the pause of decisions that belongs to a hold.
+func (e *engine) endPause(id uint64) {
+	e.do(func(now replica.Time, core *replica.Core) {
+		if b := &e.backup; id != 0 && b.pause == id {
+			b.pause, b.pauseRests = 0, min(b.pauseRests, now+holdRest*(now-b.pausedSince))
+			core.Step(now, &replica.Pause{})
+		}
+	})
 }
 
 // endHold ends a hold and returns how long it has lasted, or false if it has ended before. mu must be held.
@@ -78,6 +127,7 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 		return nil, err
 	}
 	e := s.node.engine
+	defer e.endPause(req.GetHold())
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := e.now()
@@ -91,6 +141,9 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 	}
 	e.backup.retainUntil = now + replica.Time(backupRetains)
 	for _, p := range e.core.LeasedPositions(now) {
+		if p.Unsettled && req.GetHold() != 0 {
+			return nil, kverr.ToGRPC(kverr.Newf(kverr.Unavailable, "a transaction of partition %d is not complete", p.Partition))
+		}
 		resp.Partitions = append(resp.Partitions, s.fromPosition(p, p.Taken))
 	}
 	return resp, nil

@@ -180,12 +180,12 @@ func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) 
 // that has the change already.
 func noteRecords(changes map[string]*kringv1.BackupRecord, e *entry.Entry) error {
 	switch e.Op {
-	case entry.OpNoop:
+	case entry.OpNoop, entry.OpPrepare, entry.OpForget:
 	case entry.OpPut:
 		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Value: e.Value, Attributes: fromAttributes(&e.Attributes)}
 	case entry.OpDelete, entry.OpExpire:
 		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Kind: kringv1.BackupRecord_KIND_DELETED}
-	case entry.OpTransaction:
+	case entry.OpTransaction, entry.OpDecide, entry.OpResolve:
 		for i := range e.Parts {
 			if err := noteRecords(changes, &e.Parts[i]); err != nil {
 				return err

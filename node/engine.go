@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/wallclock"
+	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -41,6 +42,9 @@ type engine struct {
 
 	feeds feeds
 
+	tickAt replica.Time  // guarded by mu; when the next tick is due
+	hurry  chan struct{} // capacity 1: tickAt has become earlier
+
 	applies chan struct{} // capacity 1: committed entries wait to be applied
 	failed  chan error    // capacity 1: the first error that stops the node
 }
@@ -51,6 +55,7 @@ func newEngine(cfg replica.Config, disk store.Store, clock func() replica.Time) 
 		now:     clock,
 		links:   make(map[ring.Replica]*link),
 		applies: make(chan struct{}, 1),
+		hurry:   make(chan struct{}, 1),
 		failed:  make(chan error, 1),
 	}
 	at := clock()
@@ -93,6 +98,16 @@ func (d diskReader) Kept(p ring.PartitionID, idempotencyKey []byte) (replica.Kep
 	a, ok, err := d.store.Answer(p, idempotencyKey)
 	return replica.Kept{Version: a.Version, Millis: a.Millis, Existed: a.Existed, Number: a.Number, Hash: a.Hash}, ok, err
 }
+
+// Pending returns nothing for a store that is no PendingKeeper. applyLoop stops the node before such a store gets a lock.
+func (d diskReader) Pending(p ring.PartitionID) ([]*entry.Entry, error) {
+	if keeper, ok := d.store.(store.PendingKeeper); ok {
+		return keeper.Pending(p)
+	}
+	return nil, nil
+}
+
+func (d diskReader) Full() bool { return d.store.Full() }
 
 func (d diskReader) Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error) {
 	encoded, err := d.store.Entries(p, from, to, maxBytes)
@@ -147,6 +162,14 @@ func (e *engine) drain() []replica.Answer {
 	}
 	for i := range out.SetBack {
 		e.setBack(&out.SetBack[i])
+	}
+	if out.TickAt != 0 && out.TickAt < e.tickAt {
+		e.tickAt = out.TickAt
+		wake(e.hurry)
+	}
+	if e.backup.settled != nil && e.core.Decisions() == 0 {
+		close(e.backup.settled)
+		e.backup.settled = nil
 	}
 	if e.left != nil && e.core.Left() {
 		close(e.left)
@@ -207,6 +230,7 @@ const applyBytes = 1 << 20 // about the most bytes of entries that the store app
 func (e *engine) applyLoop(ctx context.Context) {
 	var batch []replica.Apply
 	var forStore []store.Applied
+	_, keepsPending := e.store.(store.PendingKeeper)
 	for {
 		select {
 		case <-ctx.Done():
@@ -230,6 +254,9 @@ func (e *engine) applyLoop(ctx context.Context) {
 				forStore = append(forStore, store.Applied{
 					Partition: batch[i].Partition, Entry: batch[i].Entry, ReadHere: batch[i].Led, Millis: millis,
 				})
+				if !keepsPending && batch[i].Entry.Run != nil {
+					err = errors.New("its store cannot keep the locks of transactions: it must be a store.PendingKeeper")
+				}
 			}
 			if err == nil {
 				err = e.store.Apply(forStore)
@@ -246,8 +273,8 @@ func (e *engine) applyLoop(ctx context.Context) {
 	}
 }
 
-// tickLoop sends ticks to the protocol: regularly, and as soon as a partition may open because earlier leases have
-// ended.
+// tickLoop sends ticks to the protocol: regularly, as soon as a partition may open because earlier leases have ended,
+// and when the protocol requests one.
 func (e *engine) tickLoop(ctx context.Context, every time.Duration) {
 	timer := time.NewTimer(every)
 	defer timer.Stop()
@@ -257,6 +284,10 @@ func (e *engine) tickLoop(ctx context.Context, every time.Duration) {
 			return
 		case <-timer.C:
 			timer.Reset(e.tick(every))
+		case <-e.hurry:
+			e.mu.Lock()
+			timer.Reset(max(time.Duration(e.tickAt-e.now()), leastTick))
+			e.mu.Unlock()
 		}
 	}
 }
@@ -272,6 +303,7 @@ func (e *engine) tick(every time.Duration) time.Duration {
 	if opens := e.core.OpensAt(); opens > 0 {
 		every = max(min(every, time.Duration(opens-at)), leastTick)
 	}
+	e.tickAt = at + replica.Time(every)
 	e.resetSilent(at)
 	e.retain()
 	answers := e.drain()

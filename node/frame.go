@@ -13,10 +13,11 @@ import (
 // frameEncoder encodes the protocol's frames for a peer. The next call of encode reuses the message that encode has
 // returned, and all that it refers to.
 type frameEncoder struct {
-	frame   kringv1.PeerFrame
-	appends pool[kringv1.Append]
-	acks    pool[kringv1.Ack]
-	entries [][]byte
+	frame    kringv1.PeerFrame
+	appends  pool[kringv1.Append]
+	acks     pool[kringv1.Ack]
+	messages pool[kringv1.TransactionMessage]
+	entries  [][]byte
 }
 
 // pool reuses messages for the next frame. No code reads them after the current frame is sent.
@@ -57,6 +58,10 @@ func (e *frameEncoder) forget() {
 	e.entries = e.entries[:0]
 	e.appends.reset()
 	e.acks.reset()
+	for _, m := range e.messages.taken() {
+		m.Parts, m.States = nil, nil
+	}
+	e.messages.reset()
 	e.frame.Reset()
 }
 
@@ -76,6 +81,10 @@ func (e *frameEncoder) encode(f *replica.Frame, boot uint64) *kringv1.PeerFrame 
 		to.TellsEnd, to.EndEpoch, to.EndSeq, to.EndCommitted = a.TellsEnd, uint64(a.EndEpoch), a.EndSeq, a.EndCommitted
 	}
 	out.Acks = e.acks.taken()
+	for _, m := range f.Messages {
+		encodeMessage(e.messages.next(), m)
+	}
+	out.Messages = e.messages.taken()
 	for i := range f.Decided {
 		out.Decided = append(out.Decided, ringpb.FromPartition(&f.Decided[i]))
 	}
@@ -131,6 +140,13 @@ func decodeFrame(in *kringv1.PeerFrame, partitions uint32) (*replica.Frame, erro
 			Mismatch: a.Mismatch, Hint: a.Hint, SentAt: replica.Time(a.SentAt), Barrier: a.Barrier,
 			TellsEnd: a.TellsEnd, EndEpoch: ring.Epoch(a.EndEpoch), EndSeq: a.EndSeq, EndCommitted: a.EndCommitted,
 		}
+	}
+	for _, encoded := range in.Messages {
+		m, err := decodeMessage(encoded, partitions)
+		if err != nil {
+			return nil, err
+		}
+		f.Messages = append(f.Messages, m)
 	}
 	for _, d := range in.Decided {
 		config := ringpb.ToPartition(d)

@@ -80,6 +80,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		n.pins.sweep(n.self(), t, next.at)
 		req.TableVersion, req.PartitionsAhead = t.Version, uint32(n.engine.ahead(t))
 	}
+	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	n.checker.report(req)
 	*last = next
 	return req

@@ -220,7 +220,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 		runtime.Gosched() // more entries and acks join the frame
 		for more := true; more; {
 			var err error
-			frame = replica.Frame{Appends: frame.Appends[:0], Acks: frame.Acks[:0], Pace: pace}
+			frame = replica.Frame{Appends: frame.Appends[:0], Acks: frame.Acks[:0], Messages: frame.Messages[:0], Pace: pace}
 			pace.reset()
 			if more, err = l.node.engine.collect(l.peer, &frame); err != nil {
 				l.node.engine.fail(fmt.Errorf("node: the log cannot be read, so this node stops: %w", err))
@@ -235,6 +235,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 			l.node.metrics.peerFrames.Inc()
 			l.count(&frame)
 			clear(frame.Appends)
+			clear(frame.Messages)
 		}
 		encoder.forget()
 	}
@@ -266,7 +267,7 @@ func (e *engine) collect(to ring.Replica, f *replica.Frame) (more bool, err erro
 	return e.core.Collect(e.now(), to, f)
 }
 
-// updateLinks opens a link to every replica that shares a partition with this node. It ends the links to all others,
+// updateLinks opens a link to every neighbour of this node. It ends the links to all others,
 // and those whose address has changed.
 func (n *Node) updateLinks(ctx context.Context, t *ring.Table) {
 	wanted := n.neighbours(t)
@@ -306,10 +307,19 @@ func (n *Node) endLinks(which func(*link) bool) {
 	}
 }
 
-// neighbours maps each replica that shares a partition with this node to its address.
+// neighbours maps each replica that shares a partition with this node to its address. From ring.AnyKeysLevel on, all other
+// members are neighbours, because any two primaries may share a transaction.
 func (n *Node) neighbours(t *ring.Table) map[ring.Replica]string {
 	self := n.self()
 	found := make(map[ring.Replica]string)
+	if t.Settings.Level >= ring.AnyKeysLevel {
+		for i := range t.Members {
+			if m := &t.Members[i]; m.Node != self.Node {
+				found[m.Replica()] = m.Address
+			}
+		}
+		return found
+	}
 	// A map of StoreIDs is much faster than one of Replicas, and there are thousands of look-ups here.
 	seen := map[ring.StoreID]bool{self.Store: true}
 	for i := range t.Partitions {

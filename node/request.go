@@ -38,6 +38,7 @@ type mutation struct {
 	propose     replica.Propose
 	entry       entry.Entry
 	idempotency entry.Idempotency // used by entry if the request has an idempotency key
+	order       []int             // of a transaction over several partitions: for each state of the answer, its place in the response
 }
 
 // sink takes the answer of a request.
@@ -72,11 +73,8 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 	if err := r.check(req, partitions); err != nil {
 		return err
 	}
-	if req.Op == kringv1.Op_OP_TRANSACT && n.level() < ring.TransactionLevel {
-		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and transactions need %d", n.cfg.ID, n.level(), ring.TransactionLevel)
-	}
-	if req.Op == kringv1.Op_OP_TOUCH && n.level() < ring.TouchLevel {
-		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and a touch needs %d", n.cfg.ID, n.level(), ring.TouchLevel)
+	if err := n.checkLevel(r, req); err != nil {
+		return err
 	}
 	if stores(req) && n.cfg.Store.Full() {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works",
@@ -202,7 +200,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 	e := &r.mutation.entry // check has set the other fields
 	e.Attempt, e.WantExisted = req.Attempt, req.WantExisted
 	copy(e.Request[:], req.RequestId)
-	checks, ttls := r.mutation.propose.Checks, r.mutation.propose.TTLs
+	checks, ttls, others := r.mutation.propose.Checks, r.mutation.propose.TTLs, r.mutation.propose.Others
 	r.mutation.propose = replica.Propose{
 		Token:     r,
 		Partition: ring.PartitionID(req.Partition),
@@ -216,9 +214,11 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Delta:          req.Increment,
 		Touch:          req.Op == kringv1.Op_OP_TOUCH,
 		TTLMillis:      req.TtlMillis,
+		Reservation:    req.Reservation,
 
 		Checks: checks,
 		TTLs:   ttls,
+		Others: others,
 	}
 	return &r.mutation.propose
 }
@@ -228,7 +228,7 @@ func toCondition(c *kringv1.Condition) *replica.Condition {
 		return nil
 	}
 	return &replica.Condition{
-		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions,
+		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions, AbsentSince: c.AbsentSince,
 	}
 }
 
@@ -354,11 +354,15 @@ func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 			p.Ahead = nil // the protocol reads again and returns the error
 			return false
 		}
-		if !p.NeedsValue() {
+		bytes := len(p.Ahead.State.Value)
+		for i := range p.Ahead.States {
+			bytes += len(p.Ahead.States[i].Value)
+		}
+		if bytes == 0 {
 			return false
 		}
 		r := p.Token.(*request)
-		refusal := n.charge(r, len(p.Ahead.State.Value))
+		refusal := n.charge(r, bytes)
 		if refusal != nil {
 			p.Ahead = nil
 			fillRefusal(&r.response, refusal)
@@ -439,7 +443,7 @@ func (n *Node) read(r *request, req *kringv1.Request) {
 func (r *request) finish(a *replica.Answer) {
 	fill(&r.response, a)
 	if len(a.States) > 0 {
-		r.response.States = fromStates(a.States, r.mutation.propose.Checks)
+		r.response.States = r.mutation.inOrder(fromStates(a.States))
 	}
 	if a.Read != nil {
 		fillState(&r.response, a.Read, r.withoutValue)
@@ -486,6 +490,8 @@ func fill(resp *kringv1.Response, a *replica.Answer) {
 		resp.Code = kverr.NotFound
 	case replica.Invalid:
 		resp.Code = kverr.BadRequest
+	case replica.DiskFull:
+		resp.Code = kverr.DiskFull
 	case replica.TooLate:
 		resp.Code = kverr.Deadline
 	case replica.Failed:

@@ -1,68 +1,141 @@
 package node
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/txn"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
-// checkTransaction is check for a transaction. It also sets the entry, the checks and the TTLs.
+// checkTransaction is check for a transaction. It also sets the entry, the checks, the TTLs and the shares of other
+// partitions.
 func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kverr.Error {
-	if len(req.Parts) == 0 || len(req.Parts) > entry.MaxParts {
-		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: 1 to %d are possible", len(req.Parts), entry.MaxParts)
+	if err := checkParts(req.Parts); err != nil {
+		return err
 	}
 	e, propose := &r.mutation.entry, &r.mutation.propose
-	e.Op = entry.OpTransaction
-	seen := make(map[string]bool, len(req.Parts))
-	gets := 0
-	for _, part := range req.Parts {
-		switch {
-		case len(part.Key) == 0 || len(part.Key) > ring.MaxKeyBytes:
-			return kverr.Newf(kverr.KeyTooLong, "a key of %d bytes in a transaction: 1 to %d are possible", len(part.Key), ring.MaxKeyBytes)
-		case partitions != 0 && uint32(ring.PartitionOf(part.Key, partitions)) != req.Partition:
-			return kverr.Newf(kverr.DifferentTags, "the key %.100q is in another partition than the first one of the transaction", part.Key)
-		case seen[string(part.Key)]:
-			return kverr.Newf(kverr.BadRequest, "the key %.100q stands twice in the transaction", part.Key)
-		}
-		seen[string(part.Key)] = true
-		if err := r.addPart(part); err != nil {
+	own := txn.Share{Partition: ring.PartitionID(req.Partition)}
+	if err := r.split(&own, req.Parts, partitions); err != nil {
+		return err
+	}
+	e.Op, e.Parts, propose.Checks, propose.TTLs = entry.OpTransaction, own.Writes, own.Checks, own.TTLs
+	if len(propose.Others) > 0 {
+		if err := checkShares(&own, propose.Others); err != nil {
 			return err
-		}
-		if part.Op == kringv1.Op_OP_GET {
-			gets++
 		}
 	}
 	switch {
-	case gets != 0 && gets != len(req.Parts):
-		return kverr.New(kverr.BadRequest, "a transaction either only reads or only checks and writes")
-	case len(e.Parts) == 0:
-		return nil // nothing is logged, so a repeat needs no request ID
+	case !writes(req):
+		req.RequestId = nil // nothing is changed, so a repeat needs no request ID
+		return nil
 	case len(req.RequestId) != len(entry.RequestID{}):
 		return kverr.New(kverr.BadRequest, "a transaction that writes carries a request id of 16 bytes")
 	case len(req.IdempotencyKey) == 0 && len(req.IdempotencyHash) != 0:
 		return kverr.New(kverr.BadRequest, "a hash without an idempotency key")
+	case len(propose.Others) > 0 && (req.Attempt == 0 || entry.RequestID(req.RequestId).IsZero()):
+		return kverr.New(kverr.BadRequest, "a transaction over several partitions carries a request id that is not zero, and an attempt from 1")
 	}
-	if r.setIdempotency(req); len(propose.TTLs) > 0 {
-		for i, ttl := range propose.TTLs {
-			if ttl != 0 {
-				e.Parts[i].Attributes.ExpiresMillis = ttl // the protocol replaces the duration with a time
-			}
-		}
+	r.setIdempotency(req)
+	logged := e
+	if len(propose.Others) > 0 {
+		logged = &entry.Entry{Op: entry.OpDecide, Idempotency: e.Idempotency, Run: &entry.Run{Votes: make([]entry.Vote, 1)}}
 	}
-	if err := e.Validate(); err != nil {
+	if err := logged.Validate(); err != nil {
 		return kverr.New(kverr.BadRequest, err.Error())
 	}
 	return nil
 }
 
-func (r *request) addPart(part *kringv1.Request_Part) *kverr.Error {
-	e, propose := &r.mutation.entry, &r.mutation.propose
+// checkParts checks the number, the keys and the kinds of a transaction's parts.
+func checkParts(parts []*kringv1.Request_Part) *kverr.Error {
+	if len(parts) == 0 || len(parts) > entry.MaxParts {
+		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: 1 to %d are possible", len(parts), entry.MaxParts)
+	}
+	seen := make(map[string]bool, len(parts))
+	for _, part := range parts {
+		switch {
+		case len(part.Key) == 0 || len(part.Key) > ring.MaxKeyBytes:
+			return kverr.Newf(kverr.KeyTooLong, "a key of %d bytes in a transaction: 1 to %d are possible", len(part.Key), ring.MaxKeyBytes)
+		case seen[string(part.Key)]:
+			return kverr.Newf(kverr.BadRequest, "the key %.100q stands twice in the transaction", part.Key)
+		case (part.Op == kringv1.Op_OP_GET) != (parts[0].Op == kringv1.Op_OP_GET):
+			return kverr.New(kverr.BadRequest, "a transaction either only reads or only checks and writes")
+		}
+		seen[string(part.Key)] = true
+	}
+	return nil
+}
+
+// split adds the parts of the request's partition to own. The other parts become the proposal's Others.
+func (r *request) split(own *txn.Share, parts []*kringv1.Request_Part, partitions uint32) *kverr.Error {
+	type placed struct {
+		partition ring.PartitionID
+		part      *kringv1.Request_Part
+		state     int // its index in the states of the response; -1: it has none
+	}
+	var others []placed
+	order, states := make([]int, 0, len(parts)), 0
+	for _, part := range parts {
+		at := placed{partition: own.Partition, part: part, state: -1}
+		if partitions != 0 {
+			at.partition = ring.PartitionOf(part.Key, partitions)
+		}
+		if part.Op == kringv1.Op_OP_GET || part.Condition != nil {
+			at.state, states = states, states+1
+		}
+		if at.partition != own.Partition {
+			others = append(others, at)
+			continue
+		}
+		if err := addPart(own, part); err != nil {
+			return err
+		}
+		if at.state >= 0 {
+			order = append(order, at.state)
+		}
+	}
+	slices.SortStableFunc(others, func(a, b placed) int { return cmp.Compare(a.partition, b.partition) })
+	var shares []txn.Share
+	for _, at := range others {
+		if len(shares) == 0 || shares[len(shares)-1].Partition != at.partition {
+			shares = append(shares, txn.Share{Partition: at.partition})
+		}
+		if err := addPart(&shares[len(shares)-1], at.part); err != nil {
+			return err
+		}
+		if at.state >= 0 {
+			order = append(order, at.state)
+		}
+	}
+	if len(shares) > 0 {
+		r.mutation.propose.Others, r.mutation.order = shares, order
+	}
+	return nil
+}
+
+// checkShares checks that a transaction over several partitions has a key in its home, and that each share fits into an entry.
+func checkShares(own *txn.Share, others []txn.Share) *kverr.Error {
+	if len(own.Checks)+len(own.Writes) == 0 {
+		return kverr.Newf(kverr.BadRequest, "no key of the transaction belongs to partition %d", own.Partition)
+	}
+	err := own.Validate()
+	for i := 0; i < len(others) && err == nil; i++ {
+		err = others[i].Validate()
+	}
+	if err != nil {
+		return kverr.New(kverr.BadRequest, err.Error())
+	}
+	return nil
+}
+
+// addPart adds a part of a transaction to the share of its partition.
+func addPart(s *txn.Share, part *kringv1.Request_Part) *kverr.Error {
 	if part.Op == kringv1.Op_OP_GET || part.Condition != nil {
-		propose.Checks = append(propose.Checks, replica.Check{
-			Key: part.Key, Condition: toCondition(part.Condition), WithValue: part.Op == kringv1.Op_OP_GET,
-		})
+		s.Checks = append(s.Checks, entry.Check{Key: part.Key, Condition: toCondition(part.Condition), WithValue: part.Op == kringv1.Op_OP_GET})
 	}
 	if part.Op != kringv1.Op_OP_PUT && (len(part.Value) != 0 || part.Attributes != nil || part.TtlMillis != 0) {
 		return kverr.New(kverr.BadRequest, "only a put carries a value, attributes or a time to live")
@@ -77,15 +150,59 @@ func (r *request) addPart(part *kringv1.Request_Part) *kverr.Error {
 			return kverr.New(kverr.BadRequest, "a part without an operation needs a condition")
 		}
 	case kringv1.Op_OP_PUT:
-		e.Parts = append(e.Parts, entry.Entry{Op: entry.OpPut, Key: part.Key, Value: part.Value, Attributes: toAttributes(part.Attributes)})
-		propose.TTLs = append(propose.TTLs, part.TtlMillis)
+		put := entry.Entry{Op: entry.OpPut, Key: part.Key, Value: part.Value, Attributes: toAttributes(part.Attributes)}
+		if part.TtlMillis != 0 {
+			put.Attributes.ExpiresMillis = part.TtlMillis // the protocol replaces the duration with a time
+		}
+		s.Writes, s.TTLs = append(s.Writes, put), append(s.TTLs, part.TtlMillis)
 	case kringv1.Op_OP_DELETE:
-		e.Parts = append(e.Parts, entry.Entry{Op: entry.OpDelete, Key: part.Key})
-		propose.TTLs = append(propose.TTLs, 0)
+		s.Writes, s.TTLs = append(s.Writes, entry.Entry{Op: entry.OpDelete, Key: part.Key}), append(s.TTLs, 0)
 	default:
 		return kverr.Newf(kverr.BadRequest, "operation %d is not possible in a transaction", part.Op)
 	}
 	return nil
+}
+
+// checkLevel returns an error if the cluster level that this node knows is too low for a checked request.
+func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
+	level := n.level()
+	needs, what := uint32(0), ""
+	switch {
+	case level >= ring.AnyKeysLevel:
+		return nil
+	case req.Op == kringv1.Op_OP_TOUCH && level < ring.TouchLevel:
+		needs, what = ring.TouchLevel, "a touch needs"
+	case req.Op == kringv1.Op_OP_TRANSACT && level < ring.TransactionLevel:
+		needs, what = ring.TransactionLevel, "transactions need"
+	case req.Op == kringv1.Op_OP_TRANSACT && len(r.mutation.propose.Others) > 0:
+		needs, what = ring.AnyKeysLevel, "transactions over several partitions need"
+	case len(req.Parts) > entry.MaxPartsOfOneTag:
+		needs, what = ring.AnyKeysLevel, "transactions of so many keys need"
+	}
+	if needs > level {
+		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and %s %d", n.cfg.ID, level, what, needs)
+	}
+	req.Reservation = 0
+	return nil
+}
+
+// inOrder returns the states of an answer in the order of the request's parts.
+func (m *mutation) inOrder(states []*kringv1.Response_State) []*kringv1.Response_State {
+	if m.order == nil {
+		return states
+	}
+	out := make([]*kringv1.Response_State, len(states))
+	for i, s := range states {
+		out[m.order[i]] = s
+	}
+	return out
+}
+
+// writes reports whether a transaction puts or deletes a key.
+func writes(req *kringv1.Request) bool {
+	return slices.ContainsFunc(req.Parts, func(p *kringv1.Request_Part) bool {
+		return p.Op == kringv1.Op_OP_PUT || p.Op == kringv1.Op_OP_DELETE
+	})
 }
 
 // stores reports whether a request may take more space on the disk.
@@ -110,19 +227,4 @@ func sizeOf(req *kringv1.Request) int {
 		n += len(part.Key) + len(part.Value)
 	}
 	return n
-}
-
-func fromStates(states []replica.State, checks []replica.Check) []*kringv1.Response_State {
-	out := make([]*kringv1.Response_State, len(states))
-	for i := range states {
-		s := &states[i]
-		out[i] = &kringv1.Response_State{
-			Exists: s.Exists, Version: s.Version, Value: s.Value, TtlMillis: s.TTLMillis,
-			Failed: !checks[i].Condition.Holds(s.Version, s.Exists),
-		}
-		if s.Exists && checks[i].WithValue {
-			out[i].Attributes = fromAttributes(&s.Attributes)
-		}
-	}
-	return out
 }

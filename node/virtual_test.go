@@ -66,6 +66,12 @@ type virtual struct {
 }
 
 func newVirtual(t *testing.T, nodes int, settings ring.Settings) *virtual {
+	v := unstartedVirtual(t)
+	v.startAll(nodes, settings)
+	return v
+}
+
+func unstartedVirtual(t *testing.T) *virtual {
 	started := time.Now()
 	f := newFabric()
 	v := &virtual{fabric: f, disks: make(map[ring.NodeID]*vfs.MemFS)}
@@ -81,7 +87,6 @@ func newVirtual(t *testing.T, nodes int, settings ring.Settings) *virtual {
 			})
 		},
 	}
-	v.startAll(nodes, settings)
 	return v
 }
 

@@ -12,7 +12,7 @@ package ring
 //	4  nodes serve watches and backups, and change the TTL of a key
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
-const NewestLevel = 5
+const NewestLevel = 6
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5

@@ -21,6 +21,7 @@ import (
 //	48 length of key, length of value   4 bytes each
 //	56 key
 //	   idempotency, only if its flag is set: key and hash, each 1 byte of length and the bytes
+//	   run, only in the entries that have one (run.go)
 //	   attributes, each only if its flag is set:
 //	     content type, content encoding   2 bytes of length and the bytes
 //	     metadata                         2 bytes of count, then name and value, each 2 bytes of length and the bytes
@@ -74,6 +75,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Validate returns an error if e cannot be encoded. It is cheap. Call it where an entry is built from outside data.
 func (e *Entry) Validate() error {
+	if e.Op.hasRun() {
+		return e.validateRun()
+	}
+	if e.Run != nil {
+		return fmt.Errorf("entry: op %d with a run", e.Op)
+	}
 	switch e.Op {
 	case OpNoop:
 		if len(e.Key) != 0 || len(e.Value) != 0 || e.Attributes.flags() != 0 || e.IsNumber || e.Idempotency != nil {
@@ -156,12 +163,12 @@ func decodeIdempotency(b []byte) (*Idempotency, []byte, error) {
 
 // EncodedBytes returns the length of e's encoding.
 func (e *Entry) EncodedBytes() int {
-	return e.ValueOffset() + len(e.Value) + partsBytes(e.Parts) + crcBytes
+	return e.ValueOffset() + len(e.Value) + partsBytes(e.encodedParts()) + crcBytes
 }
 
 // ValueOffset returns where the value begins in e's encoding. For a transaction, that is where its parts begin.
 func (e *Entry) ValueOffset() int {
-	return headerBytes + len(e.Key) + e.Idempotency.encodedBytes() + e.Attributes.EncodedBytes()
+	return headerBytes + len(e.Key) + e.Idempotency.encodedBytes() + e.Run.encodedBytes() + e.Attributes.EncodedBytes()
 }
 
 // Encode appends e's encoding to dst and returns the extended slice. It panics if e is not valid. A caller that builds
@@ -194,13 +201,14 @@ func Encode(dst []byte, e *Entry) []byte {
 	copy(h[28:], e.Request[:])
 	le.PutUint32(h[44:], e.Attempt)
 	le.PutUint32(h[48:], uint32(len(e.Key)))
-	le.PutUint32(h[52:], uint32(len(e.Value)+partsBytes(e.Parts)))
+	le.PutUint32(h[52:], uint32(len(e.Value)+partsBytes(e.encodedParts())))
 	dst = append(dst, h[:]...)
 	dst = append(dst, e.Key...)
 	dst = e.Idempotency.appendTo(dst)
+	dst = e.Run.appendTo(dst)
 	dst = e.Attributes.appendTo(dst)
 	dst = append(dst, e.Value...)
-	dst = appendParts(dst, e.Parts)
+	dst = appendParts(dst, e.encodedParts())
 	return le.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
 }
 
@@ -246,12 +254,18 @@ func Decode(b []byte, e *Entry) error {
 			return err
 		}
 	}
+	if e.Op.hasRun() {
+		var err error
+		if e.Run, attributes, err = decodeRun(attributes, e.Op); err != nil {
+			return err
+		}
+	}
 	if flags&flagAttributes != 0 || len(attributes) != 0 {
 		if err := e.Attributes.decode(attributes, flags); err != nil {
 			return err
 		}
 	}
-	if e.Op == OpTransaction {
+	if e.Op == OpTransaction || e.Run != nil {
 		if err := e.decodeParts(); err != nil {
 			return err
 		}

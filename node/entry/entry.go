@@ -20,6 +20,12 @@ const (
 	OpExpire Op = 4 // deletes a key that the primary found to be past Attributes.ExpiresMillis
 	// OpTransaction puts and deletes several keys at once (Entry.Parts). Releases before cluster level 2 refuse it.
 	OpTransaction Op = 5
+
+	// The entries of a transaction over several partitions, from cluster level 6 on. Each has a Run.
+	OpPrepare Op = 6 // locks keys
+	OpDecide  Op = 7 // commits the transaction, and writes the keys of its home (Entry.Parts)
+	OpResolve Op = 8 // ends a lock; after a commit, it writes the keys (Entry.Parts)
+	OpForget  Op = 9 // removes decisions
 )
 
 // RequestID identifies a mutation. The client creates it once and sends it with every attempt.
@@ -64,7 +70,8 @@ type Entry struct {
 	Attributes  Attributes
 	IsNumber    bool         // Value is the decimal result of an increment
 	Idempotency *Idempotency // nil: none
-	Parts       []Entry      // of an OpTransaction: its puts and deletes, each with the Seq, Epoch and HybridTime of e
+	Parts       []Entry      // of a transaction: its puts and deletes, each with the Seq, Epoch and HybridTime of e
+	Run         *Run         // of a transaction over several partitions
 }
 
 // Millis returns e's hybrid time in Unix milliseconds.

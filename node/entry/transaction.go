@@ -11,7 +11,7 @@ import (
 
 // The parts of a transaction stand in its entry one after the other, little endian:
 //
-//	op               1 byte: OpPut or OpDelete
+//	op               1 byte: OpPut or OpDelete; in Run.Held also OpNoop
 //	flags            2 bytes: those of the attributes
 //	length of key    2 bytes
 //	length of value  4 bytes
@@ -19,17 +19,35 @@ import (
 const partHeaderBytes = 9
 
 // MaxParts is the largest number of parts of a transaction. All of them together may take MaxValueBytes.
-const MaxParts = 128
+const MaxParts = 1024
+
+// MaxPartsOfOneTag is MaxParts below cluster level 6. Earlier releases cannot decode larger transactions.
+const MaxPartsOfOneTag = 128
 
 func (e *Entry) validateTransaction() error {
 	switch {
 	case len(e.Key) != 0 || len(e.Value) != 0 || e.Attributes.flags() != 0 || e.IsNumber:
 		return errors.New("entry: a transaction carries keys, values and attributes only in its parts")
-	case len(e.Parts) == 0 || len(e.Parts) > MaxParts:
-		return fmt.Errorf("entry: transaction of %d parts, must be 1 to %d", len(e.Parts), MaxParts)
+	case len(e.Parts) == 0:
+		return fmt.Errorf("entry: transaction of 0 parts, must be 1 to %d", MaxParts)
 	}
-	for i := range e.Parts {
-		part := &e.Parts[i]
+	if err := validateParts(e.Parts, false); err != nil {
+		return err
+	}
+	return e.Idempotency.validate()
+}
+
+// validateParts checks Entry.Parts, or Run.Held if held is set.
+func validateParts(parts []Entry, held bool) error {
+	if len(parts) > MaxParts {
+		return fmt.Errorf("entry: transaction of %d parts, must be 1 to %d", len(parts), MaxParts)
+	}
+	for i := range parts {
+		part := &parts[i]
+		if held && part.Op == OpNoop {
+			asDelete := *part // both have only a key
+			asDelete.Op, part = OpDelete, &asDelete
+		}
 		if part.Op != OpPut && part.Op != OpDelete || part.IsNumber || part.Idempotency != nil {
 			return errors.New("entry: a part of a transaction is a plain put or delete")
 		}
@@ -37,10 +55,10 @@ func (e *Entry) validateTransaction() error {
 			return err
 		}
 	}
-	if n := partsBytes(e.Parts); n > MaxValueBytes {
+	if n := partsBytes(parts); n > MaxValueBytes {
 		return fmt.Errorf("entry: transaction of %d bytes, at most %d", n, MaxValueBytes)
 	}
-	return e.Idempotency.validate()
+	return nil
 }
 
 // PartValueOffset returns where the value begins in the encoding of e as a part of a transaction. The next part follows
@@ -103,6 +121,12 @@ func (e *Entry) decodeParts() error {
 		e.Parts = append(e.Parts, part)
 	}
 	e.Value = nil
+	if e.Op == OpPrepare {
+		e.Run.Held, e.Parts = e.Parts, nil
+		for i := range e.Run.Held {
+			e.Run.Held[i].Place(0, 0, 0) // they get their position from the entry that commits them
+		}
+	}
 	return nil
 }
 
@@ -117,7 +141,7 @@ func (e *Entry) Place(seq uint64, epoch ring.Epoch, hybridTime uint64) {
 // ChangeOf returns what e does to key: e itself, or its last part that has this key. It returns nil if e does not
 // change the key.
 func (e *Entry) ChangeOf(key []byte) *Entry {
-	if e.Op == OpTransaction {
+	if len(e.Parts) > 0 {
 		for i := len(e.Parts) - 1; i >= 0; i-- {
 			if bytes.Equal(e.Parts[i].Key, key) {
 				return &e.Parts[i]
@@ -125,7 +149,7 @@ func (e *Entry) ChangeOf(key []byte) *Entry {
 		}
 		return nil
 	}
-	if e.Op != OpNoop && bytes.Equal(e.Key, key) {
+	if e.Op.ChangesKey() && bytes.Equal(e.Key, key) {
 		return e
 	}
 	return nil

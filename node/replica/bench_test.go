@@ -14,7 +14,10 @@ import (
 type memoryDisk struct{}
 
 func (memoryDisk) State(ring.PartitionID, []byte, bool) (State, error) { return State{}, nil }
-func (memoryDisk) Kept(ring.PartitionID, []byte) (Kept, bool, error)   { return Kept{}, false, nil }
+func (memoryDisk) Pending(ring.PartitionID) ([]*entry.Entry, error)    { return nil, nil }
+func (memoryDisk) Full() bool                                          { return false }
+
+func (memoryDisk) Kept(ring.PartitionID, []byte) (Kept, bool, error) { return Kept{}, false, nil }
 func (memoryDisk) Entries(ring.PartitionID, uint64, uint64, int) ([][]byte, error) {
 	return nil, ErrTrimmed
 }

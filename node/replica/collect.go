@@ -7,7 +7,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Collect fills f with what is due to a peer, with about Config.MaxFrameBytes of entries at most. It reports whether
+// Collect fills f with what is due to a peer, with about Config.MaxFrameBytes of entries and messages at most. It reports whether
 // more is left, apart from what f.Pace holds back. Call it when a frame can go out at once, because f.SentAt becomes
 // the current time. If nothing is due, f stays empty.
 func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err error) {
@@ -25,6 +25,9 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	due := q.due
 	q.due = q.spare[:0]
 	room, held := c.cfg.MaxFrameBytes, 0
+	if q.messagesFirst {
+		room = q.collectMessages(f, room)
+	}
 	for i, p := range due {
 		if room <= 0 {
 			q.due = append(q.due, due[i:]...)
@@ -72,7 +75,9 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	}
 	clear(due)
 	q.spare = due[:0]
-	return len(q.due) > held, nil
+	q.collectMessages(f, room)
+	q.messagesFirst = q.messages.len() > 0 && len(f.Messages) == 0
+	return len(q.due) > held || q.messages.len() > 0, nil
 }
 
 const everything = math.MaxUint64

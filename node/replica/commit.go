@@ -255,6 +255,9 @@ func (c *Core) appliedBatch(batch []Apply) {
 		p.forgetIdempotent(e)
 		c.tailBytes -= len(t.bytes)
 		p.tailBase++
+		if e.Run != nil && p.table != nil {
+			p.table.Applied(e)
+		}
 		if t.token != nil {
 			c.answer(Answer{
 				Token: t.token, Verdict: OK, Version: e.Seq, Existed: e.Existed, Number: e.Number(), Committed: p.committed,
@@ -272,6 +275,9 @@ func (c *Core) appliedBatch(batch []Apply) {
 		case p.isPrimary():
 			c.openIfReady(p)
 			c.releaseWaits(p)
+			if p.table != nil {
+				p.table.Continue()
+			}
 			if p.closing != nil {
 				c.wish(p)
 			}

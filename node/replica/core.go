@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -20,6 +21,10 @@ type Disk interface {
 	// Entries returns the encoded entries from..to of a partition's log: at least one, and as many as fit into
 	// maxBytes. If the log no longer holds entry from, the error wraps ErrTrimmed.
 	Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error)
+	// Pending returns the locks and decisions in the applied state of a partition, in the order of their slots.
+	Pending(p ring.PartitionID) ([]*entry.Entry, error)
+	// Full reports whether the disk is nearly full. It must be quick.
+	Full() bool
 }
 
 // Core is the state machine. It is not safe for concurrent use.
@@ -34,6 +39,11 @@ type Core struct {
 	all        []*partition // in the order of their first appearance; loops use it, so that replays are exact
 	peers      map[ring.Replica]*peer
 	order      []*peer // the same for peers
+
+	transactions *txn.Machine
+	routes       map[ring.PartitionID]route // of all partitions
+	local        fifo[*txn.Message]         // for partitions of this node; empty between two steps
+	relay        int                        // index in order of the peer that nextRelay checked last
 
 	heldCount int // requests in partition.held, of all partitions
 	tailBytes int // bytes of the entries in memory, of all partitions
@@ -72,7 +82,9 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 		partitions: make(map[ring.PartitionID]*partition),
 		peers:      make(map[ring.Replica]*peer),
 		attempts:   make(map[entry.RequestID]attemptMark),
+		routes:     make(map[ring.PartitionID]route),
 	}
+	c.transactions = txn.New(transactionHost{c})
 	for i := range recovered {
 		p, err := c.load(&recovered[i])
 		if err != nil {
@@ -166,7 +178,7 @@ func (c *Core) Step(now Time, ev Event) {
 	case *PeerUp:
 		c.peerUp(ev)
 	case *PeerDown:
-		c.peer(ev.Peer).connected = false
+		c.peerDown(ev)
 	case *Expire:
 		c.expireKeys(ev)
 	case *Release:
@@ -181,8 +193,13 @@ func (c *Core) Step(now Time, ev Event) {
 		c.installFailed(ev)
 	case *Drop:
 		c.drop(ev)
+	case *Pause:
+		c.transactions.Pause(txn.Time(ev.Until))
 	default:
 		panic(fmt.Sprintf("replica: unknown event %T", ev))
+	}
+	if c.local.len() > 0 {
+		c.deliverLocal()
 	}
 }
 
@@ -235,4 +252,5 @@ func (c *Core) tick() {
 	clear(c.active[len(keep):])
 	c.active = keep
 	c.sweepRequests()
+	c.transactions.Tick()
 }

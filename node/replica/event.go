@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -55,14 +56,20 @@ type Propose struct {
 	// transaction only reads: nothing is logged.
 	Checks []Check
 	TTLs   []uint64 // of a transaction: TTLMillis of each part; nil: none has one
+	// Others has the keys of a transaction that belong to other partitions, sorted by partition. This partition is then the
+	// home of the transaction (package txn). Answer.States continues with their checks.
+	Others []txn.Share
+	// Reservation is the ID under which a transaction of gets reserves its keys. Any other proposal passes that reservation
+	// and ends it. 0: none.
+	Reservation uint64
 }
 
-// Check is a key of a transaction that must meet a condition, or whose state the answer contains.
-type Check struct {
-	Key       []byte
-	Condition *Condition // nil: none
-	WithValue bool       // the answer contains the value
-}
+// Conditions and states are those of package entry.
+type (
+	Condition = entry.Condition
+	Check     = entry.Check
+	State     = entry.State
+)
 
 // Judged reports whether the outcome of the proposal depends on the key's state.
 func (ev *Propose) Judged() bool {
@@ -87,15 +94,6 @@ type Ahead struct {
 // usable reports whether nothing was applied to p since a was read.
 func (a *Ahead) usable(p *partition) bool { return a != nil && a.Mark == p.queued }
 
-// State is the state of a key at one point of the log.
-type State struct {
-	Exists     bool
-	Version    uint64
-	Attributes entry.Attributes
-	Value      []byte
-	TTLMillis  uint64 // in Answer.States: time left until the key expires; 0: it does not expire
-}
-
 // Kept is the stored answer to an idempotent request.
 type Kept struct {
 	Version uint64
@@ -103,14 +101,6 @@ type Kept struct {
 	Existed bool
 	Number  int64
 	Hash    []byte
-}
-
-// Condition must hold in the newest state, or the mutation is not logged. All parts that are set must hold.
-type Condition struct {
-	IfVersions    []uint64
-	IfExists      bool
-	IfAbsent      bool
-	IfNotVersions []uint64
 }
 
 // Read asks whether the caller may answer with a value that it has just read from the applied state. Step sets Result.
@@ -232,12 +222,17 @@ type Expire struct {
 	Next      uint64
 }
 
+// Pause keeps this node from deciding transactions across partitions until the given time. A time in the past ends the
+// pause.
+type Pause struct{ Until Time }
+
 // Expiring is a key that exists and expires at Millis.
 type Expiring struct {
 	Key    []byte
 	Millis uint64
 }
 
+func (*Pause) event()         {}
 func (*Expire) event()        {}
 func (*Configure) event()     {}
 func (*Release) event()       {}
@@ -274,6 +269,7 @@ const (
 	NotANumber                  // increment of a value that is no number, or beyond an int64; nothing was logged
 	NotFound                    // touch of a key that does not exist; nothing was logged
 	Invalid                     // touch of a key whose attributes have no room for an expiry; nothing was logged
+	DiskFull                    // a disk is too full for a transaction across partitions; nothing was changed
 )
 
 // Answer ends a request.
@@ -312,6 +308,7 @@ type Output struct {
 	Changes []ChangeRequest // to be requested from the coordinators; the core repeats a request that stays undecided
 	Fetches []Fetch         // snapshots to be fetched
 	SetBack []SetBack       // to be logged and counted
+	TickAt  Time            // a Tick is due then, unless one comes earlier; 0: the regular ones are enough
 }
 
 // SetBack reports that an in-sync replica, perhaps this one, lacks committed entries. Its data directory was replaced
@@ -347,6 +344,7 @@ func (o *Output) Reset() {
 	clear(o.Changes)
 	o.Records, o.Answers, o.Wake, o.Applies = o.Records[:0], o.Answers[:0], o.Wake[:0], false
 	o.Changes, o.Fetches, o.SetBack = o.Changes[:0], o.Fetches[:0], o.SetBack[:0]
+	o.TickAt = 0
 }
 
 // Frame is one message from one node to another.
@@ -357,6 +355,7 @@ type Frame struct {
 	Beacon    *Beacon
 	BeaconAck *BeaconAck
 	Decided   []ring.Partition // requested by the sender, whose new primary is the receiver
+	Messages  []*txn.Message   // of transactions across partitions
 
 	Pace Pace // set by the caller of Collect; nil: nothing is held back
 }
@@ -374,7 +373,8 @@ type Pace interface {
 
 // Empty reports whether there is nothing in f.
 func (f *Frame) Empty() bool {
-	return len(f.Appends) == 0 && len(f.Acks) == 0 && f.Beacon == nil && f.BeaconAck == nil && len(f.Decided) == 0
+	return len(f.Appends) == 0 && len(f.Acks) == 0 && f.Beacon == nil && f.BeaconAck == nil && len(f.Decided) == 0 &&
+		len(f.Messages) == 0
 }
 
 // Append carries entries of one partition from its primary.

@@ -175,6 +175,10 @@ func (c *Core) expireKeys(ev *Expire) {
 			again(expiryAgain)
 			return
 		}
+		if p.table.Locked(k.Key) {
+			again(0)
+			continue
+		}
 		if ev.Mark != p.queued && i >= expiryReads {
 			again(0) // the caller reads the keys again, because reads here block all other events
 			return

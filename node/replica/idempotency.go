@@ -17,6 +17,10 @@ func (c *Core) replay(p *partition, ev *Propose) (done bool, err error) {
 	if i == nil {
 		return false, nil
 	}
+	if p.table.InProgress(i.Key) {
+		c.answerFor(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})
+		return true, nil
+	}
 	if seq, ok := p.idempotent[string(i.Key)]; ok && seq > p.tailBase {
 		if bytes.Equal(p.tail.at(int(seq-p.tailBase-1)).entry.Idempotency.Hash, i.Hash) {
 			c.answerFor(p, Answer{Token: ev.Token, Verdict: Conflict, Reason: "the first request with this idempotency key is under way"})

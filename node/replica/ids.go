@@ -4,6 +4,7 @@ import (
 	"sort"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
 )
 
 // Exactly-once execution (rule 18). Every replica remembers the request IDs of a partition's newest entries, so that
@@ -124,6 +125,9 @@ func (c *Core) once(p *partition, ev *Propose) bool {
 	if a, refused := c.attempted(id, attempt); refused {
 		a.Token = ev.Token
 		c.answerFor(p, a)
+		return true
+	}
+	if len(ev.Others) > 0 && p.table.TakeOver(id, attempt, ev.Token, txn.Time(ev.Deadline)) {
 		return true
 	}
 	r := &p.requests

@@ -37,6 +37,9 @@ func (c *Core) read(ev *Read) {
 		ev.Result = ReadRefused
 		return
 	}
+	if c.readAtLock(p, ev) {
+		return
+	}
 	if ev.ExpiresMillis != 0 && c.millis() >= ev.ExpiresMillis {
 		c.readExpired(p, ev)
 		return

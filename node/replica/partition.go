@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -80,6 +81,10 @@ type partition struct {
 	held        []held   // to be processed again when p changes
 	tells       bool     // this node has requested the current configuration and has to report it to the primary
 	blocked     string   // why requests are refused although the partition is open; empty: they are not
+
+	// As open primary.
+	table   *txn.Table
+	deletes *txn.DeleteMarks // nil until a transaction needs them
 
 	fetch *fetch // as a joiner; nil: none
 	since Time   // see Status.Since
@@ -216,6 +221,7 @@ func (c *Core) promise(p *partition, config ring.Partition) {
 // adopt makes p follow config and outputs the record of the promise.
 func (c *Core) adopt(p *partition, config ring.Partition) {
 	p.config = config
+	c.learnRoute(&config)
 	p.restarted = false
 	p.asked, p.closing, p.blocked, p.tells = nil, nil, "", false
 	c.voidFetch(p)
@@ -230,6 +236,7 @@ func (c *Core) changed(p *partition) { p.since = c.now }
 // resign ends p's role. Logged requests may still be committed, so their outcome is unknown. Requests that only waited
 // were not executed.
 func (c *Core) resign(p *partition) {
+	c.closeTable(p)
 	for i := range p.tail.len() {
 		t := p.tail.at(i)
 		if t.token != nil {
@@ -246,6 +253,7 @@ func (c *Core) resign(p *partition) {
 
 // configure processes a configuration that the coordinators have decided.
 func (c *Core) configure(config *ring.Partition) {
+	c.learnRoute(config)
 	known := c.partitions[config.ID]
 	member := config.IsInSync(c.cfg.Self) || config.IsJoining(c.cfg.Self)
 	if known == nil && !member {
@@ -314,7 +322,13 @@ func (c *Core) dropTail(p *partition) {
 func (c *Core) canAck(p *partition) bool { return p.promisePosition <= c.synced }
 
 func (c *Core) answer(a Answer) {
-	if a.Token != nil {
+	switch token := a.Token.(type) {
+	case nil:
+	case *txn.Message: // see partitionLog.SendLeased
+		if a.Verdict == OK {
+			c.send(token)
+		}
+	default:
 		c.Out.Answers = append(c.Out.Answers, a)
 	}
 }

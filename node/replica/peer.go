@@ -1,6 +1,9 @@
 package replica
 
-import "github.com/kringdb/kring/ring"
+import (
+	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/ring"
+)
 
 // peer is what this node knows about the node of another replica.
 type peer struct {
@@ -22,6 +25,10 @@ type peer struct {
 	acks     []*partition // this node is a backup and has an ack to send; partition.ackPending is set
 	refusals []Ack        // answers to appends since the last Collect that this node could not take
 	wake     bool         // already in Out.Wake since the last Collect
+
+	messages      fifo[*txn.Message]
+	messageBytes  int
+	messagesFirst bool // the last frame had no room for messages
 
 	nextBeacon   Time
 	beaconDue    bool
@@ -87,6 +94,11 @@ func (c *Core) peerUp(ev *PeerUp) {
 	}
 	c.beaconIfDue(q)
 	c.wakePeer(q)
+}
+
+func (c *Core) peerDown(ev *PeerDown) {
+	q := c.peer(ev.Peer)
+	q.connected, q.messages, q.messageBytes = false, fifo[*txn.Message]{}, 0
 }
 
 // rewind goes back to m's last ack and asks again how far its log agrees. If m has acked nothing, the search begins at
@@ -186,6 +198,9 @@ func (c *Core) received(ev *Received) {
 	}
 	if f.BeaconAck != nil {
 		c.receiveBeaconAck(q, f.BeaconAck)
+	}
+	for _, m := range f.Messages {
+		c.receiveMessage(m)
 	}
 }
 

@@ -10,12 +10,14 @@ type Position struct {
 	Applied   uint64 // entries up to here are visible
 	Taken     uint64 // TakeApplies has returned the entries up to here; no later one is visible
 	Joiners   bool
+	// Unsettled means that Taken covers the decision of a transaction whose other partitions may lack their writes.
+	Unsettled bool
 }
 
 func (p *partition) position() Position {
 	return Position{
 		Partition: p.id, Epoch: p.config.Epoch, SeqFloor: p.config.SeqFloor, Applied: p.applied, Taken: p.queued,
-		Joiners: len(p.config.Joining) > 0,
+		Joiners: len(p.config.Joining) > 0, Unsettled: !p.table.SettledAt(p.queued),
 	}
 }
 

@@ -103,7 +103,7 @@ func (c *Core) AppliedMark(id ring.PartitionID) (mark uint64, ok bool) {
 // is applied here. Before that, all leases that this replica may have granted to another primary must have ended (rules
 // 7, 12, 13).
 func (c *Core) openIfReady(p *partition) {
-	if p.role == roleOpening && p.applied >= p.openSeq && c.canAck(p) && c.now >= p.grantUntil {
+	if p.role == roleOpening && p.applied >= p.openSeq && c.canAck(p) && c.now >= p.grantUntil && c.openTable(p) {
 		p.role, p.openedAt, p.complete = rolePrimary, c.now, true
 		p.expiresFrom = 0 // as a backup, this node left expired keys to the primary
 		c.changed(p)

@@ -3,7 +3,6 @@ package replica
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -14,12 +13,27 @@ import (
 // propose processes a mutation: it checks, evaluates and logs it.
 func (c *Core) propose(ev *Propose) {
 	p := c.partitions[ev.Partition]
-	if refusal, ok := c.misrouted(p, ev.Epoch); ok {
-		if !c.hold(p, held{propose: ev, epoch: ev.Epoch}, ev.Deadline) {
-			refusal.Token = ev.Token
-			c.answer(refusal)
-		}
+	if c.turnsAway(p, ev) || !p.table.Idle() && c.waitsForKeys(p, ev) {
 		return
+	}
+	c.evaluate(p, ev)
+}
+
+// turnsAway holds or refuses a proposal that this node cannot take now, and reports whether it has.
+func (c *Core) turnsAway(p *partition, ev *Propose) bool {
+	refusal, refused := c.misrouted(p, ev.Epoch)
+	if refused && !c.hold(p, held{propose: ev, epoch: ev.Epoch}, ev.Deadline) {
+		refusal.Token = ev.Token
+		c.answer(refusal)
+	}
+	return refused
+}
+
+// evaluate answers or logs a proposal whose keys are free. It may see each proposal only once, because once refuses an
+// attempt that it has seen.
+func (c *Core) evaluate(p *partition, ev *Propose) {
+	if ev.Reservation != 0 {
+		defer c.useReservation(p, ev)
 	}
 	if c.once(p, ev) {
 		return
@@ -30,6 +44,10 @@ func (c *Core) propose(ev *Propose) {
 		return
 	}
 	done, err := c.replay(p, ev)
+	if !done && err == nil && len(ev.Others) > 0 {
+		c.begin(p, ev)
+		return
+	}
 	if !done && err == nil && ev.Judged() {
 		done, err = c.judge(p, ev)
 	}
@@ -43,6 +61,12 @@ func (c *Core) propose(ev *Propose) {
 	if done {
 		return
 	}
+	c.setExpiries(ev)
+	c.append(p, ev.Entry, ev.Token, ev.Deadline)
+}
+
+// setExpiries turns the TTLs of a proposal into times in its entry.
+func (c *Core) setExpiries(ev *Propose) {
 	if ev.TTLMillis != 0 {
 		ev.Entry.Attributes.ExpiresMillis = expiryAfter(c.millis(), ev.TTLMillis)
 	}
@@ -51,7 +75,6 @@ func (c *Core) propose(ev *Propose) {
 			ev.Entry.Parts[i].Attributes.ExpiresMillis = expiryAfter(c.millis(), ttl)
 		}
 	}
-	c.append(p, ev.Entry, ev.Token, ev.Deadline)
 }
 
 // misrouted returns a refusal unless this node is the partition's open primary in the request's epoch. It applies to
@@ -81,8 +104,15 @@ func (c *Core) refusal(p *partition, ev *Propose) (Answer, bool) {
 	if c.now >= ev.Deadline {
 		return Answer{Verdict: TooLate}, true
 	}
-	readsOnly := ev.Entry.Op == entry.OpTransaction && len(ev.Entry.Parts) == 0
-	if p.config.Short(c.cfg.MinInSync) && !readsOnly {
+	if !ev.writes() {
+		return c.cannotLog(p)
+	}
+	return c.cannotWrite(p)
+}
+
+// cannotWrite returns a refusal if no write of a client can be logged now.
+func (c *Core) cannotWrite(p *partition) (Answer, bool) {
+	if p.config.Short(c.cfg.MinInSync) {
 		// Rule 30. Expiries are still logged: no client waits for them, and a copy that lacks one repeats it.
 		reason := fmt.Sprintf("a write needs %d in-sync copies, and the partition has %d: more are being made", c.cfg.MinInSync, len(p.config.InSync))
 		return Answer{Verdict: Unavailable, Reason: reason, RetryAfter: blockedRetryAfter}, true
@@ -133,7 +163,7 @@ func (c *Core) judge(p *partition, ev *Propose) (done bool, err error) {
 	switch {
 	case ev.Touch && !s.Exists:
 		refused.Verdict = NotFound
-	case !ev.Condition.Holds(s.Version, s.Exists):
+	case !c.holds(p, ev.Entry.Key, ev.Condition, &s):
 		refused.Verdict = PreconditionFailed
 	case ev.Entry.Op == entry.OpDelete && !s.Exists && ev.Entry.Idempotency == nil:
 		refused.Verdict = OK
@@ -162,22 +192,6 @@ func (c *Core) newest(p *partition, key []byte, read *State, withValue bool) (s 
 	}
 	s, err = c.disk.State(p.id, key, withValue)
 	return s, 0, err
-}
-
-// Holds reports whether a key in this state meets the condition.
-func (k *Condition) Holds(version uint64, exists bool) bool {
-	if k == nil {
-		return true
-	}
-	switch {
-	case len(k.IfVersions) > 0 && (!exists || !slices.Contains(k.IfVersions, version)):
-		return false
-	case k.IfExists && !exists, k.IfAbsent && exists:
-		return false
-	case exists && slices.Contains(k.IfNotVersions, version):
-		return false
-	}
-	return true
 }
 
 // increment turns ev into a put of the sum of s's number and Delta, so that the log holds the result. It returns false
@@ -241,6 +255,9 @@ func (c *Core) append(p *partition, e *entry.Entry, token Token, deadline Time) 
 	p.hybrid = max(p.hybrid+1, c.millis()<<16)
 	e.Place(p.last+1, p.config.Epoch, p.hybrid)
 	c.push(p, tailEntry{entry: e, bytes: entry.Encode(make([]byte, 0, e.EncodedBytes()), e), token: token, deadline: deadline})
+	if p.deletes != nil {
+		p.deletes.Note(e)
+	}
 	for i := range p.members {
 		m := &p.members[i]
 		if !m.inFlight {

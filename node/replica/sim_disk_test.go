@@ -299,6 +299,12 @@ func (d *simDisk) expired(p ring.PartitionID, before uint64, limit int) (due []E
 // Kept implements Disk.
 func (d *simDisk) Kept(ring.PartitionID, []byte) (Kept, bool, error) { return Kept{}, false, nil }
 
+// Pending implements Disk.
+func (d *simDisk) Pending(ring.PartitionID) ([]*entry.Entry, error) { return nil, nil }
+
+// Full implements Disk.
+func (d *simDisk) Full() bool { return false }
+
 // Entries implements Disk.
 func (d *simDisk) Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error) {
 	l := d.log(p)

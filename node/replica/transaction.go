@@ -1,54 +1,81 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
 )
 
-// A transaction is one entry of the log (entry.OpTransaction). So replication, truncation, retries and snapshots treat
-// it like any other entry, and no failover can apply half of it.
+// A transaction within a partition is one entry of the log (entry.OpTransaction). So replication, truncation, retries and
+// snapshots treat it like any other entry, and no failover can apply half of it. across.go has the other transactions.
 
 // MaxReadBytes is the largest sum of the values that a transaction reads.
-const MaxReadBytes = 16 << 20
+const MaxReadBytes = txn.MaxReadBytes
 
-// ErrReadTooLarge means that the values together take more than MaxReadBytes.
-var ErrReadTooLarge = errors.New("the values together are too large for one transaction")
+// ErrReadTooLarge means that the values or the attributes together exceed their limit.
+var ErrReadTooLarge = fmt.Errorf("the values together are too large for one transaction: at most %d bytes, and %d bytes of attributes",
+	MaxReadBytes, txn.MaxReadAttributeBytes)
 
-// judgeTransaction checks all keys of a transaction against the newest state, including the log's tail. Nothing is
-// logged in between, except for expiries. So all states are of the same moment. done is as for judge.
+// judgeTransaction evaluates the checks of a transaction. done is as for judge.
 func (c *Core) judgeTransaction(p *partition, ev *Propose) (done bool, err error) {
-	states := make([]State, len(ev.Checks))
-	holds, size, newest := true, 0, uint64(0)
-	for i := range ev.Checks {
-		check := &ev.Checks[i]
-		var read *State
-		if ev.Ahead.usable(p) && ev.Ahead.States != nil {
-			read = &ev.Ahead.States[i]
-		}
-		s, pending, err := c.current(p, check.Key, read, check.WithValue)
-		if err != nil {
-			return false, err
-		}
-		if !check.WithValue {
-			s.Value = nil // of an entry in the tail
-		}
-		if size += len(s.Value); size > MaxReadBytes {
-			return false, fmt.Errorf("%w: at most %d bytes", ErrReadTooLarge, MaxReadBytes)
-		}
-		if s.Exists {
-			s.TTLMillis = c.ttl(s.Attributes.ExpiresMillis)
-		}
-		states[i] = s
-		newest = max(newest, pending)
-		holds = holds && check.Condition.Holds(s.Version, s.Exists)
+	var read []State
+	if ev.Ahead.usable(p) {
+		read = ev.Ahead.States
 	}
-	a := Answer{Token: ev.Token, Verdict: OK, States: states}
+	j, err := c.judgeChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0)
+	if err != nil {
+		return false, err
+	}
+	a := Answer{Token: ev.Token, Verdict: OK, States: j.states}
 	switch {
-	case !holds:
+	case !j.holds:
 		a.Verdict = PreconditionFailed
 	case len(ev.Entry.Parts) > 0:
 		return false, nil
 	}
-	c.answerWithoutLogging(p, newest, ev.Deadline, a)
+	c.answerWithoutLogging(p, j.pending, ev.Deadline, a)
 	return true, nil
+}
+
+// judgement is the result of judgeChecks.
+type judgement struct {
+	states  []State
+	holds   bool   // all conditions hold
+	pending uint64 // the last entry on which the states depend; 0: all are applied
+}
+
+// judgeChecks checks keys against the newest state, including the log's tail. Nothing is logged in between, except for
+// expiries. So all states are of the same moment. read has the applied states, or is nil. If absences is set, each absent key
+// gets its State.Absence.
+func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences bool) (judgement, error) {
+	j := judgement{states: make([]State, len(checks)), holds: true}
+	var size txn.ReadSize
+	for i := range checks {
+		check := &checks[i]
+		var applied *State
+		if read != nil {
+			applied = &read[i]
+		}
+		s, pending, err := c.current(p, check.Key, applied, check.WithValue)
+		if err != nil {
+			return judgement{}, err
+		}
+		if s.Exists {
+			s.TTLMillis = c.ttl(s.Attributes.ExpiresMillis)
+		} else if absences {
+			if s.Absence = max(c.deleteMark(p, check.Key), p.applied); s.Absence > p.applied {
+				pending = max(pending, s.Absence) // after a failover, another entry could have this seq
+			}
+		}
+		if !check.WithValue {
+			s.Value, s.Attributes = nil, entry.Attributes{}
+		}
+		if !size.Add(&s) {
+			return judgement{}, ErrReadTooLarge
+		}
+		s.Failed = !c.holds(p, check.Key, check.Condition, &s)
+		j.states[i], j.holds, j.pending = s, j.holds && !s.Failed, max(j.pending, pending)
+	}
+	return j, nil
 }

@@ -120,11 +120,16 @@ type fatalError struct {
 func (e fatalError) Error() string { return "pebble: " + e.what }
 func (e fatalError) Unwrap() error { return e.cause }
 
-// addIndexes adds to b what e writes besides its value: the answer to an idempotent request, and the index record of
-// the key's expiry. now is Applied.Millis.
+// addIndexes adds to b what e writes besides its value: the answer to an idempotent request, the index record of the
+// key's expiry, and the lock or decision of a transaction. now is Applied.Millis.
 func addIndexes(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.Entry, now uint64, scratch *[]byte) error {
 	if e.Idempotency != nil {
 		if err := addAnswer(b, p, generation, e, now, scratch); err != nil {
+			return err
+		}
+	}
+	if e.Run != nil {
+		if err := addPending(b, p, generation, e, scratch); err != nil {
 			return err
 		}
 	}
@@ -145,7 +150,7 @@ func addIndexes(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry
 
 // hasIndexes reports whether addIndexes adds anything for e.
 func hasIndexes(e *entry.Entry) bool {
-	return e.Idempotency != nil || e.Attributes.ExpiresMillis != 0 ||
+	return e.Idempotency != nil || e.Run != nil || e.Attributes.ExpiresMillis != 0 ||
 		slices.ContainsFunc(e.Parts, func(part entry.Entry) bool { return part.Attributes.ExpiresMillis != 0 })
 }
 

@@ -14,6 +14,7 @@ import (
 //
 //	D partition(4) generation(4) key                applied value
 //	X partition(4) generation(4) expiry(8) key      empty: index of keys by expiry in Unix milliseconds
+//	P partition(4) generation(4) slot(4)            lock or decision of a transaction (pending.go)
 //	R partition(4) generation(4) idempotency-key    answer to an idempotent request (answer.go)
 //	T partition(4) generation(4) time(8) idempotency-key    empty: index of R by Unix milliseconds
 //	M partition(4)                                  what flushes store about a partition (meta.go)
@@ -26,6 +27,7 @@ import (
 const (
 	spaceData       = 'D'
 	spaceExpiry     = 'X'
+	spacePending    = 'P'
 	spaceAnswer     = 'R'
 	spaceAnswerTime = 'T'
 	spaceMeta       = 'M'

@@ -23,7 +23,7 @@ import (
 // So the log need not keep RecordOpen for long, and a new generation is always empty.
 
 // generationSpaces are the key spaces whose keys contain a generation.
-var generationSpaces = [...]byte{spaceData, spaceExpiry, spaceAnswer, spaceAnswerTime}
+var generationSpaces = [...]byte{spaceData, spaceExpiry, spacePending, spaceAnswer, spaceAnswerTime}
 
 // leftGeneration is a generation with obsolete data.
 type leftGeneration struct {

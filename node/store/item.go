@@ -12,7 +12,7 @@ import (
 const MaxItemKeyBytes = 1 + ring.MaxKeyBytes
 
 // itemSpaces are the key spaces that snapshots contain, in their order. X records are derived from D, and T from R.
-var itemSpaces = [...]byte{spaceData, spaceAnswer}
+var itemSpaces = [...]byte{spaceData, spacePending, spaceAnswer}
 
 // appendItemKey appends the item key of the record under dataKey.
 func appendItemKey(dst, dataKey []byte) []byte {
@@ -83,6 +83,14 @@ func checkItem(item *Item) (indexMillis uint64, value []byte, err error) {
 			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}
 		return v.Attributes.ExpiresMillis, v.Value, nil
+	case spacePending:
+		if len(item.Key) != 1+slotBytes {
+			return 0, nil, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
+		}
+		if _, err := decodePending(item.Key, item.Value); err != nil {
+			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
+		}
+		return 0, nil, nil
 	case spaceAnswer:
 		var a Answer
 		if err := decodeAnswer(item.Key, item.Value, &a); err != nil {

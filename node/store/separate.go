@@ -112,6 +112,9 @@ func flushWeight(e *entry.Entry, o origin) int64 {
 	for i := range e.Parts {
 		weight += flushWeight(&e.Parts[i], o)
 	}
+	if e.Op == entry.OpPrepare {
+		weight += int64(e.EncodedBytes())
+	}
 	return weight
 }
 

@@ -26,7 +26,7 @@ import (
 //     no apply is in progress (holdApplies).
 //   - A flush of the store (flush.go) first notes how far each partition is applied. Then it flushes all staged data,
 //     and only then does it write the M records. The deletion of old generations comes last.
-//   - Index records and answers are not staged. The same apply writes them to Pebble, after it has staged the data that
+//   - Index records, answers, locks and decisions are not staged. The same apply writes them to Pebble, after it has staged the data that
 //     they refer to.
 type staged struct {
 	flushing   sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
@@ -53,7 +53,7 @@ const stagedChunkBytes = 64 << 10
 // put adds an applied entry.
 func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
 	o.offset += int64(e.ValueOffset())
-	if e.Op != entry.OpTransaction {
+	if e.Op.ChangesKey() {
 		s.putChange(id, generation, e, o)
 	}
 	for i := range e.Parts {
@@ -66,9 +66,6 @@ func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o o
 
 // putChange adds the change of one key. The offset of o is that of the value.
 func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
-	if e.Op == entry.OpNoop {
-		return
-	}
 	for int(id) >= len(s.partitions) {
 		s.partitions = append(s.partitions, stagedPartition{})
 	}
@@ -160,7 +157,7 @@ func (d *disk) stage(batch []Applied, origins origins) {
 	for i := range batch {
 		a := &batch[i]
 		d.staged.put(a.Partition, d.generation(a.Partition), a.Entry, origins.of(i))
-		if a.ReadHere && a.Entry.Op != entry.OpNoop {
+		if a.ReadHere && (a.Entry.Op.ChangesKey() || len(a.Entry.Parts) > 0) {
 			d.staged.partitions[a.Partition].readHere = true
 		}
 	}

@@ -22,6 +22,8 @@ const (
 	backupCallTimeout = 5 * time.Second // of one call to a node, so that one that hangs leaves time for its successor
 	// A hold usually ends after one round trip. Its limit matters if a node fails just then, and doubles with each attempt.
 	firstHold, longestHold = 50 * time.Millisecond, time.Second
+	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
+	pauseOfHold = 5
 )
 
 // Backups returns the calls for backups and restores. They need cluster level 4.
@@ -68,11 +70,14 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 			return failure
 		}
 		hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
-		limit = min(2*limit, longestHold)
-		refused := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
-			_, err := n.HoldWrites(ctx, hold)
-			return err
-		})
+		var refused *kverr.Error
+		if t.Settings.Level >= ring.AnyKeysLevel {
+			pause := min(pauseOfHold*limit, longestHold)
+			refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pause.Milliseconds()), Decisions: true})
+		}
+		if limit = min(2*limit, longestHold); refused == nil {
+			refused = b.hold(ctx, t, hold)
+		}
 		resp, failure = b.positions(ctx, t, hold.Hold) // also after a refusal, to end the other holds
 		return cmp.Or(refused, failure)
 	})
@@ -80,6 +85,13 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 		return nil, err
 	}
 	return resp, nil
+}
+
+func (b Backups) hold(ctx context.Context, t *ring.Table, req *kringv1.HoldWritesRequest) *kverr.Error {
+	return b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+		_, err := n.HoldWrites(ctx, req)
+		return err
+	})
 }
 
 func (b Backups) positions(ctx context.Context, t *ring.Table, hold uint64) (*kringv1.BackupPositions, *kverr.Error) {

@@ -12,7 +12,7 @@ func NewReservation() Reservation { return Reservation(rand.Uint64() | 1) }
 //
 // With this option, an Atomic of OpGet reserves its keys for at most 50 ms. Meanwhile, other writes of these keys wait,
 // and so do other reads with Reserve. Plain reads do not wait. Give the same option to the next Atomic, Put or Delete.
-// That call passes the reservation and ends it. If you write nothing, an Atomic of OpCheck ends it.
+// That call waits for no reservation, and ends its own. If you write nothing, an Atomic of OpCheck ends it.
 //
 // A reservation is no lock: it can end early, and nodes below cluster level 6 ignore it. So the write still needs its
 // conditions. Reserve only after a conflict, as Update does.

@@ -28,6 +28,7 @@ const (
 	NotServing         Kind = "not_serving"         // partitions do not serve
 	Damaged            Kind = "damaged"             // a node has found damage, and too few other replicas can replace its data
 	CopiesDiffer       Kind = "copies_differ"       // in-sync copies differ at the same position
+	Locked             Kind = "locked"              // transactions keep keys locked, because the partition that decides them does not answer
 )
 
 // Kinds that are warnings: every key can be read and written, with all redundancy.
@@ -41,7 +42,7 @@ const (
 )
 
 var (
-	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer}
+	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer, Locked}
 	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level}
 )
 

@@ -1,0 +1,265 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
+)
+
+// Package txn has the rules of transactions across partitions. This file connects it with the protocol: requests wait for
+// its locks, and it uses the logs of the open primaries. messages.go carries its messages.
+
+// openTable gives a partition that is about to open its locks and decisions. It returns false if the disk fails, which stops
+// the node elsewhere.
+func (c *Core) openTable(p *partition) bool {
+	pending, err := c.disk.Pending(p.id)
+	if err != nil {
+		return false
+	}
+	p.table = c.transactions.Open(p.id, p.config.Epoch, &partitionLog{c, p}, pending)
+	return true
+}
+
+func (c *Core) closeTable(p *partition) {
+	if p.table != nil {
+		p.table.Close()
+	}
+	p.table, p.deletes = nil, nil
+}
+
+// Transactions returns the counters and the state of this node's transactions across partitions.
+func (c *Core) Transactions() txn.Stats { return c.transactions.Stats() }
+
+// Decisions returns the number of transactions that this node has decided and not forgotten yet.
+func (c *Core) Decisions() int { return c.transactions.Decisions() }
+
+// share returns what ev does in its own partition.
+func (ev *Propose) share() txn.Share {
+	return txn.Share{Partition: ev.Partition, Checks: ev.Checks, Writes: ev.Entry.Parts, TTLs: ev.TTLs}
+}
+
+// writes reports whether ev may change a key.
+func (ev *Propose) writes() bool {
+	return ev.Entry.Op != entry.OpTransaction || len(ev.Entry.Parts) > 0 ||
+		slices.ContainsFunc(ev.Others, func(s txn.Share) bool { return len(s.Writes) > 0 })
+}
+
+// reserves reports whether ev is a read that reserves its keys.
+func (ev *Propose) reserves() bool {
+	return ev.Reservation != 0 && len(ev.Others) == 0 && len(ev.Checks) > 0 && ev.Checks[0].WithValue
+}
+
+// waitsForKeys queues a proposal whose keys are locked or reserved, and reports whether it has.
+func (c *Core) waitsForKeys(p *partition, ev *Propose) bool {
+	w := txn.Waiter{Request: ev, Token: ev.Token, Access: txn.Read, Reservation: ev.Reservation, Deadline: txn.Time(ev.Deadline)}
+	switch {
+	case ev.writes():
+		w.Access = txn.Write
+	case ev.reserves():
+		w.Access = txn.Reserve
+	}
+	if e := ev.Entry; e.Op != entry.OpTransaction {
+		w.Keys, w.Bytes = [][]byte{e.Key}, len(e.Key)+len(e.Value)
+		return p.table.Wait(&w)
+	}
+	own := ev.share()
+	w.Keys, w.Bytes = own.Keys(), own.Bytes()
+	for i := range ev.Others {
+		w.Bytes += ev.Others[i].Bytes()
+	}
+	return p.table.Wait(&w)
+}
+
+// useReservation makes or ends the reservation of a proposal that was evaluated.
+func (c *Core) useReservation(p *partition, ev *Propose) {
+	if own := ev.share(); ev.reserves() {
+		p.table.Reserve(ev.Reservation, own.Keys())
+	} else if len(ev.Others) == 0 {
+		p.table.Release(ev.Reservation)
+	}
+}
+
+// begin passes a new transaction across partitions to the table of its home.
+func (c *Core) begin(p *partition, ev *Propose) {
+	e := ev.Entry
+	p.table.Begin(&txn.Request{
+		Token: ev.Token, ID: e.Request, Attempt: e.Attempt, Idempotency: e.Idempotency, Reservation: ev.Reservation,
+		Deadline: txn.Time(ev.Deadline), Shares: append([]txn.Share{ev.share()}, ev.Others...),
+	})
+}
+
+// readAtLock handles a read whose key is locked, or may have been when the caller read it. It returns false if neither is
+// the case.
+func (c *Core) readAtLock(p *partition, ev *Read) bool {
+	if !p.table.Locked(ev.Key) && !p.table.ReleasedSince(txn.Time(ev.ReadAt)) {
+		return false
+	}
+	ev.Result = ReadWaits
+	kept := *ev // the caller uses ev again
+	w := txn.Waiter{Request: &kept, Token: ev.Token, Keys: [][]byte{ev.Key}, Bytes: len(ev.Key), Deadline: txn.Time(ev.Deadline)}
+	if !p.table.Wait(&w) {
+		c.readAgain(p, &kept)
+	}
+	return true
+}
+
+// readAgain answers a read with the applied state of a key that is not locked.
+func (c *Core) readAgain(p *partition, ev *Read) {
+	s, err := c.disk.State(p.id, ev.Key, true)
+	switch {
+	case err != nil:
+		c.answerFor(p, Answer{Token: ev.Token, Verdict: Failed, Err: err})
+	case s.Exists && s.Attributes.Expired(c.millis()):
+		if c.readExpired(p, ev); ev.Result == ReadRefused {
+			c.answer(ev.Answer)
+		}
+	default:
+		c.answerWithoutLogging(p, 0, ev.Deadline, Answer{Token: ev.Token, Verdict: OK, Read: &s, TTLMillis: c.ttl(s.Attributes.ExpiresMillis)})
+	}
+}
+
+// deleteMark returns an entry after which key was not deleted.
+func (c *Core) deleteMark(p *partition, key []byte) uint64 {
+	if p.deletes == nil {
+		p.deletes = txn.NewDeleteMarks(p.applied)
+		for i := range p.tail.len() {
+			p.deletes.Note(p.tail.at(i).entry)
+		}
+	}
+	return p.deletes.Of(key)
+}
+
+// holds reports whether a key in state s, its newest, meets a condition.
+func (c *Core) holds(p *partition, key []byte, k *Condition, s *State) bool {
+	if !k.Holds(s.Version, s.Exists) {
+		return false
+	}
+	return k == nil || k.AbsentSince == 0 || c.deleteMark(p, key) <= k.AbsentSince && k.AbsentSince <= p.applied
+}
+
+// transactionHost is the core as a txn.Host.
+type transactionHost struct{ c *Core }
+
+func (h transactionHost) Now() txn.Time       { return txn.Time(h.c.now) }
+func (h transactionHost) Millis() uint64      { return h.c.millis() }
+func (h transactionHost) Send(m *txn.Message) { h.c.send(m) }
+
+func (h transactionHost) TickAt(at txn.Time) {
+	if out := &h.c.Out; out.TickAt == 0 || Time(at) < out.TickAt {
+		out.TickAt = Time(at)
+	}
+}
+
+// partitionLog is an open primary as a txn.Log.
+type partitionLog struct {
+	c *Core
+	p *partition
+}
+
+func (l *partitionLog) Serving() bool         { return !l.p.isClosed() }
+func (l *partitionLog) Short() bool           { return l.p.config.Short(l.c.cfg.MinInSync) }
+func (l *partitionLog) Applied() uint64       { return l.p.applied }
+func (l *partitionLog) Append(e *entry.Entry) { l.c.append(l.p, e, nil, 0) }
+
+func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
+	if s.Stores() && l.c.disk.Full() {
+		return txn.Result{Outcome: txn.DiskFull, Reason: fmt.Sprintf(
+			"the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", l.c.cfg.Self.Node)}
+	}
+	a, refused := l.c.cannotWrite(l.p)
+	switch {
+	case !refused:
+		return txn.Result{}
+	case a.Verdict == Busy:
+		return txn.Result{Outcome: txn.Busy, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
+	}
+	return txn.Result{Outcome: txn.Unavailable, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
+}
+
+func (l *partitionLog) Judge(s *txn.Share) txn.Result {
+	j, err := l.c.judgeChecks(l.p, s.Checks, nil, s.Reads())
+	switch {
+	case errors.Is(err, ErrReadTooLarge):
+		return txn.Result{Outcome: txn.TooLarge}
+	case err != nil:
+		return txn.Result{Outcome: txn.Unavailable, Reason: err.Error()}
+	case !j.holds:
+		return txn.Result{Outcome: txn.ConditionFailed, States: j.states, Seq: j.pending}
+	}
+	return txn.Result{States: j.states, Seq: j.pending}
+}
+
+func (l *partitionLog) Writes(s *txn.Share) ([]entry.Entry, error) {
+	ev := Propose{Entry: &entry.Entry{Op: entry.OpTransaction, Parts: slices.Clone(s.Writes)}, TTLs: s.TTLs}
+	err := l.c.expireReplaced(l.p, &ev)
+	l.c.setExpiries(&ev)
+	return ev.Entry.Parts, err
+}
+
+// leasedPatience is how long a message waits for the proof that this node is the primary. Its receiver asks again.
+const leasedPatience = time.Second
+
+// SendLeased lets m wait as the token of an answer. Core.answer sends it.
+func (l *partitionLog) SendLeased(m *txn.Message, after uint64) {
+	l.answerLeased(after, l.c.now.add(leasedPatience), Answer{Token: m, Verdict: OK})
+}
+
+func (l *partitionLog) answerLeased(after uint64, deadline Time, a Answer) {
+	if after <= l.p.applied {
+		after = 0
+	}
+	l.c.answerWithoutLogging(l.p, after, deadline, a)
+}
+
+// lockedRetryAfter is the suggested delay before the retry of a request that a lock or another partition has held up.
+const lockedRetryAfter = 50 * time.Millisecond
+
+func (l *partitionLog) Answer(token any, deadline txn.Time, r txn.Result) {
+	a := Answer{Token: token, Reason: r.Reason, States: r.States}
+	switch r.Outcome {
+	case txn.OK:
+		if a.Verdict = OK; r.States == nil {
+			a.Version = r.Seq
+		}
+	case txn.ConditionFailed:
+		a.Verdict = PreconditionFailed
+	case txn.Busy:
+		a.Verdict = Busy
+	case txn.Unavailable, txn.Conflict:
+		a.Verdict, a.RetryAfter = Unavailable, lockedRetryAfter
+	case txn.DiskFull:
+		a.Verdict = DiskFull
+	case txn.TooLarge:
+		a.Verdict, a.Err = Failed, ErrReadTooLarge
+	case txn.NotPrimary:
+		a.Verdict = NotPrimary
+	case txn.Unknown:
+		a.Verdict = OutcomeUnknown
+	}
+	if r.States != nil {
+		l.answerLeased(r.Seq, Time(deadline), a)
+	} else {
+		l.c.answerFor(l.p, a)
+	}
+}
+
+// Serve processes a request again. The partition may have a new epoch by now, or be in a handover.
+func (l *partitionLog) Serve(request any) {
+	switch ev := request.(type) {
+	case *Propose:
+		if !l.c.turnsAway(l.p, ev) {
+			l.c.evaluate(l.p, ev)
+		}
+	case *Read:
+		if a, refused := l.c.misrouted(l.p, ev.Epoch); refused {
+			a.Token = ev.Token
+			l.c.answer(a)
+			return
+		}
+		l.c.readAgain(l.p, ev)
+	}
+}

@@ -1,0 +1,139 @@
+package txn
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// Limits of one node, for all its partitions. Commit, Abort and Ask count against none of them, so a full node still
+// releases its locks.
+const (
+	maxWaiting       = 2048     // requests and Prepares that wait for keys
+	maxWaitingBytes  = 16 << 20 // of those; a single one may exceed it
+	maxLockedBytes   = 64 << 20 // of the keys and values that locks hold; each lock counts at least leastLockBytes
+	leastLockBytes   = 1 << 10
+	maxDecisions     = 1 << 16 // that are not forgotten
+	maxReservedKeys  = 1 << 16 // further reservations have no effect
+	bytesPerPatience = 8 << 20 // a participant gets one more votePatience for so many bytes of a transaction
+)
+
+// Timing. Machine.Tick is due at least every 100 ms.
+const (
+	resendAfter  = 200 * time.Millisecond // until Remind, Commit or Ask is repeated, and until a run restarts without Free
+	votePatience = time.Second            // a participant that sends nothing for so long counts as offline
+	waitFor      = time.Second            // how long a request waits for keys; it does not wait for a lock of this age
+	forgetAfter  = 500 * time.Millisecond // how long a complete decision waits for an OpDecide that forgets it
+	answerMargin = 50 * time.Millisecond  // a request is refused so long before its deadline, so that the refusal arrives
+	// ReserveFor is how long a reservation lasts at most.
+	ReserveFor = 50 * time.Millisecond
+)
+
+// Machine holds the transactions of one node. It is not safe for concurrent use.
+type Machine struct {
+	host   Host
+	active []*Table // have locks, runs, waiting requests or reservations
+
+	// offline has the partitions that have not answered a home of this node. No run locks keys elsewhere for such a partition.
+	offline     map[ring.PartitionID]bool
+	pausedUntil Time // see Pause
+
+	waiting, waitingBytes int
+	lockedBytes           int
+	decisions             int
+	reservedKeys          int
+	counters              Counters
+}
+
+// Counters count from the start of the node.
+type Counters struct {
+	// Requests of which this node was the home, by their end. Read counts transactions without writes.
+	Committed, Read, ConditionFailed, Refused uint64
+	Restarts                                  uint64        // runs that a conflict has ended
+	Waits                                     uint64        // requests and Prepares that have waited for keys
+	Waited                                    time.Duration // by all of them
+}
+
+// Stats describes the transactions of a node.
+type Stats struct {
+	Counters
+	LockedKeys int
+	Waiting    int        // requests and Prepares
+	Decisions  int        // that are not forgotten
+	Locks      []LockStat // for each home, sorted
+}
+
+// LockStat describes the locks on this node that wait for one home.
+type LockStat struct {
+	Home   ring.PartitionID
+	Keys   int
+	Oldest time.Duration // since this node has had the lock
+}
+
+// New returns a Machine without Tables.
+func New(host Host) *Machine {
+	return &Machine{host: host, offline: make(map[ring.PartitionID]bool)}
+}
+
+// Tick repeats messages, and ends what has waited for too long.
+func (m *Machine) Tick() {
+	for i := 0; i < len(m.active); i++ { // a Table may become active meanwhile
+		if t := m.active[i]; !t.closed {
+			t.tick()
+		}
+	}
+	m.active = slices.DeleteFunc(m.active, func(t *Table) bool {
+		t.active = !t.closed && len(t.lockOrder)+len(t.runOrder)+len(t.queue)+len(t.reservations) > 0
+		return !t.active
+	})
+}
+
+// Pause keeps the homes of this node from logging decisions until the given time. Meanwhile, they forget complete decisions
+// at once. A time in the past ends the pause. Backups need a moment without open decisions (rule 14).
+func (m *Machine) Pause(until Time) {
+	m.pausedUntil = until
+	m.Tick()
+}
+
+func (m *Machine) paused() bool { return m.host.Now() < m.pausedUntil }
+
+// Decisions returns the number of decisions whose Forget is not applied.
+func (m *Machine) Decisions() int { return m.decisions }
+
+// Stats returns the counters and the present state.
+func (m *Machine) Stats() Stats {
+	s := Stats{Counters: m.counters, Waiting: m.waiting, Decisions: m.decisions}
+	now := m.host.Now()
+	for _, t := range m.active {
+		s.LockedKeys += len(t.locked)
+		for _, l := range t.lockOrder {
+			if l.released {
+				continue
+			}
+			i, found := slices.BinarySearchFunc(s.Locks, l.run.Home, func(s LockStat, home ring.PartitionID) int { return int(s.Home) - int(home) })
+			if !found {
+				s.Locks = slices.Insert(s.Locks, i, LockStat{Home: l.run.Home})
+			}
+			s.Locks[i].Keys += len(l.held)
+			s.Locks[i].Oldest = max(s.Locks[i].Oldest, time.Duration(now-l.since))
+		}
+	}
+	return s
+}
+
+// Open returns the Table of a partition that opens in this epoch. The whole log must be applied. pending has the entries in
+// the partition's slots, from which Open restores the locks and the decisions (rule 11).
+func (m *Machine) Open(id ring.PartitionID, epoch ring.Epoch, log Log, pending []*entry.Entry) *Table {
+	t := &Table{machine: m, host: m.host, log: log, id: id, epoch: epoch}
+	for _, e := range pending {
+		t.slots.take(e.Run.Slot)
+		if e.Op == entry.OpPrepare {
+			t.restoreLock(e)
+		} else {
+			t.restoreDecision(e)
+		}
+	}
+	return t
+}

@@ -1,0 +1,209 @@
+package txn
+
+import (
+	"slices"
+
+	"github.com/kringdb/kring/node/entry"
+)
+
+// lock holds the keys of one run in a participant. It lasts from logging the OpPrepare until applying the OpResolve (rule 3),
+// and never times out (rule 9).
+type lock struct {
+	run    entry.RunID
+	age    entry.Age
+	seq    uint64 // of the OpPrepare
+	slot   uint32
+	held   []entry.Entry // as entry.Run.Held
+	states []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
+	bytes  int           // in Machine.lockedBytes
+	since  Time
+	askAt  Time
+
+	resolving bool // the OpResolve is logged
+	committed bool // by a Commit
+	released  bool
+}
+
+// receivePrepare locks the keys of a share once they are free.
+func (t *Table) receivePrepare(m *Message) {
+	if t.repeatVote(m) {
+		return
+	}
+	t.acquire(&waiter{
+		access: preparing, keys: m.Share.Keys(), age: m.Age, reservation: m.Reservation, bytes: m.Share.Bytes(),
+		until: t.host.Now().add(waitFor), run: m.Run,
+		serve: func() { t.prepare(m) },
+		fail:  func(r Result) { t.refusePrepare(m, r) },
+	})
+}
+
+func (t *Table) receiveRemind(m *Message) {
+	if !t.repeatVote(m) && t.log.Serving() {
+		t.host.Send(t.message(Missing, m.From, m.Run))
+	}
+}
+
+// repeatVote answers a message about a run that this partition knows already, and reports whether it does.
+func (t *Table) repeatVote(m *Message) bool {
+	l, w := t.locks[m.Run], t.prepares[m.Run]
+	switch {
+	case l == nil && w == nil:
+		return false
+	case l != nil && l.seq <= t.log.Applied():
+		t.vote(l)
+	case l != nil || w.access == preparing:
+		t.host.Send(t.message(Pending, m.From, m.Run))
+	default:
+		t.host.Send(t.voteOf(m, Result{Outcome: Conflict}))
+	}
+	return true
+}
+
+// prepare checks the conditions of a share whose keys are free, and locks all its keys (rule 2).
+func (t *Table) prepare(m *Message) {
+	if !t.log.Serving() {
+		return // the home reminds the next primary
+	}
+	s := m.Share
+	if !s.Reads() {
+		t.release(m.Reservation)
+	}
+	r := t.log.Refusal(s)
+	if r.Outcome == OK {
+		r = t.log.Judge(s)
+	}
+	if r.Outcome == ConditionFailed {
+		t.log.SendLeased(t.voteOf(m, r), r.Seq)
+		return
+	}
+	if len(s.Writes) > 0 {
+		r.States = nil
+	}
+	bytes := max(s.Bytes()+statesBytes(r.States), leastLockBytes)
+	if r.Outcome == OK && t.machine.lockedBytes+bytes > maxLockedBytes {
+		r = Result{Outcome: Busy, Reason: "too many transactions are in progress on one of the nodes"}
+	}
+	if r.Outcome != OK {
+		t.host.Send(t.voteOf(m, r))
+		return
+	}
+	writes, err := t.log.Writes(s)
+	if err != nil {
+		t.host.Send(t.voteOf(m, Result{Outcome: Unavailable, Reason: err.Error()}))
+		return
+	}
+	e := &entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{ID: m.Run, Slot: t.slots.get(), Age: m.Age, Held: s.held(writes)}}
+	t.log.Append(e)
+	t.lock(e, bytes).states = r.States
+}
+
+// refusePrepare votes against a run that did not get its keys. After a conflict, it tells the home when they are free.
+func (t *Table) refusePrepare(m *Message, r Result) {
+	t.host.Send(t.voteOf(m, r))
+	if r.Outcome != Conflict {
+		return
+	}
+	free := t.message(Free, m.From, m.Run)
+	keys := m.Share.Keys()
+	bytes := 0
+	for i, key := range keys {
+		keys[i], bytes = slices.Clone(key), bytes+len(key) // the copy does not keep the values in memory
+	}
+	t.acquire(&waiter{
+		access: notifying, keys: keys, age: m.Age, reservation: m.Reservation, bytes: bytes,
+		until: t.host.Now().add(2 * resendAfter), run: m.Run,
+		serve: func() { t.host.Send(free) },
+		fail:  func(Result) {}, // the home restarts after resendAfter
+	})
+}
+
+// voteOf returns the vote against a Prepare.
+func (t *Table) voteOf(prepare *Message, r Result) *Message {
+	m := t.message(Vote, prepare.From, prepare.Run)
+	m.Outcome, m.Reason, m.States = r.Outcome, r.Reason, r.States
+	return m
+}
+
+// lock locks the keys of an OpPrepare.
+func (t *Table) lock(e *entry.Entry, bytes int) *lock {
+	now := t.host.Now()
+	l := &lock{
+		run: e.Run.ID, age: e.Run.Age, seq: e.Seq, slot: e.Run.Slot, held: e.Run.Held, bytes: bytes,
+		since: now, askAt: now.add(resendAfter),
+	}
+	for i := range l.held {
+		put(&t.locked, string(l.held[i].Key), l)
+	}
+	put(&t.locks, l.run, l)
+	t.lockOrder = append(t.lockOrder, l)
+	t.machine.lockedBytes += bytes
+	t.activate()
+	return l
+}
+
+// restoreLock takes over the lock of an earlier primary. The home may have missed its vote, or sent its decision in vain.
+func (t *Table) restoreLock(e *entry.Entry) {
+	l := t.lock(e, max(e.EncodedBytes(), leastLockBytes))
+	l.askAt = l.since
+	t.askIfDue(l)
+}
+
+// vote tells the home that the keys are locked. The OpPrepare must be applied, so that no failover loses the lock (rule 2).
+func (t *Table) vote(l *lock) {
+	if !l.resolving {
+		m := t.message(Vote, l.run.Home, l.run)
+		m.Seq, m.States = l.seq, l.states
+		t.host.Send(m)
+	}
+}
+
+// askIfDue asks the home about a lock that lasts. The home's Commit or Abort may be lost, or the home may have lost the run.
+func (t *Table) askIfDue(l *lock) {
+	if now := t.host.Now(); !l.resolving && now >= l.askAt {
+		l.askAt = now.add(resendAfter)
+		t.host.Send(t.message(Ask, l.run.Home, l.run))
+	}
+}
+
+// receiveCommit writes the keys of the lock that the decision names. A lock with another seq comes from a late Prepare,
+// after the first lock was resolved. Its writes must not be applied again (rule 7).
+func (t *Table) receiveCommit(m *Message) {
+	l := t.locks[m.Run]
+	switch {
+	case !t.log.Serving():
+	case l == nil || l.seq != m.Seq:
+		t.log.SendLeased(t.message(Confirm, m.From, m.Run), 0)
+	case !l.resolving && !t.log.Short(): // the answer promises as many copies as that to any other write
+		l.committed = true
+		t.resolve(l, slices.DeleteFunc(slices.Clone(l.held), func(e entry.Entry) bool { return e.Op == entry.OpNoop }))
+	}
+}
+
+func (t *Table) receiveAbort(m *Message) {
+	t.leave(t.prepares[m.Run])
+	t.release(m.Reservation)
+	if l := t.locks[m.Run]; l != nil && !l.resolving && t.log.Serving() {
+		t.resolve(l, nil)
+	}
+}
+
+// resolve logs the end of a lock. The entry repeats the values, so that readers of the log need no earlier entry.
+func (t *Table) resolve(l *lock, writes []entry.Entry) {
+	l.resolving = true
+	t.log.Append(&entry.Entry{Op: entry.OpResolve, Run: &entry.Run{ID: l.run, Slot: l.slot}, Parts: writes})
+}
+
+// unlock releases the keys of a lock whose OpResolve is applied.
+func (t *Table) unlock(l *lock) {
+	for i := range l.held {
+		delete(t.locked, string(l.held[i].Key))
+	}
+	delete(t.locks, l.run)
+	t.slots.put(l.slot)
+	t.machine.lockedBytes -= l.bytes
+	l.released, l.held, l.states = true, nil, nil
+	t.releasedAt, t.changed = t.host.Now(), true
+	if l.committed {
+		t.host.Send(t.message(Confirm, l.run.Home, l.run))
+	}
+}

@@ -1,0 +1,224 @@
+package txn
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/node/entry"
+)
+
+// Requests wait for their keys in one queue for each partition, in the order of arrival.
+//
+// A Prepare or a Decide belongs to a run that holds locks elsewhere. Such a run waits only for younger runs. If an older
+// request holds a key that it needs, it gives up its locks and restarts (wait-die, Rosenkrantz et al., 1978; rule 5). So no
+// cycle of waits can form. A Prepare also restarts if an older request waits for one of its keys. So every request gets its
+// keys once it is the oldest.
+
+// Access is what a request does with its keys. It decides what the request waits for.
+type Access uint8
+
+// The kinds of Access.
+const (
+	Read      Access = iota // waits for locks
+	Write                   // also waits for reservations
+	Reserve                 // also waits for older requests that wait for one of its keys
+	notifying               // the same, for the message Free
+	deciding                // like Write, but restarts if an older run holds a key
+	preparing               // like Reserve, but restarts instead of waiting for an older request
+)
+
+// Waiter is a client's request that may have to wait for keys.
+type Waiter struct {
+	Request     any // for Log.Serve
+	Token       any // for Log.Answer
+	Access      Access
+	Keys        [][]byte // each once
+	Reservation uint64   // 0: none
+	Bytes       int      // of memory that the request holds
+	Deadline    Time
+}
+
+// waiter is a place in the queue.
+type waiter struct {
+	access      Access
+	keys        [][]byte
+	age         entry.Age
+	reservation uint64
+	bytes       int
+	since       Time
+	until       Time // when the wait ends with a refusal
+	left        bool // it is no longer in the queue
+
+	token any          // of a client's request
+	run   entry.RunID  // with which it is in Table.prepares; zero: it is not
+	serve func()       // called when the keys are free
+	fail  func(Result) // called with Conflict, Busy or Unavailable
+}
+
+// obstacle is what keeps a waiter from its keys.
+type obstacle struct {
+	blocked bool
+	older   bool  // the waiter would wait for an older request
+	lock    *lock // the oldest lock on its keys; nil: none
+}
+
+// Wait returns false if the keys of a request are free, so that the caller may process it now. Otherwise, the Table takes
+// the request. It later calls either Log.Serve or Log.Answer.
+func (t *Table) Wait(r *Waiter) bool {
+	probe := waiter{
+		access: r.Access, keys: r.Keys, reservation: r.Reservation, bytes: r.Bytes, token: r.Token,
+		age: entry.Age{Millis: t.host.Millis(), Number: math.MaxUint64},
+	}
+	o := t.obstacleOf(&probe)
+	if !o.blocked {
+		return false
+	}
+	w, request := probe, r.Request
+	w.until = min(t.host.Now().add(waitFor), t.giveUpAt(r.Deadline))
+	w.serve = func() { t.log.Serve(request) }
+	w.fail = func(result Result) { t.log.Answer(w.token, 0, result) }
+	t.enqueue(&w, o)
+	return true
+}
+
+// giveUpAt returns when a request with this deadline is refused. A write that times out has an unknown outcome for its
+// client, while a refusal is clear.
+func (t *Table) giveUpAt(deadline Time) Time {
+	return deadline - min(Time(answerMargin), max(deadline-t.host.Now(), 0)/4)
+}
+
+// acquire serves w now if its keys are free. Otherwise w fails or waits.
+func (t *Table) acquire(w *waiter) {
+	if o := t.obstacleOf(w); o.blocked {
+		t.enqueue(w, o)
+		return
+	}
+	w.left = true
+	w.serve()
+}
+
+// obstacleOf looks at the locks, the reservations and the other waiters of w's keys.
+func (t *Table) obstacleOf(w *waiter) (o obstacle) {
+	for _, key := range w.keys {
+		if l := t.locked[string(key)]; l != nil {
+			// A lock whose Resolve is logged waits for no other run, so any run may wait for it.
+			o.blocked, o.older = true, o.older || !l.resolving && !w.age.Before(l.age)
+			if o.lock == nil || l.since < o.lock.since {
+				o.lock = l
+			}
+		}
+		// A write with a reservation has had its turn. If it waited for the next reservation after its own has run out, its
+		// other keys would hold up that one, and every reservation in the queue would run out.
+		if w.access == Read || w.reservation != 0 && w.access != Reserve {
+			continue
+		}
+		if r := t.reserved[string(key)]; r != nil && t.host.Now() < r.until {
+			if r.id == w.reservation {
+				continue // the other waiters wait for this request
+			}
+			o.blocked = true
+			t.host.TickAt(r.until)
+		}
+		yields := w.access == Reserve || w.access == notifying || w.access == preparing
+		if yields && slices.ContainsFunc(t.awaited[string(key)], func(other *waiter) bool { return other.age.Before(w.age) }) {
+			o.blocked, o.older = true, true
+		}
+	}
+	return o
+}
+
+// refusal returns why w may not wait for o any longer. The Outcome is OK if it may.
+func (t *Table) refusal(w *waiter, o obstacle) Result {
+	now := t.host.Now()
+	switch {
+	case o.lock != nil && (now >= o.lock.since.add(waitFor) || now >= w.until):
+		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("a transaction has locked a key of partition %d for %v, and waits for partition %d",
+			t.id, time.Duration(now-o.lock.since).Round(time.Millisecond), o.lock.run.Home)}
+	case now >= w.until:
+		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("too many requests need the same key of partition %d", t.id)}
+	case o.older && w.access >= deciding:
+		return Result{Outcome: Conflict}
+	}
+	return Result{}
+}
+
+// enqueue lets w wait for o, or fails it.
+func (t *Table) enqueue(w *waiter, o obstacle) {
+	m := t.machine
+	refusal := t.refusal(w, o)
+	if refusal.Outcome == OK && (m.waiting >= maxWaiting || m.waitingBytes > 0 && m.waitingBytes+w.bytes > maxWaitingBytes) {
+		refusal = Result{Outcome: Busy, Reason: "too many requests wait for keys that transactions have locked"}
+	}
+	if refusal.Outcome != OK {
+		w.left = true
+		w.fail(refusal)
+		return
+	}
+	w.since = t.host.Now()
+	m.waiting, m.waitingBytes = m.waiting+1, m.waitingBytes+w.bytes
+	t.queue = append(t.queue, w)
+	for _, key := range w.keys {
+		put(&t.awaited, string(key), append(t.awaited[string(key)], w))
+	}
+	if w.run != (entry.RunID{}) {
+		put(&t.prepares, w.run, w)
+	}
+	t.host.TickAt(w.until)
+	t.activate()
+}
+
+// leave ends the wait of w, unless it is nil or has ended. The next wake removes it from Table.queue.
+func (t *Table) leave(w *waiter) {
+	if w == nil || w.left {
+		return
+	}
+	w.left, t.changed = true, true
+	m := t.machine
+	m.waiting, m.waitingBytes = m.waiting-1, m.waitingBytes-w.bytes
+	m.counters.Waits++
+	m.counters.Waited += time.Duration(t.host.Now() - w.since)
+	for _, key := range w.keys {
+		others := slices.DeleteFunc(t.awaited[string(key)], func(other *waiter) bool { return other == w })
+		if len(others) == 0 {
+			delete(t.awaited, string(key))
+		} else {
+			t.awaited[string(key)] = others
+		}
+	}
+	delete(t.prepares, w.run)
+}
+
+// wake serves the waiters whose keys have become free, and fails those that may no longer wait.
+func (t *Table) wake() {
+	if t.waking {
+		return // a waiter's request has called the Table; the loop below sees t.changed
+	}
+	t.waking = true
+	for t.changed {
+		t.changed = false
+		for i := 0; i < len(t.queue); i++ { // the queue may grow meanwhile
+			if w := t.queue[i]; !w.left {
+				t.wakeOne(w)
+			}
+		}
+		t.queue = slices.DeleteFunc(t.queue, func(w *waiter) bool { return w.left })
+	}
+	t.waking = false
+}
+
+func (t *Table) wakeOne(w *waiter) {
+	o := t.obstacleOf(w)
+	if !o.blocked {
+		t.leave(w)
+		w.serve()
+		return
+	}
+	if refusal := t.refusal(w, o); refusal.Outcome != OK {
+		t.leave(w)
+		w.fail(refusal)
+		return
+	}
+	t.host.TickAt(w.until)
+}

@@ -1,0 +1,64 @@
+package txn
+
+import "slices"
+
+// reservation delays the writes of some keys, so that a client can write them on the condition that they have not changed
+// since its read. It is not logged, and decides nothing.
+type reservation struct {
+	id    uint64
+	keys  []string
+	until Time
+}
+
+// Reserve reserves keys for ReserveFor. It leaves out keys that are reserved already, so a client cannot extend its time.
+func (t *Table) Reserve(id uint64, keys [][]byte) {
+	t.expireReservations()
+	if t.machine.reservedKeys+len(keys) > maxReservedKeys {
+		return
+	}
+	r := &reservation{id: id, until: t.host.Now().add(ReserveFor)}
+	for _, key := range keys {
+		if t.reserved[string(key)] == nil {
+			r.keys = append(r.keys, string(key))
+			put(&t.reserved, r.keys[len(r.keys)-1], r)
+		}
+	}
+	if len(r.keys) > 0 {
+		t.machine.reservedKeys += len(r.keys)
+		t.reservations = append(t.reservations, r)
+		t.activate()
+	}
+	t.wake()
+}
+
+// Release ends the reservations with this ID, and serves the requests that have waited for them.
+func (t *Table) Release(id uint64) {
+	t.release(id)
+	t.wake()
+}
+
+// release is Release for callers that call wake later.
+func (t *Table) release(id uint64) {
+	if id != 0 {
+		t.endReservations(func(r *reservation) bool { return r.id == id })
+	}
+}
+
+func (t *Table) expireReservations() {
+	now := t.host.Now()
+	t.endReservations(func(r *reservation) bool { return now >= r.until })
+}
+
+func (t *Table) endReservations(ends func(*reservation) bool) {
+	t.reservations = slices.DeleteFunc(t.reservations, func(r *reservation) bool {
+		if !ends(r) {
+			return false
+		}
+		for _, key := range r.keys {
+			delete(t.reserved, key)
+		}
+		t.machine.reservedKeys -= len(r.keys)
+		t.changed = true
+		return true
+	})
+}

@@ -1,0 +1,184 @@
+package txn
+
+import (
+	"slices"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// Table holds the transactions of one partition on its open primary. The partition is the home of some runs, and a
+// participant of others.
+//
+// Loops use the slices and never the maps, so that the same events always give the same output. The maps are nil until they
+// are needed.
+type Table struct {
+	machine *Machine
+	host    Host
+	log     Log
+	id      ring.PartitionID
+	epoch   ring.Epoch // in which the partition opened
+	active  bool       // is in Machine.active
+	closed  bool
+	slots   slots
+
+	// As a participant.
+	locked     map[string]*lock
+	locks      map[entry.RunID]*lock
+	lockOrder  []*lock // may contain released locks until the next tick
+	releasedAt Time
+
+	// As a home.
+	lastRun    uint64
+	runs       map[entry.RunID]*run
+	runOrder   []*run // may contain ended runs until the next tick
+	requests   map[entry.RequestID]*run
+	idempotent map[string]*run
+	complete   []*run // all participants have confirmed them, and no entry forgets them yet
+	forgetting []*run // in the order of the entries that forget them
+	reading    []*run // wait until an entry is applied
+
+	queue        []*waiter
+	awaited      map[string][]*waiter
+	prepares     map[entry.RunID]*waiter // Prepares in the queue, and refused ones whose home waits for Free
+	changed      bool                    // a key may have become free since the last look at the queue
+	waking       bool
+	reserved     map[string]*reservation
+	reservations []*reservation
+}
+
+// put sets a key of a map that may be nil.
+func put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = make(map[K]V)
+	}
+	(*m)[key] = value
+}
+
+// Idle reports whether no key is locked or reserved. No request has to wait then.
+func (t *Table) Idle() bool { return len(t.locked) == 0 && len(t.reserved) == 0 }
+
+// Locked reports whether a transaction has locked key. The key may then not be read, written or expired (rule 3).
+func (t *Table) Locked(key []byte) bool { return len(t.locked) > 0 && t.locked[string(key)] != nil }
+
+// ReleasedSince reports whether a lock has ended at this time or later. A value that was read from the store before the
+// end of a lock may be older than one that a client has seen in another partition (rule 4).
+func (t *Table) ReleasedSince(at Time) bool { return t.releasedAt != 0 && at <= t.releasedAt }
+
+// Receive processes a message for this partition.
+func (t *Table) Receive(m *Message) {
+	delete(t.machine.offline, m.From)
+	switch m.Kind {
+	case Prepare:
+		t.receivePrepare(m)
+	case Remind:
+		t.receiveRemind(m)
+	case Commit:
+		t.receiveCommit(m)
+	case Abort:
+		t.receiveAbort(m)
+	default:
+		t.receiveAsHome(m)
+	}
+	t.wake()
+}
+
+// Applied notes that an entry with a Run is applied. After a batch of entries, the caller must call Continue.
+func (t *Table) Applied(e *entry.Entry) {
+	switch e.Op {
+	case entry.OpPrepare:
+		t.vote(t.locks[e.Run.ID])
+	case entry.OpResolve:
+		t.unlock(t.locks[e.Run.ID])
+	case entry.OpDecide:
+		t.commit(t.runs[e.Run.ID])
+	default:
+	}
+	t.forgotten(e.Seq)
+}
+
+// Continue does the work that has waited for applied entries.
+func (t *Table) Continue() {
+	if len(t.reading) > 0 {
+		t.finishReads()
+	}
+	if t.changed {
+		t.wake()
+	}
+}
+
+// Close ends the table, because this node is no longer the primary. It answers all requests. The next primary finds the
+// locks and the decisions in the store.
+func (t *Table) Close() {
+	t.closed = true
+	for _, w := range t.queue {
+		if !w.left {
+			t.leave(w)
+			t.log.Answer(w.token, 0, Result{Outcome: NotPrimary})
+		}
+	}
+	for _, r := range t.runOrder {
+		t.closeRun(r)
+	}
+	for _, l := range t.lockOrder {
+		if !l.released {
+			t.machine.lockedBytes -= l.bytes
+		}
+	}
+	t.machine.reservedKeys -= len(t.reserved)
+	t.locked, t.lockOrder = nil, nil
+}
+
+func (t *Table) activate() {
+	if !t.active {
+		t.active = true
+		t.machine.active = append(t.machine.active, t)
+	}
+}
+
+func (t *Table) tick() {
+	t.expireReservations()
+	t.changed = len(t.queue) > 0 // time ends waits too
+	t.wake()
+	t.lockOrder = slices.DeleteFunc(t.lockOrder, func(l *lock) bool { return l.released })
+	for _, l := range t.lockOrder {
+		t.askIfDue(l)
+	}
+	t.runOrder = slices.DeleteFunc(t.runOrder, func(r *run) bool { return r.state == ended })
+	for _, r := range t.runOrder {
+		t.tickRun(r)
+	}
+	t.forgetIfDue()
+	t.wake()
+}
+
+// message returns a message of this partition about a run.
+func (t *Table) message(kind Kind, to ring.PartitionID, id entry.RunID) *Message {
+	return &Message{Kind: kind, From: t.id, To: to, Run: id}
+}
+
+// slots hands out the numbers under which the store keeps locks and decisions.
+type slots struct {
+	next uint32   // the lowest slot that was never used
+	free []uint32 // below next
+}
+
+func (s *slots) get() uint32 {
+	if n := len(s.free); n > 0 {
+		slot := s.free[n-1]
+		s.free = s.free[:n-1]
+		return slot
+	}
+	s.next++
+	return s.next - 1
+}
+
+func (s *slots) put(slot uint32) { s.free = append(s.free, slot) }
+
+// take marks a slot as used. Slots must be taken in rising order, before the first get.
+func (s *slots) take(slot uint32) {
+	for ; s.next < slot; s.next++ {
+		s.put(s.next)
+	}
+	s.next = slot + 1
+}
