@@ -65,7 +65,7 @@ type Config struct {
 	MaxValueBytes   int64         // of the body of a PUT; at most 16 MiB
 	DefaultTimeout  time.Duration // of a request that sets none; 0: client.Config.Timeout, which is cheaper
 	MaxTimeout      time.Duration // longer values of Request-Timeout and timeout= are reduced to this
-	MaxInFlight     int           // requests under /v1 at a time; more return 503
+	MaxInFlight     int           // requests under /v1 and Redis commands at a time; more return 503
 	MaxBodyBytes    int64         // of all PUT bodies in memory together; more return 503
 	MaxAnswerBytes  int64         // of all values being sent together; more return 503
 	MaxConnections  int           // open at a time, at all listeners together; more wait to be accepted

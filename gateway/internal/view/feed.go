@@ -35,6 +35,7 @@ type ClusterState struct {
 	Parts [len(PartNames)]Part
 }
 
+// Part is one part of a ClusterState.
 type Part struct {
 	Data    []byte // JSON; null if unknown
 	Version uint64 // the round that changed it; 0: none yet

@@ -15,9 +15,9 @@ type tableEvent struct {
 	data     []byte
 }
 
-// TableNews returns the event that takes a client from one partition map to another. from is nil if the client has
+// TableEvent returns the event that takes a client from one partition map to another. from is nil if the client has
 // none.
-func (s *ClusterFeed) TableNews(from, to *ring.Table) (name string, data []byte) {
+func (s *ClusterFeed) TableEvent(from, to *ring.Table) (name string, data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.news.from != from || s.news.to != to || s.news.data == nil {

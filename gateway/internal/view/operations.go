@@ -95,6 +95,7 @@ func Limits(r *kringv1.Rebalance) api.Limits {
 	}
 }
 
+// RebalanceOf is the reverse of Limits.
 func RebalanceOf(s *api.Limits) *kringv1.Rebalance {
 	return &kringv1.Rebalance{
 		Paused: s.Paused, TransfersPerNode: s.TransfersPerNode, Transfers: s.Transfers, NodeBytesPerSecond: s.NodeBytesPerSecond,

@@ -24,7 +24,7 @@ func (srv *Server) getWatch(x *exchange, r *http.Request) error {
 	return srv.streamEvents(x, r, req, func(ctx context.Context, events *eventStream, ended <-chan error) error {
 		srv.feed.Enter()
 		defer srv.feed.Leave()
-		s := &watchStream{eventStream: events, source: &srv.feed}
+		s := &watchStream{eventStream: events, feed: &srv.feed}
 		return s.run(ctx, ended)
 	})
 }
@@ -32,10 +32,10 @@ func (srv *Server) getWatch(x *exchange, r *http.Request) error {
 // watchStream is the answer to one request. It is an eventStream that also sends the state of the cluster.
 type watchStream struct {
 	*eventStream
-	source *view.ClusterFeed
-	table  *ring.Table // the last one that was sent
-	parts  [len(view.PartNames)]uint64
-	round  uint64 // of the last state that was sent
+	feed  *view.ClusterFeed
+	table *ring.Table // the last one that was sent
+	parts [len(view.PartNames)]uint64
+	round uint64 // of the last state that was sent
 }
 
 // run sends changes until one side ends the stream.
@@ -52,7 +52,7 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 	}
 	err := s.write(s.text)
 	for err == nil {
-		state, changed := s.source.Newest()
+		state, changed := s.feed.Newest()
 		if err = s.sendState(state); err != nil {
 			break
 		}
@@ -80,7 +80,7 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 func (s *watchStream) sendState(state view.ClusterState) error {
 	s.text = s.text[:0]
 	if state.Table != s.table {
-		name, data := s.source.TableNews(s.table, state.Table)
+		name, data := s.feed.TableEvent(s.table, state.Table)
 		s.appendBlock(name, data)
 		s.table = state.Table
 	}
