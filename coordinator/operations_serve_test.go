@@ -149,6 +149,16 @@ func (c *cluster) joined(i int) *fakeNode {
 	return n
 }
 
+// settled waits until four nodes hold three copies of each partition and no more, and returns the copies by node.
+func (c *cluster) settled() (held map[ring.NodeID]int) {
+	c.t.Helper()
+	await.Until(c.t, "the replaced copies to be dropped", func() bool {
+		held = plan.CountCopies(c.leader().coordinator.feed.table())
+		return held["n1"]+held["n2"]+held["n3"]+held["n4"] == 16*3
+	})
+	return held
+}
+
 func drainOf(node string) *kringv1.StartOperationRequest {
 	return &kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpDrain, NodeId: node}, Token: "drain " + node}
 }
@@ -168,11 +178,7 @@ func TestOperations(t *testing.T) {
 	join := list.GetOperations()[0].GetOperation()
 	require.Equal(t, state.OpJoin, join.GetKind())
 	c.done(join.GetId())
-	var held map[ring.NodeID]int
-	await.Until(t, "those copies to be dropped that others have taken the place of", func() bool {
-		held = plan.CountCopies(c.leader().coordinator.feed.table())
-		return held["n1"]+held["n2"]+held["n3"]+held["n4"] == 16*3
-	})
+	held := c.settled()
 	require.InDelta(t, 12, held["n4"], 1, "its share of 16 partitions with 3 copies on 4 nodes: %v", held)
 
 	dry := drainOf("n1")
@@ -250,6 +256,7 @@ func TestPauseAndCancel(t *testing.T) {
 		require.EqualValues(t, held, list.GetOperations()[0].GetOperation().GetCopiesTotal())
 		return true
 	})
+	c.settled() // the join ends before the other nodes drop the copies that n4 has replaced
 	c.rebalance(&kringv1.Rebalance{Paused: true})
 	started, err := c.start(drainOf("n2"))
 	require.NoError(t, err)
