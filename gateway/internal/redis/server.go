@@ -1,93 +1,149 @@
-// Package redis is the gateway's door for Redis's protocol. It answers only PING.
 package redis
 
 import (
-	"bufio"
 	"context"
-	"io"
+	"errors"
+	"fmt"
 	"net"
-	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 )
 
-// Config has the settings of the door. gateway.Config explains them.
+const (
+	// commandTimeout is longer than a failover. It is shorter than the 3 s after which go-redis sends a command again.
+	commandTimeout = 2800 * time.Millisecond
+	// clientTimeout is how long a client may pause within a command, or leave its answers unread.
+	clientTimeout = 30 * time.Second
+	// maxCommandBytes bounds a command and a queued MULTI. maxAnswerBytes bounds an answer.
+	maxCommandBytes = 64 << 20
+	maxAnswerBytes  = 64 << 20
+)
+
+// Config has the settings of the door.
 type Config struct {
-	AllowFlush bool
-	KeyOrder   bool
+	AllowFlush bool // FLUSHALL, and FLUSHDB in database 0, which also has the keys of REST applications
+	KeyOrder   bool // a pipeline keeps only the order of each key
 }
 
-// Server implements core.Door.
+// Server serves Redis's protocol. It is a core.Door.
 type Server struct {
-	core   *core.Core
-	config Config
+	*core.Core
+	config    Config
+	metrics   *metrics
+	turns     turns
+	reads     *semaphore.Weighted // see awaitRead
+	scripts   *scriptCache
+	publisher publisher
+	hub       *hub
 
-	ended context.Context // ends when Shutdown begins
-	end   context.CancelFunc
+	ctx      context.Context // ends when Shutdown stops waiting
+	cancel   context.CancelFunc
+	stopping atomic.Bool
+	lastID   atomic.Int64
+	running  sync.WaitGroup // connections
 
-	mu      sync.Mutex // orders each addition to serving before the wait in Shutdown
-	serving sync.WaitGroup
+	mu        sync.Mutex
+	listeners []net.Listener
+	conns     map[*conn]struct{}
 }
 
-// New builds the door. It starts nothing.
-func New(c *core.Core, cfg Config) *Server {
-	s := &Server{core: c, config: cfg}
-	s.ended, s.end = context.WithCancel(context.Background())
+// New returns a door. It starts nothing.
+func New(c *core.Core, config Config) *Server {
+	s := &Server{
+		Core: c, config: config, turns: turns{queues: map[string][]*job{}}, reads: semaphore.NewWeighted(c.Answers.Limit()),
+		scripts: newScriptCache(), conns: map[*conn]struct{}{},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.hub, s.publisher.server = newHub(s), s
+	s.metrics = newMetrics(s)
 	return s
 }
 
-// Serve implements core.Door.
+// Serve accepts connections until Shutdown.
 func (s *Server) Serve(l net.Listener) error {
-	l = s.core.Connections.Listener(l)
+	l = s.Connections.Listener(l)
 	defer l.Close()
-	defer context.AfterFunc(s.ended, func() { l.Close() })()
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			if s.ended.Err() != nil {
-				return nil
-			}
-			return err
-		}
-		s.mu.Lock()
-		if s.ended.Err() == nil {
-			s.serving.Go(func() { s.answer(conn) })
-		} else {
-			s.drop(conn)
-		}
-		s.mu.Unlock()
-	}
-}
-
-func (s *Server) drop(conn net.Conn) {
-	conn.Close()
-	s.core.Connections.Release()
-}
-
-// answer replies to PING, inline or as an array. Any other command ends the connection.
-func (s *Server) answer(conn net.Conn) {
-	defer s.drop(conn)
-	defer context.AfterFunc(s.ended, func() { conn.Close() })()
-	for lines := bufio.NewScanner(conn); lines.Scan(); {
-		switch strings.ToUpper(lines.Text()) {
-		case "", "*1", "$4":
-		case "PING":
-			if _, err := io.WriteString(conn, "+PONG\r\n"); err != nil {
-				return
-			}
-		default:
-			_, _ = io.WriteString(conn, "-ERR unknown command: only PING is served\r\n") // the connection ends in any case
-			return
-		}
-	}
-}
-
-// Shutdown implements core.Door. No command takes time, so it closes all connections at once.
-func (s *Server) Shutdown(context.Context) error {
 	s.mu.Lock()
-	s.end()
+	s.listeners = append(s.listeners, l)
 	s.mu.Unlock()
-	s.serving.Wait()
+	for !s.stopping.Load() {
+		socket, err := l.Accept()
+		switch {
+		case err == nil:
+			s.start(socket)
+		case s.stopping.Load():
+		case errors.Is(err, net.ErrClosed):
+			return fmt.Errorf("accept Redis connections: %w", err)
+		default: // such as too many open files
+			s.Log.Warn("cannot accept a Redis connection", "error", err)
+			select {
+			case <-time.After(time.Second):
+			case <-s.Ending():
+			}
+		}
+	}
 	return nil
+}
+
+func (s *Server) start(socket net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping.Load() {
+		socket.Close()
+		s.Connections.Release()
+		return
+	}
+	c := newConn(s, socket)
+	s.conns[c] = struct{}{}
+	s.running.Go(func() {
+		c.serve()
+		s.mu.Lock()
+		delete(s.conns, c)
+		s.mu.Unlock()
+		s.Connections.Release()
+	})
+}
+
+// Shutdown lets each connection answer the commands that it has started, and then closes it.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.mu.Lock()
+	s.stopping.Store(true)
+	for _, l := range s.listeners {
+		l.Close()
+	}
+	for c := range s.conns {
+		c.interrupt()
+	}
+	s.mu.Unlock()
+	stop := context.AfterFunc(ctx, func() {
+		s.cancel()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for c := range s.conns {
+			c.out.abort()
+		}
+	})
+	s.running.Wait()
+	s.hub.close()
+	s.cancel()
+	if !stop() {
+		return ctx.Err()
+	}
+	return nil
+}
+
+func (s *Server) connections() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}
+
+// command returns the context of one command.
+func (s *Server) command() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(s.ctx, commandTimeout)
 }

@@ -1,0 +1,89 @@
+package command
+
+import (
+	"strings"
+	"testing"
+
+	check "github.com/stretchr/testify/require"
+)
+
+// strictKeys fails if a command uses a key in a way that its Spec does not declare.
+type strictKeys struct {
+	t        *testing.T
+	entries  map[string]*Entry
+	declared map[string]Access
+}
+
+func (k strictKeys) Get(key string) *Entry {
+	check.NotZero(k.t, k.declared[key]&Looks, "reads %q", key)
+	return k.entries[key]
+}
+
+func (k strictKeys) Put(key string, e *Entry) {
+	check.NotZero(k.t, k.declared[key]&Writes, "writes %q", key)
+	k.entries[key] = e
+}
+
+// FuzzCommands runs commands on any stored value. The door relies on three things: a command uses only declared keys, an
+// error changes nothing, and Size is exact.
+func FuzzCommands(f *testing.F) {
+	for _, spec := range All() {
+		for t := range contentTypes {
+			for _, args := range []string{" k", " k 1", " k 1 2", " k j 1", " k 0 -1 x", " k j left left", " 1 k"} {
+				if Fits(spec.Arity, 1+strings.Count(args, " ")) {
+					f.Add(uint8(t), "*4\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\nj\r\n$1\r\n1\r\n", spec.Name+args)
+				}
+			}
+		}
+	}
+	f.Fuzz(func(t *testing.T, kind uint8, stored, commands string) {
+		entries := map[string]*Entry{"k": Stored(contentTypes[int(kind)%len(contentTypes)], stored, Expiry{}, nil)}
+		state := func() map[string]string {
+			values := map[string]string{}
+			for key, e := range entries {
+				if e = e.Clone(); e != nil && e.open() {
+					values[key] = string(e.Value())
+					check.Len(t, values[key], e.Size())
+				}
+			}
+			return values
+		}
+		for line := range strings.Lines(commands) {
+			args := strings.Fields(line)
+			if len(args) == 0 || Lookup(args[0]) == nil || !Fits(Lookup(args[0]).Arity, len(args)) {
+				continue
+			}
+			spec, keys, before := Lookup(args[0]), strictKeys{t, entries, map[string]Access{}}, state()
+			for key, access := range spec.Keys(args) {
+				keys.declared[key] |= access
+			}
+			answer := spec.Run(Env{Now: 1e12, MaxValue: 1000, MaxAnswer: 100_000}, keys, args)
+			if after := state(); answer.Failed() || !spec.Writes() {
+				check.Equal(t, before, after)
+			}
+		}
+	})
+}
+
+func TestMatch(t *testing.T) {
+	for _, c := range []struct {
+		pattern, text, prefix string
+		want                  bool
+	}{
+		{"*", "", "", true}, {"a*c", "abbc", "a", true}, {"a*c", "abcd", "a", false}, {"h?llo", "hello", "h", true},
+		{"h[^e]llo", "hello", "h", false}, {"[c-a]", "b", "", true}, {`a\*b*`, "a*b", "a*b", true}, {`a\*`, "ab", "a*", false},
+		{`[\]]`, "]", "", true}, {"[a", "a", "", true}, {`a\`, `a\`, `a\`, true},
+		{strings.Repeat("a*", 50) + "b", strings.Repeat("a", 4000), "a", false}, // exponential with recursion
+	} {
+		check.Equal(t, c.want, Match(c.pattern, c.text), c.pattern)
+		check.Equal(t, c.prefix, LiteralPrefix(c.pattern))
+	}
+}
+
+// FuzzLiteralPrefix checks what the rights to a pattern rest on.
+func FuzzLiteralPrefix(f *testing.F) {
+	f.Add(`a\?[b-c]*`, "a?bcd")
+	f.Fuzz(func(t *testing.T, pattern, text string) {
+		check.True(t, !Match(pattern, text) || strings.HasPrefix(text, LiteralPrefix(pattern)))
+	})
+}

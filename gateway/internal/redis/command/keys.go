@@ -1,0 +1,189 @@
+package command
+
+import (
+	"math"
+
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+)
+
+func init() {
+	define("del", -2, Looks|Writes, del).upTo(-1)
+	define("unlink", -2, Looks|Writes, del).upTo(-1)
+	define("exists", -2, Looks, exists).upTo(-1)
+	define("touch", -2, Looks, exists).upTo(-1)
+	define("type", 2, Looks, typeOf)
+	for _, name := range []string{"rename", "renamenx"} {
+		define(name, 3, update, rename).upTo(2).accessOf = func(_ []string, i int) Access {
+			switch {
+			case i == 1:
+				return update
+			case name == "renamenx":
+				return Looks | Writes
+			}
+			return Writes
+		}
+	}
+	for name, form := range expireForms {
+		define(name, -3, update, func(c *call) resp.Value { return expire(c, form) })
+	}
+	define("persist", 2, update, persist)
+	define("ttl", 2, Looks, expiryOf(func(e Expiry) int64 { return (e.Left + 500) / 1000 }))
+	define("pttl", 2, Looks, expiryOf(func(e Expiry) int64 { return e.Left }))
+	define("expiretime", 2, Looks, expiryOf(func(e Expiry) int64 { return (e.At + 500) / 1000 }))
+	define("pexpiretime", 2, Looks, expiryOf(func(e Expiry) int64 { return e.At }))
+}
+
+func del(c *call) resp.Value {
+	deleted := 0
+	for _, key := range c.args[1:] {
+		if c.keys.Get(key) != nil {
+			c.keys.Put(key, nil)
+			deleted++
+		}
+	}
+	return resp.Int(deleted)
+}
+
+func exists(c *call) resp.Value {
+	found := 0
+	for _, key := range c.args[1:] {
+		if c.keys.Get(key) != nil {
+			found++
+		}
+	}
+	return resp.Int(found)
+}
+
+func typeOf(c *call) resp.Value {
+	if e := c.keys.Get(c.args[1]); e != nil {
+		return resp.Status(e.Type.String())
+	}
+	return resp.Status("none")
+}
+
+func rename(c *call) resp.Value {
+	e := c.keys.Get(c.args[1])
+	require(e != nil, errNoSuchKey)
+	done := resp.OK
+	if c.name == "renamenx" {
+		if c.keys.Get(c.args[2]) != nil {
+			return resp.Int(0)
+		}
+		done = resp.Int(1)
+	}
+	if c.args[1] != c.args[2] {
+		c.store(1, nil)
+		c.store(2, e)
+	}
+	return done
+}
+
+// MaxTTL is the longest time that a key can have left, in milliseconds: 100 years. Later expiries are shortened to it.
+const MaxTTL = 100 * 365 * 24 * 3600 * 1000
+
+// timeForm says how a command gives a time.
+type timeForm struct {
+	unit     int64 // in milliseconds
+	absolute bool
+}
+
+var (
+	expireForms = map[string]timeForm{"expire": {1000, false}, "pexpire": {1, false}, "expireat": {1000, true}, "pexpireat": {1, true}}
+	optionForms = map[string]timeForm{"ex": {1000, false}, "px": {1, false}, "exat": {1000, true}, "pxat": {1, true}}
+)
+
+// expiry converts a time. If the time has passed, Left is 0.
+func (c *call) expiry(n int64, form timeForm) Expiry {
+	c.requireTime(n <= math.MaxInt64/form.unit && n >= math.MinInt64/form.unit)
+	n *= form.unit
+	if form.absolute {
+		n = max(n, 0) - c.Now
+	} else {
+		c.requireTime(n <= math.MaxInt64-c.Now)
+	}
+	left := min(max(n, 0), MaxTTL)
+	return Expiry{At: c.Now + left, Left: left, Relative: !form.absolute}
+}
+
+// positiveExpiry is expiry for argument i, which must be above 0.
+func (c *call) positiveExpiry(i int, form timeForm) Expiry {
+	n := c.integer(i)
+	c.requireTime(n > 0)
+	return c.expiry(n, form)
+}
+
+func (c *call) requireTime(ok bool) {
+	if !ok {
+		panic(refusal("ERR invalid expire time in '" + c.name + "' command"))
+	}
+}
+
+// storeUntil writes the first key with an expiry. If that has passed, it deletes the key.
+func (c *call) storeUntil(e *Entry, expiry Expiry) {
+	if expiry.At != 0 && expiry.Left == 0 {
+		c.store(1, nil)
+		return
+	}
+	e.Expiry = expiry
+	c.store(1, e)
+}
+
+func expire(c *call, form timeForm) resp.Value {
+	var nx, xx, gt, lt bool
+	for i := 3; i < len(c.args); i++ {
+		flag := map[string]*bool{"nx": &nx, "xx": &xx, "gt": &gt, "lt": &lt}[c.word(i)]
+		if flag == nil {
+			return resp.Errorf("ERR Unsupported option %.128s", c.args[i])
+		}
+		*flag = true
+	}
+	require(!nx || !xx && !gt && !lt, "ERR NX and XX, GT or LT options at the same time are not compatible")
+	require(!gt || !lt, "ERR GT and LT options at the same time are not compatible")
+	expiry := c.expiry(c.integer(2), form)
+	e := c.keys.Get(c.args[1])
+	if e == nil {
+		return resp.Int(0)
+	}
+	// Each form is compared by the clock that it refers to.
+	has, old, wanted := e.Expiry.At != 0, e.Expiry.Left, expiry.Left
+	if form.absolute {
+		old, wanted = e.Expiry.At, expiry.At
+	}
+	if nx && has || xx && !has || gt && (!has || wanted <= old) || lt && has && wanted >= old {
+		return resp.Int(0)
+	}
+	c.storeUntil(e, expiry)
+	return resp.Int(1)
+}
+
+func persist(c *call) resp.Value {
+	e := c.keys.Get(c.args[1])
+	if e == nil || e.Expiry.At == 0 {
+		return resp.Int(0)
+	}
+	c.storeUntil(e, Expiry{})
+	return resp.Int(1)
+}
+
+func expiryOf(figure func(Expiry) int64) func(*call) resp.Value {
+	return func(c *call) resp.Value {
+		switch e := c.keys.Get(c.args[1]); {
+		case e == nil:
+			return resp.Int(-2)
+		case e.Expiry.At == 0:
+			return resp.Int(-1)
+		default:
+			return resp.Int(figure(e.Expiry))
+		}
+	}
+}
+
+// PlainTTL returns the TTL in milliseconds if a command is EXPIRE or PEXPIRE without options, and the time is to come.
+func (s *Spec) PlainTTL(args []string) (int64, bool) {
+	form, ok := expireForms[s.Name]
+	if !ok || form.absolute || len(args) != 3 {
+		return 0, false
+	}
+	n, ok := resp.ParseInt(args[2])
+	return n * form.unit, ok && n > 0 && n <= MaxTTL/form.unit
+}

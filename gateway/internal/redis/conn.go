@@ -1,0 +1,274 @@
+package redis
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// A connection reads at most this much before it runs the commands.
+const (
+	maxReadAhead      = 1024
+	maxReadAheadBytes = 4 << 20
+)
+
+// conn is one client. One goroutine reads its commands and runs them. Only out and subscriber are shared.
+type conn struct {
+	*Server
+	id       int64
+	socket   net.Conn
+	reader   *resp.Reader
+	patience time.Duration // of the next read from the socket; 0: none
+	timed    bool          // the socket has a read deadline
+	out      *output
+	answers  []byte // encoded, and not yet passed to out
+	memory   allowance
+	arriving int // the memory of the command that is being read
+
+	caller     *core.Caller
+	trusted    bool // the caller was valid at the last look
+	protocol   int
+	db         database
+	name       string
+	multi      *multi
+	watch      watch
+	subscriber *subscriber // nil: no subscription
+	subscribed int         // the memory of its subscriptions
+	pipeline   pipeline
+	closing    bool
+}
+
+// request is a command with its memory.
+type request struct {
+	resp.Command
+	bytes int
+}
+
+func newConn(s *Server, socket net.Conn) *conn {
+	c := &conn{
+		Server: s, id: s.lastID.Add(1), socket: socket, out: newOutput(socket, s.Answers), memory: allowance{budget: s.Bodies},
+		caller: s.Caller(""), protocol: 2,
+	}
+	c.reader = resp.NewReader(c)
+	c.reader.Admit = c.admit
+	return c
+}
+
+func (c *conn) serve() {
+	defer c.close()
+	defer func() {
+		if r := recover(); r != nil {
+			c.recovered(r)
+		}
+	}()
+	c.trusted = c.caller.Check() == nil
+	var requests []request
+	for !c.closing {
+		var err error
+		requests, err = c.readRequests(requests[:0])
+		c.run(requests)
+		clear(requests)
+		if protocolError, ok := errors.AsType[resp.ProtocolError](err); ok && !c.closing {
+			c.answer(resp.Error("ERR "+protocolError.Error()), core.NoLatency)
+		}
+		c.flush()
+		c.closing = c.closing || err != nil
+	}
+}
+
+// recovered reports a panic, and returns the error for the commands that it has ended.
+func (s *Server) recovered(r any) error {
+	s.Panics.Inc()
+	s.Log.Error("a Redis command has panicked", "panic", r, "stack", string(debug.Stack()))
+	return kverr.New(kverr.Internal, "the gateway has a defect: report it with the gateway's log")
+}
+
+// readRequests waits for a command, and returns it with those that have arrived behind it. It can return commands and an error.
+func (c *conn) readRequests(requests []request) ([]request, error) {
+	c.patience = 0
+	if !c.trusted {
+		c.patience = clientTimeout
+	}
+	if err := c.reader.Wait(); err != nil {
+		return requests, err
+	}
+	c.patience = clientTimeout
+	for bytes := 0; c.reader.Begun() && len(requests) < maxReadAhead && bytes < maxReadAheadBytes; {
+		command, err := c.reader.Read()
+		if errors.Is(err, os.ErrDeadlineExceeded) && len(requests) > 0 {
+			break
+		}
+		if err != nil {
+			return requests, err
+		}
+		requests, bytes = append(requests, request{command, c.arriving}), bytes+c.arriving
+		c.arriving = 0
+		// The rest of a command that has begun is usually in the socket already. If it is not, the others must not wait.
+		c.patience = time.Millisecond
+		if !c.trusted {
+			break // this may be AUTH, which lifts the limits of admit
+		}
+	}
+	return requests, nil
+}
+
+// Read is the reader's source.
+func (c *conn) Read(p []byte) (int, error) {
+	if c.patience > 0 || c.timed {
+		var deadline time.Time
+		c.timed = c.patience > 0
+		if c.timed {
+			deadline = time.Now().Add(c.patience)
+		}
+		if err := c.socket.SetReadDeadline(deadline); err != nil {
+			return 0, err
+		}
+	}
+	if c.stopping.Load() { // after the deadline is set, so that it cannot undo interrupt
+		return 0, net.ErrClosed
+	}
+	return c.socket.Read(p)
+}
+
+// interrupt ends a read that waits.
+func (c *conn) interrupt() {
+	if c.socket.SetReadDeadline(time.Now()) != nil {
+		c.out.abort()
+	}
+}
+
+// admit reserves the memory of an argument.
+func (c *conn) admit(count, size int) error {
+	const strangerArguments, strangerBytes, tiny = 10, 16 << 10, 8
+	bytes, most := size+resp.ArgumentBytes, min(maxCommandBytes, int(c.Bodies.Limit()))
+	if !c.trusted && (count > strangerArguments || size > strangerBytes) {
+		if err := c.caller.Check(); err != nil {
+			return c.explain(err)
+		}
+	}
+	switch {
+	case c.arriving+bytes > most:
+		return limitf("the command has more than %d MiB: split it", most>>20)
+	case count <= 2 && size <= tiny:
+		// Refusing MULTI or SELECT would change the meaning of the commands that the client has sent after it.
+		c.memory.force(bytes)
+	default:
+		if err := c.memory.take(bytes); err != nil {
+			return err
+		}
+	}
+	c.arriving += bytes
+	return nil
+}
+
+// run runs commands, and answers them in order.
+func (c *conn) run(requests []request) {
+	for i := range requests {
+		if c.closing {
+			break
+		}
+		c.dispatch(&requests[i])
+	}
+	c.runPipeline()
+	for i := range requests {
+		c.memory.release(requests[i].bytes)
+	}
+}
+
+// answer sends the answer to a command. took is how long the cluster needed for it.
+func (c *conn) answer(v resp.Value, took time.Duration) {
+	const flushBytes = 64 << 10
+	code := ""
+	if v.Failed() {
+		code = codeOf(v)
+		c.metrics.errors.WithLabelValues(code).Inc()
+	}
+	c.Observe(took, code == codeUnavailable || code == codeUncertain || code == "OOM")
+	c.answers = v.Append(c.answers, c.protocol)
+	if len(c.answers) >= flushBytes {
+		c.flush()
+	}
+}
+
+// flush passes the answers to the socket. If the client is far behind with reading, flush waits for it.
+func (c *conn) flush() {
+	const keptBytes = 4 << 10
+	if len(c.answers) == 0 {
+		return
+	}
+	kept := c.out.send(c.answers)
+	c.answers = c.answers[:0]
+	if kept || cap(c.answers) > keptBytes {
+		c.answers = nil
+	}
+	if !c.out.awaitRoom() {
+		c.closing = true
+	}
+}
+
+func (c *conn) close() {
+	c.hub.leave(c.subscriber)
+	c.memory.release(c.memory.used)
+	defer c.socket.Close()
+	if !c.out.finish() {
+		return
+	}
+	// Closing a socket with unread input resets the connection. The client could then lose the last answers.
+	const linger = 250 * time.Millisecond
+	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil &&
+		c.socket.SetReadDeadline(time.Now().Add(linger)) == nil {
+		_, _ = io.Copy(io.Discard, c.socket) // ends with the client's close or with the deadline
+	}
+}
+
+// allowance counts memory against one of the gateway's budgets. The first bytes are free, so that small commands work
+// while large ones have used up the budget.
+type allowance struct {
+	budget *core.Budget
+	used   int
+}
+
+const freeBytes = 4 << 10
+
+// counted returns how many of n more bytes the budget must count.
+func (a *allowance) counted(n int) int64 {
+	return int64(max(a.used+n-freeBytes, 0) - max(a.used-freeBytes, 0))
+}
+
+// pass empties the allowance, and returns the bytes that the caller must release from the budget.
+func (a *allowance) pass() int {
+	counted := max(a.used-freeBytes, 0)
+	a.used = 0
+	return counted
+}
+
+func (a *allowance) take(n int) error {
+	if counted := a.counted(n); counted > 0 {
+		if err := a.budget.Take(counted); err != nil {
+			return err
+		}
+	}
+	a.used += n
+	return nil
+}
+
+func (a *allowance) force(n int) {
+	if counted := a.counted(n); counted > 0 {
+		a.budget.Force(counted)
+	}
+	a.used += n
+}
+
+func (a *allowance) release(n int) {
+	a.used -= n
+	if counted := a.counted(n); counted > 0 {
+		a.budget.Release(counted)
+	}
+}

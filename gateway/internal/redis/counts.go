@@ -1,0 +1,179 @@
+package redis
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// counts stores how many subscribers each channel has at this gateway, so that PUBSUB NUMSUB counts those of all gateways.
+// Socket.IO learns from NUMSUB how many servers must answer a request.
+//
+// The keys are countsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
+// counts in turns.
+type counts struct {
+	hub     *hub
+	started sync.Once
+	changed chan struct{}
+	stop    chan struct{}
+	parts   int // that may be stored
+}
+
+const (
+	countsTTL   = 10 * time.Second // the counts of a dead gateway last this long
+	countsPause = 50 * time.Millisecond
+)
+
+func (c *counts) notify() {
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
+}
+
+// run stores the counts after each change and before they expire. It also checks the subscribers' tokens.
+func (c *counts) run() {
+	const renewalTicks = 3
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for ticks, stopped := 0, false; !stopped; {
+		select {
+		case <-c.changed:
+		case <-c.stop:
+			stopped = true
+		case <-ticker.C:
+			c.hub.dropEndedTokens()
+			ticks++
+			if ticks%renewalTicks != 0 {
+				continue
+			}
+		}
+		if err := c.store(); err != nil {
+			c.hub.server.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
+		}
+		select {
+		case <-time.After(countsPause):
+		case <-c.stop:
+		}
+	}
+}
+
+func (h *hub) dropEndedTokens() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for s := range h.subscribers {
+		if s.caller.Check() != nil {
+			h.disconnect(s)
+		}
+	}
+}
+
+func (s *Server) ownCountsPrefix() string { return countsPrefix + s.ID + "/" }
+
+func (c *counts) store() error {
+	s := c.hub.server
+	ctx, cancel := s.command()
+	defer cancel()
+	parts := c.encode()
+	c.parts = max(c.parts, len(parts))
+	for i := range c.parts {
+		var err error
+		if key := []byte(s.ownCountsPrefix() + strconv.Itoa(i)); i < len(parts) {
+			_, err = s.Client.Put(ctx, key, resp.AppendStrings(nil, parts[i]), client.TTL(countsTTL))
+		} else {
+			_, err = s.Client.Delete(ctx, key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	c.parts = len(parts)
+	return nil
+}
+
+func (c *counts) encode() (parts [][]string) {
+	const maxPartBytes = 256 << 10
+	h := c.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	size := maxPartBytes
+	for channel, subscribers := range h.channels {
+		if size >= maxPartBytes {
+			parts, size = append(parts, nil), 0
+		}
+		last := &parts[len(parts)-1]
+		*last, size = append(*last, channel, strconv.Itoa(len(subscribers))), size+len(channel)+resp.ArgumentBytes
+	}
+	return parts
+}
+
+func (c *conn) pubsub(call *call) resp.Value {
+	switch word, args := call.word(1), call.args[2:]; {
+	case word == "numsub":
+		return c.numSub(call, args)
+	case word == "numpat" && len(args) == 0:
+		return resp.Int(len(c.hub.names(true, "*", call)))
+	case word == "channels" && len(args) == 0:
+		return resp.Bulks(c.hub.names(false, "*", call))
+	case word == "channels" && len(args) == 1:
+		if refusal := command.CheckPattern(args[0]); refusal.Failed() {
+			return refusal
+		}
+		return resp.Bulks(c.hub.names(false, args[0], call))
+	}
+	return unknownSubcommand(call.args)
+}
+
+// names returns this gateway's channels or patterns that match filter, if the caller could subscribe to them.
+func (h *hub) names(patterns bool, filter string, call *call) []string {
+	var names []string
+	h.mu.Lock()
+	for name := range h.topicsOf(patterns) {
+		names = append(names, name)
+	}
+	h.mu.Unlock()
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool {
+		return !command.Match(filter, name) || topic{name, patterns}.check(call.rights) != nil
+	})
+}
+
+func (c *conn) numSub(call *call, channels []string) resp.Value {
+	totals := map[string]int64{}
+	for _, channel := range channels {
+		if err := call.rights.Read(resp.Bytes(channel)); err != nil {
+			return answerOf(c.explain(err))
+		}
+		c.hub.mu.Lock()
+		totals[channel] = int64(len(c.hub.channels[channel]))
+		c.hub.mu.Unlock()
+	}
+	ctx, cancel := c.command()
+	defer cancel()
+	for item, err := range c.Client.Scan(ctx, client.Range{Prefix: []byte(countsPrefix), Values: true}) {
+		if err != nil {
+			return answerOf(ofRead(err))
+		}
+		texts, ok := resp.ParseStrings(resp.Text(item.Value))
+		if !ok || bytes.HasPrefix(item.Key, []byte(c.ownCountsPrefix())) {
+			continue
+		}
+		for i := 0; i+1 < len(texts); i += 2 {
+			if _, asked := totals[texts[i]]; asked {
+				n, _ := resp.ParseInt(texts[i+1])
+				totals[texts[i]] += n
+			}
+		}
+	}
+	out := resp.Array()
+	for _, channel := range channels {
+		out.Items = append(out.Items, resp.Bulk(channel), resp.Int(totals[channel]))
+	}
+	return out
+}

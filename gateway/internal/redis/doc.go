@@ -1,0 +1,19 @@
+// Package redis is the gateway's door for Redis's protocol. docs/redis.md describes it for users.
+//
+// What Redis promises holds: a command, a MULTI and a script are each atomic over any keys, and a connection's commands
+// take effect in their order. The door refuses what it cannot keep.
+//
+// The way of a command:
+//
+//   - conn.go reads all commands that have arrived, and output.go sends the answers.
+//   - dispatch.go checks a command and its rights. A command on keys, a script or a MULTI becomes a task (task.go).
+//   - pipeline.go joins the consecutive tasks of a connection into a job.
+//   - rounds.go lets one job at a time write a key. The jobs that have waited for the same keys run together as a round.
+//   - view.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
+//     request, on the condition that no key that was read has changed. After a conflict, the tasks run again.
+//   - direct.go skips the view where one call of the client does the same.
+//
+// Only the condition of the commit makes a task atomic. Rounds and reservations just make conflicts rare.
+//
+// Package command has the meaning of each command, package script runs Lua, and package resp is the wire format.
+package redis

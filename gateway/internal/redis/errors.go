@@ -1,0 +1,97 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+var (
+	errSyntax = resp.Error("ERR syntax error")
+	errNotInt = resp.Error("ERR value is not an integer or out of range")
+)
+
+// errConflict says that a key has changed since a view read it. Nothing was written.
+var errConflict = kverr.New(kverr.Unavailable, "other writers changed the keys during every try: nothing was written, so try again")
+
+var errStopping = kverr.New(kverr.Unavailable, "the gateway is stopping: nothing was written, so try again")
+
+// limitError says that a task is too large. Nothing of the task is written.
+type limitError struct {
+	message string
+	// ofView says that the limit is that of a whole transaction. The task may fit in a view of its own.
+	ofView bool
+}
+
+func (e *limitError) Error() string { return e.message }
+
+func limitf(format string, args ...any) *limitError {
+	return &limitError{message: fmt.Sprintf(format, args...)}
+}
+
+// isLimit reports whether err comes from the size of what a view has tried, and not from the state of the cluster.
+func isLimit(err error) bool {
+	_, own := errors.AsType[*limitError](err)
+	_, ofScript := errors.AsType[script.LimitError](err)
+	return own || ofScript || kverr.CodeOf(err) == kverr.ValueTooLarge
+}
+
+// uncertain reports whether a write that failed with err may have been applied.
+func uncertain(err error) bool {
+	return !isLimit(err) && kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.Unknown
+}
+
+// Codes that Redis does not have. Its TRYAGAIN and LOADING would be wrong here: after those, some clients send a whole
+// pipeline again, including the commands that have succeeded.
+const (
+	codeUnavailable = "UNAVAILABLE" // nothing was changed, and the command may succeed later
+	codeUncertain   = "UNCERTAIN"   // the command may have been applied
+)
+
+// answerOf returns the answer for an error.
+func answerOf(err error) resp.Value {
+	e, code := kverr.As(err), "ERR"
+	switch {
+	case isLimit(err):
+	case e.Code == kverr.Unauthenticated:
+		code = "NOAUTH"
+	case e.Code == kverr.Forbidden:
+		code = "NOPERM"
+	case e.Code == kverr.DiskFull:
+		code = "OOM"
+	case uncertain(err):
+		code = codeUncertain
+	case kverr.Retryable(e.Code):
+		code = codeUnavailable
+	}
+	if e.Message == "" {
+		return resp.Error(code + " " + kverr.Name(e.Code))
+	}
+	return resp.Error(code + " " + e.Message)
+}
+
+// ofRead returns the error of a call that changes none of the client's keys. Its outcome is never in doubt.
+func ofRead(err error) error {
+	if err != nil && uncertain(err) {
+		return kverr.New(kverr.Unavailable, kverr.As(err).Message).Because(err)
+	}
+	return err
+}
+
+// codeOf returns the first word of an error answer. Scripts can invent codes, so those count as "other".
+func codeOf(answer resp.Value) string {
+	switch code, _, _ := strings.Cut(answer.Text, " "); code {
+	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", codeUnavailable, codeUncertain:
+		return code
+	}
+	return "other"
+}
+
+func unknownSubcommand(args []string) resp.Value {
+	return resp.Errorf("ERR unknown subcommand or wrong number of arguments for '%.128s %.128s': docs/redis.md lists what Kring serves",
+		strings.ToLower(args[0]), args[1])
+}

@@ -1,0 +1,107 @@
+package redis
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+)
+
+// evalForm describes EVAL or one of its relatives.
+type evalForm struct{ bySHA, readOnly bool }
+
+var evalForms = map[string]*evalForm{
+	"eval": {}, "eval_ro": {readOnly: true}, "evalsha": {bySHA: true}, "evalsha_ro": {bySHA: true, readOnly: true},
+}
+
+// scriptArguments returns KEYS and ARGV of a step that has passed declareKeys.
+func (s *step) scriptArguments() (keys, args []string) {
+	n, _ := resp.ParseInt(s.args[2])
+	return s.args[3 : 3+n], s.args[3+n:]
+}
+
+// declareKeys notes the keys of a script, so that the view reads them in one request and takes their turn. Scripts also
+// pass channels and prefixes as keys. So a key that the caller cannot use is only an error when a command uses it.
+func (s *step) declareKeys() resp.Value {
+	switch n, ok := resp.ParseInt(s.args[2]); {
+	case !ok:
+		return errNotInt
+	case n < 0:
+		return resp.Error("ERR Number of keys can't be negative")
+	case n > int64(len(s.args)-3):
+		return resp.Error("ERR Number of keys can't be greater than number of args")
+	}
+	keys, _ := s.scriptArguments()
+	for _, key := range keys {
+		if u, err := useOf(key, command.Looks|command.Opens, s.db, s.rights); err == nil {
+			s.uses = append(s.uses, u)
+		}
+	}
+	return resp.Null
+}
+
+// evaluate runs a script. After an ordinary error, its earlier writes stay, as in Redis. After a limit, none does.
+func (v *view) evaluate(t *task, s *step) (resp.Value, error) {
+	h := &scriptHost{v: v, task: t, step: s, db: s.db}
+	keys, args := s.scriptArguments()
+	deadline, _ := v.ctx.Deadline()
+	answer, err := s.script.Run(h, keys, args, deadline)
+	if err == nil && h.limit != nil && answer.Failed() && strings.Contains(answer.Text, h.limit.message) {
+		return resp.Null, h.limit
+	}
+	return answer, err
+}
+
+// scriptHost runs the commands of a script in a view.
+type scriptHost struct {
+	v     *view
+	task  *task
+	step  *step
+	db    database    // SELECT changes it for the script only
+	limit *limitError // the last one that the script was given to catch
+}
+
+func (h *scriptHost) Take(bytes int) error { return h.v.take(bytes) }
+
+func (h *scriptHost) Call(args []string) (resp.Value, error) {
+	answer, err := h.call(args)
+	if limit, ok := errors.AsType[*limitError](err); ok && (!limit.ofView || !h.v.shared) {
+		h.limit = limit
+		return answerOf(err), nil
+	}
+	return answer, err
+}
+
+func (h *scriptHost) call(args []string) (resp.Value, error) {
+	verb, rights := verbOf(args[0]), h.step.rights
+	switch {
+	case verb == nil:
+		return resp.Errorf("ERR Unknown Redis command called from script: Kring does not serve '%.128s'", args[0]), nil
+	case !command.Fits(verb.arity, len(args)):
+		return resp.Error("ERR Wrong number of args calling Redis command from script"), nil
+	case verb.name == "select":
+		db, answer := parseDatabase(args[1])
+		if !answer.Failed() {
+			h.db = db
+		}
+		return answer, nil
+	case !h.step.writes() && (verb.name == "publish" || verb.spec != nil && verb.spec.Writes()):
+		return resp.Error("ERR Write commands are not allowed from read-only scripts."), nil
+	case verb.name == "publish":
+		if err := rights.Write(resp.Bytes(args[1])); err != nil {
+			return answerOf(err), nil
+		}
+		return h.v.publish(h.task, args)
+	case verb.inView != nil:
+		return verb.inView(h.v, h.task, args)
+	case verb.spec == nil:
+		return resp.Errorf("ERR This Redis command is not allowed from script: Kring cannot run %s atomically with other commands",
+			strings.ToUpper(verb.name)), nil
+	}
+	uses, err := usesOf(verb.spec, args, h.db, rights)
+	if err != nil {
+		return answerOf(err), nil
+	}
+	return h.v.apply(verb.spec, args, h.db, uses)
+}

@@ -1,0 +1,100 @@
+package redis
+
+import (
+	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+func validFlushMode(args []string) bool {
+	return len(args) == 0 || len(args) == 1 && (strings.EqualFold(args[0], "sync") || strings.EqualFold(args[0], "async"))
+}
+
+// flushKeys is FLUSHDB and FLUSHALL. They are not atomic, have no time limit, and answer when they are done.
+func (c *conn) flushKeys(call *call) resp.Value {
+	if !validFlushMode(call.args[1:]) {
+		return errSyntax
+	}
+	targets, err := []database{c.db}, call.rights.Write([]byte(c.db))
+	if call.name == "flushall" {
+		targets, err = make([]database, databases), call.rights.Admin()
+		for n := range targets {
+			targets[n] = databaseOf(n)
+		}
+	}
+	switch {
+	case err != nil:
+		return answerOf(c.explain(err))
+	case targets[0] == "" && !c.config.AllowFlush:
+		return resp.Errorf("ERR %s would also delete the keys of REST applications, which are in database 0: use another database, or "+
+			"start the gateway with --redis-flush", strings.ToUpper(call.name))
+	}
+	var deleted uint64
+	for _, db := range targets {
+		if err = c.flushDatabase(db, &deleted); err != nil {
+			break
+		}
+	}
+	c.Log.Info("a Redis client has flushed keys", "command", call.name, "prefix", string(targets[0]), "keys", deleted, "token", c.caller.Name())
+	switch {
+	case err == nil:
+		return resp.OK
+	case deleted > 0:
+		return resp.Errorf("%s only %d keys were deleted, so send the command again: %s", codeUncertain, deleted, kverr.As(err).Message)
+	}
+	return answerOf(err)
+}
+
+func (s *Server) flushDatabase(db database, deleted *uint64) error {
+	if db != "" {
+		n, err := s.Client.DeletePrefix(s.ctx, []byte(db), nil)
+		*deleted += n
+		return err
+	}
+	// Database 0 has no prefix. So delete the shortest prefix of its first key that spares the reserved keys, and repeat.
+	ranges, err := db.ranges("", nil)
+	if err != nil {
+		return err
+	}
+	for start := []byte(nil); ; {
+		var key []byte
+		for item, err := range s.list(s.ctx, ranges, start, 1) {
+			if err != nil {
+				return err
+			}
+			key = item.Key
+			break
+		}
+		if key == nil {
+			return nil
+		}
+		if start, err = s.flushFrom(key, deleted); err != nil || start == nil {
+			return err
+		}
+	}
+}
+
+// flushFrom deletes key, with as many of the following keys as one call can. It returns the first key that may remain,
+// or nil if none can.
+func (s *Server) flushFrom(key []byte, deleted *uint64) (next []byte, err error) {
+	if strings.HasPrefix(reservedPrefix, string(key)) { // such as "." itself
+		if _, err = s.Client.Delete(s.ctx, key); err == nil {
+			*deleted++
+		}
+		return append(key, 0), err
+	}
+	length := 1
+	for key[length-1] == reservedPrefix[length-1] {
+		length++
+	}
+	n, err := s.Client.DeletePrefix(s.ctx, key[:length], nil)
+	*deleted += n
+	for ; length > 0; length-- {
+		if key[length-1] < 0xff {
+			key[length-1]++
+			return key[:length], err
+		}
+	}
+	return nil, err
+}

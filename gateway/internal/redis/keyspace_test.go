@@ -1,0 +1,81 @@
+package redis
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/ring/client"
+)
+
+var update = flag.Bool("update", false, "rewrite testdata/stored.golden")
+
+// TestStoredFormat holds the keys and values that later releases must read.
+func TestStoredFormat(t *testing.T) {
+	d := open(t, newMemory())
+	p := d.dial()
+	p.expect("set text v => +OK", "hset hash b 1 a 2 => :2", "sadd set y x => :2", "zadd zset 2 b 0.1 a inf c => :3", "rpush list x y x => :3",
+		"select 15 => +OK", "set text v => +OK")
+	p.do("script", "load", "return 1")
+	var text strings.Builder
+	for _, item := range d.store.items(client.Range{}) {
+		fmt.Fprintf(&text, "%s %q %q\n", item.Key, item.Attributes.ContentType, item.Value)
+	}
+	if *update {
+		require.NoError(t, os.WriteFile("testdata/stored.golden", []byte(text.String()), 0o644))
+	}
+	golden, err := os.ReadFile("testdata/stored.golden")
+	require.NoError(t, err)
+	require.Equal(t, string(golden), text.String())
+
+	open(t, d.store).dial().expect("evalsha e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0 => :1", "zrange zset 0 -1 => *[$a $b $c]")
+}
+
+func TestKeysOfRESTClients(t *testing.T) {
+	d := open(t, newMemory())
+	attributes := client.Attributes{ContentType: "text/plain", Metadata: map[string]string{"by": "rest"}, Expires: time.UnixMilli(4e12)}
+	d.store.set(t, "page", "a", client.WithAttributes(attributes))
+	d.store.set(t, "broken", "*9\r\n", client.WithAttributes(client.Attributes{ContentType: "application/vnd.kring.hash"}))
+	d.store.set(t, scriptsPrefix+strings.Repeat("0", 40), "return 'not my hash'")
+	p := d.dial()
+	p.expect("append page b => :2", "rename page moved => +OK", "hget broken f => -ERR the value has the content type…", "del broken => :1",
+		"evalsha "+strings.Repeat("0", 40)+" 0 => -NOSCRIPT…")
+	require.Equal(t, attributes, d.store.items(client.OneKey([]byte("moved")))[0].Attributes)
+	p.expect("set moved c => +OK")
+	require.Zero(t, d.store.items(client.OneKey([]byte("moved")))[0].Attributes)
+}
+
+func TestScanAndFlushSpareOtherDatabases(t *testing.T) {
+	store := newMemory()
+	peers := []*peer{open(t, store).dial(), open(t, store).dial()}
+	p := peers[0]
+	p.expect("select 1 => +OK", "set other 1 => +OK", "select 0 => +OK")
+	want := slices.Concat([]string{".", ".red", ".redis", ".redis0", ".redisx", "\xff\xff"}, numbered("", 1000, "+#", "k#"))
+	for _, key := range want {
+		store.set(t, key, "v")
+	}
+	slices.Sort(want)
+	var got []string
+	pages := 0
+	for cursor := "0"; pages == 0 || cursor != "0"; pages++ {
+		p := peers[pages%2] // any gateway continues a cursor
+		p.send([]string{"scan", cursor})
+		page := p.read()
+		cursor = page.items[0].text
+		for _, key := range page.items[1].items {
+			got = append(got, key.text)
+		}
+	}
+	require.Equal(t, want, got)
+	require.Equal(t, 3, pages)
+	p.expect("dbsize => :2006", "keys .* => *[$. $.red $.redis $.redis0 $.redisx]", "keys .redis/* => *[]", "scan 12345 => -ERR invalid cursor…",
+		"sadd kset a => :1", "scan 0 match ks* type set => *[$0 *[$kset]]", "scan 0 match ks* type hash => *[$0 *[]]",
+		"multi => +OK", "keys * => -ERR Command not allowed inside a transaction…", "exec => -EXECABORT…",
+		"flushdb => +OK", "dbsize => :0", "select 1 => +OK", "keys * => *[$other]", "flushall => +OK", "dbsize => :0")
+}

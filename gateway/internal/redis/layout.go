@@ -1,0 +1,58 @@
+package redis
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// The keys under reservedPrefix are a stored format: docs/redis.md describes them.
+const (
+	reservedPrefix = ".redis/"
+	afterReserved  = ".redis0" // the first key after all reserved ones
+	scriptsPrefix  = reservedPrefix + "scripts/"
+	cursorsPrefix  = reservedPrefix + "cursors/"
+	messagesKey    = reservedPrefix + "{pubsub}/messages"
+	countsPrefix   = reservedPrefix + "{pubsub}/gateways/"
+)
+
+const databases = 16
+
+// database is the prefix of the stored keys of a Redis database. That of database 0 is empty.
+type database string
+
+func databaseOf(n int) database {
+	if n == 0 {
+		return ""
+	}
+	return database(reservedPrefix + strconv.Itoa(n) + "/")
+}
+
+// parseDatabase parses the argument of SELECT.
+func parseDatabase(arg string) (database, resp.Value) {
+	n, ok := resp.ParseInt(arg)
+	switch {
+	case !ok:
+		return "", errNotInt
+	case n < 0 || n >= databases:
+		return "", resp.Error("ERR DB index is out of range")
+	}
+	return databaseOf(int(n)), resp.OK
+}
+
+// storedKey returns the name under which the cluster stores a key.
+func (db database) storedKey(key string) (string, error) {
+	stored := string(db) + key
+	switch {
+	case stored == "":
+		return "", kverr.New(kverr.BadRequest, "the key is empty: give at least one byte")
+	case len(stored) > ring.MaxKeyBytes:
+		return "", kverr.Newf(kverr.KeyTooLong, "the key has %d bytes: give at most %d", len(key), ring.MaxKeyBytes-len(db))
+	case db == "" && strings.HasPrefix(key, reservedPrefix):
+		return "", kverr.New(kverr.BadRequest, "keys that begin with "+reservedPrefix+" are reserved in database 0: choose another name")
+	}
+	return stored, nil
+}

@@ -1,0 +1,114 @@
+package redis
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+)
+
+func TestLimitsOfKeysAndValues(t *testing.T) {
+	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
+	p, long := d.dial(), strings.Repeat("x", 60)
+	p.requireAnswer("-ERR the key is empty…", p.do("get", ""))
+	p.requireAnswer("-ERR the key has 4097 bytes…", p.do("get", strings.Repeat("k", 4097)))
+	p.expect("get .redis/1/k => -ERR keys that begin with .redis/ are reserved…",
+		"hset h a "+long+" => :1", "hset h b "+long+" => -ERR the hash would have 152 bytes, and this gateway allows 100…", "hset h c 1 => :1",
+		"rpush l "+long+" => :1", "rpush m "+long+" => :1", "lmove l m left left => -ERR the list would have…",
+		"hkeys h => *[$a $c]", "llen l => :1", "setrange s 100 x => -ERR string exceeds maximum allowed size…",
+		"publish c "+long+" => -ERR the message has…", "srandmember h -9999999999 => -WRONGTYPE…", "hrandfield h -9999999999 => -ERR value is out of range…")
+	p.expect("multi => +OK", "set first 1 => +QUEUED", "hset h b "+long+" => +QUEUED", "exec => -ERR the hash would have…", "exists first => :0")
+
+	const script = "redis.call('set', 'first', 1) return redis.CALL('hset', 'h', 'b', ARGV[1]) and 'went on'"
+	p.requireAnswer("-ERR the hash would have…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", long))
+	p.expect("exists first => :0")
+	require.Equal(t, "$went on", p.do("eval", strings.Replace(script, "CALL", "pcall", 1), "0", long))
+	p.expect("exists first => :1", "hlen h => :2")
+}
+
+func TestLimitsOfATransaction(t *testing.T) {
+	d := open(t, newMemory())
+	p, large := d.dial(), strings.Repeat("x", 1<<20)
+	p.requireAnswer("-ERR a command, MULTI or script may use at most 1024 keys…", p.do(numbered("mset", 1025, "k#", "v")...))
+	p.requireAnswer("-ERR a command, MULTI or script may use at most 1024 keys…", p.do("eval", "for i = 1, 2000 do redis.call('set', i, i) end", "0"))
+	p.requireAnswer("-ERR a command, MULTI or script may use at most 1024 keys…", p.do(numbered("watch", 1025, "k#")...))
+	p.requireAnswer("-ERR a command, MULTI or script may write at most 16 MiB…", p.do(numbered("mset", 17, "k#", large)...))
+	p.expect("dbsize => :0")
+
+	// These run in pieces, and a pipeline of any size runs in several views.
+	var sets [][]string
+	for key := range slices.Chunk(numbered("", 3000, "k#", "#"), 2) {
+		sets = append(sets, []string{"set", key[0], key[1]})
+	}
+	for _, key := range numbered("", 70, "large#") {
+		sets = append(sets, []string{"set", key, large})
+	}
+	p.send(sets...)
+	for range sets {
+		require.Equal(t, "+OK", p.read().String())
+	}
+	require.Equal(t, "*["+strings.Join(numbered("", 3000, "$#"), " ")+"]", p.do(numbered("mget", 3000, "k#")...))
+	require.Len(t, p.do(numbered("mget", 20, "large#")...), len("*[]")+20*len("$"+large)+19)
+	p.requireAnswer("-ERR the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large#")...))
+	p.requireAnswer("-ERR the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large0")...))
+	require.Equal(t, ":3000", p.do(numbered("del", 4000, "k#")...))
+	require.EqualValues(t, 3, testutil.ToFloat64(d.metrics.pieces))
+}
+
+func TestLimitsOfAConnection(t *testing.T) {
+	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxBodyBytes = 4 << 20 })
+	p, large := d.dial(), strings.Repeat("x", 1<<20)
+	p.requireAnswer("-ERR the command has more than 4 MiB…", p.do(numbered("mset", 5, "k#", large)...))
+	p.expect("multi => +OK")
+	for range 3 {
+		require.Equal(t, "+QUEUED", p.do("set", "k", large))
+	}
+	p.requireAnswer("-UNAVAILABLE…", p.do("set", "k", large+large))
+	p.expect("exec => -EXECABORT…", "exists k => :0")
+
+	for input, want := range map[string]string{
+		"*1\r\n$999999999999\r\n":        "-ERR Protocol error: invalid bulk length\r\n",
+		strings.Repeat("x", 100<<10):     "-ERR Protocol error: too big inline request\r\n",
+		"POST / HTTP/1.1\r\nset k v\r\n": "",
+	} {
+		p := d.dial()
+		_, err := io.WriteString(p, input)
+		require.NoError(t, err)
+		got, err := io.ReadAll(p)
+		require.NoError(t, err)
+		require.Equal(t, want, string(got))
+	}
+	p.expect("exists k => :0")
+}
+
+// TestClientThatReadsLate sends more than the sockets hold in both directions before it reads, as redis-py's pipelines do.
+func TestClientThatReadsLate(t *testing.T) {
+	p, text := open(t, newMemory()).dial(), strings.Repeat("x", 16<<10)
+	const count = 2000
+	p.send(slices.Repeat([][]string{{"echo", text}}, count)...)
+	for range count {
+		require.Len(t, p.read().text, len(text))
+	}
+}
+
+func TestIncompleteCommandHoldsNoOtherBack(t *testing.T) {
+	p := open(t, newMemory()).dial()
+	for _, step := range [][2]string{{"PING\r\n*2\r\n$4\r\nECHO\r\n$5\r\nhe", "+PONG"}, {"llo\r\n", "$hello"}} {
+		_, err := io.WriteString(p, step[0])
+		require.NoError(t, err)
+		require.Equal(t, step[1], p.read().String())
+	}
+}
+
+func TestStoppedScriptWritesNothing(t *testing.T) {
+	p := open(t, newMemory()).dial()
+	p.send([]string{"set", "before", "1"}, []string{"eval", "redis.call('set', 'k', 1) pcall(string.rep, 'x', 1e9)", "0"}, []string{"mget", "before", "k"})
+	for _, want := range []string{"+OK", "-ERR the script allocated more than 64 MiB…", "*[$1 $nil]"} {
+		p.requireAnswer(want, p.read().String())
+	}
+}

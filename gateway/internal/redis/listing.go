@@ -1,0 +1,213 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// A SCAN examines at least minScanKeys keys, because each call asks all nodes and stores a cursor.
+const (
+	minScanKeys = 1000
+	maxScanKeys = 10_000
+	cursorTTL   = time.Hour
+)
+
+// ranges returns the stored keys of a database that begin with prefix, in order. The caller must be allowed to read all of them.
+func (db database) ranges(prefix string, rights *access.Holder) ([]client.Range, error) {
+	stored := []byte(string(db) + prefix)
+	if err := rights.List(stored, nil, nil); err != nil {
+		return nil, err
+	}
+	switch {
+	case db == "" && strings.HasPrefix(prefix, reservedPrefix):
+		return nil, nil
+	case db == "" && strings.HasPrefix(reservedPrefix, prefix):
+		return []client.Range{{Prefix: stored, End: []byte(reservedPrefix)}, {Prefix: stored, Start: []byte(afterReserved)}}, nil
+	}
+	return []client.Range{{Prefix: stored}}, nil
+}
+
+// list returns the keys of ranges, from start on. It returns at most limit keys of each range; 0: all.
+func (s *Server) list(ctx context.Context, ranges []client.Range, start []byte, limit int) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		for _, r := range ranges {
+			if bytes.Compare(start, r.Start) > 0 {
+				r.Start = start
+			}
+			if len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 {
+				continue
+			}
+			r.Limit = limit
+			for item, err := range s.Client.Scan(ctx, r) {
+				if !yield(item, ofRead(err)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// matches collects the answer of SCAN or KEYS.
+type matches struct {
+	db      database
+	pattern string
+	keys    []string
+	memory  allowance
+}
+
+func (m *matches) add(item *client.Item) error {
+	key := resp.Text(item.Key)[len(m.db):]
+	if expires := item.Attributes.Expires; !expires.IsZero() && expires.Before(time.Now()) || !command.Match(m.pattern, key) {
+		return nil
+	}
+	if m.memory.used > min(maxAnswerBytes, int(m.memory.budget.Limit())/2) {
+		return limitf("the keys have more than %d MiB: use SCAN", m.memory.used>>20)
+	}
+	m.keys = append(m.keys, key)
+	return m.memory.take(len(item.Key) + 2*resp.ItemBytes)
+}
+
+func (c *conn) keys(call *call) resp.Value {
+	m := matches{db: c.db, pattern: call.args[1], memory: allowance{budget: c.Answers}}
+	defer func() { m.memory.release(m.memory.used) }()
+	if refusal := command.CheckPattern(m.pattern); refusal.Failed() {
+		return refusal
+	}
+	ranges, err := c.db.ranges(command.LiteralPrefix(m.pattern), call.rights)
+	if err != nil {
+		return answerOf(c.explain(err))
+	}
+	for item, err := range c.list(c.ctx, ranges, nil, 0) {
+		if err == nil {
+			err = m.add(&item)
+		}
+		if err != nil {
+			return answerOf(err)
+		}
+	}
+	return resp.Bulks(m.keys)
+}
+
+func (c *conn) scan(call *call) resp.Value {
+	o, refusal := command.ParseScan(call.args[1:], true)
+	if refusal.Failed() {
+		return refusal
+	}
+	m := matches{db: c.db, pattern: o.Pattern, memory: allowance{budget: c.Answers}}
+	defer func() { m.memory.release(m.memory.used) }()
+	ctx, cancel := c.command()
+	defer cancel()
+	next, err := c.scanPage(ctx, o, call.rights, &m)
+	if err == nil && o.Type != "" {
+		err = c.keepType(ctx, o.Type, &m)
+	}
+	if err != nil {
+		return answerOf(c.explain(ofRead(err)))
+	}
+	return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), resp.Bulks(m.keys))
+}
+
+// scanPage collects the keys after a cursor, and returns the next cursor.
+func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
+	ranges, err := m.db.ranges(command.LiteralPrefix(o.Pattern), rights)
+	if err != nil {
+		return 0, err
+	}
+	start, err := s.loadCursor(ctx, o.Cursor, rights)
+	if err != nil {
+		return 0, err
+	}
+	left := int(min(max(o.Count, minScanKeys), maxScanKeys))
+	for item, err := range s.list(ctx, ranges, start, left+1) {
+		switch {
+		case err != nil:
+			return 0, err
+		case left == 0:
+			return s.storeCursor(ctx, item.Key)
+		}
+		left--
+		if err := m.add(&item); err != nil {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+// storeCursor stores the key at which a SCAN continues. Clients parse a cursor as a number, some as a float64. So the
+// cursor cannot hold the key itself.
+func (s *Server) storeCursor(ctx context.Context, key []byte) (uint64, error) {
+	cursor := 1 + rand.Uint64N(1<<53-1)
+	_, err := s.Client.Put(ctx, cursorKey(cursor), key, client.TTL(cursorTTL))
+	return cursor, err
+}
+
+func cursorKey(cursor uint64) []byte { return strconv.AppendUint([]byte(cursorsPrefix), cursor, 10) }
+
+func (s *Server) loadCursor(ctx context.Context, cursor uint64, rights *access.Holder) ([]byte, error) {
+	if cursor == 0 {
+		return nil, nil
+	}
+	value, err := s.Client.Get(ctx, cursorKey(cursor))
+	if kverr.CodeOf(err) == kverr.NotFound || err == nil && rights.Read(value.Value) != nil {
+		return nil, kverr.New(kverr.BadRequest, "invalid cursor: a cursor is valid for one hour, so begin again with 0")
+	}
+	return value.Value, err
+}
+
+// keepType drops the matches of other types. A listing without values has no content types, so it asks for each key.
+func (s *Server) keepType(ctx context.Context, name string, m *matches) error {
+	const concurrent = 128
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(concurrent)
+	keep := make([]bool, len(m.keys))
+	for i, key := range m.keys {
+		group.Go(func() error {
+			value, err := s.Client.Head(ctx, []byte(string(m.db)+key))
+			if kverr.CodeOf(err) == kverr.NotFound {
+				return nil
+			}
+			keep[i] = command.TypeOf(value.Attributes.ContentType).String() == name
+			return err
+		})
+	}
+	err := group.Wait()
+	kept := m.keys[:0]
+	for i, key := range m.keys {
+		if keep[i] {
+			kept = append(kept, key)
+		}
+	}
+	m.keys = slices.Clip(kept)
+	return err
+}
+
+// size is DBSIZE.
+func (c *conn) size(call *call) resp.Value {
+	ranges, err := c.db.ranges("", call.rights)
+	if err != nil {
+		return answerOf(c.explain(err))
+	}
+	var total int64
+	for _, r := range ranges {
+		n, err := c.Client.CountKeys(c.ctx, r)
+		if err != nil {
+			return answerOf(ofRead(err))
+		}
+		total += int64(n)
+	}
+	return resp.Int(total)
+}

@@ -1,0 +1,275 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// memory is a cluster in a map. Like a real one, it has versions, conditions, expiry, limits and watches.
+type memory struct {
+	core.Backend
+
+	mu       sync.Mutex
+	level    uint32
+	version  uint64
+	values   map[string]client.Value
+	deleted  map[string]uint64
+	messages []*client.Change
+	changed  chan struct{}
+	writes   int
+	// before runs before each call, without the lock. Its error fails the call.
+	before func(ctx context.Context, ops []client.Op) error
+}
+
+func newMemory() *memory {
+	return &memory{level: ring.AnyKeysLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, changed: make(chan struct{})}
+}
+
+func (m *memory) Table() *ring.Table {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return &ring.Table{Settings: ring.Settings{ClusterID: "k-test", Level: m.level}, Partitions: []ring.Partition{{InSync: make([]ring.Replica, 3)}}}
+}
+
+func (m *memory) Stats() client.Stats           { return client.Stats{} }
+func (m *memory) WatchStats() client.WatchStats { return client.WatchStats{} }
+
+func (m *memory) intercept(before func(ctx context.Context, ops []client.Op) error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.before = before
+}
+
+func (m *memory) writeCount() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.writes
+}
+
+// begin takes the lock unless it returns an error.
+func (m *memory) begin(ctx context.Context, ops ...client.Op) error {
+	m.mu.Lock()
+	before := m.before
+	m.mu.Unlock()
+	if before != nil {
+		if err := before(ctx, ops); err != nil {
+			return err
+		}
+	}
+	m.mu.Lock()
+	return nil
+}
+
+func (m *memory) get(key []byte) (client.Value, error) {
+	v, ok := m.values[string(key)]
+	if ok && !v.Attributes.Expires.IsZero() {
+		v.TTL = time.Until(v.Attributes.Expires).Round(time.Millisecond)
+		if v.TTL <= 0 {
+			m.version++
+			m.remove(key)
+			ok = false
+		}
+	}
+	if !ok {
+		return client.Value{}, client.ErrNotFound
+	}
+	return v, nil
+}
+
+func (m *memory) remove(key []byte) {
+	if _, ok := m.values[string(key)]; ok {
+		m.deleted[string(key)] = m.version
+		delete(m.values, string(key))
+	}
+}
+
+func (m *memory) put(key, value []byte, asked *client.Asked) {
+	v := client.Value{Result: client.Result{Version: m.version}, Value: bytes.Clone(value), Attributes: asked.Attributes}
+	if asked.TTL > 0 {
+		v.Attributes.Expires = time.Now().Add(asked.TTL)
+	}
+	m.values[string(key)] = v
+	if string(key) == messagesKey {
+		m.announce(&client.Change{Kind: client.ChangePut, Item: client.Item{Version: m.version, Value: v.Value}})
+	}
+}
+
+func (m *memory) announce(change *client.Change) {
+	m.messages = append(m.messages, change)
+	close(m.changed)
+	m.changed = make(chan struct{})
+}
+
+func (m *memory) Atomic(ctx context.Context, ops []client.Op, _ ...client.Option) ([]client.OpResult, error) {
+	if len(ops) == 0 || len(ops) > client.MaxAtomicOps {
+		return nil, kverr.Newf(kverr.BadRequest, "%d operations", len(ops))
+	}
+	if err := m.begin(ctx, ops...); err != nil {
+		return nil, err
+	}
+	defer m.mu.Unlock()
+	results, size := make([]client.OpResult, len(ops)), 0
+	for i, op := range ops {
+		r, c := &results[i], client.AskedBy(op.Options...).Condition
+		old, absent := m.get(op.Key)
+		r.Existed, size = absent == nil, size+len(op.Value)
+		switch {
+		case op.Kind == client.OpGet:
+			r.Value, r.Err, r.Absence, size = old, absent, client.Absence(m.version+1), size+len(old.Value)
+		case c.IfAbsent && absent == nil, len(c.IfVersions) > 0 && c.IfVersions[0] != old.Version,
+			c.AbsentSince != 0 && m.deleted[string(op.Key)] >= uint64(c.AbsentSince):
+			r.Err = client.ErrPreconditionFailed
+			return results, r.Err
+		}
+	}
+	if size > client.MaxAtomicBytes {
+		return nil, kverr.New(kverr.ValueTooLarge, "the transaction is too large")
+	}
+	if !slices.ContainsFunc(ops, writes) {
+		return results, nil
+	}
+	m.version++
+	m.writes++
+	for _, op := range ops {
+		switch asked := client.AskedBy(op.Options...); op.Kind {
+		case client.OpPut:
+			m.put(op.Key, op.Value, &asked)
+		case client.OpDelete:
+			m.remove(op.Key)
+		}
+	}
+	return results, nil
+}
+
+func writes(op client.Op) bool { return op.Kind != client.OpGet && op.Kind != client.OpCheck }
+
+func (m *memory) one(ctx context.Context, op client.Op) (client.Value, error) {
+	results, err := m.Atomic(ctx, []client.Op{op})
+	if err != nil {
+		return client.Value{}, err
+	}
+	return results[0].Value, results[0].Err
+}
+
+func (m *memory) Get(ctx context.Context, key []byte, _ ...client.Option) (client.Value, error) {
+	return m.one(ctx, client.Op{Kind: client.OpGet, Key: key})
+}
+
+func (m *memory) Head(ctx context.Context, key []byte, _ ...client.Option) (client.Value, error) {
+	v, err := m.Get(ctx, key)
+	v.Value = nil
+	return v, err
+}
+
+func (m *memory) Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error) {
+	v, err := m.one(ctx, client.Op{Kind: client.OpPut, Key: key, Value: value, Options: options})
+	return v.Result, err
+}
+
+func (m *memory) Delete(ctx context.Context, key []byte, options ...client.Option) (client.Result, error) {
+	v, err := m.one(ctx, client.Op{Kind: client.OpDelete, Key: key, Options: options})
+	return v.Result, err
+}
+
+func (m *memory) Incr(ctx context.Context, key []byte, delta int64, _ ...client.Option) (int64, client.Result, error) {
+	if err := m.begin(ctx, client.Op{Kind: client.OpIncr, Key: key}); err != nil {
+		return 0, client.Result{}, err
+	}
+	defer m.mu.Unlock()
+	old, err := m.get(key)
+	if err != nil {
+		old.Value = []byte("0")
+	}
+	n, err := strconv.ParseInt(string(old.Value), 10, 64)
+	if err != nil || (n+delta > n) != (delta > 0) || strconv.FormatInt(n, 10) != string(old.Value) {
+		return 0, client.Result{}, kverr.New(kverr.NotANumber, "no number")
+	}
+	m.version++
+	m.writes++
+	m.put(key, strconv.AppendInt(nil, n+delta, 10), &client.Asked{Attributes: old.Attributes})
+	return n + delta, client.Result{}, nil
+}
+
+func (m *memory) Touch(ctx context.Context, key []byte, ttl time.Duration, _ ...client.Option) (client.Result, error) {
+	if err := m.begin(ctx, client.Op{Kind: client.OpTouch, Key: key}); err != nil {
+		return client.Result{}, err
+	}
+	defer m.mu.Unlock()
+	old, err := m.get(key)
+	if err == nil {
+		m.version++
+		m.put(key, old.Value, &client.Asked{Attributes: old.Attributes, TTL: ttl})
+	}
+	return client.Result{}, err
+}
+
+func (m *memory) items(r client.Range) (items []client.Item) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(m.values)) {
+		if !strings.HasPrefix(key, string(r.Prefix)) || key < string(r.Start) || len(r.End) > 0 && key >= string(r.End) {
+			continue
+		}
+		if v, err := m.get([]byte(key)); err == nil && (r.Limit == 0 || len(items) < r.Limit) {
+			items = append(items, client.Item{Key: []byte(key), Value: v.Value, Attributes: v.Attributes})
+		}
+	}
+	return items
+}
+
+func (m *memory) Scan(_ context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		for _, item := range m.items(r) {
+			if !yield(item, nil) {
+				return
+			}
+		}
+	}
+}
+
+func (m *memory) CountKeys(_ context.Context, r client.Range) (uint64, error) {
+	return uint64(len(m.items(r))), nil
+}
+
+func (m *memory) DeletePrefix(ctx context.Context, prefix []byte, _ func(uint64) error) (deleted uint64, err error) {
+	for _, item := range m.items(client.Range{Prefix: prefix}) {
+		if _, err := m.Delete(ctx, item.Key); err != nil {
+			return deleted, err
+		}
+		deleted++
+	}
+	return deleted, nil
+}
+
+// WatchBatches watches messagesKey, whatever the range is.
+func (m *memory) WatchBatches(ctx context.Context, _ client.Range, _ client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+	return func(yield func([]*client.Change, error) bool) {
+		m.mu.Lock()
+		sent, changed := len(m.messages), m.changed
+		batch := append(slices.Clone(m.messages[max(sent-1, 0):]), &client.Change{Kind: client.ChangeSynced})
+		m.mu.Unlock()
+		for yield(batch, nil) {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				yield(nil, ctx.Err())
+				return
+			}
+			m.mu.Lock()
+			batch, sent, changed = m.messages[sent:], len(m.messages), m.changed
+			m.mu.Unlock()
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package redis
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+type metrics struct {
+	commands, errors *prometheus.CounterVec
+	pieces, repeats  prometheus.Counter
+	dropped          prometheus.Counter
+}
+
+func newMetrics(s *Server) *metrics {
+	const prefix = "kring_gateway_redis_"
+	register := promauto.With(s.Registry)
+	counter := func(name, help string) prometheus.CounterOpts {
+		return prometheus.CounterOpts{Name: prefix + name, Help: help}
+	}
+	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "connections", Help: "Open Redis connections."},
+		func() float64 { return float64(s.connections()) })
+	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "subscribers", Help: "Redis connections with a subscription."},
+		func() float64 { return float64(s.hub.size()) })
+	return &metrics{
+		commands: register.NewCounterVec(counter("commands_total", "Redis commands, without those of scripts."), []string{"command"}),
+		errors:   register.NewCounterVec(counter("errors_total", "Error answers to Redis commands, by their first word."), []string{"code"}),
+		pieces: register.NewCounter(counter("divided_commands_total",
+			"MGET, EXISTS, TOUCH, DEL and UNLINK that exceeded a transaction and ran in pieces.")),
+		repeats: register.NewCounter(counter("conflicts_total", "Times that Redis commands ran again because another writer changed their keys.")),
+		dropped: register.NewCounter(counter("dropped_subscribers_total",
+			"Subscribers that were disconnected because they would have missed messages.")),
+	}
+}

@@ -1,0 +1,144 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/inorder"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// pipeline holds the tasks of a connection that have not begun.
+//
+// Some clients send the commands of all their callers over one connection. If each write waited for the sync of the one
+// before, they would get about 1,000 writes a second. So the tasks run in one view, and end in one transaction. That keeps
+// their order: Redis may also run consecutive commands without interruption.
+type pipeline struct {
+	tasks       []*task
+	keys, bytes int
+}
+
+// maxPipelineKeys leaves room in a transaction for the keys that scripts do not declare.
+const maxPipelineKeys = client.MaxAtomicOps / 2
+
+func (c *conn) enqueue(t *task, bytes int) {
+	p := &c.pipeline
+	if p.keys+len(t.uses) > maxPipelineKeys || p.bytes+bytes > maxReadAheadBytes {
+		c.runPipeline()
+	}
+	p.tasks, p.keys, p.bytes = append(p.tasks, t), p.keys+len(t.uses), p.bytes+bytes
+}
+
+// runPipeline runs the waiting tasks, and answers them.
+func (c *conn) runPipeline() {
+	tasks := c.pipeline.tasks
+	switch {
+	case len(tasks) == 0:
+		return
+	case c.config.KeyOrder && len(tasks) > 1:
+		c.runByKey(tasks)
+	default:
+		c.runInOrder(tasks)
+	}
+	clear(tasks)
+	c.pipeline = pipeline{tasks: tasks[:0]}
+}
+
+// runInOrder runs tasks in one view. If that fails and nothing was written, it runs them in smaller groups. So a command
+// that fails, fails alone, and a hot key does not abort a long pipeline repeatedly.
+func (c *conn) runInOrder(tasks []*task) {
+	began := time.Now()
+	if len(tasks) == 1 {
+		c.performAlone(tasks[0])
+		c.finish(tasks[0], time.Since(began))
+		return
+	}
+	err := c.perform(tasks)
+	if err == nil || uncertain(err) {
+		took := time.Since(began)
+		for _, t := range tasks {
+			t.fail(err)
+			c.finish(t, took)
+		}
+		return
+	}
+	size := 1
+	if isLimit(err) {
+		size = (len(tasks) + 1) / 2
+	}
+	for group := range slices.Chunk(tasks, size) {
+		if c.stopping.Load() { // the client would send unanswered commands again, so each gets an answer
+			for _, t := range group {
+				t.fail(errStopping)
+				c.finish(t, core.NoLatency)
+			}
+			continue
+		}
+		c.runInOrder(group)
+		if !errors.Is(err, errConflict) {
+			c.flush() // the next group may take long
+		}
+	}
+}
+
+// runByKey runs tasks with one key concurrently, unless they have the same key. All other tasks run alone.
+func (c *conn) runByKey(tasks []*task) {
+	type result struct {
+		*task
+		took time.Duration
+	}
+	all := func(yield func(inorder.Task[result]) bool) {
+		for _, t := range tasks {
+			work := inorder.Task[result]{Alone: len(t.steps) > 0, Run: func(context.Context) result {
+				began := time.Now()
+				c.performAlone(t)
+				return result{t, time.Since(began)}
+			}}
+			if t.single() != nil && len(t.uses) == 1 {
+				work.Key, work.Alone = t.uses[0].key, false
+			}
+			if !yield(work) {
+				return
+			}
+		}
+	}
+	// The tasks end with the server's context. Run itself must not end early, because each task needs its answer.
+	err := inorder.Run(context.WithoutCancel(c.ctx), inorder.Limit{Tasks: 128, Bytes: maxReadAheadBytes}, all, func(r result) error {
+		c.finish(r.task, r.took)
+		return nil
+	}, func() error { return nil })
+	c.closing = c.closing || err != nil
+}
+
+// performAlone runs one task, and sets its answer.
+func (s *Server) performAlone(t *task) {
+	if divisible(t) {
+		s.performInPieces(t)
+		return
+	}
+	t.fail(s.perform([]*task{t}))
+}
+
+// fail replaces the task's results with an error, unless err is nil.
+func (t *task) fail(err error) {
+	if err != nil && len(t.steps)+len(t.watched) > 0 {
+		t.answer = answerOf(err)
+	}
+}
+
+// finish answers a task that has run.
+func (c *conn) finish(t *task, took time.Duration) {
+	if len(t.uses) == 0 {
+		took = core.NoLatency
+	}
+	t.awaitMessages()
+	c.runAfterExec(t)
+	held := t.held
+	t.held = 0
+	c.answer(t.answer, took)
+	c.Answers.Release(int64(held))
+	t.answer = answered // the values must not stay in memory while the other tasks run
+}

@@ -1,0 +1,152 @@
+package script
+
+import (
+	"errors"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+)
+
+// host answers each command with its arguments. It refuses memory above its limit, and notes the largest heap.
+type host struct {
+	taken, limit int
+	heap         uint64
+	nextSample   int
+}
+
+var errMemory = errors.New("no memory")
+
+func (h *host) Call(args []string) (resp.Value, error) { return resp.Bulks(args), nil }
+
+func (h *host) Take(bytes int) error {
+	h.taken += bytes
+	if h.taken > h.limit {
+		return errMemory
+	}
+	if h.nextSample > 0 && h.taken >= h.nextSample {
+		h.heap, h.nextSample = heap(), 0
+	}
+	return nil
+}
+
+func heap() uint64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.HeapAlloc
+}
+
+func run(t *testing.T, h *host, text string) (resp.Value, error) {
+	t.Helper()
+	s, err := Compile(text)
+	require.NoError(t, err)
+	return s.Run(h, nil, nil, time.Now().Add(time.Hour))
+}
+
+// TestEveryAllocationIsCounted runs scripts that grow without end. When the host has given 6 MiB, the heap must have grown
+// by no more than that and a margin.
+func TestEveryAllocationIsCounted(t *testing.T) {
+	for _, step := range []string{
+		"x = tostring(x) .. tostring(x)", "x = {x}", "x = {next = x}", "x = {x, a = 1, [true] = 1}", "t[i] = i + 0.5", "t[i + 0.5] = i", "t['k' .. i] = i",
+		"t[i], x = {}, 1", "local y = x x = function() return y end", "local y = x local function f() return y end x = f",
+		"x = {[200000] = x}", "x = {x} x[200000] = 1", "table.insert(t, 'x')", "rawset(t, -i, i)", "t[i] = ('x'):rep(1000)",
+		"t[i] = long:upper()", "t[i] = long:gsub('x', '%0%0')", "t[i] = string.format('%99s%q', '', long)", "t[i] = table.concat({long, long})",
+		"t[i] = {long:byte(1, -1)}", "t[i] = cjson.encode({long})", "t[i] = cjson.decode('[[],{\"a\":1}]')", "t[i] = redis.call('a', 'b')",
+		"t[i] = long:gmatch('x')", "t[i] = select(2, pcall(error, long))", "x = {x, x} if i == 40 then return x end",
+	} {
+		const limit, sample = 8 << 20, 6 << 20
+		h, before := &host{limit: limit, nextSample: sample}, heap()
+		_, err := run(t, h, "local t, long, x = {}, ('x'):rep(1000) for i = 1, 1e9 do "+step+" end")
+		require.ErrorIs(t, err, errMemory, step)
+		require.Less(t, h.heap, before+limit+2<<20, step)
+	}
+}
+
+func TestLimitsCannotBeCaught(t *testing.T) {
+	for text, want := range map[string]string{
+		"while true do pcall(function() while true do end end) end":         "steps",
+		"pcall(string.find, ('a'):rep(100), ('a-'):rep(20) .. 'b')":         "steps",
+		"pcall(string.rep, 'x', 2^31)":                                      "allocated more than 64 MiB",
+		"local t = {} pcall(function() for i = 1, 3e5 do t[i] = i end end)": "elements in a row",
+	} {
+		_, err := run(t, &host{limit: 2 * MaxBytes}, text)
+		require.ErrorAs(t, err, new(LimitError), text)
+		require.ErrorContains(t, err, want)
+	}
+	s, err := Compile("return 1")
+	require.NoError(t, err)
+	_, err = s.Run(&host{}, nil, nil, time.Now().Add(-time.Second))
+	require.ErrorContains(t, err, "out of time")
+}
+
+func TestDepthIsBounded(t *testing.T) {
+	for _, text := range []string{
+		"local function f() return 1 + f() end f()", "local function f() assert(pcall(f)) end f()",
+		"local function f() ('x'):gsub('x', f) end f()", "cjson.decode(('['):rep(5000))", "unpack({}, 1, 1e6)",
+		"string.find(('a'):rep(500), ('a?'):rep(500))",
+	} {
+		answer, err := run(t, &host{limit: MaxBytes}, text)
+		require.NoError(t, err, text)
+		require.True(t, answer.Failed(), text)
+	}
+	for _, text := range []string{"return " + strings.Repeat("{", 10_000) + strings.Repeat("}", 10_000), strings.Repeat(" ", MaxTextBytes+1)} {
+		_, err := Compile(text)
+		require.Error(t, err)
+	}
+}
+
+// TestScriptsShareNothing walks through everything that a script can reach. Only its own KEYS and ARGV may be writable.
+func TestScriptsShareNothing(t *testing.T) {
+	answer, err := run(t, &host{limit: MaxBytes}, `
+		local seen, names, writable = {[KEYS] = true, [ARGV] = true}, {}, {}
+		local function visit(name, v)
+			names[name] = true
+			if type(v) == 'table' and not seen[v] then
+				seen[v] = true
+				for _, change in ipairs{
+					function() v.x = 1 end, function() rawset(v, 'x', 1) end, function() setmetatable(v, nil) end,
+					function() table.insert(v, 1) end, function() local y y, v.x = 1, 1 end, function() function v:x() end end,
+				} do
+					if pcall(change) then writable[#writable + 1] = name end
+				end
+				for k, field in pairs(v) do visit(k, field) end
+			end
+			if getmetatable(v) and not seen[getmetatable(v)] then visit('metatable of ' .. name, getmetatable(v)) end
+		end
+		visit('_G', _G)
+		visit('a string', '')
+		for _, name in ipairs{'load', 'loadstring', 'dofile', 'require', 'os', 'io', 'debug', 'coroutine', 'setfenv', 'dump', 'print'} do
+			if names[name] then writable[#writable + 1] = name end
+		end
+		return {writable, names.sha1hex}`)
+	require.NoError(t, err)
+	require.Equal(t, "*2\r\n*0\r\n:1\r\n", string(answer.Append(nil, 2)))
+}
+
+// FuzzScript checks that no text crashes the compiler, and that no pattern or JSON text makes the libraries panic.
+func FuzzScript(f *testing.F) {
+	f.Add("return {1, 'a' .. 2}", "(%a+)%b()[^x-z]-%f[%w]%1$")
+	f.Add(`{"a": [1, "\u00e9"]}`, "%5.2s%q%d")
+	library, err := Compile(`
+		local a, b, out = ARGV[1], ARGV[2], {}
+		for _, call in ipairs{{string.find, a, b}, {string.gsub, a, b, a}, {string.format, b, a, a, 1}, {cjson.decode, a}} do
+			local ok, e = pcall(unpack(call))
+			if not ok and e:find('^runtime error') then out[#out + 1] = e end
+		end
+		return out`)
+	require.NoError(f, err)
+	f.Fuzz(func(t *testing.T, text, pattern string) {
+		deadline := time.Now().Add(50 * time.Millisecond)
+		answer, _ := library.Run(&host{limit: 1 << 20}, nil, []string{text, pattern}, deadline)
+		require.Empty(t, answer.Items)
+		if s, err := Compile(text); err == nil {
+			answer, _ := s.Run(&host{limit: 1 << 20}, nil, nil, deadline)
+			require.LessOrEqual(t, len(answer.Append(nil, 3)), answer.Size())
+		}
+	})
+}

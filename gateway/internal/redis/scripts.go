@@ -1,0 +1,158 @@
+package redis
+
+import (
+	"encoding/hex"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// scriptTTL is how long the cluster keeps the text of SCRIPT LOAD. Clients load a script again after NOSCRIPT.
+const scriptTTL = 30 * 24 * time.Hour
+
+// scriptCache holds compiled scripts by their SHA. When it is full, it drops random ones.
+type scriptCache struct {
+	compiling sync.Mutex // the syntax tree of a long script takes many megabytes
+
+	mu      sync.RWMutex
+	scripts map[string]*script.Script
+	bytes   int
+}
+
+func newScriptCache() *scriptCache { return &scriptCache{scripts: map[string]*script.Script{}} }
+
+// compiledBytes estimates the memory of a script.
+func compiledBytes(s *script.Script) int { return 4<<10 + 16*len(s.Text) }
+
+func (c *scriptCache) get(sha string) *script.Script {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.scripts[sha]
+}
+
+func (c *scriptCache) compile(text string) (*script.Script, error) {
+	const maxBytes = 16 << 20
+	sha := script.SHA(text)
+	if s := c.get(sha); s != nil {
+		return s, nil
+	}
+	c.compiling.Lock()
+	defer c.compiling.Unlock()
+	if s := c.get(sha); s != nil {
+		return s, nil
+	}
+	s, err := script.Compile(text)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bytes += compiledBytes(s)
+	for sha, old := range c.scripts {
+		if c.bytes <= maxBytes {
+			break
+		}
+		delete(c.scripts, sha)
+		c.bytes -= compiledBytes(old)
+	}
+	c.scripts[sha] = s
+	return s, nil
+}
+
+func (c *scriptCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.scripts, c.bytes = map[string]*script.Script{}, 0
+}
+
+// findScript sets the script of a step that evaluates one.
+func (s *Server) findScript(step *step) resp.Value {
+	var err error
+	switch {
+	case step.evaluate == nil:
+	case !step.evaluate.bySHA:
+		if step.script, err = s.scripts.compile(step.args[1]); err != nil {
+			return resp.Error("ERR " + err.Error())
+		}
+	default:
+		if step.script, err = s.scriptOf(step.args[1]); err != nil {
+			return answerOf(err)
+		}
+		if step.script == nil {
+			return resp.Error("NOSCRIPT No matching script. Please use EVAL.")
+		}
+	}
+	return resp.Null
+}
+
+// scriptOf returns the script with this SHA, or nil. If another gateway has loaded the script, the cluster has its text.
+func (s *Server) scriptOf(sha string) (*script.Script, error) {
+	sha = strings.ToLower(sha)
+	if found := s.scripts.get(sha); found != nil {
+		return found, nil
+	}
+	if len(sha) != hex.EncodedLen(20) {
+		return nil, nil
+	}
+	ctx, cancel := s.command()
+	defer cancel()
+	value, err := s.Client.Get(ctx, []byte(scriptsPrefix+sha))
+	text := resp.Text(value.Value)
+	switch {
+	case kverr.CodeOf(err) == kverr.NotFound || err == nil && script.SHA(text) != sha: // a REST client can write this key too
+		return nil, nil
+	case err != nil:
+		return nil, ofRead(err)
+	}
+	found, err := s.scripts.compile(text)
+	if err != nil {
+		return nil, kverr.New(kverr.BadRequest, err.Error())
+	}
+	return found, nil
+}
+
+func (c *conn) script(call *call) resp.Value {
+	args := call.args[2:]
+	switch word := call.word(1); {
+	case word == "load" && len(args) == 1:
+		return c.loadScript(args[0])
+	case word == "exists" && len(args) > 0 && len(args) <= maxReadAhead:
+		flags := make([]resp.Value, len(args))
+		for i, sha := range args {
+			found, err := c.scriptOf(sha)
+			if err != nil {
+				return answerOf(err)
+			}
+			flags[i] = resp.Flag(found != nil)
+		}
+		return resp.Array(flags...)
+	case word == "flush" && validFlushMode(args):
+		if err := call.rights.Admin(); err != nil {
+			return answerOf(c.explain(err))
+		}
+		if _, err := c.Client.DeletePrefix(c.ctx, []byte(scriptsPrefix), nil); err != nil {
+			return answerOf(err)
+		}
+		c.scripts.clear()
+		return resp.OK
+	}
+	return unknownSubcommand(call.args)
+}
+
+func (s *Server) loadScript(text string) resp.Value {
+	compiled, err := s.scripts.compile(text)
+	if err != nil {
+		return resp.Error("ERR " + err.Error())
+	}
+	ctx, cancel := s.command()
+	defer cancel()
+	if _, err := s.Client.Put(ctx, []byte(scriptsPrefix+compiled.SHA), resp.Bytes(text), client.TTL(scriptTTL)); err != nil {
+		return answerOf(ofRead(err))
+	}
+	return resp.Bulk(compiled.SHA)
+}

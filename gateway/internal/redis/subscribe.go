@@ -1,0 +1,193 @@
+package redis
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
+)
+
+// bytes returns the memory of one subscription.
+func (t topic) bytes() int { return len(t.name) + 384 }
+
+// check returns an error unless the caller may get all messages of the topic. A channel needs the right to the key of that name.
+func (t topic) check(rights *access.Holder) error {
+	switch {
+	case len(t.name) > ring.MaxKeyBytes:
+		return limitf("the channel or pattern has %d bytes: give at most %d", len(t.name), ring.MaxKeyBytes)
+	case t.pattern:
+		return rights.List([]byte(command.LiteralPrefix(t.name)), nil, nil)
+	}
+	return rights.Read(resp.Bytes(t.name))
+}
+
+func topicsOf(call *call) []topic {
+	topics := make([]topic, len(call.args)-1)
+	for i, name := range call.args[1:] {
+		topics[i] = topic{name, call.name[0] == 'p'}
+	}
+	return topics
+}
+
+func (c *conn) subscribe(call *call) resp.Value {
+	topics := topicsOf(call)
+	for _, t := range topics {
+		if err := t.check(call.rights); err != nil {
+			return answerOf(c.explain(err))
+		}
+	}
+	c.flush() // the confirmations go to the output directly
+	if c.subscriber == nil {
+		c.subscriber = c.hub.join(c)
+	}
+	ctx, cancel := c.command()
+	defer cancel()
+	err := c.hub.catchUp(ctx, c.subscriber.feed)
+	if err == nil {
+		err = c.addTopics(call.name, topics)
+	}
+	c.leaveHubIfIdle()
+	if err != nil {
+		return answerOf(err)
+	}
+	c.Observe(core.NoLatency, false)
+	return answered
+}
+
+// addTopics subscribes and confirms under the hub's mutex. So no message precedes its confirmation, and none is missed after it.
+func (c *conn) addTopics(name string, topics []topic) error {
+	h, s := c.hub, c.subscriber
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if _, joined := h.subscribers[s]; !joined {
+		return kverr.New(kverr.Unavailable, "the gateway has stopped receiving messages: subscribe again")
+	}
+	bytes, added := 0, 0
+	for _, t := range topics {
+		bytes += t.bytes()
+		if h.topicsOf(t.pattern)[t.name] == nil {
+			added++
+		}
+	}
+	if len(h.channels)+len(h.patterns)+added > maxTopics {
+		return limitf("this gateway has reached its limit of %d subscribed channels and patterns: use fewer, or another gateway", maxTopics)
+	}
+	if err := c.memory.take(bytes); err != nil {
+		return err
+	}
+	var confirmations []byte
+	for _, t := range topics {
+		all := h.topicsOf(t.pattern)
+		if _, known := s.topics[t]; known {
+			c.memory.release(t.bytes())
+		} else {
+			c.subscribed += t.bytes()
+		}
+		if all[t.name] == nil {
+			all[t.name] = audience{}
+		}
+		s.topics[t], all[t.name][s] = struct{}{}, struct{}{}
+		confirmations = resp.Push(resp.Bulk(name), resp.Bulk(t.name), resp.Int(len(s.topics))).Append(confirmations, c.protocol)
+	}
+	c.out.send(confirmations)
+	h.counts.notify()
+	return nil
+}
+
+func (c *conn) unsubscribe(call *call) resp.Value {
+	c.flush()
+	s := c.subscriber
+	if s == nil {
+		s = &subscriber{}
+	} else {
+		// The client still gets the messages that were published before this command. If they cannot arrive, it loses them
+		// as it would by disconnecting.
+		ctx, cancel := c.command()
+		defer cancel()
+		if err := c.hub.catchUp(ctx, s.feed); err != nil {
+			c.Log.Debug("a Redis client unsubscribes without the last messages", "error", err)
+		}
+	}
+	c.dropTopics(s, call.name, topicsOf(call))
+	c.leaveHubIfIdle()
+	c.Observe(core.NoLatency, false)
+	c.closing = c.closing || !c.out.awaitRoom()
+	return answered
+}
+
+// dropTopics unsubscribes and confirms. Without topics, it drops all channels or all patterns.
+func (c *conn) dropTopics(s *subscriber, name string, topics []topic) {
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
+	if len(topics) == 0 {
+		for t := range s.topics {
+			if t.pattern == (name[0] == 'p') {
+				topics = append(topics, t)
+			}
+		}
+		slices.SortFunc(topics, func(a, b topic) int { return strings.Compare(a.name, b.name) })
+	}
+	var confirmations []byte
+	for _, t := range topics {
+		if _, known := s.topics[t]; known {
+			c.hub.drop(s, t)
+			c.memory.release(t.bytes())
+			c.subscribed -= t.bytes()
+		}
+		confirmations = resp.Push(resp.Bulk(name), resp.Bulk(t.name), resp.Int(len(s.topics))).Append(confirmations, c.protocol)
+	}
+	if len(topics) == 0 {
+		confirmations = resp.Push(resp.Bulk(name), resp.Null, resp.Int(len(s.topics))).Append(nil, c.protocol)
+	}
+	c.out.send(confirmations)
+}
+
+func (c *conn) leaveHubIfIdle() {
+	if c.subscribed == 0 {
+		c.leaveHub()
+	}
+}
+
+func (c *conn) leaveHub() {
+	c.hub.leave(c.subscriber)
+	c.memory.release(c.subscribed)
+	c.subscriber, c.subscribed = nil, 0
+}
+
+// catchUp waits until the feed has delivered every message that was published before the call. A subscription that begins
+// afterwards gets none of those.
+func (h *hub) catchUp(ctx context.Context, f *feed) error {
+	if err := h.await(ctx, f, 0); err != nil {
+		return err
+	}
+	last, err := h.server.Client.Head(ctx, []byte(messagesKey))
+	switch {
+	case kverr.CodeOf(err) == kverr.NotFound:
+		return nil
+	case err != nil:
+		return ofRead(err)
+	}
+	return h.await(ctx, f, last.Version)
+}
+
+func (h *hub) await(ctx context.Context, f *feed, version uint64) error {
+	for {
+		h.mu.Lock()
+		reached, err, changed := f.synced && f.version >= version, f.err, f.changed
+		h.mu.Unlock()
+		if err != nil || reached {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return kverr.New(kverr.Unavailable, "the partition of messages does not answer: try again")
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package redis
+
+import (
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// task is what must be atomic: one command, one script, or the commands of a MULTI. A task without steps has its answer
+// from the beginning.
+type task struct {
+	steps   []step
+	multi   bool
+	watched map[string]client.Condition // of WATCH, by stored key
+	uses    []use                       // the keys that the steps declare
+	writes  bool                        // a step may write
+
+	// The results of the last run.
+	answer   resp.Value
+	messages []message
+	receipts []receipt // for messages, once the writes are committed
+	held     int       // of the gateway's budget for answers, until the answer is encoded
+}
+
+// step is one command of a task.
+type step struct {
+	call
+	db     database
+	uses   []use
+	script *script.Script
+	// fixed is the answer of a step without a verb: a command of a MULTI that failed its checks, or runs after it.
+	fixed resp.Value
+}
+
+// use says what a step does with a stored key.
+type use struct {
+	key    string
+	access command.Access
+}
+
+// newTask returns the task of a single command.
+func (c *conn) newTask(call call) *task {
+	s, refusal := c.newStep(call, c.db)
+	if !refusal.Failed() {
+		refusal = c.findScript(&s)
+	}
+	if refusal.Failed() {
+		return &task{answer: refusal}
+	}
+	return &task{steps: []step{s}, uses: s.uses, writes: s.writes()}
+}
+
+// newStep checks the keys of a command, and the caller's rights to them.
+func (c *conn) newStep(call call, db database) (s step, refusal resp.Value) {
+	s = step{call: call, db: db}
+	var err error
+	switch {
+	case call.spec != nil:
+		s.uses, err = usesOf(call.spec, call.args, db, call.rights)
+	case call.evaluate != nil:
+		return s, s.declareKeys()
+	case call.name == "publish":
+		err = call.rights.Write(resp.Bytes(call.args[1]))
+	}
+	if err != nil {
+		return s, answerOf(c.explain(err))
+	}
+	return s, resp.Null
+}
+
+func usesOf(spec *command.Spec, args []string, db database, rights *access.Holder) (uses []use, err error) {
+	for key, how := range spec.Keys(args) {
+		u, err := useOf(key, how, db, rights)
+		if err != nil {
+			return nil, err
+		}
+		uses = append(uses, u)
+	}
+	return uses, nil
+}
+
+func useOf(key string, how command.Access, db database, rights *access.Holder) (use, error) {
+	stored, err := db.storedKey(key)
+	switch {
+	case err != nil:
+		return use{}, err
+	case how&command.Writes != 0: // the right to write includes the right to read
+		return use{stored, how}, rights.Write(resp.Bytes(stored))
+	}
+	return use{stored, how}, rights.Read(resp.Bytes(stored))
+}
+
+func (s *step) writes() bool {
+	if s.script != nil {
+		return !s.evaluate.readOnly && !s.script.ReadOnly
+	}
+	return s.verb != nil && s.spec != nil && s.spec.Writes()
+}
+
+// single returns the only step of a task if that is a command on keys, and otherwise nil.
+func (t *task) single() *step {
+	if t.multi || len(t.steps) != 1 || t.steps[0].spec == nil {
+		return nil
+	}
+	return &t.steps[0]
+}

@@ -1,0 +1,66 @@
+return {1.9, -1.9, 'a', false, true, {ok = 'fine'}, {err = 'NO way'}, {double = 1.5}, {map = {a = 1}}, {set = {a = true}}, nil, 7}
+return {tostring(0.1 + 0.2), tostring(1e15), 1700000000123 .. '', 1e100 .. '', 2^53 .. '', tostring(-0.5), tostring(1/0), 10 / 2 .. ''}
+return {tonumber('1e3'), tonumber(' 0x1f '), tonumber('010'), tonumber('z', 36), tonumber('ff', 16), tostring(tonumber('1 2')), tostring(tonumber(''))}
+return {ARGV[1] + 1, 010, -ARGV[1], math.floor(ARGV[1]), math.max(ARGV[1], 9), 7 % -3, -7 % 3, 2 ^ 10, math.fmod(-7, 3), tostring(math.huge)}
+local sum = 0 for i = 1, ARGV[2] do sum = sum + i end return sum
+local t, u = {1, 2}, {} t[1], t[2], u.x = t[2], t[1] local a, b a, b = 1, 2, 3 return {t[1], t[2], tostring(u.x), a, b}
+local i, t = 1, {} i, t[i] = i + 1, 20 return {i, t[1]}
+local function two() return 1, 2 end local t = {} t.a = two() t.b, t.c = two() return {t.a, t.b, t.c, 'x' .. two(), {two()}, {two(), two()}}
+local o = {n = 1} function o:add(k) self.n = self.n + k return self end function o.get() return o.n end return o:add(2):add(3).get()
+local function fib(n) if n < 2 then return n end return fib(n - 1) + fib(n - 2) end return fib(15)
+local n = 0 local function inc() n = n + 1 end pcall(error, 'x') inc() pcall(function() inc() error('y') end) inc() return n
+local function count(...) return select('#', ...), ... .. '!' end return {count('a', nil, 3)}
+return {pcall(error, {code = 1})}
+return {pcall(error)}
+return {pcall(function() error('boom') end)}
+return {pcall(function() error('boom', 0) end)}
+return {xpcall(function() error('boom', 0) end, function(e) return e .. '!' end)}
+return {pcall(redis.call, 'incr', KEYS[1], 'extra')}
+error('boom')
+error({err = 'MY own'})
+redis.call('set', KEYS[1], 'a') return redis.call('incr', KEYS[1])
+redis.call('set', KEYS[1], 0.1) redis.call('append', KEYS[1], 1700000000123456) return redis.call('get', KEYS[1])
+redis.call('zadd', KEYS[1], 1.5, 'a') return {redis.call('zrange', KEYS[1], 0, -1, 'withscores'), redis.call('zscore', KEYS[1], 'a')}
+redis.setresp(3) redis.call('zadd', KEYS[1], 1.5, 'a') return {redis.call('zrange', KEYS[1], 0, -1, 'withscores'), true, false}
+redis.setresp(3) redis.call('hset', KEYS[1], 'f', 1) return {redis.call('hgetall', KEYS[1]), redis.call('get', 'none') == nil}
+redis.call('select', 2) redis.call('set', KEYS[1], 1) redis.call('select', 0) return redis.call('exists', KEYS[1])
+return {redis.error_reply('no'), redis.error_reply('MY own'), redis.status_reply('fine'), redis.sha1hex('a'), redis.replicate_commands()}
+local log = {} local t = setmetatable({}, {__newindex = function(t, k, v) rawset(t, k, v * 2) end, __index = function() return 0 end}) t.a = 1 t.a = t.a + t.b + 1 return t.a
+local t = setmetatable({}, {__concat = function(a, b) return 'joined' end, __tostring = function() return 'T' end}) return {'a' .. 1 .. t, tostring(t)}
+return 'a' .. {}
+return 'a' + 1
+local t = {} t[nil] = 1
+local t = {[5000000] = 'far', [3] = 'near'} t[1700000000] = 'time' return {t[5000000], t[3], t[1700000000]}
+local t = {3, 1, 2} table.insert(t, 4) table.insert(t, 1, 0) table.sort(t) return {table.remove(t), table.remove(t, 1), table.concat(t, ','), #t}
+local t = {'b', 'c', 'a'} table.sort(t, function(a, b) return a > b end) return {table.concat(t, '', 2, 3), table.maxn({[7] = 1}), unpack(t, 2)}
+local t = {1, 2, 3} t[3] = nil table.insert(t, 9) return {table.remove({}) == nil, t, table.concat({1.5, 2, 1e15}, ' ')}
+return {('héllo'):upper(), ('ABC'):lower(), ('abc'):reverse(), ('ab'):rep(3), ('x'):rep(-1), ('hello'):sub(2, -2), ('hello'):sub(-100, 100), #('é'), string.len(12.5)}
+return {string.char(104, 105), ('hello'):byte(-1), ('hello'):byte(1, 3)}
+return string.format('%d %5d %-5d| %05d %x %X %o %c %%', 3.9, 42, 42, -42, 255, 255, 8, 65)
+return string.format('%f %.2f %8.3f %e %g %g %.0f %.17g', 1.5, 2.675, -1, 12345.678, 1e20, 0.1, 2.5, 0.1)
+return string.format('%s %5s %-5s| %.2s %s %q', 1.5, 'é', 'a', 'abc', 'x', 'a"b\n\0')
+return string.format('%y', 1)
+return {string.find('hello world', 'o w')}
+return {string.find('a.b', '.', 1, true), string.find('abc', 'b', -1) == nil, string.find('abc', '', 10)}
+return {string.find('key:12:x', '(%a+):(%d+)()')}
+return {string.match('  pad  ', '^%s*(.-)%s*$'), string.match('f(a(b)c)d', '%b()'), string.match('THE (quick) fox', '%f[%a]%a+', 5), string.match('abab', '(ab)%1')}
+return {string.match('a-z]', '[a%-]+'), string.match('x]y', '[]x]+'), string.match('abc123', '[^%d]+'), string.match('a1', '%D%w?%w?'), string.match('a$b', 'a$b'), string.match('a,b', '%p')}
+local out = {} for k, v in string.gmatch('a=1, b=2', '(%w+)=(%w+)') do out[#out + 1] = k .. v end for w in ('ab'):gmatch('x*') do out[#out + 1] = w end return out
+return {string.gsub('hello world', '(%w+) (%w+)', '%2 %1 %0 %%')}
+return {string.gsub('abc', '%w*', '-'), string.gsub('abc', '', '-'), string.gsub('aaa', '^a', 'b'), string.gsub('aaa', 'a', 'b', 2)}
+return {string.gsub('$a $b $c', '%$(%w)', {a = 1, b = false}), string.gsub('abc', '.', function(c) if c ~= 'b' then return c:byte() end end)}
+return string.match('a', '[a')
+return string.match('a', '(a')
+return {cjson.encode({1, 2.5, 'a/b\n\1é', true, cjson.null, {}, {k = {1}}}), cjson.encode({[1] = 1, [3] = 3}), cjson.encode(1700000000123456), cjson.encode({[0] = 1})}
+local t = cjson.decode(' {"a": [1, -2e2, null, true], "s": "\\u00e9\\ud83d\\ude00\\n\\"", "o": {}} ') return {t.a[2], t.a[3] == cjson.null, #t.a, t.s, type(t.o)}
+return cjson.decode('[1,]')
+return cjson.decode('{"a": 1} x')
+return cjson.encode({[100] = 1})
+local t = {} t[1] = t return cjson.encode(t)
+return {bit.band(0xff, 0x0f, 7), bit.bnot(0), bit.lshift(1, 31), bit.rshift(-1, 28), bit.arshift(-256, 4), bit.rol(1, 33), bit.ror(1, 1), bit.bswap(1), bit.tobit(2^32 + 5), bit.tohex(255), bit.tohex(255, -4)}
+leak = 1
+return undefined
+string.rep = nil
+rawset(_G, 'x', 1)
+getmetatable('').__index = nil
+return (
