@@ -31,7 +31,7 @@ func (part *placedPartition) withData() int {
 }
 
 // mostDispensable returns the copy that part needs least. Copies on nodes that are down come first, because their
-// content cannot be checked. Next are copies on draining nodes, in the fullest zone and on the most loaded node. If
+// content cannot be checked. Next are copies on draining nodes, with the most crowding and on the most loaded node. If
 // there are several copies, the primary's is the last.
 func (p *placer) mostDispensable(part *placedPartition) holder {
 	worst := part.holders[0]
@@ -51,7 +51,7 @@ func (p *placer) lessNeeded(part *placedPartition, a, b holder) bool {
 	if x.counts != y.counts {
 		return !x.counts
 	}
-	if za, zb := p.inZone(part, x.zone, none), p.inZone(part, y.zone, none); za != zb {
+	if za, zb := p.crowding(part, a.node, a.node), p.crowding(part, b.node, b.node); za != zb {
 		return za > zb
 	}
 	// A copy dropped from a node at its lower bound would be sent there again. A copy on a node above its cap has to
@@ -103,24 +103,24 @@ func (p *placer) drainLeaving() {
 	}
 }
 
-// spreadZones moves copies of partitions that are unevenly spread over zones. A copy moves from the zone with the most
-// copies to a zone with at least two fewer, if a node there can take it.
+// spreadZones moves copies of partitions that are unevenly spread over machines or zones. The copy with the most
+// crowding moves to a node with less, if such a node can take it.
 func (p *placer) spreadZones() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		for !part.offline && p.spreadOnce(part) {
-			continue // terminates: each move makes the zones of this partition more even
+			continue // terminates: each move lowers the crowding of this partition
 		}
 	}
 }
 
 func (p *placer) spreadOnce(part *placedPartition) bool {
-	from, crowd := holder{node: none}, 1
+	from, crowd := holder{node: none}, 0
 	for _, h := range part.holders {
 		if !p.movable(part, h) {
 			continue
 		}
-		count := p.inZone(part, p.nodes[h.node].zone, none)
+		count := p.crowding(part, h.node, h.node)
 		if count > crowd || count == crowd && from.node != none && p.lessNeeded(part, h, from) {
 			from, crowd = h, count
 		}
@@ -130,7 +130,7 @@ func (p *placer) spreadOnce(part *placedPartition) bool {
 	}
 	p.rank(part)
 	to := p.pick(part, from.node)
-	if to == none || p.inZone(part, p.nodes[to].zone, none) > crowd-2 {
+	if to == none || p.crowding(part, to, from.node) >= crowd {
 		return false
 	}
 	p.replace(part, from.node, to, ReasonSpread)

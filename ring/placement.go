@@ -22,7 +22,7 @@ const (
 	ReasonNone    Reason = iota // nothing changes
 	ReasonRepair                // copies are missing
 	ReasonDrain                 // a draining node moves copies to others
-	ReasonSpread                // too many copies share a zone
+	ReasonSpread                // too many copies share a machine or a zone
 	ReasonBalance               // nodes are above or below their share
 	ReasonLead                  // only the primary changes
 )
@@ -107,7 +107,7 @@ type PlanOptions struct {
 //     otherwise weighted rendezvous hashing chooses the node. Copies are spread over zones, and no node gets more than
 //     ceil(share·1.05).
 //  3. Draining nodes move their copies to others.
-//  4. A zone that holds more than its part of a partition moves one copy to another zone.
+//  4. A machine or zone that holds more than its part of a partition moves one copy to another one.
 //  5. A node below floor(share·0.95) is filled up to that number, from the most loaded holders. The partitions that
 //     prefer the node come first. A node above ceil(share·1.05) is drained down to that number.
 //  6. Only in-sync replicas are primaries. A primary stays, or moves to the preferred owner within the same slack.

@@ -23,7 +23,9 @@ func TestRandomHistories(t *testing.T) {
 				h.happen()
 				h.plan()
 			}
-			h.heal()
+			if h.rest() {
+				checkRest(t, h.table)
+			}
 		})
 	}
 }
@@ -115,8 +117,9 @@ func (h *history) plan() {
 	h.table = carryOut(h.t, h.table, target)
 }
 
-// heal lets every node return with its current disk. Partitions whose disks are all wiped stay offline.
-func (h *history) heal() {
+// rest lets every node return with its current disk, and carries out plans until none is left. It reports whether all
+// partitions have survived: those whose disks are all wiped stay offline.
+func (h *history) rest() bool {
 	for _, m := range h.table.Members {
 		m.State, m.Weight = MemberUp, DefaultWeight
 		h.set(m)
@@ -131,7 +134,5 @@ func (h *history) heal() {
 		}
 	}
 	h.table, _ = settle(h.t, h.table, PlanOptions{}, 40)
-	if lost == 0 {
-		checkRest(h.t, h.table)
-	}
+	return lost == 0
 }

@@ -79,6 +79,13 @@ func checkPlacement(t testing.TB, table *Table, options PlanOptions, p *Partitio
 // checkRest checks what must hold once all nodes are up and nothing is left to move.
 func checkRest(t testing.TB, table *Table) {
 	t.Helper()
+	checkBalance(t, table)
+	require.Zero(t, zoneViolations(table), "zone violations")
+}
+
+// checkBalance checks that every node has its share, and every partition its copies.
+func checkBalance(t testing.TB, table *Table) {
+	t.Helper()
 	p, err := newPlacer(table.Settings, table.Members, PlanOptions{}, false)
 	require.NoError(t, err)
 	copies, primaries := loads(table)
@@ -91,7 +98,6 @@ func checkRest(t testing.TB, table *Table) {
 			require.GreaterOrEqual(t, copies[id], n.low, "copies on %s, its share is %.1f", id, n.share)
 		}
 	}
-	require.Zero(t, zoneViolations(table), "zone violations")
 	for i := range table.Partitions {
 		require.Len(t, table.Partitions[i].InSync, p.copies, "partition %d", i)
 	}

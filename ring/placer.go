@@ -11,6 +11,7 @@ import (
 type placedNode struct {
 	replica  Replica
 	zone     int32
+	machine  int32 // lies in one zone
 	weight   float64
 	keeps    bool // its copies survive: it is not out
 	counts   bool // has a share: neither out nor draining
@@ -62,6 +63,7 @@ type placer struct {
 	nodes      []placedNode
 	index      map[NodeID]int32
 	zones      int
+	machines   int
 	partitions []placedPartition
 	held       [][]int32 // sorted partitions of each node, see indexCopies; nil until a step needs them
 	copies     int       // of each partition: Settings.Replicas, or fewer if there are fewer nodes
@@ -120,19 +122,13 @@ func (p *placer) addNodes(members []Member, options PlanOptions) error {
 	}
 	p.nodes = make([]placedNode, len(members))
 	p.index = make(map[NodeID]int32, len(members))
-	zones := make(map[string]int32)
+	zones, machines := numbering{}, numbering{}
 	for i, m := range members {
 		if _, twice := p.index[m.Node]; twice || m.Node == "" {
 			return fmt.Errorf("%w: %q twice, or a member without a name", ErrMembers, m.Node)
 		}
 		p.index[m.Node] = int32(i)
-		zone := "zone " + m.Zone
-		if m.Zone == "" {
-			zone = "node " + string(m.Node)
-		}
-		if _, known := zones[zone]; !known {
-			zones[zone] = int32(len(zones))
-		}
+		zone, machine := failureDomains(&m)
 		weight := m.Weight
 		if weight == 0 {
 			weight = DefaultWeight
@@ -140,7 +136,8 @@ func (p *placer) addNodes(members []Member, options PlanOptions) error {
 		keeps := !slices.Contains(options.Out, m.Node)
 		p.nodes[i] = placedNode{
 			replica:  m.Replica(),
-			zone:     zones[zone],
+			zone:     zones.of(zone),
+			machine:  machines.of(machine),
 			weight:   float64(weight),
 			keeps:    keeps,
 			counts:   keeps && m.State != MemberDraining,
@@ -148,8 +145,32 @@ func (p *placer) addNodes(members []Member, options PlanOptions) error {
 			alive:    keeps && m.State != MemberDown,
 		}
 	}
-	p.zones = len(zones)
+	p.zones, p.machines = len(zones), len(machines)
 	return nil
+}
+
+// failureDomains returns keys for the zone and the machine of m. A node without a machine is a machine of its own. A
+// machine without a zone is a zone of its own.
+func failureDomains(m *Member) (zoneKey, machineKey string) {
+	own := "node " + string(m.Node)
+	zone, machine := SplitZone(m.Zone)
+	switch {
+	case machine != "":
+		return "zone " + cmp.Or(zone, machine), "machine " + m.Zone
+	case zone != "":
+		return "zone " + zone, own
+	}
+	return own, own
+}
+
+// numbering numbers keys from 0, in the order of their first use.
+type numbering map[string]int32
+
+func (n numbering) of(key string) int32 {
+	if _, known := n[key]; !known {
+		n[key] = int32(len(n))
+	}
+	return n[key]
 }
 
 func (p *placer) find(id NodeID) int32 {
@@ -161,7 +182,7 @@ func (p *placer) find(id NodeID) int32 {
 
 // setShares derives the bounds of every node from its share.
 func (p *placer) setShares(copies, partitions int) {
-	fillShares(p.nodes, p.zones, copies, partitions)
+	fillMachineShares(p.nodes, p.zones, p.machines, copies, partitions)
 	receiving := 0.0
 	for i := range p.nodes {
 		if p.nodes[i].receives {

@@ -46,23 +46,23 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 	}
 }
 
-// suits reports whether node should get a copy of part. node must be below its cap, in the zone with the fewest copies,
-// and not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
+// suits reports whether node should get a copy of part. node must be below its cap, have the least crowding,
+// and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) suits(part *placedPartition, node int32) bool {
 	if node == none || !p.nodes[node].receives || p.nodes[node].load >= p.nodes[node].high || part.holds(node) {
 		return false
 	}
-	inZone, full := p.inZone(part, p.nodes[node].zone, none), p.nodes[node].ratio(0)-slack
+	crowding, full := p.crowding(part, node, none), p.nodes[node].ratio(0)-slack
 	if p.initial {
 		full = 0
 	}
-	if inZone == 0 && full <= 0 {
+	if crowding == 0 && full <= 0 {
 		return true
 	}
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.receives && !part.holds(int32(i)) {
-			if other := p.inZone(part, n.zone, none); other < inZone || other == inZone && n.ratio(0) < full {
+			if other := p.crowding(part, int32(i), none); other < crowding || other == crowding && n.ratio(0) < full {
 				return false
 			}
 		}
@@ -93,19 +93,19 @@ func (p *placer) cost(part *placedPartition, node int32) float64 {
 	return p.rendezvous.cost(part.id, node)
 }
 
-// pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes in the zone
-// with the fewest copies come first. The copy on node leaving does not count, because it is about to move. Next are the
-// emptiest nodes, then those with the best rank. pick exceeds a cap only if all candidates in the zone are at their
+// pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with the
+// least crowding come first. The copy on node leaving does not count, because it is about to move. Next are the
+// emptiest nodes, then those with the best rank. pick exceeds a cap only if all those nodes are at their
 // caps.
 func (p *placer) pick(part *placedPartition, leaving int32) int32 {
-	best, bestInZone, bestTier, bestCost := none, 0, 0, 0.0
+	best, bestCrowding, bestTier, bestCost := none, 0, 0, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		if !n.receives || part.holds(int32(i)) {
 			continue
 		}
-		inZone := p.inZone(part, n.zone, leaving)
-		if best != none && inZone > bestInZone {
+		crowding := p.crowding(part, int32(i), leaving)
+		if best != none && crowding > bestCrowding {
 			continue
 		}
 		tier, cost := n.tier(), p.costs[i]
@@ -115,8 +115,8 @@ func (p *placer) pick(part *placedPartition, leaving int32) int32 {
 		if tier == 3 {
 			cost = n.ratio(1)
 		}
-		if best == none || inZone < bestInZone || tier < bestTier || tier == bestTier && cost < bestCost {
-			best, bestInZone, bestTier, bestCost = int32(i), inZone, tier, cost
+		if best == none || crowding < bestCrowding || tier < bestTier || tier == bestTier && cost < bestCost {
+			best, bestCrowding, bestTier, bestCost = int32(i), crowding, tier, cost
 		}
 	}
 	return best
@@ -144,15 +144,22 @@ func (part *placedPartition) holds(node int32) bool {
 	return false
 }
 
-// inZone counts the copies of part in zone, without the one on node except.
-func (p *placer) inZone(part *placedPartition, zone, except int32) int {
-	count := 0
+// sameMachine is the crowding by one copy on the same machine. It outweighs all copies in the same zone.
+const sameMachine = 64
+
+// crowding measures how many copies of part would fail together with one on node. Each copy in its zone adds 1, and each
+// on its machine adds sameMachine. The copy on node except does not count.
+func (p *placer) crowding(part *placedPartition, node, except int32) int {
+	n, sum := &p.nodes[node], 0
 	for _, h := range part.holders {
-		if h.node != except && p.nodes[h.node].zone == zone {
-			count++
+		if other := &p.nodes[h.node]; h.node != except && other.zone == n.zone {
+			sum++
+			if other.machine == n.machine {
+				sum += sameMachine
+			}
 		}
 	}
-	return count
+	return sum
 }
 
 func (p *placer) add(part *placedPartition, node int32, why Reason) {
@@ -211,9 +218,8 @@ func (p *placer) movable(part *placedPartition, h holder) bool {
 	return p.initial || !h.data && !h.coming || h.data && part.complete && !part.evicted
 }
 
-// keepsSpread reports whether moving a copy of part from one node to the other keeps the zones at least as even as they
-// are.
+// keepsSpread reports whether moving a copy of part from one node to the other keeps the machines and zones at least as
+// even as they are.
 func (p *placer) keepsSpread(part *placedPartition, from, to int32) bool {
-	zoneFrom, zoneTo := p.nodes[from].zone, p.nodes[to].zone
-	return zoneFrom == zoneTo || p.inZone(part, zoneTo, none) < p.inZone(part, zoneFrom, none)
+	return p.crowding(part, to, from) <= p.crowding(part, from, from)
 }

@@ -76,6 +76,44 @@ func fillShares(nodes []placedNode, zones, copies, partitions int) {
 	}
 }
 
+// fillMachineShares is fillShares for nodes that may share machines. If there is a machine for each copy, a machine holds a
+// partition at most once, and its nodes divide its share by weight. Otherwise the copies are spread evenly over the machines.
+// The shares then ignore zones. With more than three copies, zones may keep a node from reaching its share.
+func fillMachineShares(nodes []placedNode, zones, machines, copies, partitions int) {
+	if machines == len(nodes) {
+		fillShares(nodes, zones, copies, partitions)
+		return
+	}
+	whole, parts, counting := make([]placedNode, machines), make([][]int, machines), 0
+	for i := range nodes {
+		n := &nodes[i]
+		if !n.counts {
+			continue
+		}
+		m := &whole[n.machine]
+		if !m.counts {
+			counting++
+		}
+		m.counts, m.zone, m.weight = true, n.zone, m.weight+n.weight
+		parts[n.machine] = append(parts[n.machine], i)
+	}
+	if counting >= copies {
+		fillShares(whole, zones, copies, partitions)
+		for m := range whole {
+			pour(nodes, parts[m], whole[m].share, float64(partitions))
+		}
+		return
+	}
+	byMachine := slices.Clone(nodes)
+	for i := range byMachine {
+		byMachine[i].zone = byMachine[i].machine
+	}
+	fillShares(byMachine, machines, copies, partitions)
+	for i := range nodes {
+		nodes[i].share = byMachine[i].share
+	}
+}
+
 // pour divides amount among the listed nodes by weight. No node gets more than limit.
 func pour(nodes []placedNode, list []int, amount, limit float64) {
 	heaviest := slices.Clone(list)

@@ -11,6 +11,30 @@ import (
 // MaxZoneBytes is the longest name of a zone.
 const MaxZoneBytes = 128
 
+// machineMark begins the name of a machine in Member.Zone. The zone has both names, so that released coordinators store
+// and pass on the machine too. They treat each machine as a zone.
+const machineMark = "machine="
+
+// JoinZone returns the Member.Zone of a node on a machine in a zone, such as "eu-1a/machine=host3". Either may be empty.
+func JoinZone(zone, machine string) string {
+	switch {
+	case machine == "":
+		return zone
+	case zone == "":
+		return machineMark + machine
+	}
+	return zone + "/" + machineMark + machine
+}
+
+// SplitZone returns the zone and the machine in a Member.Zone. It reverses JoinZone.
+func SplitZone(joined string) (zone, machine string) {
+	if machine, found := strings.CutPrefix(joined, machineMark); found {
+		return "", machine
+	}
+	zone, machine, _ = strings.Cut(joined, "/"+machineMark)
+	return zone, machine
+}
+
 // CheckZone returns an error if name is no name for a zone. Characters that control a terminal would let a name forge the
 // output of commands.
 func CheckZone(name string) error {

@@ -48,6 +48,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	for i := range in.Gateways {
 		l.addReported("gateway "+in.Gateways[i].ID, &in.Gateways[i])
 	}
+	l.addShared(in.State.Table)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
 			"runs at %s and %s", c.GetAddress(), strings.Join(c.GetOthers(), ", ")))

@@ -177,20 +177,38 @@ func (m *Plan) reasonFor(p *ring.Partition, from, to ring.Replica) ring.Reason {
 		return ring.ReasonRepair
 	case c.draining:
 		return ring.ReasonDrain
-	case m.inZoneOf(p, from) > 1 && m.inZoneOf(p, to) < m.inZoneOf(p, from)-1:
+	case m.spreads(p, from, to, zoneOf), m.spreads(p, from, to, machineOf):
 		return ring.ReasonSpread
 	}
 	return ring.ReasonBalance
 }
 
-// inZoneOf counts p's in-sync copies in r's zone.
-func (m *Plan) inZoneOf(p *ring.Partition, r ring.Replica) int {
-	zone, count := m.byNode[r.Node], 0
+// spreads reports whether the move takes a copy of p to a failure domain with at least two copies fewer.
+func (m *Plan) spreads(p *ring.Partition, from, to ring.Replica, domainOf func(zone string) string) bool {
+	return m.inDomainOf(p, to, domainOf) < m.inDomainOf(p, from, domainOf)-1
+}
+
+// inDomainOf counts p's in-sync copies in r's failure domain. If domainOf returns "", the node is a domain of its own.
+func (m *Plan) inDomainOf(p *ring.Partition, r ring.Replica, domainOf func(zone string) string) int {
+	own, count := m.byNode[r.Node], 0
+	if own == nil {
+		return 0
+	}
+	domain := domainOf(own.zone)
 	for _, other := range p.InSync {
-		c := m.byNode[other.Node]
-		if c != nil && zone != nil && (c == zone || c.zone != "" && c.zone == zone.zone) {
+		if c := m.byNode[other.Node]; c == own || c != nil && domain != "" && domainOf(c.zone) == domain {
 			count++
 		}
 	}
 	return count
+}
+
+func zoneOf(joined string) string {
+	zone, _ := ring.SplitZone(joined)
+	return zone
+}
+
+func machineOf(joined string) string {
+	_, machine := ring.SplitZone(joined)
+	return machine
 }

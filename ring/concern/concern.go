@@ -37,13 +37,17 @@ const (
 	Clock              Kind = "clock"
 	Detour             Kind = "detour" // a gateway reaches a node only through another
 	CertificateExpires Kind = "certificate_expires"
-	Clash              Kind = "clash" // several processes run as one member
-	Level              Kind = "level" // the cluster level can be raised
+	Clash              Kind = "clash"          // several processes run as one member
+	Level              Kind = "level"          // the cluster level can be raised
+	SharedMachine      Kind = "shared_machine" // the failure of one machine would stop partitions
+	SharedZone         Kind = "shared_zone"    // the failure of one zone would stop partitions
+	ZoneUnknown        Kind = "zone_unknown"   // a node could not read its zone from Kubernetes
+	StopWaits          Kind = "stop_waits"     // a member delays its stop, because the cluster cannot spare it
 )
 
 var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer, Locked}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, StopWaits}
 )
 
 // Kinds returns all kinds of this release.

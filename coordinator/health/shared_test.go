@@ -1,0 +1,38 @@
+package health
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSharedMachinesAndZones(t *testing.T) {
+	const stops = " holds too many copies: its failure would stop 1 of 1 partitions"
+	for name, test := range map[string]struct {
+		zones     [3]string
+		minInSync uint32
+		reasons   []string
+	}{
+		"no zones":             {[3]string{}, 2, nil},
+		"three zones":          {[3]string{"a/machine=1", "b/machine=2", "c"}, 3, nil},
+		"one machine":          {[3]string{"machine=1", "machine=1", "machine=1"}, 2, []string{"machine 1" + stops}},
+		"two zones":            {[3]string{"a/machine=1", "b/machine=2", "a/machine=3"}, 2, []string{"zone a" + stops}},
+		"both":                 {[3]string{"a/machine=1", "a/machine=1", ""}, 2, []string{"machine 1" + stops, "zone a" + stops}},
+		"one copy is enough":   {[3]string{"a", "a", "b"}, 1, nil},
+		"no copy would remain": {[3]string{"a", "a", "a"}, 1, []string{"zone a" + stops}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := healthy()
+			c.State.Table.Settings.MinInSync = test.minInSync
+			for i, zone := range test.zones {
+				c.State.Table.Members[i].Zone = zone
+			}
+			var reasons []string
+			for _, found := range Concerns(&c.Input, nil) {
+				require.False(t, found.GetDegrades())
+				reasons = append(reasons, found.GetReason())
+			}
+			require.Equal(t, test.reasons, reasons)
+		})
+	}
+}
