@@ -100,6 +100,24 @@ func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest
 	return &kringv1.PutTokenResponse{Version: c.machine.tokens().encoded.GetVersion()}, err
 }
 
+// firstTokenName is the name of the token in Config.BootstrapToken.
+const firstTokenName = "root"
+
+// createFirstToken stores Config.BootstrapToken before the cluster forms. So a token that is revoked later stays revoked.
+func (c *Coordinator) createFirstToken(now time.Time) error {
+	list := c.machine.tokens().encoded
+	if c.cfg.BootstrapToken == "" || c.feed.table().Formed() || list == nil || len(list.GetTokens()) > 0 {
+		return nil
+	}
+	hash, err := access.HashOf(c.cfg.BootstrapToken)
+	if err != nil {
+		return err
+	}
+	token := &kringv1.Token{Name: firstTokenName, Hash: hash, Admin: true, CreatedUnixMillis: now.UnixMilli()}
+	_, err = c.propose("set_token", state.SetToken(firstTokenName, token))
+	return err
+}
+
 func (c *Coordinator) revokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
 	existed := c.machine.tokens().encoded == nil && req.GetName() == access.Anonymous
 	for _, t := range c.machine.tokens().encoded.GetTokens() {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,6 +14,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
 )
 
 func token(name string) *kringv1.Token {
@@ -153,4 +155,27 @@ func TestTokensOfANewCoordinator(t *testing.T) {
 	c.machine.state.Restored = &kringv1.CoordinatorSnapshot_Restored{}
 	c.machine.shareAccess()
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(check()))
+}
+
+// TestBootstrapToken: a new cluster has the token when it forms. If it is revoked afterwards, it stays revoked.
+func TestBootstrapToken(t *testing.T) {
+	secret, _, err := access.NewSecret()
+	require.NoError(t, err)
+	c := prepareCluster(t, 1, 1)
+	p := c.processes[0]
+	change := p.change
+	p.change = func(cfg *Config) {
+		change(cfg)
+		cfg.Secure, cfg.BootstrapToken = true, secret
+	}
+	p.start()
+	c.form(1)
+	holder, err := p.coordinator.machine.tokens().list.Find(secret, time.Now())
+	require.NoError(t, err)
+	require.Equal(t, "root", holder.Name())
+	require.NoError(t, holder.Admin())
+
+	require.NoError(t, p.coordinator.setToken(t.Context(), "root", nil))
+	require.NoError(t, p.coordinator.createFirstToken(time.Now()))
+	require.Empty(t, p.coordinator.machine.tokens().encoded.GetTokens())
 }

@@ -18,6 +18,7 @@ import (
 const (
 	bootstrapPoll  = 100 * time.Millisecond // while the disk is fresh
 	aloneJoinGrace = 3 * time.Second        // how long a single coordinator looks for others at its join addresses
+	maxNamedNodes  = 5                      // in a message
 )
 
 // census is how a fresh coordinator sees all coordinators.
@@ -73,6 +74,34 @@ func takeCensus(self string, expected int, settings string, members []gossip.Mem
 		c.members = fresh
 	}
 	return c
+}
+
+// awaitNodes returns why coordinators with empty disks must not found a cluster yet; empty if they may. A node of an
+// existing cluster shows that the coordinators have lost their disks. Such a node needs some seconds to find a new
+// coordinator. So unless enough new nodes have arrived, the coordinators wait while patient is set.
+//
+// A node that gossip reports as dead counts too, because it may only be restarting.
+func awaitNodes(members []gossip.Member, needed int, patient bool) string {
+	var used []string
+	fresh := 0
+	for _, m := range members {
+		switch {
+		case m.Role != gossip.RoleNode:
+		case m.HasCluster:
+			used = append(used, m.ID)
+		case m.Alive && !m.Leaving:
+			fresh++
+		}
+	}
+	switch {
+	case len(used) > 0:
+		return fmt.Sprintf("nodes of an existing cluster are there (%s), and no coordinator has its data: start the coordinators with their "+
+			"old directories, or run 'kring coordinator restore' or 'kring coordinator rebuild'; for a new cluster, stop these nodes and "+
+			"restart the coordinators", strings.Join(used[:min(len(used), maxNamedNodes)], ", "))
+	case patient && fresh < needed:
+		return fmt.Sprintf("nodes: %d of %d are there, start %d more", fresh, needed, needed-fresh)
+	}
+	return ""
 }
 
 // disagreement names the coordinators that have not sent the same digest.
@@ -138,8 +167,8 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	s := c.cfg.settings("")
-	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, fmt.Sprintf("%d %d %d", s.Partitions, s.Replicas, s.MinInSync),
-		c.cfg.Gossip.Members())
+	members := c.cfg.Gossip.Members()
+	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, fmt.Sprintf("%d %d %d", s.Partitions, s.Replicas, s.MinInSync), members)
 	if err := c.cfg.Gossip.SetFreshSeen(census.fresh); err != nil {
 		return err
 	}
@@ -148,7 +177,13 @@ func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	if census.waiting == "" && c.cfg.BootstrapCoordinators == 1 && !c.cfg.Gossip.Joined() && waited < aloneJoinGrace {
 		census.waiting = "an answer from the addresses in --join"
 	}
-	c.setWaiting(census.waiting)
+	if census.waiting == "" {
+		census.waiting = awaitNodes(members, c.cfg.BootstrapNodes, waited < c.cfg.BootstrapWait)
+	}
+	last := c.waiting.Swap(&census.waiting)
+	if census.waiting != "" && (last == nil || *last != census.waiting) {
+		c.cfg.Logger.Info("this coordinator has no data, and founds no cluster yet", "reason", census.waiting)
+	}
 	if census.waiting != "" || census.members[0].ID != c.cfg.ID {
 		return nil
 	}

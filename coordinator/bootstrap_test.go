@@ -63,3 +63,14 @@ func TestCensus(t *testing.T) {
 	}
 	require.Contains(t, takeCensus("c1", 3, "other settings", three()).waiting, "other settings")
 }
+
+func TestAwaitNodes(t *testing.T) {
+	fresh, used := gossip.Member{ID: "n1", Role: gossip.RoleNode, Alive: true}, gossip.Member{ID: "n2", Role: gossip.RoleNode, HasCluster: true}
+	gateway := gossip.Member{ID: "g1", Role: gossip.RoleGateway, Alive: true, HasCluster: true}
+	require.Empty(t, awaitNodes(nil, 1, false))
+	require.Empty(t, awaitNodes([]gossip.Member{fresh, gateway}, 1, true))
+	require.Equal(t, "nodes: 1 of 3 are there, start 2 more", awaitNodes([]gossip.Member{fresh, gateway}, 3, true))
+	for _, patient := range []bool{false, true} {
+		require.Contains(t, awaitNodes([]gossip.Member{fresh, used}, 1, patient), "nodes of an existing cluster are there (n2)")
+	}
+}

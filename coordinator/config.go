@@ -53,6 +53,11 @@ type Config struct {
 	// BootstrapLevel is the highest cluster level at which a new cluster forms. It forms at a lower one if a founder does
 	// not support this one. Members that do not support the level are refused afterwards.
 	BootstrapLevel uint32
+	// BootstrapWait is how long coordinators with empty disks wait for nodes of an existing cluster before they found a new
+	// one. They found it earlier if BootstrapNodes new nodes are there, and never beside a node of an existing cluster.
+	BootstrapWait time.Duration
+	// BootstrapToken is the secret of the administrator's token "root" of a new cluster; empty: none. It needs Secure.
+	BootstrapToken string
 
 	HeartbeatEvery time.Duration // heartbeat interval of nodes and gateways, only for Validate; at most SilentAfter / 3
 	// SilentAfter: a node has failed if it sent no heartbeat for this long, and gossip reports it dead or another node

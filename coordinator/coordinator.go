@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
@@ -114,6 +115,20 @@ func (c *Coordinator) Ready() bool {
 	default:
 	}
 	return c.started.Load() && c.consensus.leader() != "" && c.feed.table().Settings.ClusterID != ""
+}
+
+// Voters returns the IDs of the coordinators that have a vote. It returns none while this coordinator knows none.
+func (c *Coordinator) Voters() (ids []string, err error) {
+	if !c.started.Load() {
+		return nil, nil
+	}
+	servers, err := c.consensus.servers()
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			ids = append(ids, string(s.ID))
+		}
+	}
+	return ids, err
 }
 
 // Run opens the data directory, takes part in the cluster and serves until ctx ends. It returns nil after a clean stop,

@@ -153,7 +153,8 @@ func (c *Coordinator) lookAround(ctx context.Context, now time.Time) {
 	for _, step := range []struct {
 		name string
 		do   func(time.Time) error
-	}{{"give the cluster its id", c.mint}, {"lay the cluster out", c.form}, {"fail over", c.failOver},
+	}{{"give the cluster its id", c.mint}, {"create the first token", c.createFirstToken},
+		{"lay the cluster out", c.form}, {"fail over", c.failOver},
 		{"mark members", c.markMembers}, {"pace moves", c.pace}, {"plan moves", c.planMoves}, {"end operations", c.endOperations},
 		{"compare epochs", c.noticeSetBack}, {"note concerns", c.noteConcerns}} {
 		if err := step.do(now); err != nil {

@@ -29,7 +29,7 @@ const (
 // RestoreConfig describes the coordinator that Restore or Rebuild creates.
 type RestoreConfig struct {
 	ID            string // of the coordinator
-	DataDir       string // empty or missing
+	DataDir       string // empty, missing, or without any decision
 	RaftAdvertise string // "IP:PORT" at which others will reach its raft listener
 	Logger        *slog.Logger
 }
@@ -65,8 +65,19 @@ func BackupTokens(backup []byte) (*kringv1.AccessList, error) {
 	return s.Access, nil
 }
 
-// checkEmpty returns an error if the data directory contains anything.
+// checkEmpty returns an error if the data directory contains anything. It accepts the files of a coordinator that has
+// only waited for a cluster: a supervisor starts one on every empty volume.
 func (cfg RestoreConfig) checkEmpty() error {
+	found, err := readIdentity(cfg.DataDir)
+	if err == nil && found.ID == cfg.ID && found.Format != 0 && found.Cluster == "" {
+		d, err := openDisk(cfg.DataDir, cfg.ID, slog.New(slog.DiscardHandler))
+		if err != nil {
+			return err
+		}
+		if err := d.close(); err != nil || d.fresh {
+			return err
+		}
+	}
 	entries, err := os.ReadDir(cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("coordinator: data directory: %w", err)

@@ -151,7 +151,8 @@ The backup may be old. So the restored coordinator first asks every node that it
 configuration and for the tokens. It decides nothing until all have answered. If a node is permanently lost, name it
 with 'kring coordinator accept-missing'. Reads and writes continue meanwhile.
 
-The directory must be empty. Make sure that no old coordinator runs or starts again: while one is reachable, the
+The directory must be empty, or that of a coordinator that has never had a cluster.
+Make sure that no old coordinator runs or starts again: while one is reachable, the
 restored one decides nothing.`
 
 func newRestore() *cobra.Command {

@@ -1,14 +1,20 @@
 package main
 
 import (
+	"os"
+	"strings"
+	"time"
+
 	"github.com/spf13/cobra"
 
 	settings "github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/datadir"
+	"github.com/kringdb/kring/ring/access"
 )
 
 const coordinatorHelp = `Run a coordinator. Coordinators manage the members and the partition map. They store no keys and take no part in reads
@@ -16,7 +22,7 @@ and writes. Run 1, 3 or 5 of them.
 
 A cluster forms automatically once --bootstrap-coordinators coordinators with empty directories and --bootstrap-nodes
 nodes have found each other. The --bootstrap flags, --partitions, --replicas and --min-insync apply at that moment
-only.
+only. If coordinators with empty directories meet nodes of an existing cluster, they found no cluster: restore them.
 
 To add a coordinator to a running cluster, start it with --bootstrap-coordinators 0 and --join. Then run 'kring
 coordinator add ID'. 'kring coordinators' lists them.`
@@ -28,8 +34,9 @@ const coordinatorExamples = `  kring coordinator --id c1 --data /var/lib/kring/c
 
 func newCoordinator() *cobra.Command {
 	var (
-		flags  memberFlags
-		config member.CoordinatorConfig
+		flags     memberFlags
+		config    member.CoordinatorConfig
+		tokenFile string
 	)
 	cmd := &cobra.Command{
 		Use:     "coordinator",
@@ -49,8 +56,11 @@ func newCoordinator() *cobra.Command {
 				return err
 			}
 			config.Common, config.Release = common, versionName()
+			if config.BootstrapToken, err = readBootstrapToken(tokenFile, common.Security); err != nil {
+				return err
+			}
 			resources.TuneGC(0)
-			return runMember(cmd, common.Logger, 0, func() (*member.Member, error) { return member.NewCoordinator(config) })
+			return runMember(cmd, &common, 0, func() (*member.Member, error) { return member.NewCoordinator(config) })
 		},
 	}
 	flags.register(cmd, coordinatorGossip)
@@ -69,6 +79,10 @@ func newCoordinator() *cobra.Command {
 	f.IntVar(&config.BootstrapNodes, "bootstrap-nodes", bootstrapNodes, "number of nodes that form a new cluster")
 	config.BootstrapLevel = f.Uint32("bootstrap-level", defaults.BootstrapLevel,
 		"highest cluster level of a new cluster; lower it if members of an older release will join later")
+	f.DurationVar(&config.BootstrapWait, "bootstrap-wait", bootstrapWait,
+		"until --bootstrap-nodes new nodes are there, wait this long for nodes of an existing cluster before founding a new one")
+	f.StringVar(&tokenFile, "bootstrap-token-file", "", "with --identity: file with the secret of a new cluster's first token, an administrator named root")
+	flags.stopWaitFlag(f, "a majority of the coordinators remains")
 	f.Uint32Var(&config.Partitions, "partitions", defaults.Partitions, "number of partitions of a new cluster; it can never change")
 	f.Uint32Var(&config.Replicas, "replicas", defaults.Replicas, "copies of each partition of a new cluster")
 	f.Uint32Var(&config.MinInSync, "min-insync", defaults.MinInSync, "in-sync copies that a partition needs to serve, in a new cluster")
@@ -88,3 +102,26 @@ const (
 	bootstrapCoordinators = 3
 	bootstrapNodes        = 3
 )
+
+// bootstrapWait is the default of --bootstrap-wait. Nodes notice the end of a coordinator within 3 s, and then call its
+// address every 5 s.
+const bootstrapWait = 10 * time.Second
+
+// readBootstrapToken returns the secret in the file of --bootstrap-token-file; empty without a file.
+func readBootstrapToken(path string, security identity.Security) (string, error) {
+	if path == "" {
+		return "", nil
+	}
+	if security.File == nil || security.AcceptPlain {
+		return "", exit.Usagef("--bootstrap-token-file needs --identity, without --insecure and --accept-insecure")
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return "", exit.Usagef("--bootstrap-token-file: %w", err)
+	}
+	secret := strings.TrimSpace(string(text))
+	if _, err := access.HashOf(secret); err != nil {
+		return "", exit.Usagef("--bootstrap-token-file %s: %w; 'kring token generate' prints one", path, err)
+	}
+	return secret, nil
+}

@@ -26,8 +26,9 @@ const gatewayExamples = `  kring gateway --id g1
 
 func newGateway() *cobra.Command {
 	var (
-		flags memberFlags
-		http  httpFlags
+		flags   memberFlags
+		http    httpFlags
+		metrics string
 	)
 	cmd := &cobra.Command{
 		Use:     "gateway",
@@ -40,14 +41,16 @@ func newGateway() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			c := member.GatewayConfig{Common: common, HTTP: *http.config()}
+			c := member.GatewayConfig{Common: common, HTTP: *http.config(), Metrics: metrics}
 			resources.TuneGC(resources.GatewayGC)
 			resources.Outside(c.OutsideHeap())
-			return runMember(cmd, common.Logger, c.HTTP.ShutdownDelay, func() (*member.Member, error) { return member.NewGateway(c) })
+			return runMember(cmd, &common, c.HTTP.ShutdownDelay, func() (*member.Member, error) { return member.NewGateway(c) })
 		},
 	}
 	flags.register(cmd, gatewayGossip)
 	http.register(cmd, gatewayHTTP)
+	// The flag is not named --metrics, because a settings file may set that for all members of a machine.
+	cmd.Flags().StringVar(&metrics, "metrics-listen", "", "IP:PORT that also serves /metrics, without a token, as --metrics of a node does; empty: none")
 	flags.pprofFlag(cmd.Flags(), "--http and --https")
 	return cmd
 }
@@ -75,7 +78,10 @@ func (f *httpFlags) register(cmd *cobra.Command, listen string) {
 	flags.Lookup(devSocketFlag).Hidden = true
 	flags.StringVar(&f.Secure, "https", "", "IP:PORT for REST over HTTPS; empty: none")
 	flags.StringVar(&f.Certificate, "https-cert", "",
-		"PEM file with a certificate and its key for --https, read again when it changes; empty: the gateway issues its own")
+		"PEM file with a certificate for --https, read again when it changes; empty: the gateway issues its own")
+	flags.StringVar(&f.Key, "https-key", "", "PEM file with the key of --https-cert, read again when it changes; empty: --https-cert has the key")
+	flags.StringSliceVar(&f.IssueFor, "https-issue-for", nil,
+		"with --https-cert and --identity: host names for which the gateway still issues its own certificate")
 	flags.BoolVar(&f.InsecureHTTP, "insecure-http", false,
 		"with --identity: allow other machines to use --http and --redis, which are not encrypted, such as a proxy that serves TLS")
 	flags.DurationVar(&f.ShutdownDelay, "shutdown-delay", shutdownDelay,

@@ -43,6 +43,7 @@ type memberFlags struct {
 	insecure                             bool
 	identity                             string
 	acceptInsecure, pprof                bool
+	stopWait                             time.Duration
 	log                                  logFlags
 }
 
@@ -66,6 +67,11 @@ func (f *memberFlags) register(cmd *cobra.Command, gossip string) {
 // pprofFlag registers --pprof. at is the flag with the address that serves profiles.
 func (f *memberFlags) pprofFlag(flags *pflag.FlagSet, at string) {
 	flags.BoolVar(&f.pprof, "pprof", false, "allow other machines to read Go's profiles at "+at+", under /debug/pprof/")
+}
+
+// stopWaitFlag registers --stop-wait. until says what the member waits for.
+func (f *memberFlags) stopWaitFlag(flags *pflag.FlagSet, until string) {
+	flags.DurationVar(&f.stopWait, "stop-wait", 0, "after SIGTERM, continue for at most this time until "+until+"; 0: stop at once")
 }
 
 // idFlag registers --id. usage describes the default, because the name of this machine would look like a constant.
@@ -92,6 +98,9 @@ func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func()
 	if f.id == "" {
 		return member.Common{}, exit.Usagef("no --id, and the host has no name: name this member")
 	}
+	if f.stopWait < 0 {
+		return member.Common{}, exit.Usagef("--stop-wait %s: must not be negative", f.stopWait)
+	}
 	security, err := f.security(cmd, role, logger)
 	if err != nil {
 		return member.Common{}, err
@@ -99,6 +108,7 @@ func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func()
 	return member.Common{
 		Security: security, ID: f.id, ClusterName: f.cluster, Gossip: f.gossip, AdvertiseGossip: f.advertiseGossip, Join: f.join,
 		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: resources.Memory(), Logger: logger.With("member", f.id), Process: processOf(cmd),
+		StopWait: f.stopWait,
 	}, nil
 }
 
@@ -162,9 +172,11 @@ func hostName() string {
 // stopLimit is how long a member may take to stop. After that, its process ends, and others recover as after a crash.
 const stopLimit = 8 * time.Second
 
-// runMember opens a member and runs it until a signal. The member may take delay longer than stopLimit to stop.
-func runMember(cmd *cobra.Command, logger *slog.Logger, delay time.Duration, open func() (*member.Member, error)) error {
-	ctx, stop := service.StopWithin(cmd.Context(), stopLimit+delay)
+// runMember opens a member and runs it until a signal. After its --stop-wait, the member may take delay longer than stopLimit
+// to stop.
+func runMember(cmd *cobra.Command, common *member.Common, delay time.Duration, open func() (*member.Member, error)) error {
+	logger := common.Logger
+	ctx, stop := service.StopWithin(cmd.Context(), common.StopWait+stopLimit+delay)
 	defer stop()
 	m, err := openUntil(ctx, open)
 	if errors.Is(err, errStopped) {
@@ -179,12 +191,28 @@ func runMember(cmd *cobra.Command, logger *slog.Logger, delay time.Duration, ope
 	}
 	logger.Info("started", "version", versionName(), "grpc", m.GRPC(), "gossip", m.Gossip(), "http", m.HTTP(), "https", m.HTTPS(),
 		"redis", m.Redis(), "redis_tls", m.RedisTLS(), "metrics", m.Metrics(), "pid", os.Getpid())
-	context.AfterFunc(ctx, func() { logger.Info("stopping") })
-	if err := m.Run(ctx); err != nil {
+	if err := runUntilSpared(ctx, m, logger, stopLimit+delay); err != nil {
 		return err
 	}
 	logger.Info("stopped")
 	return nil
+}
+
+// runUntilSpared runs a member until ctx has ended and the cluster can spare the member. If the stop then takes longer
+// than limit, the process ends.
+func runUntilSpared(ctx context.Context, m *member.Member, logger *slog.Logger, limit time.Duration) error {
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	alive, ended := context.WithCancel(context.WithoutCancel(ctx))
+	defer ended()
+	defer context.AfterFunc(ctx, func() {
+		logger.Info("stopping")
+		m.AwaitSpare(alive)
+		defer service.EndAfter(limit).Stop()
+		stop()
+		<-alive.Done()
+	})()
+	return m.Run(running)
 }
 
 // errStopped means that the signal came before the member was open.

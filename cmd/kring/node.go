@@ -34,6 +34,7 @@ func newNode() *cobra.Command {
 		flags  memberFlags
 		config member.NodeConfig
 		http   httpFlags
+		zone   zoneFlags
 		cache  string
 	)
 	cmd := &cobra.Command{
@@ -44,6 +45,9 @@ func newNode() *cobra.Command {
 		Args:    arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := needData(config.Data, "/var/lib/kring/n1"); err != nil {
+				return err
+			}
+			if err := zone.check(); err != nil {
 				return err
 			}
 			common, err := flags.common(cmd, identity.Node, func() (string, error) {
@@ -68,7 +72,10 @@ func newNode() *cobra.Command {
 				return err
 			}
 			resources.Outside(config.OutsideHeap())
-			return runMember(cmd, common.Logger, delay, func() (*member.Member, error) { return member.NewNode(config) })
+			return runMember(cmd, &common, delay, func() (*member.Member, error) {
+				config.Zone, config.ZoneError = zone.find(cmd.Context(), config.Data, common.Logger)
+				return member.NewNode(config)
+			})
 		},
 	}
 	flags.register(cmd, nodeGossip)
@@ -79,7 +86,8 @@ func newNode() *cobra.Command {
 	f.StringVar(&config.Listen, "listen", nodeListen, "IP:PORT for gRPC, from gateways and other nodes")
 	f.StringVar(&config.AdvertiseListen, "advertise-listen", "", "IP:PORT or NAME:PORT at which others reach --listen, if different")
 	f.StringVar(&config.Metrics, "metrics", nodeMetrics, "IP:PORT for /metrics, /livez and /readyz; empty: none")
-	f.StringVar(&config.Zone, "zone", "", "rack or data centre: copies of a partition are spread over zones; empty: a zone of its own")
+	zone.register(f)
+	flags.stopWaitFlag(f, "the other copies of this node's partitions are in sync")
 	f.StringVar(&cache, "cache", "", "memory for the read cache, such as 4G; empty: an eighth of the process's memory")
 	f.DurationVar(&config.History, "history", store.DefaultHistoryFor,
 		"how long changes stay on disk for watches to resume; at most 1 GiB, half the memory and a tenth of the free disk")

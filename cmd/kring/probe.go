@@ -20,8 +20,9 @@ import (
 const probeHelp = `Ask members on this machine whether they are ready, for the health check of a container or a supervisor. The exit code
 is 0 if all that answer are ready, and 1 otherwise.
 
-ADDRESS is the member's --metrics, or --http or --https of a gateway. Without ADDRESS, the command asks at the default
-ports of all roles. It accepts any certificate, because it sends nothing secret.`
+ADDRESS is the member's --metrics, or --http or --https of a gateway. In a container whose main process is a member,
+the default is the address in that member's flags, environment and settings file. Elsewhere, the command asks at the
+default ports of all roles. It accepts any certificate, because it sends nothing secret.`
 
 const probeExamples = `  kring probe
   kring probe 127.0.0.1:7203
@@ -51,7 +52,10 @@ func newProbe() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
 			if len(args) == 0 {
-				args = probeAddresses
+				var err error
+				if args, err = defaultProbeAddresses(mainProcess); err != nil {
+					return err
+				}
 			}
 			return probeAll(ctx, cmd.OutOrStdout(), args, path)
 		},

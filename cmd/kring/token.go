@@ -33,9 +33,9 @@ func newToken() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "token", Aliases: []string{"tokens"}, Short: "Decide what applications and people may do", Long: tokenHelp,
 		Example: "  kring token create shop --write shop/ --read prices/\n  kring token list\n  kring token revoke shop",
-		Args:    arguments(0, 0, "create, list or revoke"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args:    arguments(0, 0, "create, list, revoke or generate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke())
+	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke(), newTokenGenerate())
 	return cmd
 }
 
@@ -97,6 +97,23 @@ func newTokenCreate() *cobra.Command {
 	f.StringVar(&expires, "expires", "", "time until the token expires, such as 90d; empty: never")
 	f.Uint32Var(&rate, "rate", 0, "requests a second, at each gateway and node; 0: no limit")
 	return cmd
+}
+
+func newTokenGenerate() *cobra.Command {
+	return &cobra.Command{
+		Use: "generate", Short: "Print a secret for the first token of a new cluster",
+		Long: "Print a random secret for the coordinators' --bootstrap-token-file. The command contacts no cluster. The secret becomes\n" +
+			"valid when a new cluster forms with it.",
+		Example: "  kring token generate > prod/token", Args: arguments(0, 0, "no arguments"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			secret, _, err := access.NewSecret()
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), secret)
+			return err
+		},
+	}
 }
 
 func newTokenList() *cobra.Command {

@@ -48,6 +48,16 @@ const (
 	DiskCatchingUp Disk = Disk(kringv1.GossipDisk_GOSSIP_DISK_CATCHING_UP)
 )
 
+// Stop is the state of a member that delays its stop until the cluster can spare it.
+type Stop uint8
+
+// The states of a stop.
+const (
+	StopNone    Stop = Stop(kringv1.GossipStop_GOSSIP_STOP_UNSPECIFIED) // it has received no signal
+	StopWaiting Stop = Stop(kringv1.GossipStop_GOSSIP_STOP_WAITING)     // it serves until the cluster can spare it
+	StopBegun   Stop = Stop(kringv1.GossipStop_GOSSIP_STOP_BEGUN)       // it has ended its wait
+)
+
 const (
 	maxNameBytes = 128 // limit for an ID and for the cluster's name
 )

@@ -74,7 +74,7 @@ func New(config Config) (*Gossip, error) {
 	// Check the size with the largest values, so that no later change can exceed the limit.
 	largest := proto.CloneOf(meta)
 	largest.Disk, largest.FreshSeen, largest.Leaving = kringv1.GossipDisk_GOSSIP_DISK_CATCHING_UP, ^uint64(0), true
-	largest.Cluster = ^uint64(0)
+	largest.Cluster, largest.Stop = ^uint64(0), kringv1.GossipStop_GOSSIP_STOP_BEGUN
 	if _, err := encodeMeta(largest); err != nil {
 		return nil, err
 	}
@@ -182,6 +182,11 @@ func (g *Gossip) Seeds() []string {
 // SetDisk publishes the state of a coordinator's data directory.
 func (g *Gossip) SetDisk(d Disk) error {
 	return g.update(func(m *kringv1.GossipMeta) { m.Disk = kringv1.GossipDisk(d) })
+}
+
+// SetStop publishes the state of this process's stop.
+func (g *Gossip) SetStop(s Stop) error {
+	return g.update(func(m *kringv1.GossipMeta) { m.Stop = kringv1.GossipStop(s) })
 }
 
 // SetFreshSeen publishes a digest of the fresh coordinators that this one sees.

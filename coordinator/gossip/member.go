@@ -29,6 +29,9 @@ type Member struct {
 	FreshSeen   uint64    // coordinators: digest of the fresh coordinators that it sees; see kringv1.GossipMeta
 	NewestLevel uint32    // the highest cluster level that it supports
 	Identity    uint64    // digest of its identity file; 0: it has none
+	Stop        Stop
+	// HasCluster says that it belongs to a cluster. It is false for a new member, and for one of the first release.
+	HasCluster bool
 	// Rivals counts the other live boots with the same role and ID: after a recent restart, or if two processes share
 	// an ID.
 	Rivals int
@@ -76,7 +79,7 @@ func decodeMember(n *memberlist.Node) (Member, error) {
 		Address:     netip.AddrPortFrom(ip.Unmap(), n.Port).String(),
 		GRPCAddress: meta.GetGrpcAddress(), RaftAddress: meta.GetRaftAddress(),
 		Disk: Disk(meta.GetDisk()), FreshSeen: meta.GetFreshSeen(), NewestLevel: meta.GetNewestLevel(),
-		Identity: meta.GetIdentity(), cluster: meta.GetCluster(),
+		Identity: meta.GetIdentity(), Stop: Stop(meta.GetStop()), HasCluster: meta.GetCluster() != 0, cluster: meta.GetCluster(),
 	}, nil
 }
 

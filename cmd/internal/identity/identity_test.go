@@ -260,7 +260,7 @@ func TestOwnCertificate(t *testing.T) {
 	}
 	began := time.Now()
 	write(pair("first"), began)
-	w, err := Web(nil, path, nil, slog.New(slog.DiscardHandler))
+	w, err := Web(nil, WebFiles{Certificate: path}, nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	shows := func(name string) {
 		t.Helper()

@@ -113,7 +113,7 @@ func TestRotationEndsRaftConnections(t *testing.T) {
 func TestRotationRenewsHTTPS(t *testing.T) {
 	dir := written(t, "prod", year)
 	file := opened(t, dir, Gateway)
-	certificates, err := Web(file, "", nil, slog.New(slog.DiscardHandler))
+	certificates, err := Web(file, WebFiles{}, nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -179,7 +179,7 @@ func TestConnectionInUse(t *testing.T) {
 
 // TestHostsInCertificates: each form in which --allow-host takes a name gives a certificate that clients accept.
 func TestHostsInCertificates(t *testing.T) {
-	w, err := Web(opened(t, written(t, "prod", year), Gateway), "",
+	w, err := Web(opened(t, written(t, "prod", year), Gateway), WebFiles{},
 		[]string{"kv.example.org:8443", "KV2.example.org.", "10.9.8.7", "[fd00::7]:8443", "fd00::8", "*", "localhost"}, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	certificate, err := w.get(nil)

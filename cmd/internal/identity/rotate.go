@@ -34,22 +34,37 @@ func Write(dir string, identities map[Role]*Identity, clients []*x509.Certificat
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+	files, err := Files(identities, clients)
+	if err != nil {
+		return err
+	}
 	for _, role := range Roles() {
-		text, err := identities[role].Encode()
-		if err == nil {
-			err = replace(filepath.Join(dir, string(role)+".pem"), text, modeOf(role))
-		}
-		if err != nil {
+		name := string(role) + ".pem"
+		if err := replace(filepath.Join(dir, name), files[name], modeOf(role)); err != nil {
 			return err
 		}
+	}
+	return replace(filepath.Join(dir, clientsFile), files[clientsFile], 0o644)
+}
+
+// Files returns the contents of the files that Write writes, by name.
+func Files(identities map[Role]*Identity, clients []*x509.Certificate) (map[string][]byte, error) {
+	files := map[string][]byte{}
+	for _, role := range Roles() {
+		text, err := identities[role].Encode()
+		if err != nil {
+			return nil, err
+		}
+		files[string(role)+".pem"] = text
 	}
 	var trusted bytes.Buffer
 	for _, c := range clients {
 		if err := pem.Encode(&trusted, &pem.Block{Type: blockCertificate, Bytes: c.Raw}); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return replace(filepath.Join(dir, clientsFile), trusted.Bytes(), 0o644)
+	files[clientsFile] = trusted.Bytes()
+	return files, nil
 }
 
 // replace writes a file under another name first, so that nobody reads half of it.

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -25,26 +26,38 @@ const (
 
 // WebCertificates are the certificates that a gateway shows to its clients.
 type WebCertificates struct {
-	path   string // empty: the gateway issues them
+	path   string           // empty: the gateway issues them
+	key    string           // file with the key of path; it may be path
+	own    *WebCertificates // issued for some names although there is path; nil: none
 	issuer *File
 	names  []string // host names besides localhost
 	logger *slog.Logger
 
 	mu       sync.Mutex
 	current  *tls.Certificate
-	read     time.Time // when path was last read
-	changed  time.Time // modification time of path
-	expires  time.Time // of the chain in path
-	unusable error     // why path was not used when it was last read
+	read     time.Time    // when path was last read
+	changed  [2]time.Time // modification times of path and key
+	expires  time.Time    // of the chain in path
+	unusable error        // why path was not used when it was last read
 	covered  []net.IP
 	signer   *x509.Certificate // the authority that has issued current; nil: current comes from path
 	conns    map[*webConn]struct{}
 }
 
-// Web returns the certificates for HTTPS: those of a PEM file, which is read again when it changes, or without a path
+// WebFiles names the PEM files of a certificate for HTTPS.
+type WebFiles struct {
+	Certificate string // empty: the gateway issues its certificates
+	Key         string // empty: Certificate has the key too
+}
+
+// Web returns the certificates for HTTPS: those of the files, which are read again when they change, or without files
 // certificates that the gateway issues for its addresses and the host names.
-func Web(issuer *File, path string, names []string, logger *slog.Logger) (*WebCertificates, error) {
-	w := &WebCertificates{path: path, issuer: issuer, logger: logger, conns: make(map[*webConn]struct{})}
+func Web(issuer *File, files WebFiles, names []string, logger *slog.Logger) (*WebCertificates, error) {
+	path := files.Certificate
+	if path == "" && files.Key != "" {
+		return nil, errors.New("--https-key needs --https-cert, the file with the certificate")
+	}
+	w := &WebCertificates{path: path, key: cmp.Or(files.Key, path), issuer: issuer, logger: logger, conns: make(map[*webConn]struct{})}
 	for _, name := range names {
 		if host, ok := hostOf(name); ok && !slices.Contains(w.names, host) {
 			w.names = append(w.names, host)
@@ -63,6 +76,19 @@ func Web(issuer *File, path string, names []string, logger *slog.Logger) (*WebCe
 	return w, nil
 }
 
+// IssueFor makes the gateway issue the certificate for these host names, although other names get that of a file. A
+// public authority certifies no name that exists only within a network. Call IssueFor before NewListener.
+func (w *WebCertificates) IssueFor(names []string) (err error) {
+	if w.path == "" || len(names) == 0 {
+		return nil
+	}
+	if w.issuer == nil {
+		return errors.New("--https-issue-for needs --identity: the gateway issues certificates with it")
+	}
+	w.own, err = Web(w.issuer, WebFiles{}, names, w.logger)
+	return err
+}
+
 // hostOf returns the host of an entry in --allow-host, which may have a port or a final dot. "*" stands for no host.
 func hostOf(entry string) (host string, ok bool) {
 	host = entry
@@ -74,7 +100,10 @@ func hostOf(entry string) (host string, ok bool) {
 }
 
 // get returns the certificate for a new connection.
-func (w *WebCertificates) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (w *WebCertificates) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if w.own != nil && hello != nil && slices.Contains(w.own.names, strings.ToLower(hello.ServerName)) {
+		return w.own.get(hello)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.path == "" {
@@ -87,7 +116,7 @@ func (w *WebCertificates) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return w.current, nil
 }
 
-// reread loads the file if it has changed. If it is not valid, the old certificate stays in use. mu must be held.
+// reread loads the files if they have changed. If they are not valid, the old certificate stays in use. mu must be held.
 func (w *WebCertificates) reread() {
 	if time.Since(w.read) < fileReread {
 		return
@@ -101,11 +130,18 @@ func (w *WebCertificates) reread() {
 }
 
 func (w *WebCertificates) load() error {
-	info, err := os.Stat(w.path)
-	if err != nil || w.unusable == nil && info.ModTime().Equal(w.changed) {
-		return err
+	var changed [2]time.Time
+	for i, path := range []string{w.path, w.key} {
+		info, err := os.Stat(path)
+		if err != nil {
+			return err
+		}
+		changed[i] = info.ModTime()
 	}
-	pair, err := tls.LoadX509KeyPair(w.path, w.path)
+	if w.unusable == nil && slices.EqualFunc(changed[:], w.changed[:], time.Time.Equal) {
+		return nil
+	}
+	pair, err := tls.LoadX509KeyPair(w.path, w.key)
 	if err != nil {
 		return err
 	}
@@ -113,7 +149,7 @@ func (w *WebCertificates) load() error {
 	if err != nil {
 		return err
 	}
-	w.current, w.changed, w.expires = &pair, info.ModTime(), expires
+	w.current, w.changed, w.expires = &pair, changed, expires
 	return nil
 }
 

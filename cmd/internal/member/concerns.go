@@ -20,6 +20,16 @@ func (c *Common) identityConcerns() []*kringv1.Concern {
 	return c.Security.File.Concerns(time.Now())
 }
 
+// concerns returns the concerns of a node's identity, zone and stop.
+func (n *nodeRunner) concerns() []*kringv1.Concern {
+	out := append(n.config.identityConcerns(), n.member.stop.concerns()...)
+	if err := n.config.ZoneError; err != nil {
+		out = append(out, concern.New(concern.ZoneUnknown, "let it list EndpointSlices at the Kubernetes API, and restart it",
+			"does not know its zone: %v", err))
+	}
+	return out
+}
+
 // gatewayConcerns returns the concerns of a gateway's certificates.
 func (m *Member) gatewayConcerns(c *Common) concern.Source {
 	return func() (out []*kringv1.Concern) {

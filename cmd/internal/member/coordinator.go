@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/internal/datadir"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // diskFault makes the coordinator's disk fail. Only builds with the tag "faults" set it (faults.go).
@@ -29,6 +30,8 @@ type CoordinatorConfig struct {
 	BootstrapCoordinators, BootstrapNodes int
 	Partitions, Replicas, MinInSync       uint32
 	BootstrapLevel                        *uint32 // nil: the newest
+	BootstrapWait                         time.Duration
+	BootstrapToken                        string
 	// How long a node may be silent, hung or down; 0: the defaults. See coordinator.Config.
 	SilentAfter, HungAfter, OutAfter time.Duration
 
@@ -73,6 +76,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	config.Release, config.DiskFault = c.Release, c.DiskFault
 	config.BootstrapCoordinators, config.BootstrapNodes = c.BootstrapCoordinators, c.BootstrapNodes
 	config.Partitions, config.Replicas, config.MinInSync = c.Partitions, c.Replicas, c.MinInSync
+	config.BootstrapWait, config.BootstrapToken = c.BootstrapWait, c.BootstrapToken
 	if c.BootstrapLevel != nil {
 		config.BootstrapLevel = *c.BootstrapLevel
 	}
@@ -87,7 +91,8 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	}
 	config.DialOptions, config.Logger, config.Registry = c.Security.DialOptions(identity.Coordinator, identity.Node), c.Logger, registry
 	config.GRPCOptions, config.Secure = c.Security.ServerOptions(), c.Security.File != nil && !c.Security.AcceptPlain
-	config.Services, config.Concerns = c.source(registry).Register, c.concerns
+	config.Services = c.source(registry).Register
+	config.Concerns = func() []*kringv1.Concern { return append(c.concerns(), m.stop.concerns()...) }
 	if c.Security.File != nil {
 		config.RaftSecurity = c.Security
 	}
@@ -98,7 +103,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	if err != nil {
 		return nil, err
 	}
-	m.ready = opened.Ready
+	m.ready, m.stop.redundancy = opened.Ready, func() redundancy { return votersOf(opened, c.Logger) }
 	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
 		return nil, err
 	}

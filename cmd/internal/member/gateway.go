@@ -31,9 +31,11 @@ type HTTP struct {
 	MaxValueBytes  int64    // 0: the default
 	Version        string   // version of this program
 
-	Secure       string // "IP:PORT" for HTTPS; empty: none
-	Certificate  string // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
-	InsecureHTTP bool   // Listen and Redis.Listen may be reachable from other machines although the member has an identity
+	Secure       string   // "IP:PORT" for HTTPS; empty: none
+	Certificate  string   // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
+	Key          string   // PEM file with the key of Certificate; empty: Certificate has it
+	IssueFor     []string // host names for which the gateway issues its own certificate although Certificate is set
+	InsecureHTTP bool     // Listen and Redis.Listen may be reachable from other machines although the member has an identity
 
 	Redis Redis
 
@@ -44,7 +46,8 @@ type HTTP struct {
 // GatewayConfig configures a gateway that is a member of its own.
 type GatewayConfig struct {
 	Common
-	HTTP HTTP
+	HTTP    HTTP
+	Metrics string // a further address for metrics, as other members have it; empty: none
 }
 
 // NewGateway opens a gateway. Its HTTP server answers from the start of Run. Until the cluster has formed, it rejects
@@ -56,7 +59,12 @@ func NewGateway(c GatewayConfig) (_ *Member, err error) {
 		return nil, err
 	}
 	m.serveGossip()
-	if m.ready, err = m.serveHTTP(&c.Common, c.HTTP, newRegistry(&c.Common), m.gossip.Seeds); err != nil {
+	registry := newRegistry(&c.Common)
+	if m.ready, err = m.serveHTTP(&c.Common, c.HTTP, registry, m.gossip.Seeds); err != nil {
+		return nil, err
+	}
+	// This endpoint stops first, so it does not report a gateway as ready during the shutdown delay.
+	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
 		return nil, err
 	}
 	return m, nil

@@ -81,9 +81,12 @@ func (m *Member) webCertificates(c *Common, h *HTTP) (*identity.WebCertificates,
 	if host, _, err := net.SplitHostPort(h.Advertise); err == nil && !slices.Contains(hosts, host) {
 		hosts = append(slices.Clone(hosts), host)
 	}
-	certificates, err := identity.Web(c.Security.File, h.Certificate, hosts, c.Logger)
+	certificates, err := identity.Web(c.Security.File, identity.WebFiles{Certificate: h.Certificate, Key: h.Key}, hosts, c.Logger)
+	if err != nil {
+		return nil, err
+	}
 	m.web = certificates
-	return certificates, err
+	return certificates, certificates.IssueFor(h.IssueFor)
 }
 
 // both accepts the connections of two listeners. Its address is that of the first.

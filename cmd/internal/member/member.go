@@ -37,13 +37,14 @@ const rememberFile = "gossip-addresses"
 // may contain a host name instead of the IP.
 type Common struct {
 	ID              string
-	ClusterName     string   // members with other cluster names are ignored
-	Gossip          string   // UDP and TCP
-	AdvertiseGossip string   // empty: Gossip. If that is every interface: service.LocalAddress, as for all listeners
-	Join            []string // gossip addresses of other members
-	MemoryBytes     int64    // memory that the member may use; 0: unknown
-	Profiles        bool     // other machines may read Go's profiles
-	Insecure        bool     // listeners may be reachable from other machines without encryption
+	ClusterName     string        // members with other cluster names are ignored
+	Gossip          string        // UDP and TCP
+	AdvertiseGossip string        // empty: Gossip. If that is every interface: service.LocalAddress, as for all listeners
+	Join            []string      // gossip addresses of other members
+	MemoryBytes     int64         // memory that the member may use; 0: unknown
+	Profiles        bool          // other machines may read Go's profiles
+	Insecure        bool          // listeners may be reachable from other machines without encryption
+	StopWait        time.Duration // nodes and coordinators: how long AwaitSpare waits at most; 0: it returns at once
 	Security        identity.Security
 	Process         diagnosis.Process
 	Logger          *slog.Logger
@@ -78,7 +79,8 @@ type Member struct {
 	ready    func() bool
 	local    func() (netip.Addr, error) // for members bound to every interface; see service.LocalAddress
 	halt     func()                     // ends the node as a crash would; nil without a node
-	delay    time.Duration              // the gateway takes this much longer to stop
+	stop     stopWait
+	delay    time.Duration // the gateway takes this much longer to stop
 	// bound addresses, "IP:PORT"; empty if the member has no such listener
 	grpc, http, https, redis, redisTLS, metrics string
 }
@@ -95,7 +97,7 @@ func (m *Member) HTTP() string { return m.http }
 // HTTPS returns the address at which the gateway serves HTTPS; empty without that.
 func (m *Member) HTTPS() string { return m.https }
 
-// Metrics returns the address of the endpoint for operators; empty for a gateway, which serves it at HTTP.
+// Metrics returns the address of the endpoint for operators; empty without one. A gateway also serves it at HTTP.
 func (m *Member) Metrics() string { return m.metrics }
 
 // Gossip returns the address at which other members can join.
@@ -146,7 +148,7 @@ func (m *Member) serve(name string, run func(ctx context.Context) error) {
 }
 
 func newMember(c *Common) *Member {
-	return &Member{id: c.ID, logger: c.Logger, abrupt: make(chan struct{}), local: sync.OnceValues(func() (netip.Addr, error) {
+	return &Member{id: c.ID, logger: c.Logger, stop: stopWait{limit: c.StopWait}, abrupt: make(chan struct{}), local: sync.OnceValues(func() (netip.Addr, error) {
 		return service.LocalAddress(context.Background(), c.Join)
 	})}
 }

@@ -26,7 +26,8 @@ type NodeConfig struct {
 	Listen          string        // gRPC
 	AdvertiseListen string        // empty: Listen
 	Metrics         string        // empty: none
-	Zone            string        // empty: a zone of its own
+	Zone            string        // see ring.JoinZone; empty: a zone of its own
+	ZoneError       error         // why the zone is unknown, for operators; nil: it is known
 	Weight          uint32        // 0: the default weight
 	CacheBytes      int64         // memory for the read caches, at least the store's defaults
 	History         time.Duration // how long changes stay readable for watches; 0: the default
@@ -74,7 +75,7 @@ func NewNode(c NodeConfig) (_ *Member, err error) {
 		}
 		c.Logger.Error("the data directory is damaged: the coordinators are asked to let an empty one take its place", "error", damage)
 	}
-	m.ready, m.halt = n.ready, n.halt
+	m.ready, m.halt, m.stop.redundancy = n.ready, n.halt, n.redundancy
 	if err := m.serveAdmin(c.Metrics, &c.Common, registry); err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 		config.Weight = n.config.Weight
 	}
 	config.CheckEvery = cmp.Or(n.config.CheckEvery, config.CheckEvery)
-	config.Joined, config.Concerns = n.joined, n.config.identityConcerns
+	config.Joined, config.Concerns = n.joined, n.concerns
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()

@@ -14,6 +14,15 @@ func End(code int) {
 	os.Exit(code)
 }
 
+// EndAfter ends the process after limit, even if some part hangs. Stopping the timer cancels that.
+func EndAfter(limit time.Duration) *time.Timer {
+	return time.AfterFunc(limit, func() { endOverdue(limit) })
+}
+
+func endOverdue(limit time.Duration) {
+	endSaying(fmt.Sprintf("some part has not stopped within %s, ending at once", limit), 1)
+}
+
 // tellWithin limits the time for the last message, because standard error may lead to a disk that hangs, too.
 const tellWithin = 100 * time.Millisecond
 

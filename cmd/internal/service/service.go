@@ -137,7 +137,7 @@ func stopWithin(parent context.Context, limit time.Duration, terminal bool) (con
 		for began := time.Now(); ; {
 			select {
 			case <-overdue:
-				endSaying(fmt.Sprintf("some part has not stopped within %s, ending at once", limit), 1)
+				endOverdue(limit)
 			case s := <-signals:
 				if time.Since(began) >= repeatAfter {
 					endSaying("told again while stopping, ending at once", exitCode(s))

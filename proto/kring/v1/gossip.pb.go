@@ -21,6 +21,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// GossipStop is the state of a member with --stop-wait after its signal to stop.
+type GossipStop int32
+
+const (
+	GossipStop_GOSSIP_STOP_UNSPECIFIED GossipStop = 0 // it has received no signal
+	GossipStop_GOSSIP_STOP_WAITING     GossipStop = 1 // it serves until the cluster can spare it
+	GossipStop_GOSSIP_STOP_BEGUN       GossipStop = 2 // it has ended its wait
+)
+
+// Enum value maps for GossipStop.
+var (
+	GossipStop_name = map[int32]string{
+		0: "GOSSIP_STOP_UNSPECIFIED",
+		1: "GOSSIP_STOP_WAITING",
+		2: "GOSSIP_STOP_BEGUN",
+	}
+	GossipStop_value = map[string]int32{
+		"GOSSIP_STOP_UNSPECIFIED": 0,
+		"GOSSIP_STOP_WAITING":     1,
+		"GOSSIP_STOP_BEGUN":       2,
+	}
+)
+
+func (x GossipStop) Enum() *GossipStop {
+	p := new(GossipStop)
+	*p = x
+	return p
+}
+
+func (x GossipStop) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (GossipStop) Descriptor() protoreflect.EnumDescriptor {
+	return file_kring_v1_gossip_proto_enumTypes[0].Descriptor()
+}
+
+func (GossipStop) Type() protoreflect.EnumType {
+	return &file_kring_v1_gossip_proto_enumTypes[0]
+}
+
+func (x GossipStop) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use GossipStop.Descriptor instead.
+func (GossipStop) EnumDescriptor() ([]byte, []int) {
+	return file_kring_v1_gossip_proto_rawDescGZIP(), []int{0}
+}
+
 type GossipRole int32
 
 const (
@@ -57,11 +107,11 @@ func (x GossipRole) String() string {
 }
 
 func (GossipRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_kring_v1_gossip_proto_enumTypes[0].Descriptor()
+	return file_kring_v1_gossip_proto_enumTypes[1].Descriptor()
 }
 
 func (GossipRole) Type() protoreflect.EnumType {
-	return &file_kring_v1_gossip_proto_enumTypes[0]
+	return &file_kring_v1_gossip_proto_enumTypes[1]
 }
 
 func (x GossipRole) Number() protoreflect.EnumNumber {
@@ -70,7 +120,7 @@ func (x GossipRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GossipRole.Descriptor instead.
 func (GossipRole) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_gossip_proto_rawDescGZIP(), []int{0}
+	return file_kring_v1_gossip_proto_rawDescGZIP(), []int{1}
 }
 
 // GossipDisk says what a coordinator found in its data directory.
@@ -110,11 +160,11 @@ func (x GossipDisk) String() string {
 }
 
 func (GossipDisk) Descriptor() protoreflect.EnumDescriptor {
-	return file_kring_v1_gossip_proto_enumTypes[1].Descriptor()
+	return file_kring_v1_gossip_proto_enumTypes[2].Descriptor()
 }
 
 func (GossipDisk) Type() protoreflect.EnumType {
-	return &file_kring_v1_gossip_proto_enumTypes[1]
+	return &file_kring_v1_gossip_proto_enumTypes[2]
 }
 
 func (x GossipDisk) Number() protoreflect.EnumNumber {
@@ -123,7 +173,7 @@ func (x GossipDisk) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GossipDisk.Descriptor instead.
 func (GossipDisk) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_gossip_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_gossip_proto_rawDescGZIP(), []int{2}
 }
 
 // GossipMeta is what a member announces to all others through gossip. It has at most 512 bytes when encoded, so it
@@ -143,7 +193,8 @@ type GossipMeta struct {
 	Identity          uint64                 `protobuf:"fixed64,20,opt,name=identity,proto3" json:"identity,omitempty"`                                            // digest of the member's identity file; 0: it has none
 	NewestLevel       uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // the highest cluster level that the member supports; 0: it is of the first release
 	// Digest of the ID of the cluster that the member belongs to. 0: it belongs to none yet, or its release sends none.
-	Cluster       uint64 `protobuf:"fixed64,40,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Cluster       uint64     `protobuf:"fixed64,40,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Stop          GossipStop `protobuf:"varint,50,opt,name=stop,proto3,enum=kring.v1.GossipStop" json:"stop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,11 +320,18 @@ func (x *GossipMeta) GetCluster() uint64 {
 	return 0
 }
 
+func (x *GossipMeta) GetStop() GossipStop {
+	if x != nil {
+		return x.Stop
+	}
+	return GossipStop_GOSSIP_STOP_UNSPECIFIED
+}
+
 var File_kring_v1_gossip_proto protoreflect.FileDescriptor
 
 const file_kring_v1_gossip_proto_rawDesc = "" +
 	"\n" +
-	"\x15kring/v1/gossip.proto\x12\bkring.v1\"\xb0\x03\n" +
+	"\x15kring/v1/gossip.proto\x12\bkring.v1\"\xda\x03\n" +
 	"\n" +
 	"GossipMeta\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
@@ -291,7 +349,13 @@ const file_kring_v1_gossip_proto_rawDesc = "" +
 	" \x01(\bR\aleaving\x12\x1a\n" +
 	"\bidentity\x18\x14 \x01(\x06R\bidentity\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
-	"\acluster\x18( \x01(\x06R\acluster*u\n" +
+	"\acluster\x18( \x01(\x06R\acluster\x12(\n" +
+	"\x04stop\x182 \x01(\x0e2\x14.kring.v1.GossipStopR\x04stop*Y\n" +
+	"\n" +
+	"GossipStop\x12\x1b\n" +
+	"\x17GOSSIP_STOP_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13GOSSIP_STOP_WAITING\x10\x01\x12\x15\n" +
+	"\x11GOSSIP_STOP_BEGUN\x10\x02*u\n" +
 	"\n" +
 	"GossipRole\x12\x1b\n" +
 	"\x17GOSSIP_ROLE_UNSPECIFIED\x10\x00\x12\x1b\n" +
@@ -317,21 +381,23 @@ func file_kring_v1_gossip_proto_rawDescGZIP() []byte {
 	return file_kring_v1_gossip_proto_rawDescData
 }
 
-var file_kring_v1_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kring_v1_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_kring_v1_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
 var file_kring_v1_gossip_proto_goTypes = []any{
-	(GossipRole)(0),    // 0: kring.v1.GossipRole
-	(GossipDisk)(0),    // 1: kring.v1.GossipDisk
-	(*GossipMeta)(nil), // 2: kring.v1.GossipMeta
+	(GossipStop)(0),    // 0: kring.v1.GossipStop
+	(GossipRole)(0),    // 1: kring.v1.GossipRole
+	(GossipDisk)(0),    // 2: kring.v1.GossipDisk
+	(*GossipMeta)(nil), // 3: kring.v1.GossipMeta
 }
 var file_kring_v1_gossip_proto_depIdxs = []int32{
-	0, // 0: kring.v1.GossipMeta.role:type_name -> kring.v1.GossipRole
-	1, // 1: kring.v1.GossipMeta.disk:type_name -> kring.v1.GossipDisk
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	1, // 0: kring.v1.GossipMeta.role:type_name -> kring.v1.GossipRole
+	2, // 1: kring.v1.GossipMeta.disk:type_name -> kring.v1.GossipDisk
+	0, // 2: kring.v1.GossipMeta.stop:type_name -> kring.v1.GossipStop
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_gossip_proto_init() }
@@ -344,7 +410,7 @@ func file_kring_v1_gossip_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_gossip_proto_rawDesc), len(file_kring_v1_gossip_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   1,
 			NumExtensions: 0,
 			NumServices:   0,

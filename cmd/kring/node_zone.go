@@ -1,0 +1,94 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/kubernetes"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// zoneFile keeps the last zone from Kubernetes in the data directory, so that a node restarts while the API is down.
+	// Released nodes ignore hidden files.
+	zoneFile = ".zone"
+	// How long a node asks Kubernetes for its zone: at its first start on a machine, and later.
+	firstZoneWait = 30 * time.Second
+	laterZoneWait = 5 * time.Second
+)
+
+// zoneFlags say which nodes fail together with this one.
+type zoneFlags struct{ zone, machine, service string }
+
+func (f *zoneFlags) register(flags *pflag.FlagSet) {
+	flags.StringVar(&f.zone, "zone", "", "rack or data centre: copies of a partition are spread over zones; empty: a zone of its own")
+	flags.StringVar(&f.machine, "machine", "",
+		"machine that this node may share with others: copies of a partition are spread over machines; empty: a machine of its own")
+	flags.StringVar(&f.service, "zone-from-service", "",
+		"in Kubernetes, without --zone: read the zone of --machine from the endpoints of this service, which selects this pod")
+}
+
+func (f *zoneFlags) check() error {
+	if f.service != "" && f.machine == "" {
+		return exit.Usagef("--zone-from-service needs --machine, the pod's spec.nodeName")
+	}
+	return nil
+}
+
+// find returns the zone with the machine; see ring.JoinZone. If the zone is unknown, it returns the machine and the reason.
+func (f *zoneFlags) find(ctx context.Context, data string, logger *slog.Logger) (joined string, unknown error) {
+	return f.findWith(ctx, data, logger, func(ctx context.Context) (string, error) {
+		api, err := kubernetes.Open(kubernetes.AccountDir, os.Getenv)
+		if err != nil {
+			return "", err
+		}
+		return api.Zone(ctx, f.service, f.machine)
+	})
+}
+
+func (f *zoneFlags) findWith(
+	ctx context.Context, data string, logger *slog.Logger, ask func(context.Context) (string, error),
+) (joined string, unknown error) {
+	if f.service == "" || f.zone != "" {
+		return ring.JoinZone(f.zone, f.machine), nil
+	}
+	path := filepath.Join(data, zoneFile)
+	last, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		logger.Warn("the zone of the last start is unknown", "error", err)
+	}
+	_, machine := ring.SplitZone(string(last))
+	wait := firstZoneWait
+	if machine == f.machine {
+		wait = laterZoneWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	zone, err := ask(ctx)
+	switch {
+	case err != nil && machine == f.machine:
+		logger.Warn("Kubernetes does not name the zone, so that of the last start applies", "zone", string(last), "error", err)
+		return string(last), nil
+	case err != nil:
+		logger.Error("Kubernetes does not name the zone, so this machine counts as a zone of its own", "error", err)
+		return ring.JoinZone("", f.machine), err
+	}
+	joined = ring.JoinZone(zone, f.machine)
+	if joined == string(last) {
+		return joined, nil
+	}
+	err = replaceFile(path, 0o640, func(w io.Writer) error { _, err := io.WriteString(w, joined); return err })
+	if err != nil {
+		logger.Warn("the zone is not saved for the next start", "error", err)
+	}
+	return joined, nil
+}

@@ -1,0 +1,26 @@
+package node
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// View is what a node knows of its cluster at one moment.
+type View struct {
+	Table  *ring.Table // nil: the node has no partition map yet
+	Silent []string    // IDs of the nodes that share partitions with this one and do not answer it
+	// Current says that the leading coordinator has just answered a heartbeat, and that Table is not older than its map was.
+	Current bool
+}
+
+// currentBeats is the number of heartbeat intervals for which an answer counts as recent.
+const currentBeats = 3
+
+// View returns what this node knows of its cluster. The caller must not modify the result.
+func (n *Node) View() *View {
+	last := n.heard.Load()
+	v := &View{Table: n.table.Load(), Silent: n.silentPeers()}
+	v.Current = last != nil && v.Table != nil && v.Table.Version >= last.version && time.Since(last.at) <= currentBeats*n.cfg.HeartbeatEvery
+	return v
+}
