@@ -1,65 +1,125 @@
 # Alerts for Prometheus (rule_files). docs/monitoring.md explains them; each links to what to do.
+# The labels cluster, namespace and job tell clusters apart. Each may be missing.
 groups:
   - name: kring
     rules:
+      # Every member has the metric kring_log_dropped_lines_total. Targets may vanish with their pods, so these rules compare
+      # with the last day. KringMemberDown refers to itself, so that it lasts for as long as the target exists.
+      - alert: KringClusterGone
+        expr: >-
+          (group by (cluster, namespace, job) (present_over_time(kring_log_dropped_lines_total[1d]))
+          or group by (cluster, namespace, job) (ALERTS{alertname="KringMemberDown"}))
+          unless group by (cluster, namespace, job) (kring_log_dropped_lines_total)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of the cluster answers Prometheus"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#members-that-are-gone
+      - alert: KringCoordinatorsGone
+        expr: >-
+          group by (cluster, namespace, job) (present_over_time(kring_coordinator_has_leader[1d]))
+          unless group by (cluster, namespace, job) (kring_coordinator_has_leader)
+          and group by (cluster, namespace, job) (kring_log_dropped_lines_total)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No coordinator answers Prometheus, so failed nodes are not replaced"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#members-that-are-gone
+      - alert: KringNodesGone
+        expr: >-
+          group by (cluster, namespace, job) (present_over_time(kring_node_disk_free_bytes[1d]))
+          unless group by (cluster, namespace, job) (kring_node_disk_free_bytes)
+          and group by (cluster, namespace, job) (kring_log_dropped_lines_total)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node answers Prometheus"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#members-that-are-gone
+      - alert: KringGatewaysGone
+        expr: >-
+          group by (cluster, namespace, job) (present_over_time(kring_gateway_watch_connected[1d]))
+          unless group by (cluster, namespace, job) (kring_gateway_watch_connected)
+          and group by (cluster, namespace, job) (kring_log_dropped_lines_total)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No gateway answers Prometheus"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#members-that-are-gone
+      - alert: KringMemberDown
+        expr: >-
+          (up{job=~"(?i).*kring.*"} == 0)
+          or (up == 0 and on (cluster, namespace, job, instance) present_over_time(kring_log_dropped_lines_total[1d]))
+          or (up == 0 and on (cluster, namespace, job, instance) ALERTS{alertname="KringMemberDown"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#members-that-are-gone
+      - alert: KringGatewayWithoutCoordinators
+        expr: 'kring_gateway_watch_connected == 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} receives no partition map, because it reaches no leading coordinator"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringPartitionsOffline
-        expr: 'max(kring_coordinator_partition_problems{kind="offline"}) > 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_partition_problems{kind="offline"}) > 0'
         for: 10s
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no reachable in-sync copy"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringPartitionsLeaderless
-        expr: 'max(kring_coordinator_partition_problems{kind="leaderless"}) > 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_partition_problems{kind="leaderless"}) > 0'
         for: 10s
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no primary and do not serve"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringPartitionsBlocked
-        expr: 'max(kring_coordinator_partition_problems{kind="blocked"}) > 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_partition_problems{kind="blocked"}) > 0'
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions refuse writes"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringProblem
-        expr: 'max by (kind) (kring_coordinator_concerns{severity="degraded", kind!="not_serving"}) > 0'
+        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!="not_serving"}) > 0'
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The cluster has the problem {{ $labels.kind }}: kring status names the remedy"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#problems-and-warnings
       - alert: KringWarning
-        expr: 'max by (kind) (kring_coordinator_concerns{severity="warning", kind!="level"}) > 0'
+        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="warning", kind!="level"}) > 0'
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The cluster has the warning {{ $labels.kind }}: kring status names the remedy"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#problems-and-warnings
       - alert: KringPartitionsUnderReplicated
-        expr: 'max(kring_coordinator_partition_problems{kind="under_replicated"}) > 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_partition_problems{kind="under_replicated"}) > 0'
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions have too few copies"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringNodeDown
-        expr: 'max(kring_coordinator_members{state="down"}) > 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_members{state="down"}) > 0'
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} nodes are down, and their copies are re-replicated"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/operations.md#remove-a-dead-node
       - alert: KringCoordinatorsWithoutLeader
-        expr: 'max(kring_coordinator_has_leader) == 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_has_leader) == 0'
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The coordinators have no leader, so failed nodes are not replaced"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringCopiesAhead
-        expr: 'max(kring_coordinator_copies_ahead) > 0'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_copies_ahead) > 0'
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -94,7 +154,7 @@ groups:
           summary: "{{ $labels.instance }} cannot reach {{ $value }} nodes, and requests for their keys fail"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringGatewayErrors
-        expr: 'sum by (instance) (rate(kring_gateway_http_requests_total{code=~"5.."}[5m])) > 0.01 * sum by (instance) (rate(kring_gateway_http_requests_total[5m]))'
+        expr: 'sum by (cluster, namespace, job, instance) (rate(kring_gateway_http_requests_total{code=~"5.."}[5m])) > 0.01 * sum by (cluster, namespace, job, instance) (rate(kring_gateway_http_requests_total[5m]))'
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -129,14 +189,14 @@ groups:
           summary: "{{ $labels.instance }} cannot change in-sync sets, and writes wait for unreachable replicas"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
       - alert: KringBackupOld
-        expr: 'time() - max(kring_coordinator_backup_timestamp_seconds) > 26 * 3600'
+        expr: 'time() - max by (cluster, namespace, job) (kring_coordinator_backup_timestamp_seconds) > 26 * 3600'
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "The keys have no complete backup of the last 26 hours"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#schedule
       - alert: KringRestoreUnfinished
-        expr: 'max(kring_coordinator_restore_idle_seconds) > 300'
+        expr: 'max by (cluster, namespace, job) (kring_coordinator_restore_idle_seconds) > 300'
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -1,10 +1,12 @@
 package member
 
 import (
+	"encoding/json"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -62,5 +64,35 @@ func TestMonitoringNamesMetrics(t *testing.T) {
 		for _, name := range found {
 			require.True(t, names[name] || names[histogram.ReplaceAllString(name, "")], "%s: no member has the metric %s", file, name)
 		}
+	}
+}
+
+// TestPanelsShowOneCluster: every metric in the dashboard has the selector of the chosen cluster.
+func TestPanelsShowOneCluster(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(monitoring, "dashboard.json"))
+	require.NoError(t, err)
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	require.NoError(t, json.Unmarshal(text, &dashboard))
+	metrics := 0
+	for _, panel := range dashboard.Panels {
+		for _, target := range panel.Targets {
+			found := len(metricNames.FindAllString(target.Expr, -1))
+			require.Equal(t, found, strings.Count(target.Expr, `{job="$job", namespace="$namespace", cluster="$cluster"`), target.Expr)
+			metrics += found
+		}
+	}
+	require.NotZero(t, metrics)
+}
+
+// TestAlertsKeepClustersApart: every aggregation keeps the labels that name a cluster.
+func TestAlertsKeepClustersApart(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(monitoring, "alerts.yaml"))
+	require.NoError(t, err)
+	found := regexp.MustCompile(`\b(?:sum|min|max|avg|count|group|absent)(?: ?\(| (?:by|without) \().{0,23}`).FindAllString(string(text), -1)
+	require.NotEmpty(t, found)
+	for _, aggregation := range found {
+		require.Contains(t, aggregation, " by (cluster, namespace, job")
 	}
 }
