@@ -17,7 +17,8 @@
 #   make pictures the dashboard's pictures, and the README's animation (docs/demo.gif), into reports/
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
-#   make test-containers    the image and the compose file    make test-kubernetes  the manifests, on a real Kubernetes
+#   make test-containers    the image and the compose file    make test-kubernetes  chart and manifests, on a real Kubernetes (CASES=)
+#   make manifests    deploy/kubernetes, generated from the Helm chart    make test-deploy  the chart's output and the alerts, without a cluster
 #   make test-clients    clients in Go and TypeScript, generated from /openapi.json, libraries that watch, ccache, OpenTofu and nginx;
 #                        needs these three, npm and python3-requests
 #   make clean   remove what was built (tools stay; clean-tools removes those)
@@ -42,7 +43,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -175,6 +176,7 @@ image:
 	rm -rf $(CONTEXT)
 	mkdir -p $(CONTEXT)/$(IMAGE_ARCH) $(CONTEXT)/writable/data $(CONTEXT)/writable/tmp
 	chmod 1777 $(CONTEXT)/writable/tmp
+	chmod 775 $(CONTEXT)/writable/data
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(IMAGE_ARCH) $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' \
 		-o $(CONTEXT)/$(IMAGE_ARCH)/kring ./cmd/kring
 	cp deploy/container/kring.yaml $(CONTEXT)
@@ -189,7 +191,14 @@ test-containers:
 	deploy/test/containers
 
 test-kubernetes:
-	deploy/test/kubernetes
+	deploy/test/kubernetes $(CASES)
+
+# Both install helm and promtool into bin/deploy, unless PATH has them.
+manifests:
+	PATH="$$(deploy/test/tools):$$PATH" deploy/helm/generate
+
+test-deploy:
+	deploy/test/rendered
 
 tidy:
 	for module in $(MODULES); do (cd $$module && $(GO) mod tidy) || exit 1; done

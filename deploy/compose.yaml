@@ -2,6 +2,7 @@
 #   make image
 #   docker compose -f deploy/compose.yaml up
 # The network of the containers is trusted: connections are not encrypted. Only this machine reaches port 8080.
+# Other containers in this file use http://g1:8080, or Redis's protocol at g1:6379.
 name: kring
 
 x-member: &member
@@ -36,7 +37,7 @@ services:
   g1:
     <<: *member
     hostname: g1
-    command: [gateway, --http=0.0.0.0:8080, --gossip=0.0.0.0:7302]
-    ports: ["127.0.0.1:8080:8080"]
+    command: [gateway, --http=0.0.0.0:8080, --gossip=0.0.0.0:7302, --allow-host=g1, --redis=0.0.0.0:6379]
+    ports: ["127.0.0.1:8080:8080"] # for redis-cli on this machine, add "127.0.0.1:6379:6379"
 
 volumes: {c1: {}, n1: {}, n2: {}, n3: {}}

@@ -104,3 +104,23 @@ func TestCronJobOfDeploy(t *testing.T) {
 		require.Contains(t, string(text), config.Environment(name))
 	}
 }
+
+// TestVariablesOfDeploy checks that every variable of the chart and the manifests sets a flag.
+func TestVariablesOfDeploy(t *testing.T) {
+	var variables []string
+	for _, pattern := range []string{"helm/kring/templates/*.*", "kubernetes/*.yaml", "kubernetes/*/*.yaml"} {
+		files, err := filepath.Glob("../../deploy/" + pattern)
+		require.NoError(t, err)
+		require.NotEmpty(t, files, pattern)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			require.NoError(t, err)
+			for _, found := range regexp.MustCompile(`name: (KRING_\w+)`).FindAllSubmatch(text, -1) {
+				variables = append(variables, string(found[1])+"=1")
+			}
+		}
+	}
+	require.NotEmpty(t, variables)
+	warnings, _ := unknownVariables(newRoot(), variables)
+	require.Empty(t, warnings)
+}

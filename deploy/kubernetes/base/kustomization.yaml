@@ -2,3 +2,4 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, coordinator.yaml, node.yaml, gateway.yaml]
+configurations: [names.yaml]

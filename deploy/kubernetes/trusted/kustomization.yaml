@@ -8,3 +8,4 @@ patches:
   - target: {kind: StatefulSet|Deployment}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: KRING_INSECURE, value: "true"}}
+      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: KRING_CLUSTER_NAME, value: $(SERVICE)}}

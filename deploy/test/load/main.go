@@ -1,11 +1,13 @@
 // Command load writes and reads values through a gateway until SIGTERM, half of the clients with a new connection for each
 // request. It prints the number of requests and of failures, and exits with 1 if any request failed. The tests of
-// containers run it while members restart.
+// containers run it while members restart. It reads KRING_CA and KRING_TOKEN, as kring does.
 package main
 
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"flag"
 	"fmt"
 	"io"
@@ -27,6 +29,7 @@ const (
 
 type load struct {
 	url      string
+	tls      *tls.Config
 	requests atomic.Int64
 	failures atomic.Int64
 	mu       sync.Mutex
@@ -44,6 +47,14 @@ func run() bool {
 	l := &load{}
 	flag.StringVar(&l.url, "url", "http://127.0.0.1:8080", "gateway")
 	flag.Parse()
+	if path := os.Getenv("KRING_CA"); path != "" {
+		l.tls = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+		text, err := os.ReadFile(path)
+		if err != nil || !l.tls.RootCAs.AppendCertsFromPEM(text) {
+			fmt.Println("KRING_CA names no file with certificates:", path, err)
+			return false
+		}
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	var all sync.WaitGroup
@@ -57,7 +68,7 @@ func run() bool {
 
 // client writes a value and reads it back until ctx ends.
 func (l *load) client(ctx context.Context, number int) {
-	c := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: number%2 == 0}}
+	c := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: number%2 == 0, TLSClientConfig: l.tls}}
 	for n := 0; ctx.Err() == nil; n++ {
 		url := fmt.Sprintf("%s/v1/kv/load/%d/%d", l.url, number, n%1000)
 		value := bytes.Repeat([]byte{byte(n)}, valueBytes)
@@ -91,6 +102,9 @@ func do(c *http.Client, method, url string, body []byte) ([]byte, error) {
 	request, err := http.NewRequestWithContext(context.Background(), method, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
+	}
+	if token := os.Getenv("KRING_TOKEN"); token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
 	}
 	response, err := c.Do(request)
 	if err != nil {

@@ -1,0 +1,68 @@
+{{- if .Values.backup.enabled }}
+{{- $job := list . "backup" }}
+{{- $backup := .Values.backup }}
+{{- if .Values.manifests }}
+# An hourly backup to S3; see docs/backup.md. Every key of the first secret becomes a variable, such as AWS_ENDPOINT_URL.
+# The image has no authorities, so the config map has those of the S3 server too.
+#   kubectl create secret generic kring-backup --from-literal=KRING_BACKUP_TARGET=s3://BUCKET/PREFIX \
+#     --from-literal=KRING_TOKEN="$(kring token create backup --read '')" \
+#     --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
+#   kubectl create configmap kring-backup --from-file=ca.pem=prod/ca.pem --from-file=s3.pem=/etc/ssl/certs/ca-certificates.crt
+#   kubectl apply -f deploy/kubernetes/backup.yaml
+# To encrypt, add KRING_ENCRYPT_TO=age1... to the secret. With --admin instead of --read '', backups also have the tokens.
+# In a trusted network, write http://kring below, and leave out KRING_CA, ca.pem and the token.
+{{- end }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "kring.metadata" $job | nindent 2 }}
+spec:
+  schedule: {{ $backup.schedule | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3 # each attempt resumes the one before
+      template:
+        metadata:
+          labels:
+            {{- include "kring.labels" $job | nindent 12 }}
+        spec:
+          {{- include "kring.jobPod" . | nindent 10 }}
+          automountServiceAccountToken: false
+          containers:
+            - name: kring
+              {{- include "kring.container" . | nindent 14 }}
+              args: {{ prepend $backup.args "backup" | toJson }}
+              {{- with $backup.secretName }}
+              envFrom: [{secretRef: {name: {{ . | quote }}}}]
+              {{- end }}
+              env:
+                {{- if .Values.manifests }}
+                - {name: KRING_ADDR, value: "https://kring"}
+                - {name: KRING_CA, value: /authorities/ca.pem}
+                {{- else }}
+                {{- include "kring.clientEnv" . | nindent 16 }}
+                - {name: KRING_BACKUP_TARGET, value: {{ $backup.target | quote }}}
+                {{- end }}
+                {{- if $backup.authorities }}
+                - {name: SSL_CERT_FILE, value: /authorities/s3.pem}
+                {{- end }}
+              resources:
+                {{- toYaml $backup.resources | nindent 16 }}
+          {{- if or $backup.authorities .Values.security.enabled }}
+              volumeMounts:
+                {{- if $backup.authorities }}
+                - {name: authorities, mountPath: /authorities, readOnly: true}
+                {{- end }}
+                {{- if .Values.security.enabled }}
+                - {name: client, mountPath: /client, readOnly: true}
+                {{- end }}
+          volumes:
+            {{- with $backup.authorities }}
+            - {name: authorities, configMap: {name: {{ . | quote }}}}
+            {{- end }}
+            {{- if .Values.security.enabled }}
+            {{- include "kring.clientVolume" . | nindent 12 }}
+            {{- end }}
+          {{- end }}
+{{- end }}

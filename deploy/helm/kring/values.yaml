@@ -1,0 +1,116 @@
+# docs/containers.md describes the installation, and what operators do later.
+
+# Start of the name of every resource, at most 40 characters. Empty: RELEASE-kring, or RELEASE if that contains "kring".
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+image:
+  repository: localhost/kring
+  tag: "" # empty: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # such as [{name: registry}]
+
+# These values apply only when the cluster forms.
+cluster:
+  name: "" # empty: FULLNAME.NAMESPACE
+  partitions: 1024 # permanent; plan for at least ten a node
+  copies: 3 # later: kring replicas
+  minInSync: 2
+
+security:
+  # Members encrypt their connections, and applications need tokens. With false, everybody who reaches a pod may do everything.
+  # An upgrade cannot change this value.
+  enabled: true
+  # A job creates the Secrets FULLNAME-identities and FULLNAME-token, unless they exist. With false, you create them.
+  createSecrets: true
+
+tls:
+  # Secret with tls.crt and tls.key for HTTPS, as cert-manager writes it. Gateways use a renewed certificate without a restart.
+  # Empty: gateways issue their own certificates.
+  secretName: ""
+
+# After SIGTERM, a node or coordinator continues for at most this time, until the cluster can spare it.
+stopWaitSeconds: 3600
+
+coordinator:
+  replicas: 3
+  storage: {size: 1Gi, className: ""} # an empty className selects the default class
+  resources: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 256Mi}}
+  # "preferred" spreads the pods over machines as far as possible. With "required", a pod waits for a machine of its own.
+  spread: preferred
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+  extraArgs: [] # such as [--out-after=30m]
+  extraEnv: []
+
+node:
+  replicas: 3
+  storage: {size: 10Gi, className: ""}
+  resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 1Gi}}
+  # Copies are spread over the values of the machines' label topology.kubernetes.io/zone. For that, nodes may list the
+  # EndpointSlices of the namespace. With false, copies are spread over machines only.
+  zones: true
+  spread: preferred
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+  extraArgs: []
+  extraEnv: []
+
+gateway:
+  replicas: 2
+  resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 512Mi}}
+  allowHosts: [] # host names that clients use, besides those of the services and the ingress
+  spread: preferred
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+  extraArgs: []
+  extraEnv: []
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Gateways also serve Redis's protocol, at port 6379 of the service. With security.enabled, clients need TLS and a token.
+redis:
+  enabled: false
+
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  tlsSecretName: "" # empty: tls.secretName
+  annotations: {}
+
+backup:
+  enabled: false
+  schedule: "7 * * * *"
+  target: "" # s3://BUCKET/PREFIX
+  args: [--keep=48] # see kring backup --help
+  # Every key of this Secret becomes a variable: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_ENDPOINT_URL, KRING_ENCRYPT_TO.
+  secretName: ""
+  # ConfigMap whose key s3.pem has the authorities of the S3 server. The image has none, so HTTPS needs it.
+  authorities: ""
+  resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
+
+# Both resources need the Prometheus Operator.
+monitoring:
+  serviceMonitor: {enabled: false, interval: 15s}
+  rules: {enabled: false}
+  labels: {} # by which your Prometheus selects them
+
+priorityClassName: ""
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# Only for `make manifests`: render the files of deploy/kubernetes, whose kustomizations add the security settings.
+manifests: false
