@@ -23,6 +23,7 @@ const (
 type conn struct {
 	*Server
 	id       int64
+	surplus  bool // it exceeds the limit of connections, and only gets an error
 	socket   net.Conn
 	reader   *resp.Reader
 	patience time.Duration // of the next read from the socket; 0: none
@@ -68,6 +69,11 @@ func (c *conn) serve() {
 			c.recovered(r)
 		}
 	}()
+	if c.surplus {
+		c.answer(resp.Error("ERR max number of clients reached"), core.NoLatency)
+		c.flush()
+		return
+	}
 	c.trusted = c.caller.Check() == nil
 	var requests []request
 	for !c.closing {

@@ -23,7 +23,7 @@ func (c *conn) info(call *call) resp.Value {
 			"kring_version:" + c.Version, "kring_gateway:" + c.ID, "uptime_in_seconds:" + strconv.Itoa(uptime),
 			"uptime_in_days:" + strconv.Itoa(uptime/(24*3600)),
 		},
-		{"Clients", "connected_clients:" + strconv.Itoa(c.connections()), "maxclients:" + strconv.Itoa(c.Limits.MaxConnections), "blocked_clients:0"},
+		{"Clients", "connected_clients:" + strconv.Itoa(c.connections()), "maxclients:" + strconv.Itoa(c.maxConnections()), "blocked_clients:0"},
 		{"Memory", "maxmemory:0", "maxmemory_policy:noeviction"},
 		{"Persistence", "loading:0"},
 		{"Replication", "role:master", "connected_slaves:0"},
@@ -50,7 +50,7 @@ func (c *conn) settings(call *call) resp.Value {
 	out := resp.Map()
 	for _, setting := range [][2]string{
 		{"appendfsync", "always"}, {"appendonly", "yes"}, {"cluster-enabled", "no"}, {"databases", strconv.Itoa(databases)},
-		{"maxclients", strconv.Itoa(c.Limits.MaxConnections)}, {"maxmemory", "0"}, {"maxmemory-policy", "noeviction"},
+		{"maxclients", strconv.Itoa(c.maxConnections())}, {"maxmemory", "0"}, {"maxmemory-policy", "noeviction"},
 		{"notify-keyspace-events", ""}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
 	} {
 		if slices.ContainsFunc(call.args[2:], func(pattern string) bool { return command.Match(strings.ToLower(pattern), setting[0]) }) {

@@ -112,3 +112,13 @@ func TestStoppedScriptWritesNothing(t *testing.T) {
 		p.requireAnswer(want, p.read().String())
 	}
 }
+
+func TestConnectionsLeaveSlotsForREST(t *testing.T) {
+	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxConnections = 8 })
+	for range 7 {
+		d.dial().expect("ping => +PONG")
+	}
+	surplus := d.dial()
+	surplus.expect("ping => -ERR max number of clients reached")
+	surplus.requireClosed()
+}

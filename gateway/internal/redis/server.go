@@ -99,6 +99,8 @@ func (s *Server) start(socket net.Conn) {
 		return
 	}
 	c := newConn(s, socket)
+	// Redis's clients keep idle connections. They must leave slots for REST, and for the probes of the gateway's health.
+	c.surplus = len(s.conns) >= s.maxConnections()
 	s.conns[c] = struct{}{}
 	s.running.Go(func() {
 		c.serve()
@@ -136,6 +138,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	return nil
 }
+
+func (s *Server) maxConnections() int { return s.Limits.MaxConnections - s.Limits.MaxConnections/8 }
 
 func (s *Server) connections() int {
 	s.mu.Lock()
