@@ -42,7 +42,8 @@ type session struct {
 	batch []*request
 	work  frameWork // used only by the receiving goroutine
 
-	unsampled int // requests until the next one in the sample of busy; used only by the receiving goroutine
+	cold      bool // its reads wait for the disk (warm.go); used only by the receiving goroutine
+	unsampled int  // requests until the next one in the sample of busy; used only by the receiving goroutine
 }
 
 const (
@@ -134,8 +135,11 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 	n.metrics.frames.Inc()
 	n.metrics.frameRequests.Observe(float64(len(frame.Requests)))
 	b := &s.work
-	at := n.cfg.Clock()
 	partitions := n.partitionCount()
+	if s.cold {
+		s.warm(frame, partitions)
+	}
+	at := n.cfg.Clock()
 	// Two allocations for each frame. They live until the last request of the frame is answered.
 	requests, mutated := make([]request, len(frame.Requests)), make([]mutation, countMutations(frame))
 	unsent := 0
@@ -167,6 +171,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 			unsent, at = 0, n.cfg.Clock()
 		}
 	}
+	s.noteReads(len(b.reads), at)
 	n.ask(b)
 	s.flush(1)
 	return s.throttle()

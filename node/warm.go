@@ -1,0 +1,74 @@
+package node
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// A session reads the keys of a frame one after the other. That is fastest while they are in memory. If they are not, the
+// disk gets one request at a time, and each read waits for all before it. So while its reads are slow, a session first
+// reads a frame's keys concurrently and drops the results. The real reads then find them in the caches.
+const (
+	slowRead     = replica.Time(100 * time.Microsecond) // longer than a read from memory, and shorter than one from most disks
+	minWarmReads = 4
+	maxWarmers   = 32       // for each node
+	maxWarmBytes = 64 << 10 // of a value; the disk reads a larger one in parallel parts anyway
+)
+
+// noteReads decides after a frame's reads whether the next frame needs warming.
+func (s *session) noteReads(reads int, since replica.Time) {
+	if !s.cold && reads >= minWarmReads {
+		s.cold = s.node.cfg.Clock()-since > replica.Time(reads)*slowRead
+	}
+}
+
+// warm loads the keys that a frame reads into the caches. It ends the warming when few of them were slow.
+func (s *session) warm(frame *kringv1.BatchRequest, partitions uint32) {
+	var reads []*kringv1.Request
+	for _, req := range frame.Requests {
+		if (req.Op == kringv1.Op_OP_GET || req.Op == kringv1.Op_OP_HEAD) && req.Partition < partitions && s.caller.mayRead(req.Key) {
+			reads = append(reads, req)
+		}
+	}
+	if len(reads) < minWarmReads {
+		return
+	}
+	n := s.node
+	var next, slow atomic.Int64
+	work := func() {
+		for i := next.Add(1); i <= int64(len(reads)); i = next.Add(1) {
+			began := n.cfg.Clock()
+			n.warmKey(reads[i-1])
+			if n.cfg.Clock()-began > slowRead {
+				slow.Add(1)
+			}
+		}
+	}
+	var helpers sync.WaitGroup
+	for range min(len(reads)-1, maxWarmers/2) {
+		if n.warmers.Add(1) > maxWarmers {
+			n.warmers.Add(-1)
+			break
+		}
+		helpers.Go(func() {
+			defer n.warmers.Add(-1)
+			work()
+		})
+	}
+	work()
+	helpers.Wait()
+	s.cold = slow.Load()*8 >= int64(len(reads))
+}
+
+// warmKey ignores errors, because the real read meets and reports them.
+func (n *Node) warmKey(req *kringv1.Request) {
+	p := ring.PartitionID(req.Partition)
+	if _, size, found, err := n.cfg.Store.Head(p, req.Key); err == nil && found && req.Op == kringv1.Op_OP_GET && size <= maxWarmBytes {
+		_, _, _ = n.cfg.Store.Get(p, req.Key)
+	}
+}

@@ -1,0 +1,61 @@
+package node
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// distantStore takes a fixed time for each Head, on the clock of a synctest bubble. A value is as long as its key says.
+type distantStore struct {
+	store.Store
+	latency time.Duration
+	gets    atomic.Int64
+}
+
+func (s *distantStore) Head(_ ring.PartitionID, key []byte) (store.Value, int, bool, error) {
+	<-time.After(s.latency)
+	return store.Value{}, map[string]int{"small": 4096, "large": maxWarmBytes + 1}[string(key)], true, nil
+}
+
+func (s *distantStore) Get(ring.PartitionID, []byte) (store.Value, bool, error) {
+	s.gets.Add(1)
+	return store.Value{}, true, nil
+}
+
+func TestSlowReadsAreWarmedConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, disk := time.Now(), &distantStore{latency: time.Millisecond}
+		s := &session{node: &Node{cfg: Config{Store: disk, Clock: func() replica.Time { return replica.Time(time.Since(began)) }}}}
+		frame := &kringv1.BatchRequest{Requests: []*kringv1.Request{
+			{Op: kringv1.Op_OP_GET, Key: []byte("large")}, {Op: kringv1.Op_OP_HEAD, Key: []byte("small")},
+			{Op: kringv1.Op_OP_PUT, Key: []byte("small")}, {Op: kringv1.Op_OP_GET, Key: []byte("small"), Partition: 1},
+		}}
+		for range 10 {
+			frame.Requests = append(frame.Requests, &kringv1.Request{Op: kringv1.Op_OP_GET, Key: []byte("small")})
+		}
+
+		s.noteReads(12, -12*slowRead)
+		require.False(t, s.cold, "the reads were fast")
+		s.noteReads(12, -13*slowRead)
+		require.True(t, s.cold)
+
+		s.warm(frame, 1)
+		require.Equal(t, disk.latency, time.Since(began), "twelve reads take the time of one")
+		require.EqualValues(t, 10, disk.gets.Load(), "only small values that are wanted, in partitions that exist")
+		require.True(t, s.cold)
+		require.Zero(t, s.node.warmers.Load())
+
+		disk.latency = time.Microsecond
+		s.warm(frame, 1)
+		require.False(t, s.cold)
+	})
+}
