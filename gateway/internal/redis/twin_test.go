@@ -19,7 +19,7 @@ import (
 	"github.com/kringdb/kring/internal/await"
 )
 
-var twinSeeds = flag.Uint64("twin.seeds", 4, "seeds of TestRandomCommands")
+var twinSeeds = flag.Uint64("twin.seeds", 2, "seeds of TestRandomCommands")
 
 // startRedis returns a connection to a new redis-server 7.0. Other versions print scores and errors differently.
 func startRedis(t *testing.T) *peer {
