@@ -58,7 +58,9 @@ func (s *strike) proven(format string, args ...any) {
 
 // actionOf returns the action of a kind, or an error if this environment cannot inject it.
 func (r *runner) actionOf(k Kind) (action, error) {
-	for _, group := range []map[Kind]action{processActions, networkActions, diskActions, errorActions, memberActions, strangerActions, versionActions} {
+	for _, group := range []map[Kind]action{
+		processActions, networkActions, diskActions, errorActions, memberActions, strangerActions, versionActions, moveActions,
+	} {
 		if a, ok := group[k]; ok {
 			return a, r.possible(k)
 		}
@@ -100,6 +102,8 @@ func (r *runner) possible(k Kind) error {
 		return need(r.config.Strangers != nil, "no process can run beside the members")
 	case RaisedVersions:
 		return need(r.config.Versions != nil, "the versions cannot be raised")
+	case MovedCopies:
+		return need(r.config.Weights != nil, "the weights of the nodes cannot be changed")
 	case KillGateway:
 		return need(len(r.config.Cluster.Gateways()) > 1, "there is one gateway only")
 	case KillLeader, NoCoordinators:

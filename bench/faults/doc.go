@@ -1,7 +1,7 @@
 // Package faults injects faults into a running cluster under load and checks what the clients observed.
 //
-// Run starts the load: registers, unique inserts, lists that grow by compare-and-set, counters, expiring keys, listings
-// and transfers between accounts. It then injects one fault after the other. A seed decides the schedule. Finally Run
+// Run starts the load: registers, unique inserts, lists that grow by compare-and-set, counters, expiring keys, listings,
+// transactions and backups. It then injects one fault after the other. A seed decides the schedule. Finally Run
 // heals the cluster and reads back every acknowledged write. The report contains:
 //
 //   - each fault, with the evidence that it took effect and the recovery time
@@ -20,7 +20,10 @@
 //     plus at most those of unknown outcome.
 //   - Expiring keys are readable until they expire. Once a client has seen such a key absent, it stays absent.
 //   - Listings: each has every key once, in order, although faults happen between its pages.
-//   - Transfers between accounts never change the total, in any read of all accounts.
+//   - Transfers between accounts never change the total, in any read of all accounts and in any restored backup.
+//   - Appends to several lists, mixed with requests for single keys, are strictly serializable: their dependencies and
+//     their order in real time have no cycle.
+//   - At the end, no key is locked.
 //   - Each epoch has one primary: no two nodes answer in the same epoch of a partition.
 //   - Copies: all copies of a partition are equal byte for byte at the same sequence number.
 //

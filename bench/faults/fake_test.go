@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -25,6 +26,7 @@ type fakeStore struct {
 	entries map[string]fakeEntry
 	answers map[string]Answer // by idempotency key
 	writes  int
+	earlier map[string]fakeEntry // with staleSnapshots: the entries before the last transaction
 }
 
 type fakeEntry struct {
@@ -46,6 +48,10 @@ type flaw struct {
 	twoPrimaries     bool
 	listsWithGaps    bool
 	halfTransactions bool // makes only the first write of a transaction
+	tornReads        bool // reads the keys of a transaction at different moments
+	staleSnapshots   bool // reads all keys of a transaction at one earlier moment
+	ignoresChecks    bool // ignores the conditions of keys that a transaction does not write
+	tornBackups      bool // saves the keys of a backup at different moments
 	loseAnswers      bool // not an error: the answer is lost, so the outcome is unknown
 }
 
@@ -224,38 +230,92 @@ func (s *fakeStore) List(ctx context.Context, prefix, cursor string) (keys []str
 
 // GetAll implements Transactor.
 func (s *fakeStore) GetAll(ctx context.Context, keys []string) ([]Answer, error) {
+	if !s.flaw.tornReads {
+		return s.getAtOnce(ctx, keys)
+	}
+	first, err := s.getAtOnce(ctx, keys[:len(keys)/2])
+	if err != nil {
+		return nil, err
+	}
+	second, err := s.getAtOnce(ctx, keys[len(keys)/2:])
+	return append(first, second...), err
+}
+
+func (s *fakeStore) getAtOnce(ctx context.Context, keys []string) ([]Answer, error) {
 	if err := s.enter(ctx); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	entries := s.entries
+	if s.sometimes(s.earlier != nil) {
+		entries = s.earlier
+	}
 	answers := make([]Answer, len(keys))
 	for i, key := range keys {
-		answers[i] = Answer{Value: s.entries[key].value, Version: s.entries[key].version}
+		answers[i] = Answer{Value: entries[key].value, Version: entries[key].version}
 	}
 	return answers, nil
 }
 
 // PutAll implements Transactor.
 func (s *fakeStore) PutAll(ctx context.Context, writes []Write) error {
+	return s.PutAllOnce(ctx, writes, "")
+}
+
+// PutAllOnce implements OnceTransactor.
+func (s *fakeStore) PutAllOnce(ctx context.Context, writes []Write, idempotencyKey string) error {
 	if err := s.enter(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes++
+	if _, ok := s.answers[idempotencyKey]; ok && !s.flaw.repeatTwice {
+		return nil
+	}
 	for _, w := range writes {
-		if v := s.entries[w.Key].version; v != w.IfVersion {
+		if v := s.entries[w.Key].version; v != w.IfVersion && (!w.CheckOnly || !s.flaw.ignoresChecks) {
 			return &kverr.Error{Code: kverr.PreconditionFailed, Version: v}
 		}
 	}
+	lost := s.sometimes(s.flaw.loseAnswers)
+	if lost && s.random.IntN(2) == 0 {
+		return kverr.New(kverr.OutcomeUnknown, "")
+	}
+	if s.flaw.staleSnapshots {
+		s.earlier = maps.Clone(s.entries)
+	}
 	half := s.sometimes(s.flaw.halfTransactions)
 	for i, w := range writes {
-		if i == 0 || !half {
+		if !w.CheckOnly && (i == 0 || !half) {
 			s.set(w.Key, []byte(w.Value), PutOptions{})
 		}
 	}
+	if idempotencyKey != "" {
+		s.answers[idempotencyKey] = Answer{}
+	}
+	if lost {
+		return kverr.New(kverr.OutcomeUnknown, "")
+	}
 	return nil
+}
+
+// BackUpAndRestore implements Backups, for the keys of a bank.
+func (s *fakeStore) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
+	values := make(map[string]string)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range accounts {
+		key := prefix + strconv.Itoa(i)
+		values[key] = string(s.entries[key].value)
+		if s.flaw.tornBackups {
+			s.mu.Unlock()
+			pause(ctx, 20*time.Millisecond)
+			s.mu.Lock()
+		}
+	}
+	return values, nil
 }
 
 // fakeCluster simulates the states of processes. It serves while all nodes run.
@@ -266,6 +326,8 @@ type fakeCluster struct {
 	forgets bool                 // nodes start with a new store
 	leads   func(id string) bool // whether a running coordinator may be the leader; nil: c1 always is
 	starts  int
+	light   string // the node with a lowered weight
+	locked  int    // keys that stay locked on each node
 }
 
 func newFakeCluster() *fakeCluster {
@@ -348,7 +410,26 @@ func (c *fakeCluster) Node(_ context.Context, id string) (NodeState, error) {
 	if c.forgets {
 		store = strconv.Itoa(c.starts)
 	}
-	return NodeState{Up: s == Running, Store: store + id}, err
+	copies := 100
+	if id == c.light {
+		copies = lowWeight
+	}
+	return NodeState{Up: s == Running, Store: store + id, Copies: copies}, err
+}
+
+func (c *fakeCluster) SetWeight(_ context.Context, id string, weight uint32) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.light = id; weight == 0 {
+		c.light = ""
+	}
+	return nil
+}
+
+func (c *fakeCluster) Moving(context.Context) (bool, error) { return false, nil }
+
+func (c *fakeCluster) Locked(context.Context, string) (keys, decisions int, err error) {
+	return c.locked, 0, nil
 }
 
 func (c *fakeCluster) Ready(_ context.Context, id string) (bool, error) {

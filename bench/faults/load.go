@@ -21,8 +21,14 @@ type LoadConfig struct {
 	Registers, Inserts, Lists, Counters, Expiring int
 	// Listings is the number of clients that list keys. Every member must support listings. Default none.
 	Listings int
-	// Transfers is the number of clients that change several keys at once. Default none.
+	// Transfers is the number of clients that move amounts between accounts of one hash tag. Default none.
 	Transfers int
+	// Bank is the same for accounts without a hash tag. It needs cluster level 6. Default none.
+	Bank int
+	// Backups takes backups while the clients of Bank run. Default none.
+	Backups Backups
+	// Appends is the number of clients that append to several lists at once. It needs cluster level 6. Default none.
+	Appends int
 	// Watchers is the number of clients that watch the keys that they change. Default none.
 	Watchers int
 	// MixedSizes makes some values of registers and inserts large, up to 300 KiB.
@@ -31,7 +37,8 @@ type LoadConfig struct {
 	Pause time.Duration
 	// Increments is the number of acknowledged increments after which counting ends. 0: no limit.
 	Increments uint64
-	// EpochOperations is the number of operations after which a hot register gets a new name. Default 400.
+	// EpochOperations is the number of operations after which a hot register gets a new name. So do the lists of Appends.
+	// Default 400.
 	EpochOperations int
 	// JudgeLimit bounds the time that the checker takes for one register's history. Default 30 s.
 	JudgeLimit time.Duration
@@ -122,6 +129,16 @@ func NewLoad(store Store, clock Clock, seed uint64, c LoadConfig) *Load {
 	}
 	if transactor, ok := store.(Transactor); ok && c.Transfers > 0 {
 		l.workloads = append(l.workloads, newTransfers(s, transactor))
+	}
+	if transactor, ok := store.(Transactor); ok && c.Bank > 0 {
+		bank := newBank(s, transactor)
+		l.workloads = append(l.workloads, bank)
+		if c.Backups != nil {
+			l.workloads = append(l.workloads, newBankBackups(bank, c.Backups))
+		}
+	}
+	if transactor, ok := store.(OnceTransactor); ok && c.Appends > 0 {
+		l.workloads = append(l.workloads, newAppends(s, transactor))
 	}
 	if watcher, ok := store.(Watcher); ok && c.Watchers > 0 {
 		l.workloads = append(l.workloads, newWatchers(s, watcher))

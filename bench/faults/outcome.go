@@ -132,6 +132,8 @@ const (
 	kindIncrement = "increment"
 	kindExpiring  = "put-expiring"
 	kindTransfer  = "transfer"
+
+	kindTransaction = "transaction"
 )
 
 func newCounts() Counts {

@@ -111,6 +111,9 @@ func (r *runner) finish(ctx context.Context) {
 	p.Took = r.clock.Now()
 	p.Counts = r.load.Counts()
 	p.Verdicts = append(r.load.Verdicts(), copies.result(), r.stores.findings.result(), r.faults.result())
+	if r.config.Locks != nil {
+		p.Verdicts = append(p.Verdicts, r.checkLocks(ctx))
+	}
 	p.countKinds()
 	for _, v := range p.Verdicts {
 		p.Violations += v.Violations

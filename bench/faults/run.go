@@ -27,6 +27,9 @@ type Config struct {
 	Addresses Addresses
 	Strangers Strangers
 	Versions  Versions
+	Weights   Weights
+	// Locks may be nil. The run then does not check that transactions release their locks.
+	Locks Locks
 
 	Plan Plan // empty Kinds: all possible ones; the run sets Nodes and HotKeys
 	Load LoadConfig

@@ -15,14 +15,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// violated runs every workload on a store for d of virtual time. It returns the names of the checks that found
+// violated runs the workloads of c on a store for d of virtual time. It returns the names of the checks that found
 // violations.
-func violated(t *testing.T, f flaw, d time.Duration) []string {
+func violated(t *testing.T, f flaw, d time.Duration, c LoadConfig, mayBeEmpty ...string) []string {
 	t.Helper()
 	var found []string
 	synctest.Test(t, func(t *testing.T) {
 		store := newFakeStore(f)
-		l := NewLoad(store, NewClock(), 1, LoadConfig{HotKeys: 3, EpochOperations: 60, Listings: 1, Transfers: 2})
+		c.Backups = store
+		l := NewLoad(store, NewClock(), 1, c)
 		l.Start(t.Context())
 		require.True(t, pause(t.Context(), d))
 		l.Stop()
@@ -32,7 +33,7 @@ func violated(t *testing.T, f flaw, d time.Duration) []string {
 				found = append(found, v.Check)
 				t.Logf("%s: %d of %d, such as %.200s", v.Check, v.Violations, v.Checked, v.Findings[0])
 			}
-			require.True(t, v.Checked > 0 || v.MayBeEmpty, v.Check)
+			require.True(t, v.Checked > 0 || v.MayBeEmpty || slices.Contains(mayBeEmpty, v.Check), v.Check)
 		}
 	})
 	return found
@@ -71,12 +72,84 @@ func TestFlawsAreFound(t *testing.T) {
 		{"two nodes answer in one epoch", flaw{twoPrimaries: true}, []string{"one primary an epoch"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			found := violated(t, test.flaw, 12*time.Second)
+			found := violated(t, test.flaw, 12*time.Second, LoadConfig{HotKeys: 3, EpochOperations: 60, Listings: 1, Transfers: 2})
 			if test.want == nil {
 				require.Empty(t, found)
 			}
 			for _, want := range test.want {
 				require.Contains(t, found, want)
+			}
+		})
+	}
+}
+
+// TestFlawsOfTransactionsAreFound checks that each flaw is found by exactly the checks that can see it.
+func TestFlawsOfTransactionsAreFound(t *testing.T) {
+	const (
+		bank    = "accounts without a hash tag have the same total in every read"
+		backups = "accounts have the same total in every restored backup"
+		cycles  = "transactions and single keys are strictly serializable"
+		final   = "transactions are there after healing, whole or not at all"
+	)
+	for name, test := range map[string]struct {
+		flaw flaw
+		want []string
+	}{
+		"none":                        {flaw{}, nil},
+		"lost answers are no flaw":    {flaw{loseAnswers: true}, nil},
+		"half a transaction":          {flaw{halfTransactions: true}, []string{bank, backups, cycles}},
+		"reads of two moments":        {flaw{tornReads: true}, []string{bank, cycles}},
+		"reads of an earlier moment":  {flaw{staleSnapshots: true}, []string{cycles}},
+		"stale reads of single keys":  {flaw{staleReads: true}, []string{cycles}},
+		"write skew":                  {flaw{ignoresChecks: true}, []string{cycles}},
+		"a backup of several moments": {flaw{tornBackups: true}, []string{backups}},
+		"a retry gets another answer": {flaw{repeatTwice: true, loseAnswers: true}, []string{cycles}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			found := violated(t, test.flaw, 20*time.Second, LoadConfig{
+				Registers: -1, Inserts: -1, Lists: -1, Counters: -1, Expiring: -1, EpochOperations: 200, Bank: 3, Appends: 6,
+			}, "one primary an epoch", final)
+			if test.want != nil { // the audit sees a flaw only if it hits the last write of a list
+				found = slices.DeleteFunc(found, func(check string) bool { return check == final })
+			}
+			require.ElementsMatch(t, test.want, found)
+		})
+	}
+}
+
+func TestListsThatChangeAfterTheirCheckAreFound(t *testing.T) {
+	unknown := &transaction{id: 2, outcome: Unknown, accesses: []access{{key: 0, appends: true}, {key: 1, appends: true}}}
+	for lists, want := range map[[2]string]string{
+		{"1 ", ""}: "", {"1 2 ", "2 "}: "", {"", ""}: "list 0 was", {"1 3 ", ""}: "refused or never sent", {"1 2 ", ""}: "only a part of T2",
+	} {
+		store := newFakeStore(flaw{})
+		store.set("g/0", []byte(lists[0]), PutOptions{})
+		store.set("g/1", []byte(lists[1]), PutOptions{})
+		w := newAppends(&shared{store: store, tally: newTally()}, store)
+		err := w.auditOne(t.Context(), &groupEnd{name: "g", lists: [groupLists]string{"1 "}, unknown: []*transaction{unknown}})
+		if want == "" {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, want)
+		}
+	}
+}
+
+func TestMovesComeFirstAndRemainingLocksAreReported(t *testing.T) {
+	for _, locked := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := newFakeCluster()
+			cluster.locked = locked
+			c := fakeConfig(cluster, newFakeStore(flaw{}))
+			c.Faults, c.Plan.First, c.Locks, c.Weights = 1, []Kind{CutOff, MovedCopies}, cluster, cluster
+			report, err := Run(t.Context(), c)
+			require.NoError(t, err)
+			require.Equal(t, map[Kind]KindCount{MovedCopies: {Faults: 1, Effective: 1, Healed: 1}}, report.Kinds)
+			require.Empty(t, cluster.light)
+			if locked == 0 {
+				require.NoError(t, report.Err())
+			} else {
+				require.ErrorContains(t, report.Err(), "no lock remains: 3 of 3, the first: n1: 2 keys are locked")
 			}
 		})
 	}
@@ -104,7 +177,7 @@ func TestRun(t *testing.T) {
 	require.Empty(t, first.Void)
 	require.Equal(t, 12, first.Effective)
 	require.Len(t, first.Faults, 12)
-	require.Len(t, first.LeftOut, 25, "what needs a network, disks or syncs: %v", first.LeftOut)
+	require.Len(t, first.LeftOut, 26, "what needs a network, disks or syncs: %v", first.LeftOut)
 	for i, f := range first.Faults {
 		require.Equal(t, first.Faults[i].Planned, second.Faults[i].Planned, "the seed decides")
 		require.NotEmpty(t, f.Targets)

@@ -52,6 +52,7 @@ const (
 	SecondCluster Kind = "second-cluster" // a cluster with the same name and IDs runs on the same network
 
 	RaisedVersions Kind = "raised-versions" // as by a restore: for a while, only the primary of a partition is in sync
+	MovedCopies    Kind = "moved-copies"    // a node gets a lower weight for a while, so that copies and primaries move
 )
 
 // Kinds returns all kinds.
@@ -61,7 +62,7 @@ func Kinds() []Kind {
 		CutBoth, CutOneWay, CutOff, CutCoordinators, CutGateway, DiskFull, SyncError, SyncHang, FlipLog, FlipTable, EmptyDisk,
 		SwapDirectories, CopiedDirectory, RollingRestart, KillGateway, KillDuringRepair,
 		DiskError, CoordinatorDiskError, LeaderDiskError, LeaderDiskHang, ClockJump, RestoredDirectory, StuckLog, NewAddresses,
-		CopiedMember, RepeatedID, SecondCluster, RaisedVersions,
+		CopiedMember, RepeatedID, SecondCluster, RaisedVersions, MovedCopies,
 	}
 }
 
@@ -90,6 +91,8 @@ type Plan struct {
 	Kinds   []Kind
 	Nodes   []string
 	HotKeys int
+	// First are the kinds that begin each round, if they are among Kinds. So even a short run has them.
+	First []Kind
 	// Lease is the lease time of the cluster. Default 1 s.
 	Lease time.Duration
 	// HoldLeast and HoldMost bound the duration of faults without a duration of their own. Defaults 1 s and 8 s.
@@ -135,6 +138,11 @@ func (s *Schedule) Next() Planned {
 	if len(s.bag) == 0 {
 		s.bag = slices.Clone(s.plan.Kinds)
 		s.random.Shuffle(len(s.bag), func(i, j int) { s.bag[i], s.bag[j] = s.bag[j], s.bag[i] })
+		for _, k := range slices.Backward(s.plan.First) {
+			if at := slices.Index(s.bag, k); at >= 0 {
+				s.bag = slices.Insert(slices.Delete(s.bag, at, at+1), 0, k)
+			}
+		}
 	}
 	kind := s.bag[0]
 	s.bag = s.bag[1:]

@@ -129,6 +129,9 @@ func (r *REST) GetAll(ctx context.Context, keys []string) ([]Answer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(lines) != len(keys) {
+		return nil, kverr.Newf(kverr.Internal, "the answer to a read of %d keys has %d lines", len(keys), len(lines))
+	}
 	answers := make([]Answer, len(lines))
 	for i, line := range lines {
 		answers[i] = Answer{Value: []byte(line.Value), Version: line.Version}
@@ -138,11 +141,24 @@ func (r *REST) GetAll(ctx context.Context, keys []string) ([]Answer, error) {
 
 // PutAll implements Transactor.
 func (r *REST) PutAll(ctx context.Context, writes []Write) error {
+	return r.PutAllOnce(ctx, writes, "")
+}
+
+// PutAllOnce implements OnceTransactor. An empty idempotency key is none.
+func (r *REST) PutAllOnce(ctx context.Context, writes []Write, idempotencyKey string) error {
 	var body bytes.Buffer
 	for _, w := range writes {
-		appendLine(&body, map[string]any{"key": w.Key, "value": w.Value, "if_version": w.IfVersion})
+		if w.CheckOnly {
+			appendLine(&body, map[string]any{"op": "check", "key": w.Key, "if_version": w.IfVersion})
+		} else {
+			appendLine(&body, map[string]any{"key": w.Key, "value": w.Value, "if_version": w.IfVersion})
+		}
 	}
-	_, err := r.transact(ctx, body.Bytes())
+	var header [][2]string
+	if idempotencyKey != "" {
+		header = append(header, [2]string{"Idempotency-Key", idempotencyKey})
+	}
+	_, err := r.transact(ctx, body.Bytes(), header...)
 	return err
 }
 
@@ -158,8 +174,8 @@ type transactionLine struct {
 	Version uint64 `json:"version"`
 }
 
-func (r *REST) transact(ctx context.Context, body []byte) ([]transactionLine, error) {
-	a, err := r.target.Send(ctx, bench.Request{Method: http.MethodPost, Path: "/v1/batch", Query: "atomic=true", Body: body})
+func (r *REST) transact(ctx context.Context, body []byte, header ...[2]string) ([]transactionLine, error) {
+	a, err := r.target.Send(ctx, bench.Request{Method: http.MethodPost, Path: "/v1/batch", Query: "atomic=true", Header: header, Body: body})
 	if err != nil {
 		return nil, err
 	}

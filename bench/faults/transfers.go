@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Transactor is a Store that can read and write several keys of one hash tag at once.
+// Transactor is a Store that can read and write several keys at once.
 type Transactor interface {
 	// GetAll returns the values of all keys at one moment. The value of an absent key is empty.
 	GetAll(ctx context.Context, keys []string) ([]Answer, error)
@@ -21,6 +23,7 @@ type Transactor interface {
 type Write struct {
 	Key, Value string
 	IfVersion  uint64 // 0: only if the key is absent
+	CheckOnly  bool   // only the condition applies; the key stays as it is
 }
 
 // transfers moves amounts between accounts. Every read of all accounts must find the same total, because each transfer
@@ -28,8 +31,11 @@ type Write struct {
 type transfers struct {
 	*shared
 	transactor Transactor
+	count      int // of clients
+	prefix     string
 	keys       []string
 	same       *findings
+	opened     atomic.Bool // a read has found the accounts
 }
 
 const (
@@ -37,16 +43,26 @@ const (
 	firstBalance = 100
 )
 
+// newTransfers returns transfers between accounts that share a hash tag.
 func newTransfers(s *shared, t Transactor) *transfers {
-	w := &transfers{shared: s, transactor: t, same: newFindings("accounts have the same total in every read", "reads")}
+	return newAccounts(s, t, s.config.Transfers, "{"+s.config.Prefix+"bank}", "accounts have the same total in every read")
+}
+
+// newBank returns transfers between accounts without a hash tag, which are in different partitions.
+func newBank(s *shared, t Transactor) *transfers {
+	return newAccounts(s, t, s.config.Bank, s.config.Prefix+"bank/", "accounts without a hash tag have the same total in every read")
+}
+
+func newAccounts(s *shared, t Transactor, clients int, prefix, check string) *transfers {
+	w := &transfers{shared: s, transactor: t, count: clients, prefix: prefix, same: newFindings(check, "reads")}
 	for i := range accounts {
-		w.keys = append(w.keys, fmt.Sprintf("{%sbank}%d", s.config.Prefix, i))
+		w.keys = append(w.keys, prefix+strconv.Itoa(i))
 	}
 	return w
 }
 
 func (w *transfers) clients() []client {
-	all := make([]client, w.config.Transfers)
+	all := make([]client, w.count)
 	for i := range all {
 		all[i] = &transferClient{w: w, random: rand.New(rand.NewPCG(uint64(i), 3))}
 	}
@@ -80,35 +96,38 @@ func (c *transferClient) step(ctx context.Context) {
 
 // read returns all accounts and checks their total. It returns no balances if it has just opened the accounts.
 func (w *transfers) read(ctx context.Context) (found []Answer, balances []int, err error) {
-	call := w.clock.Now()
+	opened, call := w.opened.Load(), w.clock.Now()
 	found, err = w.transactor.GetAll(ctx, w.keys)
 	w.tally.count(kindGet, err, call)
 	if err != nil {
 		return nil, nil, err
 	}
-	total, absent := 0, 0
+	if !opened && !slices.ContainsFunc(found, func(a Answer) bool { return a.Version != 0 }) {
+		return nil, nil, w.open(ctx)
+	}
+	w.opened.Store(true)
+	w.same.checked(1)
+	if balances, err = balancesOf(found); err != nil {
+		w.same.violation("the read at %v: %v", ms(call), err)
+	}
+	return found, balances, err
+}
+
+// balancesOf returns the balances of all accounts. It returns an error if their total is wrong.
+func balancesOf(found []Answer) (balances []int, err error) {
+	total := 0
 	for i := range found {
-		if found[i].Version == 0 {
-			absent++
-			continue
-		}
 		balance, err := strconv.Atoi(string(found[i].Value))
 		if err != nil {
-			w.same.violation("%s holds %.40q", w.keys[i], found[i].Value)
-			return nil, nil, err
+			return nil, fmt.Errorf("account %d is absent or has no number: %.40q", i, found[i].Value)
 		}
 		total += balance
 		balances = append(balances, balance)
 	}
-	if absent == accounts {
-		return nil, nil, w.open(ctx)
+	if total != accounts*firstBalance {
+		return nil, fmt.Errorf("the accounts hold %v: %d in total instead of %d", balances, total, accounts*firstBalance)
 	}
-	w.same.checked(1)
-	if absent > 0 || total != accounts*firstBalance {
-		w.same.violation("%d accounts are absent, and the others hold %v: %d in total instead of %d", absent, balances, total, accounts*firstBalance)
-		return nil, nil, kverr.New(kverr.Corrupt, "wrong total")
-	}
-	return found, balances, nil
+	return balances, nil
 }
 
 func (w *transfers) open(ctx context.Context) error {

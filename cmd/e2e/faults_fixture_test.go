@@ -34,6 +34,7 @@ type breakable struct {
 	store   *faults.REST
 
 	strangers *chaos.Strangers
+	backups   *chaos.Backups
 }
 
 // isolation sets the resources that members of a breakable cluster do not share, and other options.
@@ -120,6 +121,8 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	b.control, err = chaos.NewCluster(b.Cluster)
 	require.NoError(t, err)
 	t.Cleanup(b.control.Close)
+	b.backups, err = chaos.NewBackups(b.control, t.TempDir())
+	require.NoError(t, err)
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: b.bases, Connections: 128, Timeout: 10 * time.Second})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, target.Close()) })
@@ -183,8 +186,8 @@ func connect(t *testing.T, layout *local.Topology) *netns.Network {
 func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
-		Strangers: b.strangers, Versions: b.control,
-		Load: faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2},
+		Strangers: b.strangers, Versions: b.control, Weights: b.control, Locks: b.control,
+		Load: faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2, Bank: 3, Appends: 6, Backups: b.backups},
 	}
 	if b.syncs != nil {
 		c.Syncs, c.Errors, c.Clocks = b.syncs, b.syncs, b.syncs

@@ -59,6 +59,9 @@ func conclude(t *testing.T, name string, reports []*faults.Report) {
 	require.Empty(t, reports[len(reports)-1].Void)
 }
 
+// firstKinds begin every run, so that transactions always meet a kill, a move and cut links.
+var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBoth}
+
 // TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into 100 s. The seed is
 // fixed, so that no run passes or fails by the faults that it draws. KRING_E2E_SEED and `make soak` select others.
 func TestFaults(t *testing.T) {
@@ -71,7 +74,7 @@ func TestFaults(t *testing.T) {
 	c.Duration = 100 * time.Second
 	c.RecoverWithin = 3 * time.Minute // on a busy machine
 	c.Plan = faults.Plan{HoldLeast: time.Second, HoldMost: 3 * time.Second, NoCoordinators: 5 * time.Second, Pause: 500 * time.Millisecond}
-	c.Plan.Kinds = chosen
+	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	reports, err := faults.RunValid(t.Context(), c)
 	require.NoError(t, err)
@@ -94,7 +97,7 @@ func TestSoak(t *testing.T) {
 	c.Load.Inserts, c.Load.Pause, c.Load.MixedSizes = 32, 10*time.Millisecond, true
 	c.LeastAcknowledged = 10_000
 	c.RecoverWithin = 3 * time.Minute // 1,024 partitions are copied to an empty disk
-	c.Plan.Kinds = chosen
+	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	t.Logf("seed %d", c.Seed)
 	reports, err := faults.RunValid(t.Context(), c)

@@ -1,0 +1,68 @@
+package chaos
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// Backups implements faults.Backups with the code of `kring backup` and `kring restore`.
+type Backups struct {
+	cluster backup.Cluster
+	target  target.Target
+}
+
+var _ faults.Backups = (*Backups)(nil)
+
+const (
+	// backupTimeout limits each call of a backup. It is long enough for a backup to continue through most faults.
+	backupTimeout  = 20 * time.Second
+	backupParallel = 4
+)
+
+// NewBackups returns a Backups that keeps the newest backup of c in dir.
+func NewBackups(c *Cluster, dir string) (*Backups, error) {
+	t, err := target.Open(dir, target.Options{Timeout: backupTimeout})
+	if err != nil {
+		return nil, err
+	}
+	return &Backups{cluster: c.rest.Backups(backupTimeout, backupParallel), target: t}, nil
+}
+
+// BackUpAndRestore implements faults.Backups. It restores into memory, so that no fault can interrupt the restore.
+func (b *Backups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
+	common := backup.Common{Parallel: backupParallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{Common: common, Keep: backup.Retention{Last: 1}}); err != nil {
+		return nil, err
+	}
+	common.Parallel = 1 // a memoryCluster takes one batch at a time
+	into := &memoryCluster{values: make(map[string]string)}
+	_, err := backup.Restore(ctx, into, b.target, backup.RestoreOptions{
+		Common: common, Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: backup.VersionsKeep,
+	})
+	return into.values, err
+}
+
+// memoryCluster is an empty cluster that receives a restore.
+type memoryCluster struct {
+	backup.Cluster // nil: a restore that keeps the versions calls only the methods below
+	values         map[string]string
+}
+
+func (*memoryCluster) HasKeys(context.Context, []byte) (bool, error) { return false, nil }
+func (*memoryCluster) Starts(context.Context) ([]string, error)      { return nil, nil }
+
+func (*memoryCluster) Note(context.Context, *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
+	return &kringv1.BackupNotes{ClusterId: "memory"}, nil
+}
+
+func (m *memoryCluster) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	for _, r := range req.GetRecords() {
+		m.values[string(r.GetKey())] = string(r.GetValue())
+	}
+	return &kringv1.RestoreKeysResponse{}, nil
+}
