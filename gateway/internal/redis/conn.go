@@ -153,7 +153,7 @@ func (c *conn) interrupt() {
 // admit reserves the memory of an argument.
 func (c *conn) admit(count, size int) error {
 	const strangerArguments, strangerBytes, tiny = 10, 16 << 10, 8
-	bytes, most := size+resp.ArgumentBytes, min(maxCommandBytes, int(c.Bodies.Limit()))
+	bytes, most := size+resp.ArgumentBytes, c.maxCommand()
 	if !c.trusted && (count > strangerArguments || size > strangerBytes) {
 		if err := c.caller.Check(); err != nil {
 			return c.explain(err)
@@ -165,6 +165,8 @@ func (c *conn) admit(count, size int) error {
 	case count <= 2 && size <= tiny:
 		// Refusing MULTI or SELECT would change the meaning of the commands that the client has sent after it.
 		c.memory.force(bytes)
+	case c.multi != nil && c.multi.bytes+c.arriving+bytes > most:
+		return c.multiTooLarge()
 	default:
 		if err := c.memory.take(bytes); err != nil {
 			return err

@@ -68,7 +68,10 @@ func TestLimitsOfAConnection(t *testing.T) {
 	for range 3 {
 		require.Equal(t, "+QUEUED", p.do("set", "k", large))
 	}
-	p.requireAnswer("-UNAVAILABLE…", p.do("set", "k", large+large))
+	other := d.dial()
+	other.requireAnswer("-UNAVAILABLE…", other.do("mset", "k", large, "j", large))
+	p.requireAnswer("-ERR the MULTI has more than 4 MiB…", p.do("set", "k", large))
+	require.Equal(t, "+OK", other.do("set", "other", large), "the refused MULTI has returned its memory")
 	p.expect("exec => -EXECABORT…", "exists k => :0")
 
 	for input, want := range map[string]string{

@@ -43,10 +43,20 @@ func (c *conn) refused(v *verb) {
 	case c.multi != nil && v != nil && v.name == "exec":
 		c.endMulti()
 	case c.multi != nil:
-		c.multi.doomed = true
+		c.doom()
 	case v != nil && v.name == "watch":
 		c.watch.lost = true
 	}
+}
+
+// doom makes EXEC fail. The queued commands are no longer needed.
+func (c *conn) doom() {
+	c.memory.release(c.multi.bytes)
+	c.multi = &multi{db: c.multi.db, doomed: true}
+}
+
+func (s *Server) multiTooLarge() error {
+	return limitf("the MULTI has more than %d MiB: split it", s.maxCommand()>>20)
 }
 
 // queue adds a command to the MULTI.
@@ -58,8 +68,8 @@ func (c *conn) queue(call call, r *request) resp.Value {
 	case call.local != nil && call.traits&afterExec == 0:
 		refusal = resp.Errorf("ERR Command not allowed inside a transaction: Kring cannot run %s atomically with other commands",
 			strings.ToUpper(call.name))
-	case m.bytes+r.bytes+stepBytes > maxCommandBytes:
-		refusal = resp.Errorf("ERR the MULTI has more than %d MiB: split it", maxCommandBytes>>20)
+	case m.bytes+r.bytes+stepBytes > c.maxCommand():
+		refusal = answerOf(c.multiTooLarge())
 	case m.doomed:
 		return resp.Status("QUEUED")
 	default:
@@ -68,7 +78,7 @@ func (c *conn) queue(call call, r *request) resp.Value {
 		}
 	}
 	if refusal.Failed() {
-		m.doomed = true
+		c.doom()
 		return refusal
 	}
 	if call.name == "select" {

@@ -37,8 +37,8 @@ func (s *Server) performInPieces(t *task) {
 		switch {
 		case err != nil && t.writes && total.Int > 0:
 			err = kverr.Newf(kverr.OutcomeUnknown, "only some keys were deleted, so send the command again: %s", kverr.As(err).Message)
-		case err == nil && bytes > maxAnswerBytes:
-			err = errAnswerTooLarge
+		case err == nil && bytes > s.maxAnswer(), kverr.CodeOf(err) == kverr.Busy && int64(t.held) > s.Answers.Limit()/2:
+			err = s.answerTooLarge() // in the second case, the earlier pieces have used up the budget
 		}
 		if err != nil {
 			t.fail(err)

@@ -139,6 +139,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
+// maxCommand and maxAnswer are lower at a gateway with little memory.
+func (s *Server) maxCommand() int { return min(maxCommandBytes, int(s.Bodies.Limit())) }
+func (s *Server) maxAnswer() int  { return min(maxAnswerBytes, int(s.Answers.Limit())) }
+
+func (s *Server) answerTooLarge() error {
+	return limitf("the answer would have more than %d MiB: ask for less", s.maxAnswer()>>20)
+}
+
 func (s *Server) maxConnections() int { return s.Limits.MaxConnections - s.Limits.MaxConnections/8 }
 
 func (s *Server) connections() int {

@@ -42,7 +42,6 @@ var (
 	errTooManyBytes = &limitError{
 		message: fmt.Sprintf("a command, MULTI or script may write at most %d MiB: split it", client.MaxAtomicBytes>>20), ofView: true,
 	}
-	errAnswerTooLarge = limitf("the answer would have more than %d MiB: ask for less", maxAnswerBytes>>20)
 	// errWatchFailed says that a key has changed since WATCH.
 	errWatchFailed = errors.New("a watched key has changed")
 )
@@ -51,7 +50,7 @@ var (
 func (s *Server) runView(ctx context.Context, tasks []*task, reservation client.Reservation) error {
 	v := &view{
 		Server: s, ctx: ctx, reservation: reservation, shared: len(tasks) > 1, slots: map[string]*slot{},
-		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: maxAnswerBytes}, memory: allowance{budget: s.Answers},
+		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
 	}
 	defer func() { v.memory.release(v.memory.used) }()
 	err := v.run(tasks)
@@ -99,8 +98,8 @@ func (v *view) runTask(t *task) (err error) {
 		}
 		size := answer.Size()
 		bytes += size
-		if bytes > min(maxAnswerBytes, int(v.Answers.Limit())) {
-			return errAnswerTooLarge
+		if bytes > v.maxAnswer() {
+			return v.answerTooLarge()
 		}
 		// The text of an answer usually is that of a value, which is counted. But an answer can repeat a value.
 		if err := v.take(max(len(answer.Items)*resp.ItemBytes, size-v.memory.used)); err != nil {
@@ -113,7 +112,7 @@ func (v *view) runTask(t *task) (err error) {
 // take counts memory until the view's answers are encoded.
 func (v *view) take(bytes int) error {
 	if limit := int(v.Answers.Limit()); v.memory.used+bytes > limit {
-		return &limitError{message: fmt.Sprintf("the command needs more than the gateway's %d MiB for answers: split it", limit>>20), ofView: true}
+		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it", limit>>20), ofView: true}
 	}
 	return v.memory.take(bytes)
 }
