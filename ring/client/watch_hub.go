@@ -19,17 +19,21 @@ import (
 // watchers of a restarted gateway catch up together. A feed is ordered, so the hub sees exactly when a group is in step.
 //
 // If a watch falls behind, it leaves the hub with its position, and enters again when its caller has taken its queue.
+//
+// The transcripts in testdata/hub show a catch-up, a failover and a reset.
 type hub struct {
-	table   *ring.Table
-	history uint64
-	// number rises whenever a group begins or a partition changes its feed. Requests carry it, and responses repeat it. So
-	// the hub recognizes runs that a node read before it knew of that.
-	number     uint64
+	table     *ring.Table
+	historyID uint64 // positions with another one are invalid: see historyOf
+	// generation rises whenever a group begins or a partition changes its feed. Requests carry it, and each response
+	// repeats that of the last request that the node has handled. So a response with a lower generation than
+	// group.entered or watched.since was read before the node knew of that change.
+	generation uint64
 	partitions []watched
-	moves      uint64  // rises whenever a position may have changed
-	position   encoded // of all partitions
-	lagging    set[ring.PartitionID]
-	feeds      map[ring.NodeID]*feed
+	// positionVersion rises whenever a position may have changed.
+	positionVersion uint64
+	position        encoded // of all partitions
+	lagging         set[ring.PartitionID]
+	feeds           map[ring.NodeID]*feed
 
 	watches set[*watch]
 	wide    int // watches of all partitions
@@ -51,21 +55,26 @@ const unknownSeq = math.MaxUint64
 
 // watched is the state of one partition.
 type watched struct {
-	narrow int    // watches of only this partition
-	feed   *feed  // that follows it; nil: it has no watch
-	since  uint64 // hub.number when it got this feed
-	seq    uint64
-	lags   map[*group]lag
+	narrow int   // watches of only this partition
+	feed   *feed // that follows it; nil: it has no watch
+	// since is hub.generation when the partition got this feed. A run of an earlier generation may continue an earlier
+	// cursor of that node, so it must not move seq.
+	since uint64
+	// seq is the position of the watches that are in step. Invariant: each of them has queued exactly its changes up to
+	// seq. Only a live run of feed moves it. unknownSeq: no such run has arrived yet, and no watch is in step.
+	seq uint64
+	// lags has the groups that are not in step here. A group leaves it only when its lag equals seq.
+	lags map[*group]lag
 	// The nodes in lacking, the primary first, do not have the entries after missing. The hub asks the next replica.
 	lacking []ring.NodeID
 	missing uint64
 	confirmation
 }
 
-// encoded is a position that many watches share. It holds until hub.moves rises.
+// encoded is a position that many watches share. It holds until hub.positionVersion rises.
 type encoded struct {
-	at    Position
-	moves uint64
+	at      Position
+	version uint64
 }
 
 // origin is where watches enter; see watch.
@@ -74,9 +83,11 @@ type origin struct{ at, until Position }
 // group is the watches that catch up from one origin.
 type group struct {
 	origin
-	scope    scope
-	members  set[*watch]
-	entered  uint64 // hub.number when it began; 0: it waits
+	scope   scope
+	members set[*watch]
+	// entered is hub.generation when the group began; 0: it waits. A run of an earlier generation was read without the
+	// members' filters. It may lack their changes, so it must not move their lags.
+	entered  uint64
 	lags     int
 	position encoded
 }
@@ -86,21 +97,21 @@ func (g *group) waits() bool { return g != nil && g.entered == 0 }
 
 // lag is where a group is in a partition in which it is not in step.
 type lag struct {
-	seq   uint64
+	seq   uint64 // invariant: each member has queued exactly its changes up to here
 	until uint64 // the present state is complete from here on
 	rests bool   // a read has brought nothing: the next one follows after a tick
 }
 
 // feed is what the hub knows of its stream to one node.
 type feed struct {
-	node     ring.NodeID
-	followed int // partitions
-	open     bool
-	heard    bool   // the node has answered on this stream
-	number   uint64 // of the last request
-	reading  bool   // a read is not answered yet
-	reads    int
-	idle     int // ticks without partitions and reads
+	node       ring.NodeID
+	followed   int // partitions
+	open       bool
+	heard      bool   // the node has answered on this stream
+	generation uint64 // of the last request
+	reading    bool   // a read is not answered yet
+	reads      int
+	idle       int // ticks without partitions and reads
 	// What has changed since the last request.
 	filters    set[keyfilter.Filter]
 	partitions set[ring.PartitionID]
@@ -147,8 +158,8 @@ func (h *hub) route(t *ring.Table) {
 		return
 	}
 	h.table = t
-	if history := historyOf(t); history != h.history {
-		h.history = history
+	if history := historyOf(t); history != h.historyID {
+		h.historyID = history
 		h.endAll(errReset)
 	}
 	for id := range h.partitions {
@@ -170,8 +181,8 @@ func (h *hub) assign(id ring.PartitionID) {
 	if next != p.feed {
 		p.feed.count(id, -1)
 		next.count(id, 1)
-		h.number++
-		p.feed, p.since = next, h.number
+		h.generation++
+		p.feed, p.since = next, h.generation
 	}
 }
 
@@ -208,7 +219,7 @@ func signal(ch chan<- struct{}) {
 // enter adds a watch at its position. It returns false if that is no position in this cluster's history. A watch of all
 // partitions waits for admit.
 func (h *hub) enter(w *watch) bool {
-	w.scope.history = h.history
+	w.scope.history = h.historyID
 	from := origin{w.at, w.until}
 	g := h.gathering[from]
 	if g == nil || g.scope != w.scope {
@@ -256,8 +267,8 @@ func (h *hub) endWait(g *group) {
 
 // begin gives a group its lags.
 func (h *hub) begin(g *group) {
-	h.number++
-	g.entered, g.lags = h.number, g.scope.count
+	h.generation++
+	g.entered, g.lags = h.generation, g.scope.count
 	until := g.scope.decode(g.until)
 	for i, seq := range g.scope.decode(g.at) {
 		id, l := g.scope.first+ring.PartitionID(i), lag{seq: seq}
@@ -373,7 +384,7 @@ func (h *hub) positionOf(w *watch) Position {
 	case w.scope.count == 1:
 		shared = &encoded{}
 	}
-	if shared.at != "" && shared.moves == h.moves {
+	if shared.at != "" && shared.version == h.positionVersion {
 		return shared.at
 	}
 	seqs := make([]uint64, w.scope.count)
@@ -384,7 +395,7 @@ func (h *hub) positionOf(w *watch) Position {
 			seqs[i] = l.seq
 		}
 	}
-	*shared = encoded{w.scope.encode(seqs), h.moves}
+	*shared = encoded{w.scope.encode(seqs), h.positionVersion}
 	return shared.at
 }
 

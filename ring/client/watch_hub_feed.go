@@ -1,6 +1,7 @@
 package client
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/kringdb/kring/internal/keyfilter"
@@ -13,7 +14,7 @@ import (
 
 // opened begins a new stream of f. The node knows nothing of earlier ones.
 func (h *hub) opened(f *feed) {
-	f.open, f.reading, f.number, f.filters, f.partitions = true, false, 0, set[keyfilter.Filter]{}, set[ring.PartitionID]{}
+	f.open, f.reading, f.generation, f.filters, f.partitions = true, false, 0, set[keyfilter.Filter]{}, set[ring.PartitionID]{}
 	for filter := range h.filters.All() {
 		f.filters[filter] = struct{}{}
 	}
@@ -32,10 +33,10 @@ const filtersAtOnce = 1024
 
 // request returns the next request of an open feed; nil: there is none.
 func (h *hub) request(f *feed) *kringv1.FeedRequest {
-	req := &kringv1.FeedRequest{Number: f.number}
+	req := &kringv1.FeedRequest{Number: f.generation}
 	for filter := range f.filters {
 		if len(req.Add)+len(req.Remove) == filtersAtOnce {
-			return req // with the old number: the node does not know all filters yet
+			return req // with the old generation: the node does not know all filters yet
 		}
 		delete(f.filters, filter)
 		m := &kringv1.FeedFilter{Key: []byte(filter.Key), Prefix: filter.Prefix, Values: filter.Values}
@@ -45,7 +46,7 @@ func (h *hub) request(f *feed) *kringv1.FeedRequest {
 			req.Remove = append(req.Remove, m)
 		}
 	}
-	for id := range f.partitions {
+	for _, id := range slices.Sorted(maps.Keys(f.partitions)) {
 		if p := &h.partitions[id]; p.feed == f {
 			req.Follow = append(req.Follow, &kringv1.FeedPosition{Partition: uint32(id), Seq: p.seq})
 		} else {
@@ -60,35 +61,37 @@ func (h *hub) request(f *feed) *kringv1.FeedRequest {
 	if len(req.Add)+len(req.Remove)+len(req.Follow)+len(req.Unfollow)+len(req.Read) == 0 {
 		return nil
 	}
-	f.number, req.Number = h.number, h.number
+	f.generation, req.Number = h.generation, h.generation
 	return req
 }
 
-// reads chooses a lag of each partition that f must read. Every second read takes the oldest of several, so that one
-// pass through the log collects many watches. The others take any, so that old watches do not hold up new ones.
+// reads chooses a lag of each partition that f must read. Every second read takes the oldest, so that one pass through the
+// log collects many watches. The others take the newest, so that old watches do not hold up new ones.
 func (h *hub) reads(f *feed) (reads []*kringv1.FeedPosition) {
-	among := 1 + f.reads%2*15
-	for id := range h.lagging {
-		p := &h.partitions[id]
+	oldest := f.reads%2 == 1
+	for _, id := range slices.Sorted(maps.Keys(h.lagging)) {
 		if h.source(id) != f.node {
 			continue
 		}
-		seq, found := uint64(unknownSeq), 0
-		if len(p.lacking) > 0 {
-			seq, found = p.missing, among
-		}
-		for _, l := range p.lags {
-			if found == among {
-				break
-			} else if !l.rests && l.seq != unknownSeq {
-				seq, found = min(seq, l.seq), found+1
-			}
-		}
-		if found > 0 {
+		if seq := h.partitions[id].nextRead(oldest); seq != unknownSeq {
 			reads = append(reads, &kringv1.FeedPosition{Partition: uint32(id), Seq: seq})
 		}
 	}
 	return reads
+}
+
+// nextRead returns the position after which the hub reads next; unknownSeq: no lag needs a read.
+func (p *watched) nextRead(oldest bool) uint64 {
+	if len(p.lacking) > 0 {
+		return p.missing
+	}
+	seq := uint64(unknownSeq)
+	for _, l := range p.lags {
+		if !l.rests && l.seq != unknownSeq && (seq == unknownSeq || (l.seq < seq) == oldest) {
+			seq = l.seq
+		}
+	}
+	return seq
 }
 
 // source returns the node from which to read the lags of a partition; empty: all in-sync replicas lack an entry.
@@ -134,43 +137,83 @@ func (h *hub) receive(f *feed, resp *kringv1.FeedResponse) {
 	}
 }
 
+// receiveRun handles the changes of one partition after run.After, up to run.Through. A run is one of four kinds:
+//
+//   - missing: the node does not have the entries that a read has asked for.
+//   - read: it answers a read, and serves only lags.
+//   - live: it comes from the feed that follows the partition. It serves the watches in step, and lags too.
+//   - late: it comes from a feed that followed the partition earlier. Its entries are still valid, so it serves lags.
 func (h *hub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.PartitionID, run *kringv1.FeedRun) {
-	p := &h.partitions[id]
-	follows := func() bool { return p.feed == f && resp.GetNumber() >= p.since }
-	switch {
-	case run.GetMissing():
+	if run.GetMissing() {
 		h.lacks(f.node, id, run.GetAfter())
 		return
-	case resp.GetRead():
-		p.lacking = nil
-	case follows() && run.GetAfter() != p.seq && p.seq != unknownSeq: // the primary has skipped entries that it lacks
-		for w := range h.watches {
-			if _, lags := p.lags[w.group]; !lags && !w.group.waits() && w.covers(id) {
-				h.leave(w, errBehind)
-			}
-		}
 	}
-	live := !resp.GetRead() && follows()
-	continues := func(g *group, l lag) bool { return g.entered <= resp.GetNumber() && run.GetAfter() <= l.seq }
+	p := &h.partitions[id]
+	r := arrival{FeedRun: run, generation: resp.GetNumber(), read: resp.GetRead()}
+	if r.read {
+		p.lacking = nil
+	}
+	if !r.read && p.followedBy(f, r) && p.seq != unknownSeq && run.GetAfter() != p.seq {
+		h.skipped(id)
+	}
+	live := !r.read && p.followedBy(f, r) // after skipped, which may have removed the partition's last watch
 	for _, m := range run.GetChanges() {
 		h.deliver(m, func(g *group) bool {
 			if l, lags := p.lags[g]; lags {
-				return continues(g, l) && l.seq < m.GetItem().GetVersion()
+				return r.continues(g, l) && l.seq < m.GetItem().GetVersion()
 			}
 			return live && !g.waits()
 		})
 	}
-	if h.moves++; live {
+	h.positionVersion++
+	if live {
 		p.seq = run.GetThrough()
 	}
 	for g, l := range p.lags {
-		if !continues(g, l) {
+		if !r.continues(g, l) {
 			continue
 		}
-		l.rests = l.seq >= run.GetThrough() && (l.rests || resp.GetRead() && l.seq == run.GetAfter())
-		l.seq = max(l.seq, run.GetThrough())
-		if p.lags[g] = l; l.seq == p.seq && l.seq != unknownSeq && l.seq >= l.until && follows() {
+		l = r.advance(l)
+		p.lags[g] = l
+		// Only the following feed orders this run with the live ones. In another feed, a live run without the group's changes
+		// could still be in transfer.
+		if l.seq == p.seq && l.seq != unknownSeq && l.seq >= l.until && p.followedBy(f, r) {
 			h.endLag(g, id)
+		}
+	}
+}
+
+// arrival is a run with the facts of its response.
+type arrival struct {
+	*kringv1.FeedRun
+	generation uint64
+	read       bool
+}
+
+// followedBy reports whether a run comes from the partition's feed, after its node has learned to follow the partition.
+func (p *watched) followedBy(f *feed, r arrival) bool { return p.feed == f && r.generation >= p.since }
+
+// continues reports whether the run has all changes of a group from its lag on: the node knew the group's filters, and no
+// entry lies between the lag and the run.
+func (r arrival) continues(g *group, l lag) bool {
+	return g.entered <= r.generation && r.GetAfter() <= l.seq
+}
+
+// advance returns a lag after a run that continues it. If a read from exactly this lag has brought nothing, the lag rests.
+func (r arrival) advance(l lag) lag {
+	if r.GetThrough() > l.seq {
+		return lag{seq: r.GetThrough(), until: l.until}
+	}
+	l.rests = l.rests || r.read && l.seq == r.GetAfter()
+	return l
+}
+
+// skipped handles a primary that continues after a gap, because it lacks the entries. The watches in step would miss
+// them. So they leave with their positions, and enter again with a lag. Another replica may then have the entries.
+func (h *hub) skipped(id ring.PartitionID) {
+	for w := range h.watches {
+		if _, lags := h.partitions[id].lags[w.group]; !lags && !w.group.waits() && w.covers(id) {
+			h.leave(w, errBehind)
 		}
 	}
 }

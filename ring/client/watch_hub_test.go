@@ -18,15 +18,16 @@ import (
 )
 
 // hubWorld runs a hub against simulated nodes. Requests and responses are late, streams break, primaries change, logs are
-// trimmed, and watches come and go. The seed decides all of that. The hub itself chooses which lag it reads first.
+// trimmed, and watches come and go. The seed decides all of that, so a seed replays exactly.
 type hubWorld struct {
 	*rand.Rand
-	hub     *hub
-	logs    [hubPartitions][]string // the key of each entry
-	nodes   []*hubNode
-	watches []*hubWatch
-	tamper  func(*hub, *kringv1.FeedResponse) // removes a rule
-	failure error
+	hub        *hub
+	logs       [hubPartitions][]string // the key of each entry
+	nodes      []*hubNode
+	watches    []*hubWatch
+	tamper     func(*hub, *kringv1.FeedResponse) // removes a rule
+	failure    error
+	transcript *strings.Builder // nil: none
 }
 
 const hubPartitions = 3
@@ -40,12 +41,12 @@ type hubNode struct {
 }
 
 type hubStream struct {
-	feed      *feed
-	requests  []*kringv1.FeedRequest
-	responses []*kringv1.FeedResponse
-	number    uint64
-	filters   keyfilter.Index[bool]
-	cursors   map[uint32]uint64
+	feed       *feed
+	requests   []*kringv1.FeedRequest
+	responses  []*kringv1.FeedResponse
+	generation uint64
+	filters    keyfilter.Index[bool]
+	cursors    map[uint32]uint64
 }
 
 type hubWatch struct {
@@ -82,11 +83,11 @@ func (w *hubWorld) read(n *hubNode, p uint32, after, limit uint64) *kringv1.Feed
 
 // serve lets a node handle a request, if it has one and may, and send what is new.
 func (w *hubWorld) serve(n *hubNode, mayHandle bool) {
-	req := &kringv1.FeedRequest{Number: n.number}
+	req := &kringv1.FeedRequest{Number: n.generation}
 	if len(n.requests) > 0 && mayHandle {
 		req, n.requests = n.requests[0], n.requests[1:]
 	}
-	n.number = req.Number
+	n.generation = req.Number
 	for _, m := range req.Add {
 		n.filters.Set(keyfilter.Filter{Key: string(m.Key), Prefix: m.Prefix}, false)
 	}
@@ -99,7 +100,7 @@ func (w *hubWorld) serve(n *hubNode, mayHandle bool) {
 	for _, at := range req.Follow {
 		n.cursors[at.Partition] = at.Seq
 	}
-	live, old := &kringv1.FeedResponse{Number: n.number}, &kringv1.FeedResponse{Number: n.number, Read: true}
+	live, old := &kringv1.FeedResponse{Number: n.generation}, &kringv1.FeedResponse{Number: n.generation, Read: true}
 	for _, p := range slices.Sorted(maps.Keys(n.cursors)) {
 		run := w.read(n, p, n.cursors[p], unknownSeq)
 		if run.Missing {
@@ -134,10 +135,12 @@ func (w *hubWorld) exchange(n *hubNode, mayReceive bool) {
 		w.hub.opened(f)
 	}
 	if req := w.hub.request(f); req != nil {
+		w.noteRequest(n, req)
 		n.requests = append(n.requests, req)
 	}
 	if len(n.responses) > 0 && mayReceive {
 		w.tamper(w.hub, n.responses[0])
+		w.noteResponse(n, n.responses[0])
 		w.hub.receive(f, n.responses[0])
 		n.responses = n.responses[1:]
 	}
@@ -149,7 +152,7 @@ func (w *hubWorld) begin(r Range, back int) *hubWatch {
 	for p := range x.has {
 		x.has[p] = uint64(max(len(w.logs[p])-back, 0))
 	}
-	x.scope.history = w.hub.history
+	x.scope.history = w.hub.historyID
 	x.at = x.scope.encode(x.has[x.scope.first:][:x.scope.count])
 	w.check(w.hub.enter(x.watch), "a valid position is refused")
 	return x
@@ -167,6 +170,7 @@ func (w *hubWorld) reach(x *hubWatch, p ring.PartitionID, seq uint64) {
 func (w *hubWorld) consume(i int) {
 	x := w.watches[i]
 	for _, c := range append(w.hub.take(x.watch), &Change{Position: x.at}) {
+		w.noteChange(i, c)
 		if c.Kind == ChangePut {
 			p := ring.PartitionOf(c.Key, hubPartitions)
 			w.reach(x, p, c.Version-1)
@@ -231,11 +235,20 @@ func (w *hubWorld) end(x *hubWatch) {
 	w.hub.release(x.watch)
 }
 
-func runHub(seed uint64, tamper func(*hub, *kringv1.FeedResponse)) error {
-	w := &hubWorld{
+func newHubWorld(seed uint64) *hubWorld {
+	return &hubWorld{
 		Rand: rand.New(rand.NewPCG(seed, 0)), hub: newHub(hubTable(func() int { return 0 })), nodes: []*hubNode{{id: "n0"}, {id: "n1"}},
-		tamper: tamper,
+		tamper: func(*hub, *kringv1.FeedResponse) {},
 	}
+}
+
+func runHub(seed uint64, tamper func(*hub, *kringv1.FeedResponse)) error {
+	w := newHubWorld(seed)
+	w.tamper = tamper
+	return w.run(seed)
+}
+
+func (w *hubWorld) run(seed uint64) error {
 	for range 1 + seed%4 {
 		w.watches = append(w.watches, w.begin(Range{Prefix: []byte("a")}, 0))
 	}
@@ -276,7 +289,7 @@ func TestHubSimulation(t *testing.T) {
 
 func TestHubAblations(t *testing.T) {
 	for name, tamper := range map[string]func(*hub, *kringv1.FeedResponse){
-		"runs from before a watch entered count": func(h *hub, resp *kringv1.FeedResponse) { resp.Number = h.number },
+		"runs from before a watch entered count": func(h *hub, resp *kringv1.FeedResponse) { resp.Number = h.generation },
 		"a primary skips entries unnoticed": func(h *hub, resp *kringv1.FeedResponse) {
 			for _, run := range resp.Runs {
 				if !resp.Read {
@@ -284,7 +297,7 @@ func TestHubAblations(t *testing.T) {
 				}
 			}
 		},
-		"backups are not asked": func(h *hub, _ *kringv1.FeedResponse) {
+		"followers are not asked": func(h *hub, _ *kringv1.FeedResponse) {
 			for i := range h.table.Partitions {
 				h.table.Partitions[i].InSync = nil
 			}
