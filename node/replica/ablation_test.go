@@ -37,6 +37,12 @@ type ablation struct {
 	trusts bool
 	noGap  bool // overridden partitions continue directly above the log of the chosen copy
 	splits bool // the parts of a transaction become visible one after the other
+
+	// For transactions across partitions.
+	readsOnce       bool     // a read has no second round
+	backsUpAnything bool     // backups ignore Position.Unsettled
+	keepsLocks      bool     // a lock at the end of the run is a violation
+	loadsNo         entry.Op // a new primary does not find such entries in the slots
 }
 
 func (w *world) ablated() ablation {

@@ -22,7 +22,8 @@ type ghost struct {
 	before   map[*partition]uint64
 	expiries map[expiryKey]*op // logged expiries
 	brought  map[jumpKey]map[string]simValue
-	raised   map[jumpKey]bool // jumps that a restore has asked for
+	resolved map[resolveKey]uint64 // seqs
+	raised   map[jumpKey]bool      // jumps that a restore has asked for
 }
 
 type expiryKey struct {
@@ -71,6 +72,9 @@ func (g *ghost) counts(era *era, p ring.PartitionID, b []byte) {
 		o.state = opDone
 		era.expired, era.unseen = append(era.expired, o), append(era.unseen, o)
 	}
+	if e.Op == entry.OpResolve && g.resolved[resolveKey{p, e.Run.ID}] == 0 {
+		g.resolved[resolveKey{p, e.Run.ID}] = e.Seq
+	}
 	if e.Request.IsZero() {
 		return
 	}
@@ -99,6 +103,7 @@ func newGhost(w *world) *ghost {
 	g := &ghost{
 		w: w, opens: make(map[openKey]opener), before: make(map[*partition]uint64),
 		expiries: make(map[expiryKey]*op), brought: make(map[jumpKey]map[string]simValue), raised: make(map[jumpKey]bool),
+		resolved: make(map[resolveKey]uint64),
 	}
 	for range w.profile.partitions {
 		g.eras = append(g.eras, []*era{newEra(0)})

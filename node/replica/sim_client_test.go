@@ -38,6 +38,10 @@ func (c *client) next() {
 		c.stale[o.partition] = c.table[o.partition]
 	}
 	again := func() { w.after(w.between(0, 2*w.profile.think), c.next) }
+	if w.profile.across && w.chance(0.6) {
+		c.nextAcross(again)
+		return
+	}
 	if w.profile.transacts && w.chance(0.4) {
 		c.drawTransaction(o)
 		c.begin(o, again)

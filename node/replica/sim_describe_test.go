@@ -81,8 +81,10 @@ func describeEntry(b []byte) string {
 	if err := entry.Decode(b, &e); err != nil {
 		return err.Error()
 	}
-	what := [...]string{"?", "no-op", "put", "delete", "expiry of", "transaction"}[e.Op]
-	if e.Op != entry.OpNoop {
+	what := [...]string{"?", "no-op", "put", "delete", "expiry of", "transaction", "prepare", "decide", "resolve", "forget"}[e.Op]
+	if e.Run != nil {
+		what += fmt.Sprintf(" run %v, %d writes, slot %d, empties %v", e.Run.ID, len(e.Parts), e.Run.Slot, e.Emptied())
+	} else if e.Op != entry.OpNoop {
 		what += fmt.Sprintf(" %s by op %d", e.Key, requestNumber(e.Request))
 	}
 	return fmt.Sprintf("%d@%v(%s)", e.Seq, e.Epoch, what)
@@ -135,6 +137,9 @@ func describeFrame(f *Frame) string {
 			s += fmt.Sprintf(" barrier %d", a.Barrier)
 		}
 		out = append(out, s)
+	}
+	for _, m := range f.Messages {
+		out = append(out, fmt.Sprintf("%v p%d to p%d run %v seq %d outcome %d", m.Kind, m.From, m.To, m.Run, m.Seq, m.Outcome))
 	}
 	if f.Beacon != nil {
 		s := fmt.Sprintf("beacon %d", f.Beacon.Number)

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,6 +25,7 @@ type simDisk struct {
 	generation uint32 // newest generation that was opened
 	installed  map[uint32]simState
 	jumped     map[jumpKey]simState
+	fullUntil  int64
 }
 
 // simLog is the current generation of one partition's log, as the records describe it.
@@ -46,6 +48,13 @@ type simState struct {
 	hybrid     uint64 // hybrid time of the newest entry
 	values     map[string]simValue
 	shared     bool
+	pending    []simPending // sorted by slot; never modified
+}
+
+// simPending is a lock or a decision.
+type simPending struct {
+	slot    uint32
+	encoded []byte
 }
 
 type simValue struct {
@@ -248,6 +257,7 @@ func (d *simDisk) apply(batch []Apply) {
 		}
 		s.applied, s.hybrid = e.Seq, e.HybridTime
 		s.change(e)
+		s.changeSlots(e)
 		for i := range e.Parts {
 			if change := &e.Parts[i]; i > 0 && d.w.ablated().splits {
 				d.w.after(20*time.Millisecond, func() { d.state[p].change(change) })
@@ -265,6 +275,20 @@ func (s *simState) change(e *entry.Entry) {
 	case entry.OpDelete, entry.OpExpire:
 		delete(s.write(), string(e.Key))
 	default:
+	}
+}
+
+func (s *simState) changeSlots(e *entry.Entry) {
+	if e.Run == nil {
+		return
+	}
+	gone, kept := e.Emptied(), e.Pending()
+	s.pending = slices.DeleteFunc(slices.Clone(s.pending), func(p simPending) bool {
+		return slices.Contains(gone, p.slot) || kept != nil && p.slot == e.Run.Slot
+	})
+	if kept != nil {
+		s.pending = append(s.pending, simPending{e.Run.Slot, entry.Encode(nil, kept)})
+		slices.SortFunc(s.pending, func(a, b simPending) int { return int(a.slot) - int(b.slot) })
 	}
 }
 
@@ -300,10 +324,22 @@ func (d *simDisk) expired(p ring.PartitionID, before uint64, limit int) (due []E
 func (d *simDisk) Kept(ring.PartitionID, []byte) (Kept, bool, error) { return Kept{}, false, nil }
 
 // Pending implements Disk.
-func (d *simDisk) Pending(ring.PartitionID) ([]*entry.Entry, error) { return nil, nil }
+func (d *simDisk) Pending(p ring.PartitionID) (entries []*entry.Entry, err error) {
+	for _, pending := range d.state[p].pending {
+		e := new(entry.Entry)
+		if err := entry.Decode(pending.encoded, e); err != nil {
+			return nil, err
+		}
+		if e.Op != d.w.ablated().loadsNo {
+			d.w.saw(sawRestored)
+			entries = append(entries, e)
+		}
+	}
+	return entries, nil
+}
 
 // Full implements Disk.
-func (d *simDisk) Full() bool { return false }
+func (d *simDisk) Full() bool { return d.w.now < d.fullUntil }
 
 // Entries implements Disk.
 func (d *simDisk) Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error) {

@@ -6,7 +6,7 @@ import (
 
 // fault injects one random fault and schedules the next.
 func (w *world) fault() {
-	if w.healed {
+	if w.healed || w.profile.calm {
 		return
 	}
 	n := w.nodes[w.rnd.IntN(len(w.nodes))]

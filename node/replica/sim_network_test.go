@@ -30,6 +30,7 @@ func (w *world) transmit(l *link, f *Frame) {
 	at := max(w.now+int64(w.delay()), l.last)
 	l.last = at
 	w.deliver(l, f, at)
+	w.echo(l, f)
 	if w.chance(w.profile.duplicate) {
 		w.deliver(l, f, at+int64(w.delay()))
 	}

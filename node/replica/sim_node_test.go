@@ -36,6 +36,8 @@ type simNode struct {
 	assumed  Time // end of the grant that a restarted node assumes (rule 13), for ablations
 	dead     bool // the node never restarts
 	leaving  bool
+	holds    bool // applies nothing, for a backup
+	nextTick Time
 
 	copied     *simDisk // an older copy of the disk; nil: none
 	copiedLife int
@@ -90,7 +92,7 @@ func (n *simNode) start() {
 		n.resetClock()
 	}
 	n.disk.begin()
-	n.leaving = false
+	n.leaving, n.holds, n.nextTick = false, false, 0
 	cfg := simConfig(n.replica, n.boot)
 	cfg.MinInSync, cfg.Replicas = n.w.profile.minInSync, n.w.profile.copies
 	if n.w.profile.setsBack {
@@ -183,6 +185,7 @@ func (n *simNode) deafen(d time.Duration) {
 }
 
 func (n *simNode) tick() {
+	n.nextTick = n.clock().add(tickEvery)
 	n.step(&Tick{})
 	n.w.table.heartbeat(n)
 	n.after(tickEvery, n.tick)
@@ -274,6 +277,7 @@ func (n *simNode) drain() {
 	if o.Applies {
 		n.applySoon()
 	}
+	n.tickAt(o.TickAt)
 	o.Reset()
 }
 
@@ -345,6 +349,10 @@ func (n *simNode) applySoon() {
 }
 
 func (n *simNode) apply() {
+	if n.holds {
+		n.applying = false
+		return
+	}
 	batch, err := n.core.TakeApplies(nil, 1+n.w.rnd.IntN(2000))
 	if err != nil {
 		n.w.fail("%s: applies: %v", n.replica.Node, err)

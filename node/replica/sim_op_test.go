@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/binary"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
@@ -31,17 +32,18 @@ const (
 
 // op is one operation of a client and its result.
 type op struct {
-	w         *world
-	number    uint64 // from 1; also the value that a put writes
-	kind      opKind
-	key       int
-	partition ring.PartitionID
-	condition *Condition
-	existed   bool   // the answer must say whether the key existed
-	delta     int64  // of an increment
-	ttl       uint64 // of a put, milliseconds; 0: none
-	parts     []part // of a transaction
-	known     uint64 // commit point before the first attempt
+	w           *world
+	number      uint64 // from 1; also the value that a put writes
+	kind        opKind
+	key         int
+	partition   ring.PartitionID
+	condition   *Condition
+	existed     bool   // the answer must say whether the key existed
+	delta       int64  // of an increment
+	ttl         uint64 // of a put, milliseconds; 0: none
+	parts       []part // of a transaction
+	reservation uint64
+	known       uint64 // commit point before the first attempt
 
 	attempts  []*attempt
 	uncertain bool  // the outcome of some attempt is unknown
@@ -191,7 +193,10 @@ func (at *attempt) done(a *Answer) {
 		if o.reads() || !at.logged && at.number == 1 && o.latest() == at {
 			w.fail("%v has an unknown outcome and was not logged", at)
 		}
-	case NotPrimary, Busy, Unavailable, TooLate, RequestTooOld:
+	case NotPrimary, Busy, Unavailable, TooLate, RequestTooOld, DiskFull:
+		if w.profile.calm && w.profile.sync <= time.Millisecond && strings.HasPrefix(a.Reason, "a transaction has locked") {
+			w.fail("deadlock: without any fault, %v is refused: %s", at, a.Reason)
+		}
 		if at.logged {
 			w.fail("%v answered %+v after it was logged", at, a)
 		}
@@ -220,8 +225,12 @@ func (at *attempt) ok(a *Answer) outcome {
 	switch {
 	case a.Version == 0 && (o.kind != opDelete || at.logged):
 		w.fail("%v answered %+v without having been logged", at, a)
+	case w.profile.across && e == nil && w.ghost.newest(o.partition).kept[o.number] == a.Version:
+		// A jump has committed the decision, and the retry has found it in its slot.
 	case a.Version != 0 && (e == nil || e.Seq != a.Version):
 		w.fail("%v answered with version %d, committed is %+v", at, a.Version, e)
+	case e != nil && e.Op == entry.OpDecide:
+		w.visibleEverywhere(o, e)
 	}
 	return outcome{version: a.Version, existed: a.Existed, value: a.Number}
 }

@@ -40,6 +40,12 @@ const (
 	sawReset
 	sawRaise
 	sawRetired // a node was told that an in-sync disk is lost
+	sawDecided
+	sawRestart
+	sawWholeRead
+	sawLockedRead
+	sawRestored // a new primary found a lock or a decision
+	sawBackup
 	sightings
 )
 
@@ -47,7 +53,8 @@ var sightingNames = [sightings]string{
 	"crashes", "lost disks", "promotions", "handovers", "additions", "replacements", "demotions", "continued epochs",
 	"snapshots", "broken snapshots", "flips", "dropped generations", "dropped copies", "restored coordinators", "clean stops", "repeats", "requests too old", "forgotten requests", "expiries", "disks got out of the way",
 	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets", "raised versions",
-	"retired disks",
+	"retired disks", "transactions across partitions", "restarted runs", "reads across partitions", "reads under locks",
+	"restored locks and decisions", "backups",
 }
 
 func (w *world) saw(s sighting) { w.seen[s]++ }

@@ -15,6 +15,7 @@ var (
 	seedCount    = flag.Int("seeds", 2000, "how many seeds the simulator runs")
 	firstSeed    = flag.Uint64("first", 1, "the first of them")
 	controlCount = flag.Int("control", 200, "how many seeds check that ablations notice nothing where nothing is removed")
+	allAcross    = flag.Bool("across", false, "all seeds run transactions across partitions, not only every eighth")
 	oneSeed      = flag.Uint64("seed", 0, "replay this seed alone and print what happens")
 )
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -77,24 +78,14 @@ func (n *simNode) serveTransaction(at *attempt, epoch ring.Epoch, deadline Time)
 	w, o := n.w, at.op
 	e := &entry.Entry{Op: entry.OpTransaction}
 	ev := &Propose{Token: at, Partition: o.partition, Epoch: epoch, Entry: e, Deadline: deadline, KnownCommitted: o.known}
+	shares := []txn.Share{{Partition: o.partition}}
 	for i := range o.parts {
-		p := &o.parts[i]
-		if p.checked() {
-			ev.Checks = append(ev.Checks, Check{Key: keyOf(p.key), Condition: p.condition, WithValue: p.kind == opGet})
+		if id := w.partitionOf(o.parts[i].key); id != shares[len(shares)-1].Partition {
+			shares = append(shares, txn.Share{Partition: id})
 		}
-		switch p.kind {
-		case opPut:
-			e.Parts = append(e.Parts, entry.Entry{Op: entry.OpPut, Key: keyOf(p.key), Value: strconv.AppendUint(nil, o.number, 10)})
-			ev.TTLs = append(ev.TTLs, 0)
-			if w.profile.expires && w.chance(0.3) {
-				ev.TTLs[len(ev.TTLs)-1] = uint64(w.between(20*time.Millisecond, 1500*time.Millisecond).Milliseconds())
-			}
-		case opDelete:
-			e.Parts = append(e.Parts, entry.Entry{Op: entry.OpDelete, Key: keyOf(p.key)})
-			ev.TTLs = append(ev.TTLs, 0)
-		default:
-		}
+		o.addPart(&shares[len(shares)-1], &o.parts[i])
 	}
+	ev.Checks, e.Parts, ev.TTLs, ev.Others, ev.Reservation = shares[0].Checks, shares[0].Writes, shares[0].TTLs, shares[1:], o.reservation
 	if !o.reads() {
 		binary.LittleEndian.PutUint64(e.Request[:], o.number)
 		e.Attempt = at.number
@@ -113,6 +104,26 @@ func (n *simNode) serveTransaction(at *attempt, epoch ring.Epoch, deadline Time)
 		ev.Ahead.States = append(ev.Ahead.States, s)
 	}
 	n.after(pick(w, 0, time.Millisecond, 10*time.Millisecond), func() { n.step(ev) })
+}
+
+// addPart adds a part of o to the share of its partition.
+func (o *op) addPart(s *txn.Share, p *part) {
+	w := o.w
+	if p.checked() {
+		withValue := p.kind == opGet && (!w.profile.across || p.condition == nil)
+		s.Checks = append(s.Checks, Check{Key: keyOf(p.key), Condition: p.condition, WithValue: withValue})
+	}
+	switch p.kind {
+	case opPut:
+		s.Writes = append(s.Writes, entry.Entry{Op: entry.OpPut, Key: keyOf(p.key), Value: strconv.AppendUint(nil, o.number, 10)})
+		s.TTLs = append(s.TTLs, 0)
+		if w.profile.expires && w.chance(0.3) {
+			s.TTLs[len(s.TTLs)-1] = uint64(w.between(20*time.Millisecond, 1500*time.Millisecond).Milliseconds())
+		}
+	case opDelete:
+		s.Writes, s.TTLs = append(s.Writes, entry.Entry{Op: entry.OpDelete, Key: keyOf(p.key)}), append(s.TTLs, 0)
+	default:
+	}
 }
 
 // transact applies a transaction to s. It returns false if the transaction or its answer does not fit s.

@@ -24,18 +24,20 @@ type world struct {
 	paced   bool // joiners are held back at times
 	without *ablation
 
-	nodes     []*simNode
-	byReplica map[ring.Replica]*simNode // including replicas whose disk is lost
-	stores    ring.StoreID              // the newest store id
-	links     [][]*link
-	table     *toyCoordinator
-	clients   []*client
-	ops       []*op
-	attempts  []*attempt
-	ghost     *ghost
-	watch     simWatch
-	stamp     int64 // counter that orders calls and returns
-	healed    bool
+	nodes      []*simNode
+	byReplica  map[ring.Replica]*simNode // including replicas whose disk is lost
+	stores     ring.StoreID              // the newest store id
+	links      [][]*link
+	table      *toyCoordinator
+	clients    []*client
+	ops        []*op
+	attempts   []*attempt
+	wholeReads []*op                         // of several partitions, each made of several ops
+	backups    []map[ring.PartitionID]uint64 // positions
+	ghost      *ghost
+	watch      simWatch
+	stamp      int64 // counter that orders calls and returns
+	healed     bool
 	// wasSetBack is true once a disk was replaced by an older copy.
 	wasSetBack bool
 	// seen counts each kind of event. Runs without any events prove nothing.
@@ -105,6 +107,8 @@ type profile struct {
 	minInSync                                int
 	expires                                  bool          // keys have TTLs
 	transacts                                bool          // clients change several keys at once
+	across                                   bool          // clients send transactions across partitions
+	calm                                     bool          // there are no faults
 	drops                                    bool          // nodes drop stray copies
 	hangs                                    bool          // disks hang
 	remembers                                time.Duration // how long nodes remember request ids
@@ -246,6 +250,9 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	if w.profile.transacts = w.profile.transacts || without == nil && seed%3 == 0; w.profile.transacts {
 		w.profile.keys = w.profile.partitions * keysOfPartition
 	}
+	if w.profile.across = w.profile.across || without == nil && (*allAcross || (seed+seed/8)%8 == 0); w.profile.across {
+		w.goAcross()
+	}
 	w.ghost = newGhost(w)
 	w.watch = simWatch{rand.New(rand.NewPCG(seed, 2)), make(map[ring.PartitionID]uint64)}
 	w.byReplica = make(map[ring.Replica]*simNode)
@@ -309,6 +316,10 @@ func (w *world) run() (err error) {
 	w.runUntil(int64(w.profile.chaos), nil)
 	w.heal()
 	w.ghost.final()
+	if w.profile.across {
+		w.noLockRemains()
+		return w.strictlySerializable()
+	}
 	return w.linearizable()
 }
 
