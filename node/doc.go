@@ -26,6 +26,8 @@
 // engine.mu guards the protocol. It is held during I/O only in rare cases:
 //   - The protocol reads log entries that are no longer in memory, for example for a replica that is far behind.
 //   - The protocol reads a key again, because an entry was applied after Node.lookAhead or engine.expire had read it.
+//   - The protocol reads the keys that a transaction over several partitions checks, or a key whose lock has just ended.
+//   - A partition opens, and the protocol reads its locks and decisions.
 //
 // session.mu guards the outgoing answers of one stream. A goroutine that holds engine.mu may signal a link, but must
 // not lock session.mu. Answers are delivered after engine.mu is released.

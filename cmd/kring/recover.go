@@ -26,6 +26,9 @@ node.
 Acknowledged writes that are not in that copy are LOST. Nobody can tell how many. Make sure that the dropped nodes are
 stopped: a node that is only cut off may still answer clients.
 
+A transaction over several partitions may be left HALF APPLIED, also in partitions that were healthy. Check the data
+that such transactions have changed, or restore a backup. Their locks end automatically.
+
 The command shows the copies, says what may be lost, and asks. Without a terminal, confirm with --yes; --dry-run only
 shows. New versions begin 2^32 above the highest known one, so that no version is used twice. If a node with a dropped
 copy returns later, it receives the new state, and its own is discarded.
@@ -215,6 +218,7 @@ func show(w io.Writer, offline *api.Offline) error {
 The first copy of each partition replaces all others. Writes acknowledged after that copy's last entry are LOST, and perhaps some
 from shortly before. If you can start a node listed under WAS IN SYNC ON with its data directory, do that instead: then
 nothing is lost. If not, make sure that it is stopped.
+Transactions over several partitions may be left HALF APPLIED, also in partitions that are healthy.
 `)
 	return err
 }

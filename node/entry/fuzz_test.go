@@ -25,6 +25,9 @@ func withChecksum(b []byte) []byte {
 // FuzzDecode passes arbitrary bytes to Decode. Decode must not panic, and must accept only bytes that Encode would
 // write.
 func FuzzDecode(f *testing.F) {
+	for _, e := range entriesOfARun() {
+		f.Add(entry.Encode(nil, &e))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, b := range [][]byte{b, withChecksum(b)} {
 			var e entry.Entry

@@ -261,25 +261,25 @@ var acrossAblations = []ablation{
 		})}),
 	},
 	{
-		rule: "2", what: "a participant votes before its Prepare is committed", seeds: 2000, profile: crossingFailovers,
+		rule: "2", what: "a participant votes before its Prepare is committed", first: 413, seeds: 2000, profile: crossingFailovers,
 		onAfter: breaking(logHooks{appended: onOp(entry.OpPrepare, func(l *brokenLog, e *entry.Entry) {
 			if e.Run.Held[0].Op != entry.OpNoop {
 				l.tell(txn.Vote, e, entry.Vote{Partition: e.Run.ID.Home, Seq: e.Seq})
 			}
 		})}),
 	},
-	{rule: "3", what: "gets ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(isA[*Read])},
+	{rule: "3", what: "gets ignore locks", first: 119, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(isA[*Read])},
 	{rule: "3", what: "writes ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(proposes(true))},
-	{rule: "3", what: "expiries ignore locks", seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
+	{rule: "3", what: "expiries ignore locks", first: 83, seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
 	{rule: "3", what: "Prepares ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Prepare))},
 	{rule: "3", what: "decisions ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Vote))},
-	{rule: "4", what: "a get keeps what it has read under a lock", seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
+	{rule: "4", what: "a get keeps what it has read under a lock", first: 213, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
 	{
 		rule: "5", what: "younger runs wait too", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{appending: onOp(entry.OpPrepare, func(_ *brokenLog, e *entry.Entry) { e.Run.Age.Millis = math.MaxUint64 })}),
 	},
 	{
-		rule: "6", what: "Commit is sent before the decision is committed", seeds: 2000, profile: crossingFailovers,
+		rule: "6", what: "Commit is sent before the decision is committed", first: 306, seeds: 2000, profile: crossingFailovers,
 		onAfter: breaking(logHooks{appended: onOp(entry.OpDecide, func(l *brokenLog, e *entry.Entry) {
 			for _, v := range e.Run.Votes {
 				l.tell(txn.Commit, e, v)
@@ -287,7 +287,7 @@ var acrossAblations = []ablation{
 		})}),
 	},
 	{rule: "6", what: "a decided run is aborted after a timeout", seeds: 2000, profile: crossingFailovers, onAfter: breaking(logHooks{answer: abortUnknown})},
-	{rule: "7", what: "a Commit takes any lock of its run", seeds: 4000, profile: crossingFailovers, onAfter: breaking(logHooks{}), onReceive: commitAnyLock},
+	{rule: "7", what: "a Commit takes any lock of its run", first: 1377, seeds: 4000, profile: crossingFailovers, onAfter: breaking(logHooks{}), onReceive: commitAnyLock},
 	{
 		rule: "7", what: "a participant confirms before its Resolve is committed", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{appended: onOp(entry.OpResolve, func(l *brokenLog, e *entry.Entry) {
@@ -325,15 +325,15 @@ var acrossAblations = []ablation{
 			l.transactionHost.Send(m)
 		}}),
 	},
-	{rule: "10", what: "a home calls a run unknown without a lease", seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Abort})},
-	{rule: "10", what: "a participant without the lock confirms without a lease", seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Confirm})},
-	{rule: "10", what: "a participant's condition fails without a lease", seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Vote})},
+	{rule: "10", what: "a home calls a run unknown without a lease", first: 228, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Abort})},
+	{rule: "10", what: "a participant without the lock confirms without a lease", first: 265, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Confirm})},
+	{rule: "10", what: "a participant's condition fails without a lease", first: 319, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Vote})},
 	{rule: "10", what: "a home's condition fails without a lease", seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleasedAnswers: []txn.Outcome{txn.ConditionFailed}})},
-	{rule: "10", what: "a home reads without a lease", seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleasedAnswers: []txn.Outcome{txn.OK}})},
+	{rule: "10", what: "a home reads without a lease", first: 1832, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleasedAnswers: []txn.Outcome{txn.OK}})},
 	{rule: "11", what: "a new primary loads no locks", seeds: 2000, profile: crossingFailovers, loadsNo: entry.OpPrepare},
 	{rule: "11", what: "a new primary loads no decisions", seeds: 2000, profile: crossingFailovers, loadsNo: entry.OpDecide},
 	{rule: "12", what: "a read has one round", seeds: 2000, profile: crossingCalmly, readsOnce: true},
-	{rule: "12", what: "the rounds ignore locks", seeds: 2000, profile: crossingExpiries, onBefore: ignoringLocks(proposes(false))},
+	{rule: "12", what: "the rounds ignore locks", first: 70, seeds: 2000, profile: crossingExpiries, onBefore: ignoringLocks(proposes(false))},
 	{
 		rule: "13", what: "deletes leave no mark", seeds: 2000, profile: crossingCalmly,
 		onBefore: func(n *simNode, _ Event) func() {

@@ -48,6 +48,11 @@
 // without leases and requests a new epoch for itself. Leave does this for a whole node. It also requests that the node
 // leaves the in-sync sets in which it is a backup.
 //
+// # Transactions across partitions
+//
+// Package txn has their rules. Each open primary has a txn.Table, which decides whether a request waits for a lock
+// (across.go). Its messages travel in the same frames as entries (messages.go).
+//
 // # Rules
 //
 // Comments name rules by number. README.md lists them with their code and tests, and has six transcripts of the protocol.

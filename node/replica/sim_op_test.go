@@ -194,7 +194,8 @@ func (at *attempt) done(a *Answer) {
 			w.fail("%v has an unknown outcome and was not logged", at)
 		}
 	case NotPrimary, Busy, Unavailable, TooLate, RequestTooOld, DiskFull:
-		if w.profile.calm && w.profile.sync <= time.Millisecond && strings.HasPrefix(a.Reason, "a transaction has locked") {
+		started := w.now > int64(time.Second) // messages get lost until all links are up
+		if w.profile.calm && started && w.profile.sync <= time.Millisecond && strings.HasPrefix(a.Reason, "a transaction has locked") {
 			w.fail("deadlock: without any fault, %v is refused: %s", at, a.Reason)
 		}
 		if at.logged {

@@ -46,6 +46,10 @@ func TestSumsAdvance(t *testing.T) {
 		put(5), put(4), put(15), expiring, {Op: entry.OpNoop}, {Op: entry.OpDelete, Key: []byte(largeKey(6))},
 		{Op: entry.OpExpire, Key: expiring.Key, Attributes: expiring.Attributes},
 		{Op: entry.OpTransaction, Parts: []entry.Entry{put(6), put(19), {Op: entry.OpDelete, Key: []byte(largeKey(14))}}},
+		{Op: entry.OpPrepare, Run: &entry.Run{Held: []entry.Entry{put(8), {Op: entry.OpNoop, Key: []byte(largeKey(9))}}}},
+		{Op: entry.OpDecide, Parts: []entry.Entry{put(10)}, Run: &entry.Run{Slot: 1, Votes: make([]entry.Vote, 1)}},
+		{Op: entry.OpResolve, Parts: []entry.Entry{put(8)}, Run: &entry.Run{}},
+		{Op: entry.OpForget, Run: &entry.Run{Forgotten: []uint32{1}}},
 	} {
 		e.Place(uint64(21+i), 1, uint64(21+i)<<16)
 		inline.Write(5, &e)

@@ -404,10 +404,27 @@ func (w *workload) entry(id ring.PartitionID, seq uint64, valueBytes int) entry.
 		}
 		if len(e.Parts) == 0 {
 			e.Op = entry.OpNoop
+		} else if w.rng.IntN(3) > 0 {
+			w.makeRun(&e)
 		}
 	}
 	e.Place(seq, w.model.partition(id).promised, seq)
 	return entry.Record{Kind: entry.RecordEntry, Partition: id, Seq: seq, Epoch: e.Epoch, Payload: entry.Encode(nil, &e)}
+}
+
+// makeRun turns a transaction into an entry of a transaction over several partitions.
+func (w *workload) makeRun(e *entry.Entry) {
+	slot := func() uint32 { return w.rng.Uint32N(modelSlots) }
+	e.Op, e.Run = entry.OpPrepare+entry.Op(w.rng.IntN(4)), &entry.Run{Slot: slot()}
+	switch e.Op {
+	case entry.OpPrepare:
+		e.Run.Held, e.Parts = e.Parts, nil
+	case entry.OpDecide:
+		e.Run.Votes, e.Run.Forgotten = make([]entry.Vote, 1), []uint32{slot()}
+	case entry.OpForget:
+		e.Run.Forgotten, e.Parts = []uint32{slot()}, nil
+	default:
+	}
 }
 
 // change returns an entry without a position.

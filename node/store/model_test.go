@@ -61,6 +61,12 @@ func (p *modelPartition) epochOf(seq uint64) ring.Epoch {
 // modelKeys is the number of different keys.
 const modelKeys = 20
 
+// modelSlots is the number of different slots for locks and decisions.
+const modelSlots = 3
+
+// slotKey is the name of a slot among the keys of a modelSnapshot.
+func slotKey(slot uint32) string { return fmt.Sprint("slot-", slot) }
+
 // model is the expected state of the partitions after a sequence of records.
 type model map[ring.PartitionID]*modelPartition
 
@@ -271,6 +277,12 @@ func change(keys map[string]*entry.Entry, e *entry.Entry) {
 	for i := range e.Parts {
 		change(keys, &e.Parts[i])
 	}
+	for _, slot := range e.Emptied() {
+		delete(keys, slotKey(slot))
+	}
+	if kept := e.Pending(); kept != nil {
+		keys[slotKey(kept.Run.Slot)] = kept
+	}
 }
 
 // checkData compares the data with the model after all entries are applied.
@@ -293,6 +305,9 @@ func (p *modelPartition) checkData(s store.Store, id ring.PartitionID) error {
 			return fmt.Errorf("key %q: version %d, want %d", key, v.Version, e.Seq)
 		}
 	}
+	if err := checkSlots(s, id, want); err != nil {
+		return err
+	}
 	if err := p.checkIndexes(s, id, want); err != nil {
 		return err
 	}
@@ -301,6 +316,31 @@ func (p *modelPartition) checkData(s store.Store, id ring.PartitionID) error {
 		err = fmt.Errorf("%d keys, want %d", c.Keys, len(want))
 	}
 	return err
+}
+
+// checkSlots compares the locks and decisions with the slots in want, and removes those from it.
+func checkSlots(s store.Store, id ring.PartitionID, want map[string]*entry.Entry) error {
+	if f, ok := s.(*found); ok {
+		s = f.Store
+	}
+	pending, err := s.(store.PendingKeeper).Pending(id)
+	if err != nil {
+		return err
+	}
+	for slot := range uint32(modelSlots) {
+		e := want[slotKey(slot)]
+		if delete(want, slotKey(slot)); e == nil {
+			continue
+		}
+		if len(pending) == 0 || !bytes.Equal(entry.Encode(nil, pending[0]), entry.Encode(nil, e)) {
+			return fmt.Errorf("slot %d lacks entry %d", slot, e.Seq)
+		}
+		pending = pending[1:]
+	}
+	if len(pending) > 0 {
+		return fmt.Errorf("slot %d still has entry %d", pending[0].Run.Slot, pending[0].Seq)
+	}
+	return nil
 }
 
 // checkIndexes checks that Expired lists every key that expires, and that Answer returns the newest answer for each
