@@ -240,6 +240,9 @@ func (w *world) backUp() {
 	}
 	b := &simBackup{w: w, lives: make([]int, len(w.nodes)), positions: make(map[ring.PartitionID]uint64)}
 	pause := pick(w, 0, 0, 50*time.Millisecond)
+	if w.profile.calm {
+		pause = 0 // a lock that lasts must mean a deadlock
+	}
 	for _, n := range w.nodes {
 		n.after(0, func() { n.step(&Pause{Until: n.clock().add(2 * pause)}) })
 	}

@@ -16,7 +16,7 @@ func (t *Table) decideWhenFree(r *run) {
 	}
 	keys := r.Shares[0].Keys()
 	w := &waiter{
-		access: deciding, keys: keys, age: r.age, reservation: r.Reservation, until: t.host.Now().add(waitFor),
+		access: deciding, keys: keys, age: r.age, until: t.host.Now().add(waitFor),
 		serve: func() { t.decide(r) },
 	}
 	w.fail = func(result Result) {
@@ -26,7 +26,7 @@ func (t *Table) decideWhenFree(r *run) {
 		}
 		t.restart(r, t.id)
 		r.waiter = &waiter{
-			access: Write, keys: keys, age: r.age, reservation: r.Reservation, until: t.host.Now().add(waitFor),
+			access: Read, keys: keys, age: r.age, until: t.host.Now().add(waitFor),
 			serve: func() { t.start(r) },
 			fail:  func(result Result) { t.refuse(r, 0, result) },
 		}

@@ -25,7 +25,7 @@ const (
 	Write                   // also waits for reservations
 	Reserve                 // also waits for older requests that wait for one of its keys
 	notifying               // the same, for the message Free
-	deciding                // like Write, but restarts if an older run holds a key
+	deciding                // like Read, but restarts if an older run holds a key
 	preparing               // like Reserve, but restarts instead of waiting for an older request
 )
 
@@ -111,7 +111,8 @@ func (t *Table) obstacleOf(w *waiter) (o obstacle) {
 		}
 		// A write with a reservation has had its turn. If it waited for the next reservation after its own has run out, its
 		// other keys would hold up that one, and every reservation in the queue would run out.
-		if w.access == Read || w.reservation != 0 && w.access != Reserve {
+		// A decision has had its turn when its request began, and the owner of the reservation may wait for its locks.
+		if w.access == Read || w.access == deciding || w.reservation != 0 && w.access != Reserve {
 			continue
 		}
 		if r := t.reserved[string(key)]; r != nil && t.host.Now() < r.until {

@@ -57,19 +57,21 @@ func (c *Client) readAcross(ctx context.Context, q *call) ([]OpResult, error) {
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
+	reservation := q.reservation
 	for range readsWithoutLocks {
-		switch failed, err := c.readShares(ctx, q, shares); {
+		switch failed, err := c.readShares(ctx, q, shares, reservation); {
 		case kverr.CodeOf(err) == kverr.PreconditionFailed:
 			return mergeShares(len(q.parts), shares[failed:failed+1]), err
 		case err != nil:
 			return nil, err
 		}
-		switch err := c.confirmShares(ctx, shares); {
+		switch err := c.confirmShares(ctx, q, shares); {
 		case err == nil:
 			return mergeShares(len(q.parts), shares), nil
 		case kverr.CodeOf(err) != kverr.PreconditionFailed:
 			return nil, err
 		}
+		reservation = 0 // one has run out; waiting for it again would hold up the keys of the others
 	}
 	return c.transact(ctx, q)
 }
@@ -82,12 +84,17 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 	return context.WithTimeout(ctx, c.cfg.Timeout)
 }
 
+// round returns the request of q to one partition.
+func (q *call) round(parts []*kringv1.Request_Part, reservation Reservation) *call {
+	return &call{op: q.op, key: parts[0].GetKey(), parts: parts, reservation: reservation, reserved: q.reservation != 0}
+}
+
 // readShares runs the first round. If it returns an error, failed is the share that has caused it.
-func (c *Client) readShares(ctx context.Context, q *call, shares []share) (failed int, err error) {
+func (c *Client) readShares(ctx context.Context, q *call, shares []share, reservation Reservation) (failed int, err error) {
 	var size atomic.Uint64
-	inOrder := q.reservation != 0 && len(shares) <= reservedInOrder
+	inOrder := reservation != 0 && len(shares) <= reservedInOrder
 	return eachShare(ctx, shares, inOrder, func(ctx context.Context, s *share) (err error) {
-		s.results, err = c.transact(ctx, &call{op: q.op, key: s.parts[0].GetKey(), parts: s.parts, reservation: q.reservation})
+		s.results, err = c.transact(ctx, q.round(s.parts, reservation))
 		for i := range s.results {
 			if size.Add(s.results[i].Size) > MaxAtomicBytes {
 				return kverr.Newf(kverr.ValueTooLarge, "the values together are too large for one transaction: at most %d bytes", MaxAtomicBytes)
@@ -98,7 +105,7 @@ func (c *Client) readShares(ctx context.Context, q *call, shares []share) (faile
 }
 
 // confirmShares runs the second round. If a key has changed since the first one, it fails with kverr.PreconditionFailed.
-func (c *Client) confirmShares(ctx context.Context, shares []share) error {
+func (c *Client) confirmShares(ctx context.Context, q *call, shares []share) error {
 	_, err := eachShare(ctx, shares, false, func(ctx context.Context, s *share) error {
 		checks := make([]*kringv1.Request_Part, len(s.parts))
 		for i, part := range s.parts {
@@ -108,7 +115,7 @@ func (c *Client) confirmShares(ctx context.Context, shares []share) error {
 			}
 			checks[i] = &kringv1.Request_Part{Key: part.GetKey(), Condition: same}
 		}
-		_, err := c.do(ctx, &call{op: kringv1.Op_OP_TRANSACT, key: checks[0].GetKey(), parts: checks})
+		_, err := c.do(ctx, q.round(checks, 0))
 		return err
 	})
 	return err

@@ -30,6 +30,7 @@ type call struct {
 	idempotencyHash []byte
 	parts           []*kringv1.Request_Part // of a transaction
 	reservation     Reservation             // 0: none
+	reserved        bool                    // it is a later round of a read with a reservation
 
 	// State of the attempts.
 	partition ring.PartitionID
@@ -136,7 +137,7 @@ func (c *Client) fill(w *waiter, q *call) {
 		c.newRequestID(q, w)
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
-	r.Parts = q.parts
+	r.Parts, w.reserved = q.parts, q.reservation != 0 || q.reserved
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue())
 	}

@@ -58,7 +58,7 @@ type batchStream struct {
 	mu        sync.Mutex
 	table     *ring.Table          // of the last withdraw; nil before
 	lanes     [laneCount]lane      // the queued requests
-	turn      int                  // calls of gather: each lane comes first in every other one, so neither starves
+	turn      int                  // calls of gather: the lanes come first in turn, so none starves
 	onWire    map[uint64]wireEntry // by Request.id
 	wireBytes int                  // sum of the bytes in onWire
 	lastID    uint64
@@ -99,6 +99,7 @@ func newBatchStream(node ring.NodeID, conn grpc.ClientConnInterface, silent time
 		alive:  func(ctx context.Context) error { return signOfLife(ctx, conn) },
 		silent: silent,
 		frames: frames,
+		lanes:  [laneCount]lane{laneReserved: {urgent: true}},
 		wake:   make(chan struct{}, 1),
 		onWire: map[uint64]wireEntry{},
 	}

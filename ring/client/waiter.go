@@ -28,6 +28,7 @@ type waiter struct {
 	deadline  time.Time
 	ownTime   bool // the caller's context has no deadline, so the stream ends the request at this one (expire.go)
 	bytes     int  // of key, value and idempotency key
+	reserved  bool // the request belongs to a call with a reservation
 	done      chan struct{}
 
 	// Guarded by the stream's mu.
@@ -51,6 +52,7 @@ func putWaiter(w *waiter) {
 	w.request.Key, w.request.Value, w.request.RequestId = nil, nil, nil
 	w.request.Attributes, w.request.Condition = nil, nil
 	w.request.IdempotencyKey, w.request.IdempotencyHash, w.request.Parts = nil, nil, nil
+	w.reserved = false
 	w.clear()
 	waiters.Put(w)
 }
@@ -111,14 +113,18 @@ const (
 // neither kind should wait because of the other.
 type lane struct {
 	queue
-	queued int // requests in queue
-	bytes  int // of their keys and values
-	onWire int // requests that were sent and not answered
+	queued int  // requests in queue
+	bytes  int  // of their keys and values
+	onWire int  // requests that were sent and not answered
+	urgent bool // its requests never wait
 }
 
 const (
 	laneReads = iota
 	laneWrites
+	// laneReserved has the requests of calls with a reservation. They never wait for others to join, because the reservation
+	// holds up other callers meanwhile.
+	laneReserved
 	laneCount
 )
 
@@ -144,11 +150,14 @@ func (l *lane) remove(w *waiter) {
 
 // due reports whether the lane has requests to send now.
 func (l *lane) due() bool {
-	return l.queued > 0 && (l.onWire < fewOnWire || l.queued >= l.onWire || l.bytes >= manyBytes)
+	return l.queued > 0 && (l.urgent || l.onWire < fewOnWire || l.queued >= l.onWire || l.bytes >= manyBytes)
 }
 
 // lane returns the lane of w. Called with mu held.
 func (s *batchStream) lane(w *waiter) *lane {
+	if w.reserved {
+		return &s.lanes[laneReserved]
+	}
 	if w.request.GetOp() == kringv1.Op_OP_TRANSACT && w.request.GetAttempt() == 0 { // only mutations count attempts
 		return &s.lanes[laneReads]
 	}
@@ -156,11 +165,13 @@ func (s *batchStream) lane(w *waiter) *lane {
 }
 
 // idle reports whether nothing is queued. Called with mu held.
-func (s *batchStream) idle() bool { return s.lanes[laneReads].empty() && s.lanes[laneWrites].empty() }
+func (s *batchStream) idle() bool {
+	return s.lanes[laneReads].empty() && s.lanes[laneWrites].empty() && s.lanes[laneReserved].empty()
+}
 
 // due reports whether the sender has something to do. Called with mu held.
 func (s *batchStream) due() bool {
-	return s.impatient || s.lanes[laneReads].due() || s.lanes[laneWrites].due()
+	return s.impatient || s.lanes[laneReads].due() || s.lanes[laneWrites].due() || s.lanes[laneReserved].due()
 }
 
 // hold limits how long queued requests wait if they are not due. The sender calls it before it sleeps, with mu held.
