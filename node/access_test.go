@@ -11,6 +11,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
 )
 
 // TestTokensOutliveARestart: a node keeps the list of tokens for gateways and restored coordinators, also if it restarts
@@ -49,4 +50,17 @@ func TestTokensOutliveARestart(t *testing.T) {
 	require.True(t, proto.Equal(list, records(t, m.node, &kringv1.GetRecordsRequest{}).GetAccess().GetList()))
 	_, err = m.node.checkToken(t.Context(), "", 0)
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(err))
+}
+
+// TestReservationsNeedTheRightToWrite: a caller that may only read a key cannot delay its writes.
+func TestReservationsNeedTheRightToWrite(t *testing.T) {
+	var n Node
+	access.Learn(&n.access, &kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
+		{Name: "anonymous", Read: [][]byte{[]byte("public/"), []byte("own/")}, Write: [][]byte{[]byte("own/")}},
+	}}})
+	for key, want := range map[string]uint64{"own/a": 7, "public/a": 0} {
+		req := &kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Reservation: 7, Parts: []*kringv1.Request_Part{{Op: kringv1.Op_OP_GET, Key: []byte(key)}}}
+		require.NoError(t, (&caller{node: &n}).check(req))
+		require.Equal(t, want, req.GetReservation(), key)
+	}
 }

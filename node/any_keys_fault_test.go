@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/await"
@@ -335,6 +336,38 @@ func TestVirtualOverloadKeepsNoLock(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"0", "-"}, valuesOf(t, c.cl, c.a, c.b))
 		c.nothingPending()
+	})
+}
+
+// TestVirtualManyReadsOfALargeValue: the end of a lock does not make the node read a large value for all waiting requests at once.
+func TestVirtualManyReadsOfALargeValue(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		const readers, size = 8, 2 << 20
+		stopped, resume := c.stopAt(entry.OpDecide)
+		done := inBackground(func() error {
+			_, err := c.cl.Atomic(t.Context(), []client.Op{{Key: c.a}, {Key: c.b, Value: make([]byte, size)}})
+			return err
+		})
+		<-stopped
+		values := make(chan client.Value, readers)
+		for range readers {
+			go func() {
+				v, err := c.cl.Get(t.Context(), c.b)
+				assert.NoError(t, err)
+				values <- v
+			}()
+		}
+		await.Until(t, "all reads wait", func() bool { return c.primary(otherPartition).node.engine.transactions().Waiting == readers })
+		resume()
+		require.NoError(t, <-done)
+		first := 0
+		for range readers {
+			v := <-values
+			if require.EqualValues(t, size, v.Size); v.Attempts == 1 {
+				first++
+			}
+		}
+		require.Equal(t, 2, first)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 const (
@@ -52,8 +53,8 @@ func (e *busyEntry) weight() float64 { return e.reads + e.writes + e.error }
 // repeat a fixed sequence.
 func nextSample() int { return 1 + rand.IntN(2*busyEvery-1) }
 
-// count adds a request to the sample.
-func (b *busy) count(req *kringv1.Request, now time.Time) {
+// count adds a request to the sample. partitions is the number of partitions of the cluster; 0: not known.
+func (b *busy) count(req *kringv1.Request, partitions uint32, now time.Time) {
 	if !b.mu.TryLock() {
 		return
 	}
@@ -68,7 +69,11 @@ func (b *busy) count(req *kringv1.Request, now time.Time) {
 		return
 	}
 	for _, part := range req.Parts {
-		b.keys.add(part.Key, req.Partition, isMutation(part.Op))
+		partition := req.Partition
+		if partitions != 0 {
+			partition = uint32(ring.PartitionOf(part.Key, partitions))
+		}
+		b.keys.add(part.Key, partition, isMutation(part.Op))
 	}
 }
 

@@ -19,7 +19,7 @@ func crowd(b *busy, from time.Time, seconds, perSecond, hot int, op kringv1.Op) 
 		if hot > 0 && i%hot == 0 {
 			req.Partition, req.Key = 1, []byte("hot")
 		}
-		b.count(req, from.Add(time.Duration(i)*time.Second/time.Duration(perSecond)))
+		b.count(req, 0, from.Add(time.Duration(i)*time.Second/time.Duration(perSecond)))
 	}
 	return from.Add(time.Duration(seconds) * time.Second)
 }
@@ -65,7 +65,7 @@ func TestBusyCountsKeysOfTransactions(t *testing.T) {
 	for range 10 {
 		b.count(&kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Partition: 3, Key: []byte("{a}1"), Parts: []*kringv1.Request_Part{
 			{Op: kringv1.Op_OP_GET, Key: []byte("{a}1")}, {Op: kringv1.Op_OP_PUT, Key: []byte("{a}2")},
-		}}, now)
+		}}, 0, now)
 	}
 	rates := map[string]bool{}
 	for _, k := range b.report(5, now).GetKeys() {
@@ -78,7 +78,7 @@ func TestBusyCountsKeysOfTransactions(t *testing.T) {
 func TestBusyNeverWaits(t *testing.T) {
 	var b busy
 	b.mu.Lock()
-	b.count(&kringv1.Request{Key: []byte("a")}, time.Unix(1000, 0))
+	b.count(&kringv1.Request{Key: []byte("a")}, 0, time.Unix(1000, 0))
 	b.mu.Unlock()
 	require.Zero(t, b.all)
 }
@@ -118,6 +118,6 @@ func BenchmarkBusyCount(b *testing.B) {
 	}
 	now := time.Unix(1000, 0)
 	for i := 0; b.Loop(); i++ {
-		all.count(reqs[i%len(reqs)], now)
+		all.count(reqs[i%len(reqs)], 0, now)
 	}
 }

@@ -159,7 +159,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 		}
 		if s.unsampled--; s.unsampled <= 0 {
 			s.unsampled = nextSample()
-			n.busy.count(req, time.Now())
+			n.busy.count(req, partitions, time.Now())
 		}
 		n.prepare(b, r, req, at)
 		if unsent += len(r.response.Value); unsent > maxFrameBytes {

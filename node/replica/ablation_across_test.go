@@ -270,10 +270,10 @@ var acrossAblations = []ablation{
 	},
 	{rule: "3", what: "gets ignore locks", first: 119, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(isA[*Read])},
 	{rule: "3", what: "writes ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(proposes(true))},
-	{rule: "3", what: "expiries ignore locks", first: 83, seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
+	{rule: "3", what: "expiries ignore locks", first: 109, seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
 	{rule: "3", what: "Prepares ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Prepare))},
-	{rule: "3", what: "decisions ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Vote))},
-	{rule: "4", what: "a get keeps what it has read under a lock", first: 213, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
+	{rule: "3", what: "decisions ignore locks", first: 83, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Vote))},
+	{rule: "4", what: "a get keeps what it has read under a lock", first: 362, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
 	{
 		rule: "5", what: "younger runs wait too", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{appending: onOp(entry.OpPrepare, func(_ *brokenLog, e *entry.Entry) { e.Run.Age.Millis = math.MaxUint64 })}),

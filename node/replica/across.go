@@ -50,8 +50,11 @@ func (ev *Propose) writes() bool {
 
 // reserves reports whether ev is a read that reserves its keys.
 func (ev *Propose) reserves() bool {
-	return ev.Reservation != 0 && len(ev.Others) == 0 && len(ev.Checks) > 0 && ev.Checks[0].WithValue
+	return ev.Reservation != 0 && len(ev.Others) == 0 && ev.gets()
 }
+
+// gets reports whether ev is a transaction of gets.
+func (ev *Propose) gets() bool { return len(ev.Checks) > 0 && ev.Checks[0].WithValue }
 
 // waitsForKeys queues a proposal whose keys are locked or reserved, and reports whether it has.
 func (c *Core) waitsForKeys(p *partition, ev *Propose) bool {
@@ -110,6 +113,7 @@ func (c *Core) readAtLock(p *partition, ev *Read) bool {
 // readAgain answers a read with the applied state of a key that is not locked.
 func (c *Core) readAgain(p *partition, ev *Read) {
 	s, err := c.disk.State(p.id, ev.Key, true)
+	c.readBytes += len(s.Value)
 	switch {
 	case err != nil:
 		c.answerFor(p, Answer{Token: ev.Token, Verdict: Failed, Err: err})
@@ -247,19 +251,32 @@ func (l *partitionLog) Answer(token any, deadline txn.Time, r txn.Result) {
 	}
 }
 
+// maxServedBytes bounds the values that one step reads for requests that have waited. Thousands of them may have waited for
+// one large value. The others are retried, so that the caller reads and counts their values.
+const maxServedBytes = 4 << 20
+
 // Serve processes a request again. The partition may have a new epoch by now, or be in a handover.
 func (l *partitionLog) Serve(request any) {
+	c, p := l.c, l.p
+	retry := func(token Token) {
+		c.answerFor(p, Answer{Token: token, Verdict: Unavailable, Reason: "many requests have waited for a large value"})
+	}
 	switch ev := request.(type) {
 	case *Propose:
-		if !l.c.turnsAway(l.p, ev) {
-			l.c.evaluate(l.p, ev)
+		if c.readBytes >= maxServedBytes && (ev.NeedsValue() || ev.gets()) {
+			retry(ev.Token)
+		} else if !c.turnsAway(p, ev) {
+			c.evaluate(p, ev)
 		}
 	case *Read:
-		if a, refused := l.c.misrouted(l.p, ev.Epoch); refused {
+		switch a, refused := c.misrouted(p, ev.Epoch); {
+		case refused:
 			a.Token = ev.Token
-			l.c.answer(a)
-			return
+			c.answer(a)
+		case c.readBytes >= maxServedBytes:
+			retry(ev.Token)
+		default:
+			c.readAgain(p, ev)
 		}
-		l.c.readAgain(l.p, ev)
 	}
 }

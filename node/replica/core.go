@@ -45,6 +45,7 @@ type Core struct {
 	local        fifo[*txn.Message]         // for partitions of this node; empty between two steps
 	relay        int                        // index in order of the peer that nextRelay checked last
 
+	readBytes int // of the values that the present step has read from the disk
 	heldCount int // requests in partition.held, of all partitions
 	tailBytes int // bytes of the entries in memory, of all partitions
 
@@ -149,6 +150,7 @@ func (c *Core) Step(now Time, ev Event) {
 	if now > c.now {
 		c.now = now
 	}
+	c.readBytes = 0
 	switch ev := ev.(type) {
 	case *Read:
 		c.read(ev)

@@ -191,6 +191,7 @@ func (c *Core) newest(p *partition, key []byte, read *State, withValue bool) (s 
 		return *read, 0, nil
 	}
 	s, err = c.disk.State(p.id, key, withValue)
+	c.readBytes += len(s.Value)
 	return s, 0, err
 }
 
