@@ -294,7 +294,9 @@ func TestVirtualTransactionAroundACutLink(t *testing.T) {
 		stopped, resume := c.stopAt(entry.OpDecide)
 		done := c.transfer()
 		<-stopped
-		c.fabric.setCut(string(c.primary(homePartition).id), string(c.primary(otherPartition).id), true)
+		from, to := string(c.primary(homePartition).id), string(c.primary(otherPartition).id)
+		c.fabric.setCut(from, to, true)
+		defer c.fabric.setCut(from, to, false) // a connection cannot close while it is cut
 		since := time.Now()
 		resume()
 		require.NoError(t, <-done)

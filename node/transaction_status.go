@@ -72,6 +72,7 @@ var (
 	lastingDesc    = transactionDesc("lasting_lock_seconds", "Age of the oldest lock that waits for this partition, from one second on.", "partition")
 	waitingDesc    = transactionDesc("lock_waiting_requests", "Requests that wait for locked or reserved keys.")
 	waitsDesc      = transactionDesc("lock_waits_total", "Requests that have waited for locked or reserved keys.")
+	refusedDesc    = transactionDesc("lock_refusals_total", "Requests that were refused because a key stayed locked, or too many requests waited.")
 	waitedDesc     = transactionDesc("lock_wait_seconds_total", "Time that they have waited.")
 )
 
@@ -79,6 +80,7 @@ var (
 func (transactionMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		transactionsDesc, restartsDesc, decisionsDesc, lockedDesc, oldestLockDesc, lastingDesc, waitingDesc, waitsDesc, waitedDesc,
+		refusedDesc,
 	} {
 		ch <- d
 	}
@@ -99,6 +101,7 @@ func (m transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 	counter(transactionsDesc, float64(s.Refused), "refused")
 	counter(restartsDesc, float64(s.Restarts))
 	counter(waitsDesc, float64(s.Waits))
+	counter(refusedDesc, float64(s.WaitsRefused))
 	counter(waitedDesc, s.Waited.Seconds())
 	gauge(decisionsDesc, float64(s.Decisions))
 	gauge(lockedDesc, float64(s.LockedKeys))

@@ -9,7 +9,7 @@ import (
 
 // This file follows a request at its home from the last vote on.
 
-// decideWhenFree decides r once the home's keys are free. During a handover or a pause, a later tick calls it again.
+// decideWhenFree decides r once the home's keys are free. During a pause, a later tick calls it again.
 func (t *Table) decideWhenFree(r *run) {
 	if r.waiter != nil && !r.waiter.left || !t.mayDecide(r) {
 		return
@@ -36,7 +36,15 @@ func (t *Table) decideWhenFree(r *run) {
 	t.acquire(w)
 }
 
-func (t *Table) mayDecide(r *run) bool { return t.log.Serving() && (!r.writes || !t.machine.paused()) }
+// mayDecide reports whether r may be decided now. During a handover, it ends r. The successor would not know the run, and a slow
+// handover would keep its keys locked in other partitions.
+func (t *Table) mayDecide(r *run) bool {
+	if !t.log.Serving() {
+		t.refuse(r, 0, Result{Outcome: Unavailable, Reason: "the partition is being handed over"})
+		return false
+	}
+	return !r.writes || !t.machine.paused()
+}
 
 // decide checks the home's conditions, and logs the entry that commits r (rule 6). All participants have voted for r, and the
 // home's keys are free.

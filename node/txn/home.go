@@ -28,7 +28,7 @@ type runState uint8
 const (
 	probing    runState = iota // waits for a sign from participants that were offline
 	voting                     // waits for votes
-	voted                      // waits for the home's keys, or for the end of a pause or a handover
+	voted                      // waits for the home's keys, or for the end of a pause
 	restarting                 // has given up its locks after a conflict, and waits until the keys are free
 	reading                    // has all states of a transaction without writes, and waits until they are applied
 	decided                    // the OpDecide is logged

@@ -54,6 +54,7 @@ type Counters struct {
 	Restarts                                  uint64        // runs that a conflict has ended
 	Waits                                     uint64        // requests and Prepares that have waited for keys
 	Waited                                    time.Duration // by all of them
+	WaitsRefused                              uint64        // requests and Prepares that did not get their keys, at once or after a wait
 }
 
 // Stats describes the transactions of a node.

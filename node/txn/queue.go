@@ -154,7 +154,7 @@ func (t *Table) enqueue(w *waiter, o obstacle) {
 	}
 	if refusal.Outcome != OK {
 		w.left = true
-		w.fail(refusal)
+		t.fail(w, refusal)
 		return
 	}
 	w.since = t.host.Now()
@@ -168,6 +168,14 @@ func (t *Table) enqueue(w *waiter, o obstacle) {
 	}
 	t.host.TickAt(w.until)
 	t.activate()
+}
+
+// fail refuses w, which is not in the queue. A conflict only restarts a run, and so does a missing Free.
+func (t *Table) fail(w *waiter, refusal Result) {
+	if refusal.Outcome != Conflict && w.access != notifying {
+		t.machine.counters.WaitsRefused++
+	}
+	w.fail(refusal)
 }
 
 // leave ends the wait of w, unless it is nil or has ended. The next wake removes it from Table.queue.
@@ -218,7 +226,7 @@ func (t *Table) wakeOne(w *waiter) {
 	}
 	if refusal := t.refusal(w, o); refusal.Outcome != OK {
 		t.leave(w)
-		w.fail(refusal)
+		t.fail(w, refusal)
 		return
 	}
 	t.host.TickAt(w.until)

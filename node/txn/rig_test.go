@@ -31,18 +31,19 @@ type rig struct {
 // rigPartition is the Host and the Log of one partition.
 type rigPartition struct {
 	*rig
-	id      ring.PartitionID
-	epoch   ring.Epoch
-	machine *Machine
-	table   *Table
-	log     []*entry.Entry
-	applied uint64
-	values  map[string]entry.State
-	slots   map[uint32]*entry.Entry
-	leased  []func() // wait until the whole log is applied
-	stalled bool     // applies nothing
-	cut     bool     // sends and receives nothing
-	short   bool
+	id        ring.PartitionID
+	epoch     ring.Epoch
+	machine   *Machine
+	table     *Table
+	log       []*entry.Entry
+	applied   uint64
+	values    map[string]entry.State
+	slots     map[uint32]*entry.Entry
+	leased    []func() // wait until the whole log is applied
+	stalled   bool     // applies nothing
+	cut       bool     // sends and receives nothing
+	short     bool
+	handsOver bool
 }
 
 const rigStart = Time(time.Hour)
@@ -202,7 +203,7 @@ func (p *rigPartition) apply() bool {
 func (p *rigPartition) Now() Time             { return p.now }
 func (p *rigPartition) Millis() uint64        { return uint64(p.now) / 1e6 }
 func (p *rigPartition) TickAt(Time)           {}
-func (p *rigPartition) Serving() bool         { return true }
+func (p *rigPartition) Serving() bool         { return !p.handsOver }
 func (p *rigPartition) Short() bool           { return p.short }
 func (p *rigPartition) Applied() uint64       { return p.applied }
 func (p *rigPartition) Refusal(*Share) Result { return Result{} }

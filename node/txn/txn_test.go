@@ -68,6 +68,17 @@ func TestCommitWaitsForEnoughCopies(t *testing.T) {
 	require.Equal(t, "ok", r.outcome("T1"))
 }
 
+// TestHandoverKeepsNoLockElsewhere: a home that cannot log its decision aborts the run, however long the handover takes.
+func TestHandoverKeepsNoLockElsewhere(t *testing.T) {
+	r := newRig(t)
+	r.do("stall B", "T1: a=1 b=1")
+	r.of("A").handsOver = true
+	r.do("resume B")
+	require.Equal(t, "unavailable", r.outcome("T1"))
+	require.False(t, r.of("B").table.Locked([]byte("b")))
+	r.requireEmpty()
+}
+
 func TestWaitsEnd(t *testing.T) {
 	r := newRig(t)
 	r.do("stall A", "T1: a=1 b=1", "get b")
@@ -77,6 +88,7 @@ func TestWaitsEnd(t *testing.T) {
 	r.do("wait 750ms", "T2: b=2") // no request waits for so old a lock
 	require.Equal(t, "a transaction has locked a key of partition 1 for 1s, and waits for partition 0", r.answers["get b"].Reason)
 	require.Equal(t, "unavailable", r.outcome("T2"))
+	require.EqualValues(t, 3, r.of("B").machine.Stats().WaitsRefused)
 	require.Equal(t, []LockStat{{Home: 0, Keys: 1, Oldest: time.Second}}, r.of("B").machine.Stats().Locks)
 	r.do("resume A")
 	r.requireEmpty()

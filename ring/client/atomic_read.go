@@ -22,6 +22,9 @@ const (
 	// reservedInOrder is the largest number of partitions that a read reserves one after the other. Two such reads never wait
 	// for each other. With more partitions, the first reservation could end before the last one begins.
 	reservedInOrder = 8
+	// readAtOnce is the largest number of partitions that the first round reads at a time. It bounds the values in transit when a
+	// read turns out to be too large.
+	readAtOnce = 64
 )
 
 // share is the parts of a transaction that belong to one partition.
@@ -92,8 +95,11 @@ func (q *call) round(parts []*kringv1.Request_Part, reservation Reservation) *ca
 // readShares runs the first round. If it returns an error, failed is the share that has caused it.
 func (c *Client) readShares(ctx context.Context, q *call, shares []share, reservation Reservation) (failed int, err error) {
 	var size atomic.Uint64
-	inOrder := reservation != 0 && len(shares) <= reservedInOrder
-	return eachShare(ctx, shares, inOrder, func(ctx context.Context, s *share) (err error) {
+	atOnce := readAtOnce
+	if reservation != 0 && len(shares) <= reservedInOrder {
+		atOnce = 1
+	}
+	return eachShare(ctx, shares, atOnce, func(ctx context.Context, s *share) (err error) {
 		s.results, err = c.transact(ctx, q.round(s.parts, reservation))
 		for i := range s.results {
 			if size.Add(s.results[i].Size) > MaxAtomicBytes {
@@ -106,7 +112,7 @@ func (c *Client) readShares(ctx context.Context, q *call, shares []share, reserv
 
 // confirmShares runs the second round. If a key has changed since the first one, it fails with kverr.PreconditionFailed.
 func (c *Client) confirmShares(ctx context.Context, q *call, shares []share) error {
-	_, err := eachShare(ctx, shares, false, func(ctx context.Context, s *share) error {
+	_, err := eachShare(ctx, shares, len(shares), func(ctx context.Context, s *share) error {
 		checks := make([]*kringv1.Request_Part, len(s.parts))
 		for i, part := range s.parts {
 			same := &kringv1.Condition{AbsentSince: uint64(s.results[i].Absence)}
@@ -121,26 +127,27 @@ func (c *Client) confirmShares(ctx context.Context, q *call, shares []share) err
 	return err
 }
 
-// eachShare calls do for all shares, in order or at the same time. The first error ends the other calls. eachShare returns
-// it with the index of its share.
-func eachShare(ctx context.Context, shares []share, inOrder bool, do func(context.Context, *share) error) (failed int, first error) {
+// eachShare calls do for all shares in order, with at most atOnce calls in progress. The first error ends the other calls.
+// eachShare returns it with the index of its share.
+func eachShare(ctx context.Context, shares []share, atOnce int, do func(context.Context, *share) error) (failed int, first error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var once sync.Once
-	run := func(i int) {
-		if err := do(ctx, &shares[i]); err != nil {
-			once.Do(func() { failed, first = i, err })
-			cancel()
+	var next atomic.Int64
+	work := func() {
+		for i := int(next.Add(1) - 1); i < len(shares); i = int(next.Add(1) - 1) {
+			if err := do(ctx, &shares[i]); err != nil {
+				once.Do(func() { failed, first = i, err })
+				cancel()
+				return
+			}
 		}
 	}
 	var others sync.WaitGroup
-	for i := range shares {
-		if inOrder || i == len(shares)-1 {
-			run(i)
-		} else {
-			others.Go(func() { run(i) })
-		}
+	for range min(atOnce, len(shares)) - 1 {
+		others.Go(work)
 	}
+	work()
 	others.Wait()
 	return failed, first
 }
