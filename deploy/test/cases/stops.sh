@@ -34,8 +34,7 @@ scale_down_unsafely() {
 	within 120 says 'nodes 5 of 5 up' kring status
 	within 240 settled
 	quiet kubectl scale statefulset/prod-kring-node --replicas=3
-	within 60 says 'node prod-kring-node-4 delays its stop' kring status
-	says '1 of 5 nodes down' kring status
+	within 60 says '1 of 5 nodes down.*node-4 delays its stop' kring status
 	quiet kring remove prod-kring-node-3 --yes --wait --timeout 240s
 	quiet kubectl wait --for=delete pod/prod-kring-node-4 --timeout=60s
 	quiet kring remove prod-kring-node-4 --yes --wait --timeout 240s
