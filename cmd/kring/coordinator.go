@@ -104,8 +104,8 @@ const (
 )
 
 // bootstrapWait is the default of --bootstrap-wait. Nodes notice the end of a coordinator within 3 s, and then call its
-// address every 5 s.
-const bootstrapWait = 10 * time.Second
+// address twice a second.
+const bootstrapWait = 5 * time.Second
 
 // readBootstrapToken returns the secret in the file of --bootstrap-token-file; empty without a file.
 func readBootstrapToken(path string, security identity.Security) (string, error) {

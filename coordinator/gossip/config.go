@@ -70,8 +70,10 @@ const (
 	gossipInterval     = 50 * time.Millisecond
 	suspicionMult      = 4
 	suspicionMaxMult   = 3
-	streamTimeout      = 2 * time.Second  // for one state exchange over TCP
-	rejoinEvery        = 5 * time.Second  // interval between calls to configured addresses that no live member has
+	streamTimeout      = 2 * time.Second        // for one state exchange over TCP
+	rejoinEvery        = 5 * time.Second        // interval between calls to configured addresses that no live member has
+	searchLeast        = 500 * time.Millisecond // the same interval while no coordinator is alive; see rejoinPause
+	searchPerMember    = 20 * time.Millisecond
 	joinTells          = 10 * time.Second // interval between warnings while no other member has been reached
 	lookupTimeout      = 2 * time.Second  // a name may appear while a name server still looks elsewhere for it
 	maxCalls           = 16               // addresses that are contacted at the same time

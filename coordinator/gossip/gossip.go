@@ -362,6 +362,9 @@ func (g *Gossip) Run(ctx context.Context) error {
 		}
 		for timer := time.After(wait); timer != nil; {
 			g.remember()
+			if pause := rejoinPause(g.Members()); pause < wait {
+				timer, wait = time.After(pause), pause
+			}
 			select {
 			case <-ctx.Done():
 				return nil
@@ -373,6 +376,16 @@ func (g *Gossip) Run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// rejoinPause returns the pause between calls to configured addresses. It is short while no coordinator is alive: one that
+// has lost its disk learns of its cluster only from these calls. In a large cluster, the pause stays long, so that the
+// calls do not flood a coordinator that returns.
+func rejoinPause(members []Member) time.Duration {
+	if slices.ContainsFunc(members, func(m Member) bool { return m.Role == RoleCoordinator && m.Alive }) {
+		return rejoinEvery
+	}
+	return min(max(searchLeast, time.Duration(len(members))*searchPerMember), rejoinEvery)
 }
 
 // callMissing contacts the configured addresses that no live member has. If no other process is alive, it also contacts

@@ -75,3 +75,11 @@ func TestForgedMetadataIsIgnored(t *testing.T) {
 	v.NotifyJoin(n)
 	require.Empty(t, v.members())
 }
+
+func TestRejoinPause(t *testing.T) {
+	members := []Member{{Role: RoleNode, Alive: true}, {Role: RoleCoordinator, Alive: true}}
+	require.Equal(t, rejoinEvery, rejoinPause(members))
+	members[1].Alive = false
+	require.Equal(t, searchLeast, rejoinPause(members))
+	require.Equal(t, rejoinEvery, rejoinPause(make([]Member, 1000)))
+}
