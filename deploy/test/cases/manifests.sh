@@ -2,11 +2,12 @@
 # Restarts, scaling and backups with the secure manifests.
 
 force() { quiet kubectl delete pod "$1" --grace-period=0 --force --timeout=60s && rolled statefulset/kring-node; }
-grow() { quiet kubectl scale statefulset/kring-node --replicas=4 && rolled statefulset/kring-node; }
-shrink() {
-	quiet kring remove kring-node-3 --yes --wait --timeout 240s
+apply_after_scale() {
+	quiet kubectl scale statefulset/kring-node --replicas=4
+	within 120 says 'kring-node-3 node [^ ]+ up [^ ]+ [1-9]' kring members
 	quiet kubectl apply -k deploy/kubernetes
-	quiet kubectl delete pvc data-kring-node-3 --timeout=60s
+	within 120 says '1 of 4 nodes down' kring status
+	quiet kring remove kring-node-3 --yes --wait --timeout 240s
 }
 
 step "apply"
@@ -23,8 +24,7 @@ under_load "restart the gateways" restart deployment/kring-gateway
 under_load "restart the nodes" restart statefulset/kring-node
 under_load "restart the coordinators" restart statefulset/kring-coordinator
 under_load "delete a node's pod by force" force kring-node-1
-under_load "scale to four nodes" grow
-under_load "scale back to three" shrink
+under_load "apply after scaling to four nodes" apply_after_scale
 
 step "delete all pods"
 quiet kubectl delete pod --all --timeout=120s
