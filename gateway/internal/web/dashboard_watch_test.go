@@ -70,11 +70,12 @@ func TestPageShowsTheMoveAfterAChange(t *testing.T) {
 	p.Click("Drain n3")
 	p.UntilText("#panel", "Add a node") // the form has closed
 	require.Equal(t, "false", expanded(p, "n3"))
-	// The pointer enters a row without a movement, as it does when the page changes under it.
+	// The pointer leaves a row and enters one without a movement, as it does when the page changes under it.
 	enter := func(distance int) (shown string) {
 		p.Eval(fmt.Sprintf(`(() => {
 			const row = document.querySelector('tbody tr')
-			row.dispatchEvent(new PointerEvent('pointerenter', { clientX: window.clicked.clientX + %d, clientY: window.clicked.clientY }))
+			const at = { clientX: window.clicked.clientX + %d, clientY: window.clicked.clientY }
+			for (const event of ['pointerleave', 'pointerenter']) row.dispatchEvent(new PointerEvent(event, at))
 			return new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(() => drawn(document.querySelector('#ring').dataset.node))))
 		})()`, distance), &shown)
 		return shown

@@ -39,7 +39,7 @@ const select = node => set({ node, key: '', partition: -1, modulo: false, point:
 // pointAt shows what the pointer is on. A pointer that has not moved since a form closed points at nothing: the page has changed under it.
 let rests = null
 const pointAt = (point, e) => {
-  if (rests && point && Math.hypot(e.clientX - rests.x, e.clientY - rests.y) < 4) return
+  if (rests && Math.hypot(e.clientX - rests.x, e.clientY - rests.y) < 4) return
   rests = null
   set({ point })
 }
