@@ -1,0 +1,68 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+)
+
+var updateSettings = flag.Bool("update-settings", false, "rewrite docs/settings.md")
+
+const settingsIntroduction = `# Settings
+
+These are the settings of the three roles. Each is a flag, a variable and a key of the settings file: ` + "`--min-insync`, " +
+	"`KRING_MIN_INSYNC` and `min-insync`" + `. [Command line](cli.md#settings) has the rules and the spellings.
+
+<!-- Generated from the commands: go test ./cmd/kring -run SettingsPage -update-settings -->
+`
+
+// TestSettingsPage keeps the reference of settings equal to the flags of the roles.
+func TestSettingsPage(t *testing.T) {
+	roles := []string{"coordinator", "node", "gateway"}
+	rows, count := map[string][]string{}, map[string]int{}
+	for _, role := range roles {
+		cmd, _, err := newRoot().Find([]string{role})
+		require.NoError(t, err)
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && f.Name != "help" {
+				rows[role] = append(rows[role], settingRow(f))
+				count[settingRow(f)]++
+			}
+		})
+	}
+	var page strings.Builder
+	page.WriteString(settingsIntroduction)
+	section := func(title, role string, shared bool) {
+		fmt.Fprintf(&page, "\n## %s\n\n| flag | default | meaning |\n|---|---|---|\n", title)
+		for _, row := range rows[role] {
+			if shared == (count[row] == len(roles)) {
+				page.WriteString(row)
+			}
+		}
+	}
+	section("All roles", roles[0], true)
+	for _, role := range roles {
+		section("kring "+role, role, false)
+	}
+	const path = "../../docs/settings.md"
+	if *updateSettings {
+		require.NoError(t, os.WriteFile(path, []byte(page.String()), 0o644))
+	}
+	written, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, page.String(), string(written), "run: go test ./cmd/kring -run SettingsPage -update-settings")
+}
+
+func settingRow(f *pflag.Flag) string {
+	value := "`" + strings.Trim(f.DefValue, "[]") + "`"
+	if f.DefValue == "" || f.DefValue == "[]" || f.DefValue == "false" {
+		value = ""
+	}
+	_, usage := pflag.UnquoteUsage(f)
+	return fmt.Sprintf("| `--%s` | %s | %s |\n", f.Name, value, strings.NewReplacer("|", `\|`, "*", `\*`, "\n", " ").Replace(usage))
+}
