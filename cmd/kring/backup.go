@@ -1,231 +1,235 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
-	settings "github.com/kringdb/kring/cmd/internal/config"
-	"github.com/kringdb/kring/cmd/internal/coordinators"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/coordinator"
-	"github.com/kringdb/kring/internal/datadir"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/backoff"
 )
 
-const backupHelp = `Save the coordinators' state: the members, the partition map and the tokens, but no keys and values. The backup appears
-only when it is complete, verified and synced. The command never overwrites a file.
+const keysBackupHelp = `Save all keys and values as of one moment, while clients keep working. TARGET is a directory or s3://BUCKET/PREFIX. The
+first backup is full; later ones add what has changed. After an interruption, the same command resumes. Without a --keep
+flag, all backups stay.
 
-TARGET is a new file, a directory or s3://BUCKET/PREFIX. In the last two, the file is named coordinators-TIME, and may lie
-beside the backups of the keys. If TARGET is -, the backup goes to standard output, and its description to standard error.
+A token needs --read ''. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
+from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. The limits of 'kring rebalance' apply:
+the backup slows down when client latency rises.
 
-A backup is for the case that all coordinators' directories are lost. While most coordinators still run, do not
-restore one: replace the lost coordinators.`
+  kring backup              all keys at one moment, for 'kring restore'
+  kring export              keys as JSON for other programs; no single moment
+  kring coordinator backup  members, partition map and tokens; no keys`
 
-func newBackup() *cobra.Command {
-	var (
-		flags   coordinatorClientFlags
-		options target.Options
-		public  publicKeyFlag
-	)
+const keysBackupExamples = `  kring backup /mnt/backups/kring
+  kring backup s3://backups/kring --encrypt-to backup.pub \
+      --every 1h --keep-within 2d --keep-daily 14`
+
+// retryBackupAfter is the longest wait of --every after a failure.
+const retryBackupAfter = time.Minute
+
+type keysBackupFlags struct {
+	client    clientFlags
+	target    targetFlags
+	public    publicKeyFlag
+	take      backup.TakeOptions
+	every     time.Duration
+	newTarget bool
+
+	scheduled bool // nobody reads the messages, probably
+	memory    *targetMemory
+	gateways  *rest.Client // with the credentials that were read last
+}
+
+func newKeysBackup() *cobra.Command {
+	var f keysBackupFlags
 	cmd := &cobra.Command{
-		Use: "backup TARGET", Short: "Back up the coordinators' state", Long: backupHelp,
-		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n  kring coordinator backup s3://backups/kring\n" +
-			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: arguments(1, 1, "TARGET"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			keys, err := public.read(cmd)
-			if err != nil {
-				return err
-			}
-			options.Timeout = flags.timeout
-			place, err := openStatePlace(args[0], options)
-			if err != nil {
-				return err
-			}
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				b, err := coordinators.Backup(ctx, c)
-				if err != nil {
-					return err
-				}
-				header, _, err := coordinator.ReadBackup(bytes.NewReader(b))
-				if err != nil {
-					return fmt.Errorf("the backup is incomplete: %w", err)
-				}
-				if b, err = keys.Encrypt(b); err != nil {
-					return err
-				}
-				return place.store(ctx, cmd, b, header)
-			})
-		},
+		Use: "backup TARGET", Short: "Back up all keys as of one moment", Long: keysBackupHelp, Example: keysBackupExamples,
+		Args: arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
-	flags.register(cmd)
-	registerS3(cmd, &options)
-	public.register(cmd)
+	f.client.registerWith(cmd, waitTimeout)
+	f.target.register(cmd)
+	f.public.register(cmd)
+	registerRetention(cmd, &f.take.Keep)
+	flags := cmd.Flags()
+	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
+	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
+	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
+	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
+	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
+	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupPrune(), newBackupDelete(), newBackupKeygen())
 	return cmd
 }
 
-// storeBackup writes a backup to a new file, or to standard output if path is "-", and prints its description.
-func storeBackup(cmd *cobra.Command, path string, b []byte, description string) error {
-	if path != "-" {
-		if err := writeNewFile(path, b); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: %s, %d bytes\n", path, description, len(b))
+func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
+	switch {
+	case f.every < 0:
+		return exit.Usagef("--every must not be negative")
+	case f.take.Plain && len(f.public.items) > 0:
+		return exit.Usagef("--encrypt-to and --no-encryption: give one of them")
+	case len(args) > 0 && looksLikeCommand(args[0], f.target.location != ""):
+		return exit.Usagef("%q is no command: there are 'kring backup list', verify, prune, delete and keygen, and 'kring restore'; "+
+			"for a directory, write ./%[1]s", args[0])
+	}
+	if err := checkRetention(f.take.Keep); err != nil {
 		return err
 	}
-	if _, err := cmd.OutOrStdout().Write(b); err != nil {
-		return fmt.Errorf("backup: %w", err)
+	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)
+	if f.every == 0 {
+		return f.connected(cmd, args, f.once)
 	}
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%s, %d bytes\n", description, len(b))
-	return err
+	return f.repeat(cmd, args)
 }
 
-func describeBackup(h *kringv1.BackupHeader) string {
-	return fmt.Sprintf("cluster %s, %d nodes, %d partitions, table version %d, of %s by %s (kring %s)", h.GetClusterId(), h.GetNodes(),
-		h.GetPartitions(), h.GetTableVersion(), time.UnixMilli(h.GetUnixMillis()).UTC().Format(time.RFC3339), h.GetCoordinatorId(), h.GetRelease())
+// looksLikeCommand keeps a mistyped or guessed command from starting a backup into a directory of that name. If the
+// settings name a target, any word is suspect that is not a directory already.
+func looksLikeCommand(word string, hasTarget bool) bool {
+	if strings.ContainsAny(word, "/~") || strings.Trim(word, ".") == "" {
+		return false
+	}
+	if slices.Contains([]string{"restore", "status", "help", "create"}, word) || len(config.Similar(word, []string{"list", "verify"})) > 0 {
+		return true
+	}
+	if info, err := os.Stat(word); err == nil && info.IsDir() {
+		return false
+	}
+	guesses := strings.Fields(`check info show init run start stop now take make new add remove forget expire purge clean cleanup gc
+		compact snapshots stats inspect describe validate repair unlock resume cancel abort schedule mount diff copy sync get
+		version encrypt decrypt key history log logs`)
+	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"prune", "delete", "keygen"})) > 0
 }
 
-// writeNewFile creates a file that must not exist. It writes the content to another file beside it, syncs that file and
-// renames it. So after a crash, the file at path is complete or empty.
-func writeNewFile(path string, b []byte) (err error) {
-	taken, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("backup: %s is there already: name a file that is not", path)
-	}
+// backupRun is what one backup works with.
+type backupRun struct {
+	cluster backup.Cluster
+	target  target.Target
+	options backup.TakeOptions
+	end     func() // of the progress; call it before printing
+}
+
+// connected reads every credential and key, and calls do. So a command that runs for months follows their rotation.
+func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(context.Context, *cobra.Command, *backupRun) error) error {
+	t, err := f.target.open(args, f.client.timeout)
 	if err != nil {
-		return fmt.Errorf("backup: %w", err)
+		return err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.Remove(path))
+	if err := f.readCredentials(cmd); err != nil {
+		return err
+	}
+	r := &backupRun{target: t, options: f.take}
+	return useClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
+		cluster := f.client.backups(c, f.target.parallel)
+		ctx, r.options.Common, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
+		r.cluster, r.options.Control = cluster, cluster
+		r.options.OnEmpty = func(id string) error { return f.checkEmpty(id, t, r.options.Say) }
+		return do(ctx, cmd, r)
+	})
+}
+
+// readCredentials reads the token, the authorities and the public keys. If a later round cannot read them, such as from a
+// pipe, it continues with the earlier ones.
+func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
+	gateways, clientErr := f.client.open()
+	keys, keysErr := f.public.read(cmd)
+	if err := cmp.Or(clientErr, keysErr); err != nil {
+		if f.gateways == nil {
+			return err
 		}
-	}()
-	if err := taken.Close(); err != nil {
-		return fmt.Errorf("backup: %w", err)
+		fmt.Fprintf(cmd.ErrOrStderr(), "using what was read earlier: %v\n", err)
 	}
-	if err := replaceFile(path, 0o600, func(w io.Writer) error { _, err := w.Write(b); return err }); err != nil {
-		return fmt.Errorf("backup: %w", err)
+	if clientErr == nil {
+		f.gateways = gateways
+	}
+	if keysErr == nil {
+		f.take.PublicKeys = keys
 	}
 	return nil
 }
 
-// restoreFlags are the flags of commands that create a coordinator's data directory without a running process.
-type restoreFlags struct{ id, data, raft, advertise string }
-
-func (f *restoreFlags) register(cmd *cobra.Command) {
-	idFlag(cmd.Flags(), &f.id, "ID of the coordinator that will use the directory (default: the machine's host name)")
-	cmd.Flags().StringVar(&f.data, "data", "", "directory to create; it must be empty or missing")
-	settings.DataDirectory(cmd.Flags(), "data", datadir.Coordinator)
-	cmd.Flags().StringVar(&f.raft, "raft", coordinatorRaft, "the coordinator's --raft, IP:PORT")
-	cmd.Flags().StringVar(&f.advertise, "advertise-raft", "", "IP:PORT at which others reach --raft, if different")
+// checkEmpty judges a target that has no backups.
+func (f *keysBackupFlags) checkEmpty(cluster string, t target.Target, say func(string)) error {
+	if !f.memory.has(cluster, t) {
+		return nil
+	}
+	gone := fmt.Sprintf("the earlier backups in %s have disappeared", t)
+	if f.scheduled && !f.newTarget {
+		return fmt.Errorf("%s: check that its disk is mounted. If you have removed them, give --new-target once", gone)
+	}
+	if !f.newTarget {
+		say(gone + ": check that its disk is mounted")
+	}
+	if err := f.memory.forget(cluster, t); err != nil {
+		say(fmt.Sprintf("cannot note that the target is new: %v", err))
+	}
+	return nil
 }
 
-func (f *restoreFlags) config() (coordinator.RestoreConfig, error) {
-	if f.id == "" {
-		return coordinator.RestoreConfig{}, exit.Usagef("no --id: name the coordinator")
+func (f *keysBackupFlags) remember(cmd *cobra.Command, cluster string, t target.Target) {
+	// These flags allow one exception, and not one in each round.
+	f.newTarget, f.take.TakeOver = false, false
+	if err := f.memory.add(cluster, t); err != nil && f.scheduled && !isBucket(t) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the next start will not notice an unmounted disk (set XDG_STATE_HOME to a writable directory): %v\n", err)
 	}
-	c := coordinator.RestoreConfig{ID: f.id, DataDir: f.data, RaftAdvertise: f.raft}
-	if f.advertise != "" {
-		c.RaftAdvertise = f.advertise
-	}
-	if f.data == "" {
-		return c, exit.Usagef("no --data: say which directory to make, such as --data /var/lib/kring/c1")
-	}
-	return c, nil
 }
 
-const restoreHelp = `Create a coordinator's data directory from a backup, after all coordinators were lost. Stop all coordinators first.
-Then start the restored one and add others. TARGET is a file, or a directory or s3://BUCKET/PREFIX whose newest backup of
-the coordinators is used.
-
-The backup may be old. So the restored coordinator first asks every node that it knows or discovers for its newest
-configuration and for the tokens. It decides nothing until all have answered. If a node is permanently lost, name it
-with 'kring coordinator accept-missing'. Reads and writes continue meanwhile.
-
-The directory must be empty, or that of a coordinator that has never had a cluster.
-Make sure that no old coordinator runs or starts again: while one is reachable, the
-restored one decides nothing.`
-
-func newRestore() *cobra.Command {
-	var (
-		flags   restoreFlags
-		options = target.Options{Timeout: waitTimeout, Existing: true}
-		secret  secretKeyFlag
-	)
-	cmd := &cobra.Command{
-		Use: "restore TARGET", Short: "Create a coordinator's data directory from a backup", Long: restoreHelp,
-		Example: "  kring coordinator restore /backup/kring-2026-01-31 --id c1 \\\n      --data /var/lib/kring/c1 --raft 10.0.0.1:7101",
-		Args:    arguments(1, 1, "TARGET"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			config, err := flags.config()
-			if err != nil {
-				return err
-			}
-			backup, err := loadState(cmd.Context(), args[0], options, &secret)
-			if err != nil {
-				return err
-			}
-			var header *kringv1.BackupHeader
-			if err := flags.create(func() (err error) {
-				header, err = coordinator.Restore(config, bytes.NewReader(backup))
-				return err
-			}); err != nil {
-				return err
-			}
-			if err := sayRestored(cmd.OutOrStdout(), &flags, "from the backup of "+describeBackup(header)); err != nil {
-				return err
-			}
-			return sayTokens(cmd.OutOrStdout(), backup)
-		},
-	}
-	flags.register(cmd)
-	registerS3(cmd, &options)
-	secret.register(cmd)
-	return cmd
-}
-
-// create calls write, which creates the data directory, and gives the directory to the user of the service.
-func (f *restoreFlags) create(write func() error) error {
-	owner, err := ownerOf(f.data)
-	if err != nil {
-		return err
-	}
-	if err := write(); err != nil {
-		return err
-	}
-	return owner.give(f.data)
-}
-
-// sayTokens tells which tokens a backup has. Tokens that were revoked later may be valid again.
-func sayTokens(w io.Writer, backup []byte) error {
-	list, err := coordinator.BackupTokens(backup)
-	if err != nil {
-		return err
-	}
-	text := "the backup has no tokens: unless the nodes know some, every request is allowed"
-	if list != nil {
-		names := make([]string, len(list.GetTokens()))
-		for i, t := range list.GetTokens() {
-			names[i] = t.GetName()
+// repeat ends if its first step fails, because the cause is then probably a wrong setting. It retries later ones. After a
+// start, it waits until a backup is due. Otherwise restarts would push out the old backups.
+func (f *keysBackupFlags) repeat(cmd *cobra.Command, args []string) error {
+	ctx, stop := service.UntilSignal(cmd.Context())
+	defer stop()
+	var wait time.Duration
+	err := f.connected(cmd, args, func(ctx context.Context, _ *cobra.Command, r *backupRun) error {
+		defer r.end()
+		var cluster string
+		var err error
+		if wait, cluster, err = backup.Due(ctx, r.cluster, r.target, r.options, f.every); wait > 0 {
+			f.remember(cmd, cluster, r.target)
+			r.options.Say(fmt.Sprintf("%s has a recent backup: the next one begins in %s", r.target, output.Span(wait)))
 		}
-		text = "the backup has these tokens: " + strings.Join(names, ", ")
+		return err
+	})
+	if err != nil {
+		return err
 	}
-	_, err = fmt.Fprintf(w, "%s.\nThe coordinator takes over tokens that were created or revoked later, as far as the nodes know them. Check the result with "+
-		"'kring token list'\n", text)
-	return err
+	for first := wait == 0; first || backoff.Pause(ctx, wait); first = false {
+		began := time.Now()
+		err := f.connected(cmd, args, f.once)
+		if err != nil && (first || ctx.Err() != nil) {
+			return err
+		}
+		if wait = f.every - time.Since(began); err != nil {
+			wait = min(f.every, retryBackupAfter)
+			fmt.Fprintf(cmd.ErrOrStderr(), "kring: a backup has failed, and the next attempt is in %s: %v\n", output.Span(wait), err)
+		}
+	}
+	return nil
 }
 
-func sayRestored(w io.Writer, f *restoreFlags, from string) error {
-	_, err := fmt.Fprintf(w, "%s is ready: %s\nstart %s with it, alone; kring status says what it waits for. Then add others, with empty directories\n",
-		f.data, from, f.id)
-	return err
+func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, r *backupRun) error {
+	began := time.Now()
+	taken, failure := backup.Take(ctx, r.cluster, r.target, r.options)
+	r.end()
+	if taken == nil {
+		return failure
+	}
+	f.remember(cmd, taken.Cluster, r.target)
+	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, backup.Stamp(taken.Moment),
+		output.Size(uint64(taken.NewBytes)), taken.Target, time.Since(began).Round(10*time.Millisecond), describeContents(&taken.Info))
+	if taken.Deleted > 0 {
+		text += fmt.Sprintf("; old backups deleted: %d", taken.Deleted)
+	}
+	return errors.Join(failure, f.target.print(cmd.OutOrStdout(), taken, text))
 }

@@ -123,7 +123,7 @@ func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target,
 func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ backup.Common, end func()) {
 	p := &phases{w: w, terminal: isTerminal(w), told: time.Now()}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
-	stop := context.AfterFunc(parent, func() { cancel(errInterrupted) })
+	stop := context.AfterFunc(parent, func() { cancel(exit.ErrInterrupted) })
 	return ctx, backup.Common{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
 		stop()
 		cancel(nil)

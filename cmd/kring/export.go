@@ -59,22 +59,22 @@ func (f *clientFlags) export(ctx context.Context, c *rest.Client, prefix []byte,
 	late := fmt.Errorf("nothing arrived for %s (--timeout allows more)", f.timeout)
 	silence := time.AfterFunc(f.timeout, func() { cancel(late) })
 	defer silence.Stop()
-	retries := newPatience(f.timeout)
+	retries := rest.NewPatience(f.timeout)
 	// While the reader of the export pauses, nothing can arrive, and no time runs.
 	out := bufio.NewWriterSize(writerFunc(func(text []byte) (int, error) {
 		silence.Stop()
 		n, err := w.Write(text)
-		retries.worked()
+		retries.Worked()
 		silence.Reset(f.timeout)
 		return n, err
 	}), 256<<10)
 	err := c.Export(ctx, prefix, func(line []byte) error {
-		retries.worked()
+		retries.Worked()
 		silence.Reset(f.timeout)
 		p.add(1, int64(len(line)))
 		_, err := out.Write(line)
 		return err
-	}, func() bool { return retries.again(ctx) })
+	}, func() bool { return retries.Again(ctx) })
 	if err != nil && context.Cause(ctx) != nil {
 		err = context.Cause(ctx)
 	}

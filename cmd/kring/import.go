@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
@@ -88,42 +88,39 @@ func newImport() *cobra.Command {
 	return cmd
 }
 
-func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, path string) (err error) {
-	file, err := untilDone(ctx, func() (*importFile, error) { return openImport(cmd, path) }) // a named pipe may never open
+func openImport(cmd *cobra.Command, path string) (*importer.File, error) {
+	if path == "-" {
+		return importer.Stream(sayWaiting(cmd.InOrStdin(), cmd.ErrOrStderr(), "records")), nil
+	}
+	return importer.Open(path)
+}
+
+func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, path string) error {
+	file, err := untilDone(ctx, func() (*importer.File, error) { return openImport(cmd, path) }) // a named pipe may never open
 	if err != nil {
 		return err
 	}
-	place := &file.progress
-	place.Options = f.place()
-	if err := place.load(ctx, c, f.timeout, f.Notice); err != nil {
-		file.close()
+	t := newTally(cmd.ErrOrStderr(), file.Size())
+	i := importer.Import{
+		Options: f.Options, Client: c, Timeout: f.timeout, Fingerprint: f.place(),
+		Stored: func(keys uint64, read int64) { t.add(keys, read-t.bytes) }, Ended: t.end,
+	}
+	return i.Run(ctx, file)
+}
+
+func (f *importFlags) preview(cmd *cobra.Command, path string) error {
+	file, err := openImport(cmd, path)
+	if err != nil {
 		return err
 	}
-	r := readImport(ctx, file, f.Options, place.Records)
-	defer r.stop()
-	t := newTally(cmd.ErrOrStderr(), file.size)
-	total := importTotal{}
-	defer func() {
-		t.end(err)
-		total.report(f.Notice, err)
-	}()
-	for {
-		part, err := r.next(ctx)
-		if errors.Is(err, io.EOF) {
-			return place.remove()
+	return importer.Preview(file, f.Options, func(line []byte) error {
+		text := string(line)
+		if isTerminal(cmd.OutOrStdout()) {
+			text = output.Escape(strings.TrimSuffix(text, "\n")) + "\n"
 		}
-		if err != nil {
-			return place.keep(err)
-		}
-		s := sending{client: c, timeout: f.timeout, all: part.records, stored: make([]bool, len(part.records))}
-		err = s.send(ctx)
-		place.Records += uint64(s.before())
-		t.add(total.count(&s), part.read-t.bytes)
-		if err != nil {
-			return place.keep(err)
-		}
-		place.saveSometimes(f.Notice)
-	}
+		_, err := io.WriteString(cmd.OutOrStdout(), text)
+		return err
+	})
 }
 
 // place returns the options on which the number of a record depends.
@@ -132,45 +129,4 @@ func (f *importFlags) place() string {
 		f.Format, f.Encoding, f.Prefix, f.Key, f.Value, fmt.Sprint(f.WholeRow), strings.Join(f.addresses, ","),
 		f.columns, fmt.Sprint(f.Header), f.Separator, f.Quotes,
 	}, "\n")
-}
-
-// previewed is how many records --dry-run prints.
-const previewed = 10
-
-// preview reads the whole file, and prints how it is read and its first records.
-func (f *importFlags) preview(cmd *cobra.Command, path string) error {
-	in, err := openImport(cmd, path)
-	if err != nil {
-		return err
-	}
-	defer in.close()
-	file, err := records.Open(in, f.Options)
-	if err != nil {
-		return exit.With(exit.Usage, err)
-	}
-	for _, line := range file.About {
-		f.Notice(line)
-	}
-	keys, all := keySet{}, 0
-	for {
-		r, err := file.Next()
-		if errors.Is(err, io.EOF) {
-			f.Notice(fmt.Sprintf("%d records with %d keys can be read; nothing was stored", all, keys.count))
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		keys.add(r.Key)
-		if all++; all > previewed {
-			continue
-		}
-		text := string(r.Text)
-		if isTerminal(cmd.OutOrStdout()) {
-			text = output.Escape(strings.TrimSuffix(text, "\n")) + "\n"
-		}
-		if _, err := io.WriteString(cmd.OutOrStdout(), text); err != nil {
-			return err
-		}
-	}
 }

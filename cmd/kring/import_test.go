@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -131,28 +131,15 @@ func TestImportStopsAtARefusedRecord(t *testing.T) {
 }
 
 // TestRefusedRecordsAreNotStored, although a later record with the same key is.
-func TestRefusedRecordsAreNotStored(t *testing.T) {
-	s := sending{all: []records.Record{{Key: 1}, {Key: 2}, {Key: 2}, {Key: 1}}, stored: make([]bool, 4)}
-	again, refused, err := s.take([]int{0, 1, 2, 3}, []api.BatchAnswer{{Line: 2, Code: "value_too_large"}})
-	require.ErrorContains(t, err, "value_too_large")
-	require.Equal(t, 1, refused)
-	require.Empty(t, again)
-	require.Equal(t, []bool{true, false, true, true}, s.stored)
-	require.Equal(t, 1, s.before())
-	again, _, err = s.take([]int{2, 3}, []api.BatchAnswer{{Line: 3}})
-	require.ErrorContains(t, err, "line 3 of 2")
-	require.Equal(t, []int{2, 3}, again, "an answer that makes no sense is no success")
-}
-
 // TestImportContinuesInItsClusterOnly: another cluster at the same address gets all records.
 func TestImportContinuesInItsClusterOnly(t *testing.T) {
 	var text strings.Builder
-	const all = importRecords + 10
+	const all = importer.RequestRecords + 10
 	for i := range all {
 		fmt.Fprintf(&text, "{\"key\":\"%d\",\"value\":\"\"}\n", i)
 	}
 	path := write(t, "all.ndjson", text.String())
-	last := fmt.Sprint(importRecords + 5)
+	last := fmt.Sprint(importer.RequestRecords + 5)
 	s := &fakeStore{cluster: "c1", fail: func(_ int, line *api.BatchLine) *api.BatchAnswer {
 		if line.Key == last {
 			return &api.BatchAnswer{Code: "value_too_large"}
@@ -186,35 +173,16 @@ func TestImportNeedsNoRoomBesideTheFile(t *testing.T) {
 	require.Equal(t, exit.OK, code, errs)
 	require.NoError(t, <-written)
 	require.Equal(t, map[string]string{"a": `"1"`}, s.values)
-
-	var said []string
-	p := progressFile{path: filepath.Join(t.TempDir(), "none", "f.progress"), Records: 1, Cluster: "c1"}
-	for range 2 {
-		p.saveSometimes(func(text string) { said = append(said, text) })
-	}
-	require.Len(t, said, 1)
-	require.Contains(t, said[0], "starts at the first record")
-	require.NoError(t, p.remove())
 }
 
 func TestImportDryRun(t *testing.T) {
 	path := write(t, "t.csv", "Prices\n\nid;price\n"+strings.Repeat("a;1,5\n", 20))
 	code, out, errs := kring("import", path, "--key", "id", "--value", "price", "--dry-run", "--addr", "http://127.0.0.1:1")
 	require.Equal(t, exit.OK, code, errs)
-	require.Equal(t, strings.Repeat(`{"key":"a","value":"1,5"}`+"\n", previewed), out)
+	require.Equal(t, strings.Repeat(`{"key":"a","value":"1,5"}`+"\n", importer.Previewed), out)
 	for _, text := range []string{"separator: semicolon", "encoding: UTF-8", "header: line 3", "columns: id, price", "20 records with 1 keys"} {
 		require.Contains(t, errs, text)
 	}
-}
-
-func TestKeySet(t *testing.T) {
-	k := keySet{}
-	for round := range 2 {
-		for i := range uint64(3 * firstSlots) {
-			require.Equal(t, round == 0, k.add(i*i+1), i)
-		}
-	}
-	require.Equal(t, uint64(3*firstSlots), k.count)
 }
 
 // TestExportFiles: a pipe, a device and a link stay what they are, and - is standard output.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/kubernetes"
+	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -86,7 +87,7 @@ func (f *zoneFlags) findWith(
 	if joined == string(last) {
 		return joined, nil
 	}
-	err = replaceFile(path, 0o640, func(w io.Writer) error { _, err := io.WriteString(w, joined); return err })
+	err = output.ReplaceFile(path, 0o640, func(w io.Writer) error { _, err := io.WriteString(w, joined); return err })
 	if err != nil {
 		logger.Warn("the zone is not saved for the next start", "error", err)
 	}

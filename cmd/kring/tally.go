@@ -1,13 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/output"
-	"github.com/kringdb/kring/internal/backoff"
 )
 
 // tally shows on standard error how far work on many keys has come: as one line that changes on a terminal, otherwise
@@ -77,31 +75,4 @@ func (t *tally) end(err error) {
 		t.total = 0
 		fmt.Fprintln(t.w, t.text(time.Now()))
 	}
-}
-
-// patience decides whether to try again after an error. It ends when nothing has worked for some time.
-type patience struct {
-	timeout time.Duration
-	last    time.Time // when something last worked
-	pause   backoff.Backoff
-}
-
-const (
-	firstPause   = 100 * time.Millisecond
-	longestPause = 2 * time.Second
-)
-
-func newPatience(timeout time.Duration) *patience {
-	return &patience{timeout: timeout, last: time.Now(), pause: backoff.Backoff{Base: firstPause, Max: longestPause}}
-}
-
-// worked notes a success.
-func (p *patience) worked() {
-	p.last = time.Now()
-	p.pause.Reset()
-}
-
-// again waits before the next attempt. It returns false if there should be none.
-func (p *patience) again(ctx context.Context) bool {
-	return time.Since(p.last) <= p.timeout && backoff.Pause(ctx, p.pause.Exact())
 }

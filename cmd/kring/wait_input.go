@@ -6,6 +6,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
 // quietFor is how long a command waits for standard input before it says that it reads from there.
@@ -50,7 +52,7 @@ func printing(ctx context.Context, do func() error) error {
 	return err
 }
 
-// untilDone returns the result of do, or errInterrupted if ctx ends first. Opening a named pipe, and writing to a program
+// untilDone returns the result of do, or exit.ErrInterrupted if ctx ends first. Opening a named pipe, and writing to a program
 // that does not read, may take forever. The end of the process then ends do.
 func untilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
@@ -67,6 +69,6 @@ func untilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
 		return r.value, r.err
 	case <-ctx.Done():
 		var none T
-		return none, errInterrupted
+		return none, exit.ErrInterrupted
 	}
 }

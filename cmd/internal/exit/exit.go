@@ -50,3 +50,6 @@ func Code(err error) int {
 	}
 	return Failed
 }
+
+// ErrInterrupted says that a signal has ended a command.
+var ErrInterrupted = errors.New("interrupted")

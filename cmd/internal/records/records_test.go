@@ -428,3 +428,22 @@ func FuzzMembers(f *testing.F) {
 		}
 	})
 }
+
+func TestSpacesAfterSeparators(t *testing.T) {
+	const typed = "value, key\n1, a\n 2,  \"b, c\"\n, d"
+	o, notices := options(nil)
+	got, err := read(typed, o)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a=1", "b, c= 2", "d="}, got)
+	require.Contains(t, strings.Join(*notices, "\n"), "to store them, use --separator comma")
+
+	o, _ = options(func(o *Options) { o.Separator = "comma" })
+	got, err = read("key, value\na, 1\n", o)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a= 1"}, got)
+
+	o, _ = options(nil)
+	got, err = read("key,value\na, 1\n", o)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a= 1"}, got, "the header has no space, so this one is data")
+}

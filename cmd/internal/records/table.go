@@ -35,6 +35,11 @@ func (f *File) openTable(from io.Reader, o *Options, returns bool) error {
 	if err := t.readHeader(l); err != nil {
 		return err
 	}
+	if o.Separator == "" && l.spaced() {
+		t.rows.Spaced = true
+		o.Notice(fmt.Sprintf("the header has a space after each %[1]s, so spaces there are not stored; to store them, use --separator %[1]s",
+			separatorName(l.separator)))
+	}
 	if t.key, err = t.column(o.Key, "--key"); err != nil {
 		return err
 	}
@@ -49,6 +54,14 @@ func (f *File) openTable(from io.Reader, o *Options, returns bool) error {
 	t.noticeUnstored(l)
 	f.next = t.next
 	return nil
+}
+
+// spaced reports whether the header was typed with a space after each separator.
+func (l *layout) spaced() bool {
+	if l.header < 0 || len(l.rows[l.header].names) < 2 {
+		return false
+	}
+	return !slices.ContainsFunc(l.rows[l.header].names[1:], func(name string) bool { return !strings.HasPrefix(name, " ") })
 }
 
 // readHeader sets the names of the columns, and reads up to the end of the header.

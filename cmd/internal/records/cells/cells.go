@@ -56,6 +56,7 @@ type Reader struct {
 	Quotes    Quotes // with Guess, Read sets it once a cell has decided
 	Returns   bool   // a carriage return alone ends a row, as on old Macs
 	Lazy      bool   // where quotation marks enclose no cell, they are text; for titles above a table
+	Spaced    bool   // spaces after a separator belong to the separator
 	Sample    bool   // with Guess, count cells that allow both readings instead of returning an error
 	Careful   bool   // with Text, refuse a cell that may continue in the next line; Read sets it after a guess
 
@@ -127,6 +128,9 @@ func (r *Reader) Read() error {
 		case r.begin == r.end-r.at && !r.more(): // the file ends after a separator
 			ended = true
 			r.add(r.begin, r.begin, r.begin)
+		case r.Spaced && len(r.cells) > 0 && r.buf[r.at+r.begin] == ' ':
+			r.begin++
+			err = r.tooManySpaces()
 		case r.buf[r.at+r.begin] == '"' && r.Quotes != Text:
 			ended, err = r.quoted()
 		default:
@@ -336,4 +340,11 @@ func (r *Reader) more() bool {
 	}
 	r.failed = io.ErrNoProgress
 	return false
+}
+
+func (r *Reader) tooManySpaces() error {
+	if r.begin > MaxRowBytes {
+		return ErrLongRow
+	}
+	return nil
 }

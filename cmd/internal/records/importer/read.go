@@ -1,12 +1,9 @@
-package main
+package importer
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
-
-	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -14,27 +11,28 @@ import (
 
 // Bounds of one request.
 const (
-	importRecords = 4000
-	importBytes   = 1 << 20
+	RequestRecords = 4000
+	requestBytes   = 1 << 20
 )
 
-// importFile is the file that is imported.
-type importFile struct {
+// File is the file that is imported.
+type File struct {
 	io.Reader
 	file     *os.File // nil for standard input
 	size     int64    // 0: not known
 	progress progressFile
 }
 
-func openImport(cmd *cobra.Command, path string) (*importFile, error) {
-	if path == "-" {
-		return &importFile{Reader: sayWaiting(cmd.InOrStdin(), cmd.ErrOrStderr(), "records")}, nil
-	}
+// Stream returns a file that is read only once, such as standard input.
+func Stream(r io.Reader) *File { return &File{Reader: r} }
+
+// Open opens a file. Only the import of a regular file can resume.
+func Open(path string) (*File, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
-	f := &importFile{Reader: file, file: file}
+	f := &File{Reader: file, file: file}
 	stat, err := file.Stat()
 	if err != nil {
 		f.close()
@@ -47,7 +45,10 @@ func openImport(cmd *cobra.Command, path string) (*importFile, error) {
 	return f, nil
 }
 
-func (f *importFile) close() {
+// Size returns the bytes of the file; 0: not known.
+func (f *File) Size() int64 { return f.size }
+
+func (f *File) close() {
 	if f.file != nil {
 		_ = f.file.Close() // only read
 	}
@@ -73,18 +74,18 @@ type chunk struct {
 	err     error // why there is no other chunk; io.EOF after the last
 }
 
-// importReader reads the next chunk while the one before it is stored.
-type importReader struct {
+// reader reads the next chunk while the one before it is stored.
+type reader struct {
 	chunks chan chunk
 	cancel context.CancelFunc
 	ended  error // that the last chunk had
 	waits  bool  // reading always ends soon, so stop may wait for it
 }
 
-// readImport reads the records after the first skip ones.
-func readImport(ctx context.Context, file *importFile, o records.Options, skip uint64) *importReader {
+// startReading reads the records after the first skip ones.
+func startReading(ctx context.Context, file *File, o records.Options, skip uint64) *reader {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &importReader{chunks: make(chan chunk, 1), cancel: cancel, waits: file.progress.path != ""}
+	r := &reader{chunks: make(chan chunk, 1), cancel: cancel, waits: file.progress.path != ""}
 	go func() {
 		defer close(r.chunks)
 		defer file.close()
@@ -112,7 +113,7 @@ func readImport(ctx context.Context, file *importFile, o records.Options, skip u
 // readChunk reads the records of one request, without those to skip.
 func readChunk(from *records.File, skip *uint64) (part chunk) {
 	size := 0
-	for n := 0; n < importRecords && size < importBytes; n++ {
+	for n := 0; n < RequestRecords && size < requestBytes; n++ {
 		record, err := from.Next()
 		if err != nil {
 			part.err = err
@@ -129,7 +130,7 @@ func readChunk(from *records.File, skip *uint64) (part chunk) {
 }
 
 // next returns the next chunk. It returns the records before one that cannot be read, and the error afterwards.
-func (r *importReader) next(ctx context.Context) (chunk, error) {
+func (r *reader) next(ctx context.Context) (chunk, error) {
 	if r.ended != nil {
 		return chunk{}, r.ended
 	}
@@ -143,12 +144,12 @@ func (r *importReader) next(ctx context.Context) (chunk, error) {
 		}
 		return part, nil
 	case <-ctx.Done():
-		return chunk{}, errInterrupted
+		return chunk{}, exit.ErrInterrupted
 	}
 }
 
 // stop ends the reading. A pipe or terminal may block it forever, and then the end of the process does it.
-func (r *importReader) stop() {
+func (r *reader) stop() {
 	r.cancel()
 	for r.waits {
 		if _, more := <-r.chunks; !more {
@@ -156,5 +157,3 @@ func (r *importReader) stop() {
 		}
 	}
 }
-
-var errInterrupted = errors.New("interrupted")

@@ -1,11 +1,11 @@
-package main
+package importer
 
 import (
 	"fmt"
 )
 
-// importTotal counts what an import has stored.
-type importTotal struct {
+// total counts what an import has stored.
+type total struct {
 	keys     keySet
 	stored   uint64
 	refused  int
@@ -14,7 +14,7 @@ type importTotal struct {
 }
 
 // count adds the records of a chunk. It returns the number of keys that are new.
-func (t *importTotal) count(s *sending) uint64 {
+func (t *total) count(s *sending) uint64 {
 	before := t.keys.count
 	for i, stored := range s.stored {
 		if !stored {
@@ -32,7 +32,7 @@ func (t *importTotal) count(s *sending) uint64 {
 }
 
 // report says which records have replaced others, and after an error, what is stored.
-func (t *importTotal) report(say func(string), err error) {
+func (t *total) report(say func(string), err error) {
 	if err != nil && t.stored > 0 {
 		text := fmt.Sprintf("stored: %d records with %d keys", t.stored, t.keys.count)
 		if t.refused > 0 {

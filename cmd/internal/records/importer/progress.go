@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
@@ -59,8 +61,10 @@ func (p *progressFile) load(ctx context.Context, c *rest.Client, timeout time.Du
 
 // clusterID returns the ID of the cluster, or "" if the gateway refuses to tell it. It waits while gateways fail.
 func clusterID(ctx context.Context, c *rest.Client, timeout time.Duration) (string, error) {
-	for retries := newPatience(timeout); ; {
-		cluster, err := call1(ctx, timeout, c.Cluster)
+	for retries := rest.NewPatience(timeout); ; {
+		call, cancel := context.WithTimeout(ctx, timeout)
+		cluster, err := c.Cluster(call)
+		cancel()
 		if err == nil {
 			return cluster.ClusterID, nil
 		}
@@ -68,9 +72,9 @@ func clusterID(ctx context.Context, c *rest.Client, timeout time.Duration) (stri
 		if errors.As(err, &p) && !p.Retryable {
 			return "", nil
 		}
-		if !retries.again(ctx) {
+		if !retries.Again(ctx) {
 			if ctx.Err() != nil {
-				err = errInterrupted
+				err = exit.ErrInterrupted
 			}
 			return "", err
 		}
@@ -103,7 +107,7 @@ func (p *progressFile) save() error {
 	p.saved = time.Now()
 	text, err := json.Marshal(p)
 	if err == nil {
-		err = replaceFile(p.path, 0o600, func(w io.Writer) error { _, err := w.Write(text); return err })
+		err = output.ReplaceFile(p.path, 0o600, func(w io.Writer) error { _, err := w.Write(text); return err })
 	}
 	p.exists = p.exists || err == nil
 	return err

@@ -1,21 +1,19 @@
-package main
+package output
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"syscall"
 )
 
-// replaceFile writes another file beside path, syncs it and renames it. So the file at path is always complete, also after
+// ReplaceFile writes another file beside path, syncs it and renames it. So the file at path is always complete, also after
 // a crash.
 // A link stays, and its target is replaced.
-func replaceFile(path string, mode fs.FileMode, write func(io.Writer) error) (err error) {
+func ReplaceFile(path string, mode fs.FileMode, write func(io.Writer) error) (err error) {
 	if path, err = behindLinks(path); err != nil {
 		return err
 	}
@@ -69,34 +67,4 @@ func behindLinks(path string) (string, error) {
 		path = target
 	}
 	return "", fmt.Errorf("%s: too many symbolic links", path)
-}
-
-// openFile matches the paths of files that the process has open. The shell may have opened them to append.
-var openFile = regexp.MustCompile(`^/(dev|proc/[^/]+)/fd/|^/dev/std(out|err)$`)
-
-// writeFile writes to stdout if path is "" or "-", replaces a regular file once the new one is complete, and writes into
-// anything else, such as a pipe or a device.
-func writeFile(ctx context.Context, path string, stdout io.Writer, write func(io.Writer) error) error {
-	if path != "" && path != "-" && path != "/dev/stdout" {
-		info, err := os.Stat(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			return replaceFile(path, 0o644, write)
-		}
-		if err != nil {
-			return err
-		}
-		if info.Mode().IsRegular() && !openFile.MatchString(path) {
-			return replaceFile(path, info.Mode().Perm(), write)
-		}
-	}
-	return printing(ctx, func() error {
-		if path == "" || path == "-" || path == "/dev/stdout" {
-			return write(stdout)
-		}
-		f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0) // a named pipe may never open
-		if err != nil {
-			return err
-		}
-		return errors.Join(write(f), f.Close())
-	})
 }

@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -32,7 +33,7 @@ func (s *sending) before() int {
 
 // send sends all records. After one that is refused, it still stores those before it.
 func (s *sending) send(ctx context.Context) error {
-	retries := newPatience(s.timeout)
+	retries := rest.NewPatience(s.timeout)
 	left := make([]int, len(s.all)) // positions in all
 	for i := range left {
 		left[i] = i
@@ -44,14 +45,16 @@ func (s *sending) send(ctx context.Context) error {
 		for _, i := range left {
 			lines = append(lines, s.all[i].Text...)
 		}
-		failures, err := call1(ctx, s.timeout, func(ctx context.Context) ([]api.BatchAnswer, error) { return s.client.BatchFailures(ctx, lines) })
+		call, cancel := context.WithTimeout(ctx, s.timeout)
+		failures, err := s.client.BatchFailures(call, lines)
+		cancel()
 		var p *rest.Problem
 		switch {
 		case errors.As(err, &p) && !p.Retryable:
 			return errors.Join(refusal, err)
 		case err == nil:
 			if len(failures) < len(left) {
-				retries.worked()
+				retries.Worked()
 			}
 			var refused int
 			if left, refused, err = s.take(left, failures); refused >= 0 {
@@ -59,9 +62,9 @@ func (s *sending) send(ctx context.Context) error {
 				left = slices.DeleteFunc(left, func(i int) bool { return i > refused })
 			}
 		}
-		if len(left) > 0 && !retries.again(ctx) {
+		if len(left) > 0 && !retries.Again(ctx) {
 			if ctx.Err() != nil {
-				err = errInterrupted
+				err = exit.ErrInterrupted
 			}
 			return errors.Join(refusal, err)
 		}

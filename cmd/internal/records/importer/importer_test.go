@@ -1,0 +1,45 @@
+package importer
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+func TestRefusedRecordsAreNotStored(t *testing.T) {
+	s := sending{all: []records.Record{{Key: 1}, {Key: 2}, {Key: 2}, {Key: 1}}, stored: make([]bool, 4)}
+	again, refused, err := s.take([]int{0, 1, 2, 3}, []api.BatchAnswer{{Line: 2, Code: "value_too_large"}})
+	require.ErrorContains(t, err, "value_too_large")
+	require.Equal(t, 1, refused)
+	require.Empty(t, again)
+	require.Equal(t, []bool{true, false, true, true}, s.stored)
+	require.Equal(t, 1, s.before())
+	again, _, err = s.take([]int{2, 3}, []api.BatchAnswer{{Line: 3}})
+	require.ErrorContains(t, err, "line 3 of 2")
+	require.Equal(t, []int{2, 3}, again, "an answer that makes no sense is no success")
+}
+
+func TestKeySet(t *testing.T) {
+	k := keySet{}
+	for round := range 2 {
+		for i := range uint64(3 * firstSlots) {
+			require.Equal(t, round == 0, k.add(i*i+1), i)
+		}
+	}
+	require.Equal(t, uint64(3*firstSlots), k.count)
+}
+
+func TestProgressWithoutRoom(t *testing.T) {
+	var said []string
+	p := progressFile{path: filepath.Join(t.TempDir(), "none", "f.progress"), Records: 1, Cluster: "c1"}
+	for range 2 {
+		p.saveSometimes(func(text string) { said = append(said, text) })
+	}
+	require.Len(t, said, 1)
+	require.Contains(t, said[0], "starts at the first record")
+	require.NoError(t, p.remove())
+}
