@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -80,15 +81,32 @@ func TestUpgradeFromTheFirstRelease(t *testing.T) {
 	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
 	u.underLoad(t, 1, false, "g1")
 
+	_, err = u.rest[0].RaiseLevel(t.Context(), ring.AnyKeysLevel-1)
+	require.NoError(t, err)
+	u.awaitTransaction(t, "{t}a", "{t}b")
+	code, out := u.kring(t, "txn", "put", "a", "1", "put", "b", "2")
+	require.NotZero(t, code)
+	require.Regexp(t, "need cluster level 6: .*kring level raise", out)
+
 	level, err := u.rest[0].RaiseLevel(t.Context(), 0)
 	require.NoError(t, err)
 	require.Equal(t, level.Newest, level.Level)
+	u.awaitTransaction(t, "a", "b")
 	for _, id := range []string{"n1", "c1"} {
 		u.refuses(t, id)
 		u.old[id] = false
 		require.NoError(t, u.Start(id))
 		u.waitHealthy(t)
 	}
+}
+
+// awaitTransaction waits until the members know a cluster level that allows a write of both keys.
+func (u *upgradable) awaitTransaction(t *testing.T, a, b string) {
+	t.Helper()
+	await.Until(t, "a transaction writes "+a+" and "+b, func() bool {
+		code, _ := u.kring(t, "txn", "put", a, "1", "put", b, "2")
+		return code == 0
+	})
 }
 
 // refuses starts a member with the first release. The member must exit and log the reason.

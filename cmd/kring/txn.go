@@ -27,15 +27,17 @@ const txnHelp = `Change several keys at once: either all of the operations happe
   check KEY VERSION    only if KEY has this version; 0: only if it is absent
   get KEY              read KEY; not together with the others
 
-The keys must share a hash tag, the part in braces, so that they are stored together: {order-7}state and {order-7}total.
-A check of a key that the command also writes applies to that write. If a check fails, nothing changes, the exit code is
-4, and the error names the key and its version.
+A transaction has up to 1,024 keys and 16 MiB. A check of a key that the command also writes applies to that write. If a
+check fails, nothing changes, the exit code is 4, and the error names the key and its version.
+
+If all keys share a hash tag, as {order-7}state and {order-7}total do, a write is faster and prints the new version.
+Otherwise it needs cluster level 6, and get shows the new versions.
 
 With --file, the operations are the lines of a file, as POST /v1/batch?atomic=true takes them.`
 
-const txnExamples = `  kring txn put '{order-7}state' paid put '{order-7}total' 12
-  kring txn check '{order-7}state' 17 delete '{order-7}cart'
-  kring txn get '{order-7}state' get '{order-7}total'`
+const txnExamples = `  kring txn get accounts/ann get accounts/bob
+  kring txn check accounts/ann 17 put accounts/ann 70 check accounts/bob 4 put accounts/bob 30
+  kring txn put '{order-7}state' paid delete '{order-7}cart'`
 
 func newTxn() *cobra.Command {
 	var (
@@ -64,7 +66,7 @@ func newTxn() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return printTransaction(cmd.OutOrStdout(), answers, format)
+				return printTransaction(cmd.OutOrStdout(), lines, answers, format)
 			})
 		},
 	}
@@ -162,7 +164,16 @@ func setText(s string, text *string, encoded func(string)) {
 	encoded(rest.Base64([]byte(s)))
 }
 
-func printTransaction(w io.Writer, answers []api.BatchAnswer, format string) error {
+// writes reports whether a line that the gateway has accepted changes its key. The answer does not always show that.
+func writes(line []byte) bool {
+	var op struct {
+		Op string `json:"op"`
+	}
+	return json.Unmarshal(line, &op) == nil && op.Op != "check" && op.Op != "get"
+}
+
+func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, format string) error {
+	lines := bytes.Split(request, []byte("\n"))
 	changed, version, note := 0, uint64(0), ""
 	for i := range answers {
 		a := &answers[i]
@@ -185,7 +196,7 @@ func printTransaction(w io.Writer, answers []api.BatchAnswer, format string) err
 			if _, err := fmt.Fprintf(w, "%10s  line %d: %s\n", "-", a.Line, output.Escape(a.Error)); err != nil {
 				return err
 			}
-		case a.Version != 0:
+		case a.Version != 0, a.Line-1 < uint64(len(lines)) && writes(lines[a.Line-1]):
 			changed, version = changed+1, a.Version
 		}
 		if a.Replayed {
@@ -199,7 +210,10 @@ func printTransaction(w io.Writer, answers []api.BatchAnswer, format string) err
 	if changed == 1 {
 		keys = "key"
 	}
-	_, err := fmt.Fprintf(w, "changed %d %s, now at version %d%s\n", changed, keys, version, note)
+	if version != 0 {
+		note = fmt.Sprintf(", now at version %d%s", version, note)
+	}
+	_, err := fmt.Fprintf(w, "changed %d %s%s\n", changed, keys, note)
 	return err
 }
 

@@ -34,7 +34,7 @@ Only a put has a value, so check WATCH_EVENT before you overwrite a file. With -
 follows, or a delete if the key is gone.
 
 -o json also prints positions. --since resumes after one. With -n, the last line is the position after the last change,
-and a transaction is printed whole.`
+and the changes that a transaction makes to one hash tag are printed whole.`
 
 type watchFlags struct {
 	clientFlags

@@ -1,10 +1,13 @@
 package core
 
 import (
+	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // Budget bounds the requests or the bytes that all doors hold together. It never waits: above the limit, it refuses.
@@ -64,4 +67,25 @@ func (c *Core) HoldAnswer(size int) (held int64, err error) {
 		return 0, err
 	}
 	return int64(size), nil
+}
+
+// longRead is how long a read keeps its place in AwaitRead.
+const longRead = 200 * time.Millisecond
+
+// AwaitRead waits until the caller may read several keys at once. The caller must call done after the read.
+//
+// Answers counts values only after they have arrived, and a small request can fetch client.MaxAtomicBytes. So AwaitRead
+// assumes that all values have the largest size. A read that takes long waits for a partition and not for its bytes. It
+// loses its place, so that it does not block the reads of other partitions.
+func (c *Core) AwaitRead(ctx context.Context, keys int) (done func(), err error) {
+	weight := min(int64(keys)*c.Limits.MaxValueBytes, client.MaxAtomicBytes, c.Answers.Limit())
+	if c.reads.Acquire(ctx, weight) != nil {
+		return nil, kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of concurrent reads of several keys")
+	}
+	release := sync.OnceFunc(func() { c.reads.Release(weight) })
+	timer := time.AfterFunc(longRead, release)
+	return func() {
+		timer.Stop()
+		release()
+	}, nil
 }

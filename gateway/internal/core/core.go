@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/kringdb/kring/ring/access"
@@ -76,6 +77,7 @@ type Core struct {
 	config     Config
 	heartbeats *prometheus.CounterVec
 	latencies  *latencies
+	reads      *semaphore.Weighted // see AwaitRead
 
 	stopping atomic.Bool   // Run's context has ended
 	ending   chan struct{} // closed after Limits.ShutdownDelay
@@ -99,7 +101,7 @@ func New(config Config) (*Core, error) {
 		Connections: NewSlots(config.MaxConnections),
 
 		config: config, latencies: newLatencies(now), ending: make(chan struct{}), learned: make(chan struct{}),
-		refusals: rate.Sometimes{Interval: time.Second},
+		refusals: rate.Sometimes{Interval: time.Second}, reads: semaphore.NewWeighted(config.MaxAnswerBytes),
 	}
 	if err := c.register(); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)

@@ -2,19 +2,31 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // maxAtomicBody leaves room for JSON and base64.
 const maxAtomicBody = 2 * client.MaxAtomicBytes
+
+// Refusals of transactions that are too large.
+var (
+	errManyLines = kverr.Newf(kverr.BadRequest, "a transaction has at most %d operations: split it; nothing was changed", client.MaxAtomicOps)
+	errManyBytes = kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d MiB of keys and values: split it; nothing was changed",
+		client.MaxAtomicBytes>>20)
+	errLargeBody = kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d MiB of keys and values, and %d MiB as JSON: split it, "+
+		"or send binary values in value_base64; nothing was changed", client.MaxAtomicBytes>>20, maxAtomicBody>>20)
+)
 
 // unmetError is the error of a transaction whose conditions do not hold.
 type unmetError struct {
@@ -34,8 +46,8 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 	if err := checkIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
-	body, release, err := srv.readBodyUpTo(x, r, min(maxAtomicBody, srv.core.Limits.MaxBodyBytes),
-		kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d bytes of keys and values", client.MaxAtomicBytes))
+	limit, tooLarge := srv.atomicBodyLimit()
+	body, release, err := srv.readBodyUpTo(x, r, limit, tooLarge)
 	defer release()
 	if err != nil {
 		return err
@@ -51,7 +63,7 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 	ctx, cancel := srv.limit(r, timeout)
 	defer cancel()
 	x.waits = time.Now()
-	results, err := srv.core.Client.Atomic(ctx, ops, options...)
+	results, err := srv.transact(ctx, ops, options)
 	x.node = time.Since(x.waits)
 	if err != nil {
 		return explainAtomic(err, lines, ops, results)
@@ -59,11 +71,32 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 	return srv.sendAtomic(x, lines, ops, results)
 }
 
+// atomicBodyLimit returns the size of the largest body of a transaction, and the error for a larger one.
+func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
+	if limit = srv.core.Limits.MaxBodyBytes; limit < maxAtomicBody {
+		return limit, kverr.Newf(kverr.ValueTooLarge, "this gateway has memory for a body of at most %d bytes: split the transaction, "+
+			"or give the gateway more memory; nothing was changed", limit)
+	}
+	return maxAtomicBody, errLargeBody
+}
+
+// transact runs a transaction. A read first waits until the gateway has room for its values.
+func (srv *Server) transact(ctx context.Context, ops []client.Op, options []client.Option) ([]client.OpResult, error) {
+	if ops[0].Kind == client.OpGet {
+		done, err := srv.core.AwaitRead(ctx, len(ops))
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+	}
+	return srv.core.Client.Atomic(ctx, ops, options...)
+}
+
 // parseTransaction returns the operations of a transaction and the number of each one's line. The sender must be allowed
 // to run all of them.
 func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []uint64, ops []client.Op, err error) {
 	reader := newLineReader(bytes.NewReader(body), len(body))
-	for {
+	for size := 0; ; {
 		text, err := reader.next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -83,7 +116,10 @@ func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []u
 			return nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", reader.number, e.Message)
 		}
 		if len(ops) == client.MaxAtomicOps {
-			return nil, nil, kverr.Newf(kverr.BadRequest, "a transaction has at most %d operations; nothing was changed", client.MaxAtomicOps)
+			return nil, nil, errManyLines
+		}
+		if size += len(op.key) + len(op.value); size > client.MaxAtomicBytes { // the client also counts the attributes
+			return nil, nil, errManyBytes
 		}
 		lines = append(lines, reader.number)
 		ops = append(ops, client.Op{Kind: op.kind, Key: op.key, Value: op.value, Delta: op.delta, Options: op.options})
@@ -94,16 +130,22 @@ func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []u
 	return lines, ops, nil
 }
 
-// explainAtomic adds the current versions to the error of a transaction whose conditions do not hold.
+// explainAtomic adds the current versions to the error of a transaction whose conditions do not hold. Only one partition
+// reports versions. So a key with version 0 is known to be absent only if it has the hash tag of a failed key.
 func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.OpResult) error {
 	e := kverr.As(err)
 	if e.Code != kverr.PreconditionFailed {
 		return err
 	}
+	var failedTag []byte
+	if i := slices.IndexFunc(results, func(r client.OpResult) bool { return r.Err != nil }); i >= 0 {
+		failedTag = ring.HashedPart(ops[i].Key)
+	}
 	unmet := &unmetError{cause: e}
 	for i := range results {
 		r := &results[i]
-		if asked := client.AskedBy(ops[i].Options...); asked.Condition.IsZero() {
+		known := r.Err != nil || r.Version != 0 || bytes.Equal(ring.HashedPart(ops[i].Key), failedTag)
+		if asked := client.AskedBy(ops[i].Options...); asked.Condition.IsZero() || !known {
 			continue
 		}
 		key := viewKey(&client.Item{Key: ops[i].Key}, false)
@@ -114,19 +156,32 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 	return unmet
 }
 
-// sendAtomic sends one line for each operation of a transaction that has succeeded.
+// sendAtomic sends one line for each operation of a transaction that has succeeded. It encodes a few lines at a time, because
+// JSON can be six times as long as the values.
 func (srv *Server) sendAtomic(x *exchange, lines []uint64, ops []client.Op, results []client.OpResult) error {
 	size := 0
 	for i := range results {
-		size += len(results[i].Value.Value)
+		if ops[i].Kind == client.OpGet { // a write has been applied, so its answer is never refused
+			size += len(ops[i].Key) + len(results[i].Value.Value)
+		}
 	}
 	held, err := srv.core.HoldAnswer(size)
 	if err != nil {
 		return err
 	}
 	x.held += held
+	header := x.Header()
+	header["Content-Type"] = []string{ndjson}
+	header["Cache-Control"] = []string{"no-store"}
 	var text []byte
 	for i := range results {
+		if len(text) >= bodyStep {
+			if _, err := x.Write(text); err != nil {
+				srv.metrics.unsent.Inc()
+				return nil //nolint:nilerr // the client is gone, and the header is sent
+			}
+			text = text[:0]
+		}
 		r := &results[i]
 		answer := api.BatchAnswer{Line: lines[i], Version: r.Version, Replayed: r.Replayed}
 		switch {
@@ -143,9 +198,6 @@ func (srv *Server) sendAtomic(x *exchange, lines []uint64, ops []client.Op, resu
 		}
 		text = append(text, encodeLine(&answer)...)
 	}
-	header := x.Header()
-	header["Content-Type"] = []string{ndjson}
-	header["Cache-Control"] = []string{"no-store"}
 	x.send(text)
 	return nil
 }

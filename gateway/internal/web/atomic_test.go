@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -50,6 +51,39 @@ func TestAtomic(t *testing.T) {
 	}
 }
 
+func TestAtomicOverAnyKeys(t *testing.T) {
+	h := start(t)
+	answers := h.batch("?atomic=true", `{"key":"ann","value":"1"}`+"\n"+`{"key":"bob","value":"2"}`)
+	require.Equal(t, []api.BatchAnswer{{Line: 1}, {Line: 2}}, answers)
+
+	// The state of ann is not reported. The answer must not list it as absent.
+	version := h.batch("?atomic=true", `{"op":"get","key":"bob"}`)[0].Version
+	p := h.do(http.MethodPost, atomicPath, fmt.Appendf(nil, `{"op":"check","key":"ann","if_version":%d}
+{"op":"delete","key":"bob","if_version":999}`, version)).problem(t)
+	require.Equal(t, []api.CheckedKey{{Line: 2, Key: "bob", Version: version, Failed: true}}, p.Keys)
+}
+
+func TestAtomicKeepsTheBudgets(t *testing.T) {
+	h := start(t, func(c *settings) { c.MaxBodyBytes, c.MaxAnswerBytes = 4<<20, 4<<20 })
+	var puts, gets string
+	for i := range 5 {
+		puts += fmt.Sprintf(`{"key":"k%d","value":"%s"}`+"\n", i, strings.Repeat("v", 700<<10))
+		gets += fmt.Sprintf(`{"op":"get","key":"k%d"}`+"\n", i)
+	}
+	require.Contains(t, h.do(http.MethodPost, atomicPath, []byte(puts+puts)).problem(t).Detail, "a body of at most 4194304 bytes")
+	require.Len(t, h.batch("?atomic=true", puts), 5)
+	for _, a := range h.batch("?atomic=true", gets) {
+		require.Len(t, *a.Value, 700<<10)
+	}
+	c := h.server.core
+	await.Until(t, "the budgets are released", func() bool { return c.Bodies.Used()+c.Answers.Used() == 0 })
+
+	c.Bodies.Force(1 << 20)
+	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath, []byte(puts)).problem(t).Code)
+	c.Answers.Force(1 << 20)
+	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath, []byte(gets)).problem(t).Code)
+}
+
 func TestAtomicRefusals(t *testing.T) {
 	h := start(t)
 	good := `{"key":"{o}a","value":"1"}` + "\n"
@@ -58,6 +92,7 @@ func TestAtomicRefusals(t *testing.T) {
 		"line 3":                      good + "\n" + `{"op":"write","key":"{o}b"}`,
 		"the body is empty":           "\n",
 		"at most 1024 operations":     strings.Repeat(good, client.MaxAtomicOps+1),
+		"at most 16 MiB of keys":      good + strings.Repeat(`{"key":"b","value":"`+strings.Repeat("v", 1<<20)+`"}`+"\n", 16),
 		"line 1: the line is not UTF": "\xff",
 	} {
 		p := h.do(http.MethodPost, atomicPath, []byte(body)).problem(t)

@@ -398,12 +398,24 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 			out[i].Err = &kverr.Error{Code: kverr.NotFound}
 		}
 	}
+	if failed != nil {
+		first := slices.IndexFunc(out, func(r client.OpResult) bool { return r.Err != nil })
+		for i := range ops {
+			if !sameTag(ops[first], ops[i]) { // only one partition reports its keys
+				out[i] = client.OpResult{}
+			}
+		}
+	}
 	if failed != nil || ops[0].Kind == client.OpGet {
 		return out, failed
 	}
 	r := client.Result{Version: t.next()}
+	answer := r
+	if slices.ContainsFunc(ops, func(op client.Op) bool { return !sameTag(ops[0], op) }) {
+		answer.Version = 0
+	}
 	for i, op := range ops {
-		switch out[i].Result = r; op.Kind {
+		switch out[i].Result = answer; op.Kind {
 		case client.OpPut:
 			asked := client.AskedBy(op.Options...)
 			t.values[string(op.Key)] = client.Value{Result: r, Value: op.Value, Size: uint64(len(op.Value)), Attributes: asked.Attributes}
@@ -413,9 +425,13 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 		}
 	}
 	if asked.IdempotencyKey != "" {
-		t.answers[record] = twinAnswer{result: r}
+		t.answers[record] = twinAnswer{result: answer}
 	}
 	return out, nil
+}
+
+func sameTag(a, b client.Op) bool {
+	return string(ring.HashedPart(a.Key)) == string(ring.HashedPart(b.Key))
 }
 
 // Scan implements Lister.

@@ -1,0 +1,204 @@
+package e2e
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// TestTransactionsOverAnyKeys uses a cluster with one copy of each partition. So no failover ends a lock of a paused node.
+func TestTransactionsOverAnyKeys(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 2, Gateways: 1, Partitions: 64, Replicas: 1})
+	t.Run("command", func(t *testing.T) { testTransactionCommand(t, f) })
+	t.Run("update", func(t *testing.T) { testUpdateExample(t, f) })
+	t.Run("limits", func(t *testing.T) { testTransactionLimits(t, f) })
+	t.Run("released client", func(t *testing.T) { testReleasedClientWaitsAtALock(t, f) })
+}
+
+func testTransactionCommand(t *testing.T, f *fixture) {
+	txn := func(wantCode int, want, args string) {
+		t.Helper()
+		code, out := f.kring(t, append([]string{"txn", "--timeout", "1m"}, strings.Fields(args)...)...)
+		require.Equal(t, wantCode, code, out)
+		require.Regexp(t, want, out)
+	}
+	const create = "--idempotency-key once check ann 0 put ann 70 put bob 30 check eve 0"
+	txn(exit.OK, `^changed 2 keys\n$`, create)
+	txn(exit.OK, `^changed 2 keys\n$`, "put ann 60 put bob 40")
+	txn(exit.OK, `^changed 2 keys \(by an earlier run with this idempotency key\)\n$`, create)
+	txn(exit.PreconditionFailed, `nothing was changed: the key "bob" has version`, "put ann 1 check bob 0")
+	txn(exit.OK, `^ +\d+  ann = 60\n +\d+  bob = 40\n +-  line 3: `, "get ann get bob get eve")
+	txn(exit.OK, `^$`, "check eve 0 check joe 0")
+	txn(exit.OK, `^changed 2 keys, now at version \d+\n$`, "put {t}a 1 put {t}b 2")
+}
+
+// testUpdateExample runs the example of docs/client-go.md, from callers that conflict.
+func testUpdateExample(t *testing.T, f *fixture) {
+	source, err := os.ReadFile("transactions_test.go")
+	require.NoError(t, err)
+	require.Contains(t, string(source), blocks(t, "docs/client-go.md", "go")[1])
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	c, err := client.Open(ctx, client.Config{Seeds: client.StaticSeeds(f.bases[0])})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, c.Close()) }()
+	from, to := []byte("update/from"), []byte("update/to")
+	require.ErrorIs(t, transfer(ctx, c, from, to, 1), client.ErrNotFound)
+	_, err = c.Atomic(ctx, []client.Op{{Key: from, Value: []byte("100")}, {Key: to, Value: []byte("0")}})
+	require.NoError(t, err)
+	var callers errgroup.Group
+	for range 10 {
+		callers.Go(func() error { return transfer(ctx, c, from, to, 9) })
+	}
+	require.NoError(t, callers.Wait())
+	require.EqualError(t, transfer(ctx, c, from, to, 11), "update/from has only 10")
+	require.EqualError(t, transfer(ctx, c, to, from, 91), "update/to has only 90")
+}
+
+func transfer(ctx context.Context, c *client.Client, from, to []byte, amount int) error {
+	return c.Update(ctx, [][]byte{from, to}, func(read []client.OpResult) ([]client.Op, error) {
+		a, errA := strconv.Atoi(string(read[0].Value.Value))
+		b, errB := strconv.Atoi(string(read[1].Value.Value))
+		if err := cmp.Or(read[0].Err, read[1].Err, errA, errB); err != nil {
+			return nil, err // client.ErrNotFound if an account is absent
+		}
+		if a < amount {
+			return nil, fmt.Errorf("%s has only %d", from, a)
+		}
+		return []client.Op{{Key: from, Value: fmt.Append(nil, a-amount)}, {Key: to, Value: fmt.Append(nil, b+amount)}}, nil
+	})
+}
+
+func testTransactionLimits(t *testing.T, f *fixture) {
+	const keyBytes, perLine = len("large/0000"), 32
+	lines := func(n int, op, value string) (body []byte) {
+		for i := range n {
+			body = fmt.Appendf(body, `{"op":%q,"key":"large/%04d"%s}`+"\n", op, i, value)
+		}
+		return body
+	}
+	atomic := func(body []byte, id string) (answers []api.BatchAnswer) {
+		require.NoError(t, persist(t.Context(), func(ctx context.Context) (err error) {
+			answers, err = f.rest[0].Atomic(ctx, body, id)
+			return err
+		}))
+		require.Len(t, answers, client.MaxAtomicOps)
+		return answers
+	}
+	value := strings.Repeat("v", client.MaxAtomicBytes/client.MaxAtomicOps-keyBytes-perLine)
+	largest := lines(client.MaxAtomicOps, "put", `,"value":"`+value+`"`)
+	atomic(largest, "largest")
+	require.True(t, atomic(largest, "largest")[0].Replayed)
+
+	_, err := f.rest[0].Atomic(t.Context(), lines(client.MaxAtomicOps+1, "delete", ""), "")
+	require.ErrorContains(t, err, "at most 1024 operations")
+	_, err = f.rest[0].Atomic(t.Context(), lines(client.MaxAtomicOps, "put", `,"value":"w`+value+`"`), "")
+	require.ErrorContains(t, err, "more than 16777216 bytes")
+	for _, a := range atomic(lines(client.MaxAtomicOps, "get", ""), "") {
+		require.Equal(t, value, *a.Value)
+	}
+}
+
+// testReleasedClientWaitsAtALock pauses the home of a stream of transactions, until a pause leaves a lock on the other node.
+func testReleasedClientWaitsAtALock(t *testing.T, f *fixture) {
+	program := buildReleasedClient(t)
+	control, err := chaos.NewCluster(f.Cluster)
+	require.NoError(t, err)
+	defer control.Close()
+	keys := map[string]string{} // by node
+	for i := 0; len(keys) < 2; i++ {
+		key := fmt.Sprint("locked/", i)
+		node, err := control.Primary(t.Context(), key)
+		require.NoError(t, err)
+		keys[node] = key
+	}
+	write := fmt.Appendf(nil, `{"key":%q,"value":"1"}`+"\n"+`{"key":%q,"value":"1"}`, keys["n1"], keys["n2"])
+	ctx, stop := context.WithCancel(t.Context())
+	written := make(chan struct{})
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer stop()
+	writer.Go(func() {
+		for ctx.Err() == nil {
+			if _, err := f.rest[0].Atomic(ctx, write, ""); err == nil { // a pause may make it fail
+				select {
+				case written <- struct{}{}:
+				default:
+				}
+			}
+		}
+	})
+	participant, _ := f.Topology().Member("n2")
+	for _, op := range []string{"get", "put"} {
+		for attempt, waited := 0, false; !waited; attempt++ {
+			require.Less(t, attempt, 200, "no %s has waited at a lock", op)
+			<-written
+			pauseAtALock(t, control, "n1", "n2")
+			waited = waitsAtALock(t, exec.CommandContext(ctx, program, f.bases[0], op, keys["n2"]), participant.Endpoint(), func() {
+				require.NoError(t, control.Resume("n1"))
+			})
+		}
+	}
+}
+
+// pauseAtALock pauses the home as soon as the participant has a lock. The lock may still end before the pause begins.
+func pauseAtALock(t *testing.T, control *chaos.Cluster, home, participant string) {
+	t.Helper()
+	await.Until(t, participant+" has a lock", func() bool {
+		keys, _, err := control.Locked(t.Context(), participant)
+		return err == nil && keys > 0
+	})
+	require.NoError(t, control.Pause(home))
+}
+
+// waitsAtALock runs a command, which must succeed. It calls unlock once a request waits at the node, or the command has ended.
+func waitsAtALock(t *testing.T, cmd *exec.Cmd, node string, unlock func()) (waited bool) {
+	t.Helper()
+	var out bytes.Buffer
+	cmd.Stderr = &out
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Run() }()
+	func() {
+		defer unlock()
+		await.Until(t, "the command waits or ends", func() bool {
+			waiting, err := metric(t.Context(), node, "kring_node_lock_waiting_requests")
+			waited = err == nil && waiting > 0
+			return waited || len(ended) > 0
+		})
+	}()
+	require.NoError(t, <-ended, &out)
+	return waited
+}
+
+// buildReleasedClient builds testdata/released-client in the source tree of firstRelease.
+func buildReleasedClient(t *testing.T) string {
+	t.Helper()
+	source := filepath.Join(filepath.Dir(releasedBinary(t)), "released")
+	main, err := filepath.Abs("testdata/released-client/main.go")
+	require.NoError(t, err)
+	program := filepath.Join(t.TempDir(), "released-client")
+	out, err := exec.Command("go", "build", "-C", source, "-trimpath", "-o", program, main).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return program
+}
