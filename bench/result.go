@@ -45,6 +45,9 @@ type Result struct {
 	ProcessSeconds  []ProcessSecond `json:"process_seconds,omitempty"`
 	UserBytes       uint64          `json:"user_bytes_written"`
 	DiskPerUserByte float64         `json:"disk_bytes_per_user_byte,omitempty"`
+	// FewestOfAWorker is the smallest number of operations that a worker of a closed loop has completed in the measured
+	// part. If it is 0, a worker has made no progress.
+	FewestOfAWorker uint64 `json:"fewest_of_a_worker,omitempty"`
 	// Notes name circumstances that a reader needs to judge the result, such as the state of the keys.
 	Notes []string `json:"notes,omitempty"`
 	// Thresholds has the outcome of each limit in Config.Thresholds.
@@ -118,6 +121,9 @@ func (r *Runner) result(ctx context.Context, stopped time.Time, u usage) (*Resul
 	}
 	for _, n := range total.errors {
 		res.Failed += n
+	}
+	if !c.Pace.Open() {
+		res.FewestOfAWorker = slices.Min(r.succeeded)
 	}
 	window := r.window(ctx, stopped)
 	if s := window.Sub(r.start).Seconds(); s > 0 {

@@ -130,6 +130,7 @@ type Runner struct {
 	meter    *meter         // nil if no process is measured
 	events   *eventFollower // nil if no events are recorded
 
+	succeeded   []uint64      // operations of the measured part, by worker; each worker writes its own when it ends
 	claimed     atomic.Uint64 // number of claimed slots, or of operations in a closed loop
 	outstanding atomic.Int64
 	running     chan struct{} // closed when Run has set the fields above
@@ -141,7 +142,7 @@ func NewRunner(c Config) (*Runner, error) {
 		return nil, err
 	}
 	c.setDefaults()
-	return &Runner{config: c, running: make(chan struct{})}, nil
+	return &Runner{config: c, running: make(chan struct{}), succeeded: make([]uint64, c.Pace.Workers)}, nil
 }
 
 // Mark adds an event to the timeline, with the current time. It waits until Run begins. Events after the end of the run
@@ -226,6 +227,7 @@ func (r *Runner) work(ctx context.Context, worker int) {
 	w := &workerState{runner: r, id: worker, source: r.config.Workload.Source(worker), timer: time.NewTimer(time.Hour)}
 	w.finisher, _ = w.source.(Finisher)
 	defer w.timer.Stop()
+	defer func() { r.succeeded[worker] = w.succeeded }()
 	for ctx.Err() == nil {
 		n := r.claimed.Add(1) - 1
 		if r.config.Operations > 0 && n >= r.config.Operations {
@@ -250,10 +252,11 @@ type workerState struct {
 	id     int
 	source Source
 	// finisher is source if it implements Finisher, otherwise nil.
-	finisher Finisher
-	timer    *time.Timer
-	op       Operation
-	buffer   []byte
+	finisher  Finisher
+	timer     *time.Timer
+	op        Operation
+	buffer    []byte
+	succeeded uint64
 }
 
 // await waits until slot n is due, and returns its intended start. It returns false if the run is over, and a zero time
@@ -330,11 +333,15 @@ func (w *workerState) do(ctx context.Context, intended time.Time) error {
 	if w.finisher != nil {
 		w.finisher.Done(err)
 	}
+	inWindow := r.end.IsZero() || end.Before(r.end)
+	if err == nil && inWindow && !end.Before(r.start) {
+		w.succeeded++
+	}
 	if !intended.Before(r.start) {
 		r.recorder.record(w.id, sample{
 			kind: w.op.Kind, latency: end.Sub(intended), service: end.Sub(start), code: kverr.CodeOf(err),
 			interrupted: err != nil && ctx.Err() != nil && kverr.CodeOf(err) != kverr.Corrupt,
-			inWindow:    r.end.IsZero() || end.Before(r.end), written: w.written(),
+			inWindow:    inWindow, written: w.written(),
 		})
 	}
 	if r.config.Observe != nil {
@@ -351,7 +358,11 @@ func (w *workerState) written() int {
 	if w.op.Value == nil {
 		return 0
 	}
-	return len(w.op.Key) + len(w.op.Value)
+	bytes := len(w.op.Key) + len(w.op.Value)
+	for i := 1; i < len(w.op.Keys); i++ {
+		bytes += len(w.op.Keys[i]) + len(w.op.Values[i])
+	}
+	return bytes
 }
 
 // get reads the operation's key. It checks the value unless Config.Unverified is set.
@@ -391,6 +402,8 @@ func (w *workerState) call(ctx context.Context) (value []byte, version uint64, e
 			break
 		}
 		err = kverr.Newf(kverr.BadRequest, "target %q has no increments", target.Describe().Name)
+	case OpTransfer, OpPutAll:
+		err = w.transact(ctx)
 	case OpScan:
 		err = scan(ctx, target, op)
 	default:

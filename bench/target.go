@@ -19,10 +19,12 @@ const (
 	OpInsert          // a Put of a new key
 	OpReadModifyWrite // a Get, then a Put of the same key; not atomic, as in YCSB
 	OpScan            // lists keys
+	OpTransfer        // reads several keys, then writes them if they are unchanged; retries conflicts
+	OpPutAll          // writes several keys in one transaction
 	kindCount
 )
 
-var kindNames = [kindCount]string{"get", "put", "delete", "cas", "incr", "insert", "rmw", "scan"}
+var kindNames = [kindCount]string{"get", "put", "delete", "cas", "incr", "insert", "rmw", "scan", "transfer", "put-all"}
 
 func (k Kind) String() string {
 	if k < kindCount {
@@ -92,4 +94,6 @@ type Operation struct {
 	Value   []byte // value to write
 	Version uint64 // of OpCAS: the expected version, 0 for an absent key
 	Limit   int    // of OpScan: how many keys to list; 0: all
+	// Keys and Values are those of OpTransfer and OpPutAll. Key and Value are the first of them.
+	Keys, Values [][]byte
 }

@@ -75,6 +75,41 @@ func (t *Client) Scan(ctx context.Context, from []byte, limit int) (keys int, er
 	return keys, nil
 }
 
+// PutAll implements Transactor.
+func (t *Client) PutAll(ctx context.Context, keys, values [][]byte) error {
+	if _, err := t.client.Atomic(ctx, puts(keys, values)); err != nil {
+		return kverr.As(err)
+	}
+	return nil
+}
+
+// Transfer implements Transactor.
+func (t *Client) Transfer(ctx context.Context, keys, values [][]byte, check func(key, value []byte) error) error {
+	err := t.client.Update(ctx, keys, func(read []client.OpResult) ([]client.Op, error) {
+		for i := range read {
+			if read[i].Err != nil {
+				return nil, read[i].Err
+			}
+			if err := check(keys[i], read[i].Value.Value); err != nil {
+				return nil, err
+			}
+		}
+		return puts(keys, values), nil
+	})
+	if err != nil {
+		return kverr.As(err)
+	}
+	return nil
+}
+
+func puts(keys, values [][]byte) []client.Op {
+	ops := make([]client.Op, len(keys))
+	for i, key := range keys {
+		ops[i] = client.Op{Kind: client.OpPut, Key: key, Value: values[i]}
+	}
+	return ops
+}
+
 func version(r client.Result, err error) (uint64, error) {
 	if err != nil {
 		return 0, kverr.As(err)

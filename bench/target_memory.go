@@ -98,6 +98,33 @@ func (m *Memory) Increment(ctx context.Context, key []byte, delta int64) (int64,
 	return number, m.set(key, strconv.AppendInt(nil, number, 10)), nil
 }
 
+// PutAll implements Transactor.
+func (m *Memory) PutAll(ctx context.Context, keys, values [][]byte) error {
+	return m.Transfer(ctx, keys, values, nil)
+}
+
+// Transfer implements Transactor. If check is nil, it reads nothing.
+func (m *Memory) Transfer(ctx context.Context, keys, values [][]byte, check func(key, value []byte) error) error {
+	if err := ctx.Err(); err != nil {
+		return kverr.As(err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := 0; check != nil && i < len(keys); i++ {
+		v, ok := m.values[string(keys[i])]
+		if !ok {
+			return kverr.New(kverr.NotFound, "")
+		}
+		if err := check(keys[i], v.value); err != nil {
+			return err
+		}
+	}
+	for i, key := range keys {
+		m.set(key, values[i])
+	}
+	return nil
+}
+
 // set stores a copy of value under a new version, and returns the version. The caller holds mu.
 func (m *Memory) set(key, value []byte) uint64 {
 	m.version++

@@ -20,7 +20,10 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-func TestMemoryConforms(t *testing.T) { targettest.Run(t, bench.NewMemory(), "test/") }
+func TestMemoryConforms(t *testing.T) {
+	targettest.Run(t, bench.NewMemory(), "test/")
+	targettest.RunTransactions(t, bench.NewMemory(), "test/")
+}
 
 func TestRESTConforms(t *testing.T) {
 	for name, connections := range map[string]int{"one connection": 1, "many": 64} {

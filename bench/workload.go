@@ -99,6 +99,10 @@ var mixes = map[string]mixKind{
 	workloadIncr: {[]share{{OpIncr, 1}}, Zipfian},
 	workloadPage: {[]share{{OpScan, 1}}, Uniform},
 	workloadList: {[]share{{OpScan, 1}}, Uniform},
+
+	workloadTransfer: {[]share{{OpTransfer, 1}}, Uniform},
+	workloadPair:     {[]share{{OpPutAll, 1}}, Uniform},
+	workloadWide:     {[]share{{OpPutAll, 1}}, Uniform},
 }
 
 const (
@@ -111,7 +115,7 @@ const (
 
 // WorkloadNames returns the workloads that NewMix accepts.
 func WorkloadNames() []string {
-	return []string{"a", "b", "c", "d", "e", "f", "get", "put", workloadIncr, workloadPage, workloadList}
+	return []string{"a", "b", "c", "d", "e", "f", "get", "put", workloadIncr, workloadPage, workloadList, workloadTransfer, workloadPair, workloadWide}
 }
 
 // NewMix returns the workload that c names. If Distribution is empty, it uses the workload's own distribution.
@@ -120,6 +124,9 @@ func NewMix(c MixConfig) (*Mix, error) {
 	base, ok := mixes[c.Workload]
 	if !ok {
 		return nil, fmt.Errorf("unknown workload %q: write one of %s", c.Workload, strings.Join(WorkloadNames(), ", "))
+	}
+	if least := transactionKeys[c.Workload]; c.Keys.Count < least {
+		return nil, fmt.Errorf("the workload %s needs at least %d keys", c.Workload, least)
 	}
 	if c.Workload == workloadIncr {
 		c.Keys.Prefix += CounterPrefix // the values of other workloads are not numbers
@@ -144,7 +151,7 @@ func (m *Mix) Name() string { return m.Workload }
 func (m *Mix) ReadsLoaded() bool { return m.Workload != workloadIncr }
 
 // Reads reports whether the workload reads or lists keys, which must exist then.
-func (m *Mix) Reads() bool { return m.has(OpGet) || m.has(OpScan) }
+func (m *Mix) Reads() bool { return m.has(OpGet) || m.has(OpScan) || m.has(OpTransfer) }
 
 // Writes reports whether the workload changes keys.
 func (m *Mix) Writes() bool {
@@ -182,12 +189,13 @@ func (m *Mix) Source(worker int) Source {
 }
 
 type mixSource struct {
-	mix        *Mix
-	chooser    chooser
-	random     *rand.Rand
-	key, value []byte
-	inserting  bool
-	inserted   uint64
+	mix          *Mix
+	chooser      chooser
+	random       *rand.Rand
+	key, value   []byte
+	keys, values [][]byte // of a transaction
+	inserting    bool
+	inserted     uint64
 }
 
 // Next implements Source.
@@ -214,13 +222,20 @@ func (s *mixSource) Next(op *Operation) {
 			op.Limit = 1 + s.random.IntN(pageKeys) // as in YCSB
 		}
 	case OpPut, OpInsert, OpReadModifyWrite:
-		counter, size := s.mix.counter.Add(1), s.mix.Sizes.next(s.random)
-		if size < MinValueSize { // without a checksum, only a value that follows from the key shows who wrote it
-			counter = loadCounter + number
-		}
-		s.value = AppendValue(s.value[:0], s.key, counter, size)
+		s.value = s.appendValue(s.value[:0], s.key, number)
 		op.Value = s.value
+	case OpTransfer, OpPutAll:
+		s.nextTransaction(op, number)
 	}
+}
+
+// appendValue appends a new value for the key with this number.
+func (s *mixSource) appendValue(dst, key []byte, number uint64) []byte {
+	counter, size := s.mix.counter.Add(1), s.mix.Sizes.next(s.random)
+	if size < MinValueSize { // without a checksum, only a value that follows from the key shows who wrote it
+		counter = loadCounter + number
+	}
+	return AppendValue(dst, key, counter, size)
 }
 
 func (s *mixSource) kind() Kind {

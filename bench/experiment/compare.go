@@ -17,6 +17,7 @@ type CompareConfig struct {
 	Rounds   int
 	Dir      string // for the servers' data, on a disk
 	Binaries string // directory with the servers of the peers
+	Baseline string // the other build of kring, if Systems has BaselineServers
 	// Start starts the turn of a system.
 	Start func(System) (Turn, error)
 	Progress
@@ -74,7 +75,7 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 			err = closing
 		}
 	}()
-	setup := Setup{System: s.Name, Dir: dir, Binaries: c.Binaries, Keys: c.Keys, ValueSize: c.ValueSize, Seed: c.Seed}
+	setup := Setup{System: s.Name, Dir: dir, Binaries: c.Binaries, Keys: c.Keys, ValueSize: c.ValueSize, Seed: c.Seed, Baseline: c.Baseline}
 	if s.Name == Baseline {
 		setup.System = Kring // as the other build calls itself
 	}

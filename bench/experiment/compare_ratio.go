@@ -27,7 +27,7 @@ func (r *Compare) compare() error {
 		if of == nil || against == nil {
 			continue
 		}
-		a, b := of.step(g.Step), against.step(g.Step)
+		a, b := of.step(g.Step), against.step(g.againstStep())
 		if a == nil || b == nil {
 			continue
 		}

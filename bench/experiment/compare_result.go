@@ -55,6 +55,9 @@ type TurnFigures struct {
 	Disk      float64  `json:"disk_bytes_per_user_byte,omitempty"`
 	Generator float64  `json:"generator_cpu_share"`
 	Notes     []string `json:"notes,omitempty"`
+	// Longest is the latency of the slowest operation, in microseconds. FewestOfAWorker is that of bench.Result.
+	Longest         float64 `json:"longest_us,omitempty"`
+	FewestOfAWorker uint64  `json:"fewest_of_a_worker,omitempty"`
 	// LoadAverage is the machine's load average after the step. It shows whether other work has disturbed the run.
 	LoadAverage float64 `json:"load_average,omitempty"`
 }
@@ -62,7 +65,7 @@ type TurnFigures struct {
 func newTurnFigures(round int, r *bench.Result) TurnFigures {
 	f := TurnFigures{
 		Round: round, Speed: speedOf(r), Disk: r.DiskPerUserByte, Generator: r.Generator.CPUShare, Notes: r.Generator.Notes,
-		LoadAverage: bench.LoadAverage(),
+		LoadAverage: bench.LoadAverage(), Longest: max(r.Latency.Max, r.FailedAfter.Max), FewestOfAWorker: r.FewestOfAWorker,
 	}
 	for _, p := range r.Processes {
 		f.CPU += p.PerMillion

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kringdb/kring/bench"
 )
 
 // Step is one measurement of a system.
@@ -19,6 +21,12 @@ type Step struct {
 	WatchClients int `json:"watch_clients,omitempty"`
 	// ValueSize is set for a step with keys and values of its own; 0: it uses those of the Setup.
 	ValueSize int `json:"value_size_bytes,omitempty"`
+	// Keys is set for a step that uses only the first keys, and Prefix for one with keys of its own.
+	Keys   uint64 `json:"keys,omitempty"`
+	Prefix string `json:"prefix,omitempty"`
+	// HotWrites: other callers write a few of the keys meanwhile. Kill: a server is killed, and stays down.
+	HotWrites bool `json:"hot_writes,omitempty"`
+	Kill      bool `json:"kill,omitempty"`
 
 	// halfOf names the steps that determine Rate: half of the highest throughput that the reference reached in them.
 	halfOf []string
@@ -45,6 +53,13 @@ const (
 	Put16K  = "put-16k"
 	Put256K = "put-256k"
 	Get256K = "get-256k"
+
+	Tag64        = "tag-64"        // 64 callers write two keys at a time; all keys have the same hash tag
+	Pair1        = "pair-1"        // one caller writes two keys at a time
+	Transfer64   = "transfer-64"   // 64 callers read two keys, and write both if they are unchanged
+	TransferHot  = "transfer-hot"  // the same on 10 keys
+	TransferKill = "transfer-kill" // transfer-64 while a node is killed
+	WideHot      = "wide-hot"      // one caller writes 1,024 keys at a time, while 64 callers write 10 of them
 )
 
 // largeSteps are the steps with large values.
@@ -66,7 +81,12 @@ var steps = []Step{
 	{Name: GetHalf, Workload: "get", halfOf: []string{Get64}},
 	{Name: Page, Workload: "page", Workers: 1},
 	{Name: List, Workload: "list", Workers: 1},
+	{Name: Pair1, Workload: "pair", Workers: 1},
+	{Name: Transfer64, Workload: "transfer", Workers: 64},
+	{Name: TransferHot, Workload: "transfer", Workers: 64, Keys: hotKeys},
 	// These add keys, so they come after the listings.
+	{Name: Tag64, Workload: "pair", Workers: 64, Prefix: "{tag}"},
+	{Name: WideHot, Workload: "wide", Workers: 1, Prefix: "wide", Keys: bench.WideKeys, HotWrites: true},
 	{Name: WatchDelay, Workload: "put", Rate: 50, WatchClients: watchers},
 	{Name: Watch, Workload: "put", Workers: 64, WatchClients: watchers},
 	{Name: WatchShared, Workload: "put", Workers: 64, WatchClients: 1},
@@ -74,6 +94,7 @@ var steps = []Step{
 	{Name: Put16K, Workload: "put", Workers: 64, ValueSize: 16 << 10},
 	{Name: Put256K, Workload: "put", Workers: 64, ValueSize: 256 << 10},
 	{Name: Get256K, Workload: "get", Workers: 64, ValueSize: 256 << 10},
+	{Name: TransferKill, Workload: "transfer", Workers: 64, Kill: true}, // last, because the node stays down
 }
 
 // StepNames returns the names of all steps.
@@ -94,31 +115,33 @@ type System struct {
 
 // The names of the systems.
 const (
-	Kring         = "kring"            // the Go client
-	KringTwo      = "kring-two-copies" // the Go client, with two copies like Redis
-	KringREST     = "kring-rest"       // through a gateway
-	Baseline      = "kring-baseline"   // the Go client and the servers of another build
-	Handler       = "handler"          // net/http and chi, without a store
-	Etcd          = reference
-	NATS          = "nats"           // with a sync of every message
-	NATSDefaults  = "nats-defaults"  // with default settings
-	Redis         = "redis"          // with the safest settings
-	RedisDefaults = "redis-defaults" // with default settings
+	Kring           = "kring"                  // the Go client
+	KringTwo        = "kring-two-copies"       // the Go client, with two copies like Redis
+	KringREST       = "kring-rest"             // through a gateway
+	Baseline        = "kring-baseline"         // the Go client and the servers of another build
+	BaselineServers = "kring-baseline-servers" // the servers of another build, for steps that it does not know
+	Handler         = "handler"                // net/http and chi, without a store
+	Etcd            = reference
+	NATS            = "nats"           // with a sync of every message
+	NATSDefaults    = "nats-defaults"  // with default settings
+	Redis           = "redis"          // with the safest settings
+	RedisDefaults   = "redis-defaults" // with default settings
 )
 
 // systems lists all systems, in the order of the first round. Etcd is first, because its peak rates determine the rates
 // for all systems.
 var systems = []System{
 	{Name: Etcd, Peer: Etcd, Steps: append(
-		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, WatchDelay, Watch, WatchShared}, largeSteps...)},
+		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, WatchDelay, Watch, WatchShared, Pair1, Transfer64, TransferHot}, largeSteps...)},
 	{Name: Redis, Peer: Redis, Steps: []string{Put64, Put256, Get64, A64, B64, Page, List}},
 	{Name: RedisDefaults, Peer: Redis, Steps: []string{Put64, Get64, A64, B64}},
 	{Name: NATS, Peer: NATS, Steps: []string{Put64, Put256, Get64}},
 	{Name: NATSDefaults, Peer: NATS, Steps: []string{Put64}},
 	{Name: Kring, Steps: StepNames()},
 	{Name: Baseline, Steps: []string{Put64, Put1, Get64}},
+	{Name: BaselineServers, Steps: []string{Tag64}},
 	{Name: KringTwo, Steps: []string{Put64}},
-	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List}, largeSteps...)},
+	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List, Transfer64}, largeSteps...)},
 	{Name: Handler, Steps: []string{Get64}},
 }
 
@@ -129,10 +152,10 @@ func Peers() []string { return []string{Etcd, Redis, NATS} }
 // steps are selected. Select drops systems without a selected step.
 func Select(peers, only []string) ([]System, error) {
 	chosen, err := SelectWithBaseline(peers, only)
-	return slices.DeleteFunc(chosen, func(s System) bool { return s.Name == Baseline }), err
+	return slices.DeleteFunc(chosen, func(s System) bool { return s.Name == Baseline || s.Name == BaselineServers }), err
 }
 
-// SelectWithBaseline is Select with the system Baseline.
+// SelectWithBaseline is Select with the systems Baseline and BaselineServers.
 func SelectWithBaseline(peers, only []string) ([]System, error) {
 	for _, p := range peers {
 		if !slices.Contains(Peers(), p) {
@@ -175,10 +198,18 @@ const (
 type Goal struct {
 	Title       string
 	Of, Against string // systems
-	Step        string // of both systems
+	Step        string // of both systems, unless they are the same
 	Figure      Figure
 	Bound       float64
 	Access      Access
+}
+
+// againstStep returns the step of Against. A goal that compares a system with itself compares Step with one caller's PUT.
+func (g Goal) againstStep() string {
+	if g.Of == g.Against {
+		return Put1
+	}
+	return g.Step
 }
 
 // Met reports whether the ratio reaches Bound. The result means nothing if Bound is 0.
@@ -224,6 +255,12 @@ var goals = []Goal{
 	{"PUT, Go client, 64 callers", Kring, Baseline, Put64, Throughput, 1, Writing},
 	{"PUT, Go client, 1 caller", Kring, Baseline, Put1, Throughput, 1, Writing},
 	{"GET, Go client, 64 callers", Kring, Baseline, Get64, Throughput, 1, Reading},
+	{"two keys of one hash tag, 64 callers", Kring, BaselineServers, Tag64, Throughput, 1, Writing},
+	{"transfers, Go client, 64 callers", Kring, Etcd, Transfer64, Throughput, 1, Reading | Writing},
+	{"transfers, REST, 64 connections", KringREST, Etcd, Transfer64, Throughput, 0, Reading | Writing},
+	{"transfers, 64 callers on 10 keys", Kring, Etcd, TransferHot, Throughput, 0, Reading | Writing},
+	{"a write of two keys against a PUT, 1 caller", Kring, Kring, Pair1, P50, 3.5, Writing},
+	{"a write of two keys, 1 caller", Kring, Etcd, Pair1, P50, 0, Writing},
 	{"p99 of GET at half of etcd's peak rate", Kring, Etcd, GetHalf, P99, 0.5, Reading},
 	{"p99 of PUT at half of etcd's peak rate", Kring, Etcd, PutHalf, P99, 0.7, Writing},
 	{"CPU of all servers, PUT, two copies", KringTwo, Redis, Put64, CPU, 1.5, Writing},

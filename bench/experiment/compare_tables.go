@@ -64,6 +64,9 @@ func (r *Compare) tables() []table.Table {
 	for _, c := range r.Comparisons {
 		ratios.Rows = append(ratios.Rows, []string{c.Title, c.Of, c.Against, string(c.Figure), c.ratioText(r.notes()), c.Goal, c.metText()})
 	}
+	if progress := r.progressTable(); len(progress.Rows) > 0 {
+		return []table.Table{systems, figures, ratios, progress}
+	}
 	return []table.Table{systems, figures, ratios}
 }
 

@@ -217,3 +217,21 @@ func TestGoalsAreMeasured(t *testing.T) {
 	assert.False(t, Goal{Figure: P99, Bound: 0.5}.Met(0.6))
 	assert.True(t, Goal{Figure: Throughput, Bound: 5}.Met(5))
 }
+
+func TestGoalsOfTransactions(t *testing.T) {
+	r := &Compare{Systems: []*Measured{{Name: Kring, Info: Info{Guarantee: stated}, Steps: []*MeasuredStep{
+		{Name: Put1, Figures: []TurnFigures{{Speed: Speed{P50: 1000}}}},
+		{Name: Pair1, Figures: []TurnFigures{{Speed: Speed{P50: 3000}}}},
+		{Name: TransferHot, Figures: []TurnFigures{{FewestOfAWorker: 9}, {FewestOfAWorker: 0}}},
+		{Name: WideHot, Figures: []TurnFigures{{FewestOfAWorker: 1, Longest: 9e6}}},
+		{Name: TransferKill, Figures: []TurnFigures{{FewestOfAWorker: 9, Longest: 1e6}, {FewestOfAWorker: 9, Longest: 3.1e6}}},
+	}}}}
+	require.NoError(t, r.compare())
+	require.Len(t, r.Comparisons, 1)
+	assert.InDelta(t, 3, r.Comparisons[0].Ratio.Median, 0.01, "two keys against a PUT")
+	var met []string
+	for _, row := range r.progressTable().Rows {
+		met = append(met, row[len(row)-1])
+	}
+	assert.Equal(t, []string{"no", "yes", "no"}, met, "the worst round decides")
+}

@@ -1,6 +1,7 @@
 package experiment
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,8 @@ type Setup struct {
 	Keys      uint64 `json:"keys"`
 	ValueSize int    `json:"value_size_bytes"`
 	Seed      uint64 `json:"seed"`
+	// Baseline is the other build of kring, for the system BaselineServers.
+	Baseline string `json:"baseline,omitempty"`
 }
 
 // Info describes a system.
@@ -55,6 +58,8 @@ type Running struct {
 	Unverified bool
 	// Connect opens another client for watchers. It is nil if watching is not measured.
 	Connect func(ctx context.Context) (WatchClient, error)
+	// Kill kills one server that has data. It may be nil.
+	Kill func() error
 	// Close stops the servers.
 	Close func() error
 }
@@ -154,7 +159,10 @@ func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Resu
 			return nil, err
 		}
 	}
-	return d.run(ctx, s.Workload, r.Processes, bench.Config{
+	d.prefix, d.Keys = cmp.Or(s.Prefix, d.prefix), cmp.Or(s.Keys, d.Keys)
+	end := r.disturb(ctx, d, s)
+	result, err := d.run(ctx, s.Workload, r.Processes, bench.Config{
 		Target: r.Target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}, Unverified: r.Unverified,
 	})
+	return result, errors.Join(err, end())
 }

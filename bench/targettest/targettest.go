@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 
@@ -203,4 +204,33 @@ func (s *suite) endedContext(t *testing.T) {
 	}
 	s.put(t, s.key("ended"), []byte("alive"))
 	s.wants(t, s.key("ended"), []byte("alive"), 0)
+}
+
+// RunTransactions is Run for the methods of bench.Transactor.
+func RunTransactions(t *testing.T, target interface {
+	bench.Target
+	bench.Transactor
+}, prefix string,
+) {
+	s := &suite{target: target, prefix: prefix}
+	keys, first, second := [][]byte{s.key("from"), s.key("to\xff")}, [][]byte{{1}, {0xff}}, [][]byte{{3}, {4}}
+	var read [][]byte
+	note := func(_, value []byte) error {
+		read = append(read, bytes.Clone(value))
+		return nil
+	}
+	wantsCode(t, target.Transfer(t.Context(), keys, first, note), kverr.NotFound)
+	if err := target.PutAll(t.Context(), keys, first); err != nil {
+		t.Fatalf("put all: %v", err)
+	}
+	wantsCode(t, target.Transfer(t.Context(), keys, second, func(_, _ []byte) error { return kverr.New(kverr.Corrupt, "") }), kverr.Corrupt)
+	if err := target.Transfer(t.Context(), keys, second, note); err != nil {
+		t.Fatalf("transfer: %v", err)
+	}
+	if !slices.EqualFunc(read, first, bytes.Equal) {
+		t.Fatalf("transfer has read %q, want %q", read, first)
+	}
+	for i, key := range keys {
+		s.wants(t, key, second[i], 0)
+	}
 }

@@ -20,6 +20,7 @@ func testTargets(t *testing.T, f *fixture) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, target.Close()) })
 		targettest.Run(t, target, "rest/")
+		targettest.RunTransactions(t, target, "rest/")
 	})
 	t.Run("client", func(t *testing.T) {
 		var seeds []string
@@ -32,5 +33,6 @@ func testTargets(t *testing.T, f *fixture) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, target.Close()) })
 		targettest.Run(t, target, "client/")
+		targettest.RunTransactions(t, target, "client/")
 	})
 }

@@ -24,12 +24,17 @@ const (
 )
 
 // startMeasured starts a cluster of processes, with one coordinator and one gateway, and returns once it is healthy.
-func startMeasured(ctx context.Context, dir string, nodes, copies int) (c *local.Cluster, err error) {
-	t, err := local.NewTopology(local.Request{Dir: dir, Coordinators: 1, Nodes: nodes, Gateways: 1, Replicas: uint32(copies)})
+func startMeasured(ctx context.Context, dir string, nodes, copies int) (*local.Cluster, error) {
+	binary, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	binary, err := os.Executable()
+	return startBuild(ctx, binary, dir, nodes, copies)
+}
+
+// startBuild is startMeasured with any build of kring.
+func startBuild(ctx context.Context, binary, dir string, nodes, copies int) (c *local.Cluster, err error) {
+	t, err := local.NewTopology(local.Request{Dir: dir, Coordinators: 1, Nodes: nodes, Gateways: 1, Replicas: uint32(copies)})
 	if err != nil {
 		return nil, err
 	}

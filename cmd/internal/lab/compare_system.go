@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +35,7 @@ func newCompareTurn() *cobra.Command {
 // openCompared starts one of Kring's own systems.
 func openCompared(ctx context.Context, s experiment.Setup, version string) (*experiment.Running, error) {
 	switch s.System {
-	case experiment.Kring, experiment.KringTwo, experiment.KringREST:
+	case experiment.Kring, experiment.KringTwo, experiment.KringREST, experiment.BaselineServers:
 		return openComparedCluster(ctx, s, version)
 	case experiment.Handler:
 		return openComparedHandler(ctx, s)
@@ -49,7 +50,14 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	if s.System == experiment.KringTwo {
 		copies = 2
 	}
-	c, err := startMeasured(ctx, s.Dir, comparedNodes, copies)
+	binary, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	if s.System == experiment.BaselineServers {
+		binary, version = s.Baseline, "of the baseline"
+	}
+	c, err := startBuild(ctx, binary, s.Dir, comparedNodes, copies)
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +81,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 		running.Target, err = withoutGateway(ctx, c)
 	}
 	running.Processes = runningMembers(c)
+	running.Kill = func() error { return c.Kill(c.Topology().First(local.Node).ID) }
 	return running, err
 }
 

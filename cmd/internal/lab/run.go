@@ -33,6 +33,11 @@ Workloads, those of one letter as in YCSB, with its zipfian keys unless said oth
   page  lists 100 keys at a time
   list  lists all keys at a time
 
+Workloads of transactions, with uniform keys. They need cluster level 6:
+  transfer  reads two keys, and writes both if they are unchanged; after a conflict, it starts again
+  pair      writes two keys
+  wide      writes 1,024 keys
+
 Keys: the run first loads the keys that the workload reads, if they are missing. If one of its keys holds a value of another
 program, it stops and changes nothing. At the end it names the keys that it leaves; --clean removes them. Every value carries
 a checksum. A value that is read back wrong counts as the error "corrupt", and the command exits with 1.

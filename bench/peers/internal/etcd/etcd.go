@@ -127,6 +127,53 @@ func (t *store) Put(ctx context.Context, key, value []byte) (uint64, error) {
 	return uint64(r.Header.Revision), nil
 }
 
+// PutAll implements bench.Transactor.
+func (t *store) PutAll(ctx context.Context, keys, values [][]byte) error {
+	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
+	defer cancel()
+	_, err := t.client.Txn(ctx).Then(puts(keys, values)...).Commit()
+	return target.WriteError(err)
+}
+
+// Transfer implements bench.Transactor. A write that conflicts returns the current values, so a retry needs no further read.
+func (t *store) Transfer(ctx context.Context, keys, values [][]byte, check func(key, value []byte) error) error {
+	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
+	defer cancel()
+	gets := make([]clientv3.Op, len(keys))
+	for i, key := range keys {
+		gets[i] = clientv3.OpGet(string(key))
+	}
+	r, err := t.client.Txn(ctx).Then(gets...).Commit()
+	if err != nil {
+		return target.ReadError(err)
+	}
+	for {
+		unchanged := make([]clientv3.Cmp, len(keys))
+		for i, key := range keys {
+			found := r.Responses[i].GetResponseRange().Kvs
+			if len(found) == 0 {
+				return kverr.New(kverr.NotFound, "")
+			}
+			if err := check(key, found[0].Value); err != nil {
+				return err
+			}
+			unchanged[i] = clientv3.Compare(clientv3.ModRevision(string(key)), "=", found[0].ModRevision)
+		}
+		r, err = t.client.Txn(ctx).If(unchanged...).Then(puts(keys, values)...).Else(gets...).Commit()
+		if err != nil || r.Succeeded {
+			return target.WriteError(err)
+		}
+	}
+}
+
+func puts(keys, values [][]byte) []clientv3.Op {
+	ops := make([]clientv3.Op, len(keys))
+	for i, key := range keys {
+		ops[i] = clientv3.OpPut(string(key), string(values[i]))
+	}
+	return ops
+}
+
 // Scan implements bench.Scanner, with one range request.
 func (t *store) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
