@@ -83,6 +83,12 @@ groups:
         annotations:
           summary: "{{ $value }} partitions refuse writes"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
+      - alert: KringKeysLocked
+        expr: 'max by (cluster, namespace, job, partition) (kring_node_lasting_lock_seconds) > 10'
+        labels: {severity: critical}
+        annotations:
+          summary: "Keys have been locked for {{ $value | humanizeDuration }}, by a transaction that waits for partition {{ $labels.partition }}"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#alerts
       - alert: KringProblem
         expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!="not_serving"}) > 0'
         for: 5m

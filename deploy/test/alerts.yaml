@@ -146,3 +146,19 @@ tests:
           - {labels: '{alertname="KringCoordinatorsWithoutLeader", namespace="prod", job="kv"}', value: 1}
           - {labels: '{alertname="KringBackupOld", namespace="prod", job="kv"}', value: 1}
           - {labels: '{alertname="KringGatewayWithoutCoordinators", namespace="prod", job="kv"}', value: 1}
+  - name: a lock of over 10 s raises one alert for the partition that it waits for
+    interval: 2m
+    input_series:
+      - {series: 'kring_node_lasting_lock_seconds{namespace="prod", job="kv", instance="n1", partition="7"}', values: 9 129 stale}
+      - {series: 'kring_node_lasting_lock_seconds{namespace="prod", job="kv", instance="n2", partition="7"}', values: 8 128 stale}
+      - {series: 'kring_node_lasting_lock_seconds{namespace="prod", job="kv", instance="n2", partition="8"}', values: 2 2 2}
+    alert_rule_test:
+      - {alertname: KringKeysLocked, eval_time: 0m, exp_alerts: []}
+      - alertname: KringKeysLocked
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {namespace: prod, job: kv, partition: "7", severity: critical}
+            exp_annotations:
+              summary: Keys have been locked for 2m 9s, by a transaction that waits for partition 7
+              runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#alerts
+      - {alertname: KringKeysLocked, eval_time: 4m, exp_alerts: []}
