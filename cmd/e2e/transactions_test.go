@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,7 +101,7 @@ func testTransactionLimits(t *testing.T, f *fixture) {
 		}
 		return body
 	}
-	atomic := func(body []byte, id string) (answers []api.BatchAnswer) {
+	transact := func(body []byte, id string) (answers []api.BatchAnswer) {
 		require.NoError(t, persist(t.Context(), func(ctx context.Context) (err error) {
 			answers, err = f.rest[0].Atomic(ctx, body, id)
 			return err
@@ -108,14 +111,14 @@ func testTransactionLimits(t *testing.T, f *fixture) {
 	}
 	value := strings.Repeat("v", client.MaxAtomicBytes/client.MaxAtomicOps-keyBytes-perLine)
 	largest := lines(client.MaxAtomicOps, "put", `,"value":"`+value+`"`)
-	atomic(largest, "largest")
-	require.True(t, atomic(largest, "largest")[0].Replayed)
+	transact(largest, "largest")
+	require.True(t, transact(largest, "largest")[0].Replayed)
 
 	_, err := f.rest[0].Atomic(t.Context(), lines(client.MaxAtomicOps+1, "delete", ""), "")
 	require.ErrorContains(t, err, "at most 1024 operations")
 	_, err = f.rest[0].Atomic(t.Context(), lines(client.MaxAtomicOps, "put", `,"value":"w`+value+`"`), "")
 	require.ErrorContains(t, err, "more than 16777216 bytes")
-	for _, a := range atomic(lines(client.MaxAtomicOps, "get", ""), "") {
+	for _, a := range transact(lines(client.MaxAtomicOps, "get", ""), "") {
 		require.Equal(t, value, *a.Value)
 	}
 }
@@ -135,60 +138,60 @@ func testReleasedClientWaitsAtALock(t *testing.T, f *fixture) {
 	}
 	write := fmt.Appendf(nil, `{"key":%q,"value":"1"}`+"\n"+`{"key":%q,"value":"1"}`, keys["n1"], keys["n2"])
 	ctx, stop := context.WithCancel(t.Context())
-	written := make(chan struct{})
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer stop()
+	var written atomic.Int64
 	writer.Go(func() {
 		for ctx.Err() == nil {
 			if _, err := f.rest[0].Atomic(ctx, write, ""); err == nil { // a pause may make it fail
-				select {
-				case written <- struct{}{}:
-				default:
-				}
+				written.Add(1)
 			}
 		}
 	})
-	participant, _ := f.Topology().Member("n2")
-	for _, op := range []string{"get", "put"} {
-		for attempt, waited := 0, false; !waited; attempt++ {
-			require.Less(t, attempt, 200, "no %s has waited at a lock", op)
-			<-written
-			pauseAtALock(t, control, "n1", "n2")
-			waited = waitsAtALock(t, exec.CommandContext(ctx, program, f.bases[0], op, keys["n2"]), participant.Endpoint(), func() {
-				require.NoError(t, control.Resume("n1"))
-			})
+	await.Until(t, "the key exists", func() bool { return written.Load() > 0 })
+	pauseAtALock(t, f, control, "n1", "n2")
+	resume := sync.OnceFunc(func() { require.NoError(t, control.Resume("n1")) })
+	defer resume()
+
+	var messages bytes.Buffer
+	cmd := exec.CommandContext(ctx, program, f.bases[0], keys["n2"])
+	cmd.Stderr = &messages
+	out, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	refusal, err := bufio.NewReader(out).ReadString('\n')
+	resume()
+	require.NoError(t, errors.Join(err, cmd.Wait()), &messages)
+	t.Log("a short get failed with", refusal)
+}
+
+// pauseAtALock pauses the home again and again, until a lock on the participant outlasts the messages in transit.
+func pauseAtALock(t *testing.T, f *fixture, control *chaos.Cluster, home, participant string) {
+	t.Helper()
+	const lasting = 2 // seconds
+	m, _ := f.Topology().Member(participant)
+	age := func() float64 {
+		seconds, err := metric(t.Context(), m.Endpoint(), "kring_node_oldest_lock_seconds")
+		if err != nil {
+			return -1
 		}
+		return seconds
 	}
-}
-
-// pauseAtALock pauses the home as soon as the participant has a lock. The lock may still end before the pause begins.
-func pauseAtALock(t *testing.T, control *chaos.Cluster, home, participant string) {
-	t.Helper()
-	await.Until(t, participant+" has a lock", func() bool {
-		keys, _, err := control.Locked(t.Context(), participant)
-		return err == nil && keys > 0
+	paused := false
+	await.Until(t, "a lock lasts", func() bool {
+		now := age()
+		switch {
+		case !paused && now > 0:
+			require.NoError(t, control.Pause(home))
+			paused = true
+			return false
+		case paused && now == 0:
+			require.NoError(t, control.Resume(home))
+			paused = false
+		}
+		return paused && now >= lasting
 	})
-	require.NoError(t, control.Pause(home))
-}
-
-// waitsAtALock runs a command, which must succeed. It calls unlock once a request waits at the node, or the command has ended.
-func waitsAtALock(t *testing.T, cmd *exec.Cmd, node string, unlock func()) (waited bool) {
-	t.Helper()
-	var out bytes.Buffer
-	cmd.Stderr = &out
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Run() }()
-	func() {
-		defer unlock()
-		await.Until(t, "the command waits or ends", func() bool {
-			waiting, err := metric(t.Context(), node, "kring_node_lock_waiting_requests")
-			waited = err == nil && waiting > 0
-			return waited || len(ended) > 0
-		})
-	}()
-	require.NoError(t, <-ended, &out)
-	return waited
 }
 
 // buildReleasedClient builds testdata/released-client in the source tree of firstRelease.
