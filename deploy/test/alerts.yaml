@@ -160,5 +160,5 @@ tests:
           - exp_labels: {namespace: prod, job: kv, partition: "7", severity: critical}
             exp_annotations:
               summary: Keys have been locked for 2m 9s, by a transaction that waits for partition 7
-              runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#alerts
+              runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#keys-stay-locked
       - {alertname: KringKeysLocked, eval_time: 4m, exp_alerts: []}

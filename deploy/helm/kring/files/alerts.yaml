@@ -88,7 +88,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Keys have been locked for {{ $value | humanizeDuration }}, by a transaction that waits for partition {{ $labels.partition }}"
-          runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#alerts
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#keys-stay-locked
       - alert: KringProblem
         expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!="not_serving"}) > 0'
         for: 5m
