@@ -13,6 +13,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -40,7 +41,7 @@ func run(seed string, key []byte) error {
 		ended <- err
 	}()
 	// This key is in the same partition, and not locked. The answer shows that the node is reachable.
-	if _, err := c.Get(ctx, []byte("{"+string(key)+"}free")); !errors.Is(err, client.ErrNotFound) {
+	if _, err := c.Get(ctx, []byte("{"+string(key)+"}free")); kverr.CodeOf(err) != kverr.NotFound {
 		return fmt.Errorf("get a free key: %v", err)
 	}
 	short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
