@@ -155,7 +155,7 @@ func testReleasedClientWaitsAtALock(t *testing.T, f *fixture) {
 	defer resume()
 
 	var messages bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, f.bases[0], keys["n2"])
+	cmd := exec.CommandContext(ctx, program, f.Topology().First(local.Coordinator).Listen, keys["n2"])
 	cmd.Stderr = &messages
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
