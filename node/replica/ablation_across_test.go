@@ -79,11 +79,9 @@ func (l *brokenLog) Answer(token any, deadline txn.Time, r txn.Result) {
 		l.hooks.answer(l, token, r)
 	}
 	if r.States != nil && slices.Contains(l.hooks.unleasedAnswers, r.Outcome) {
-		for i := range l.p.members {
-			m, lease := &l.p.members[i], l.p.members[i].lease
-			m.lease = math.MaxInt64
-			defer func() { m.lease = lease }()
-		}
+		members := l.p.members
+		defer func() { l.p.members = members }()
+		l.p.members = nil // a primary that is alone needs no lease
 	}
 	l.partitionLog.Answer(token, deadline, r)
 }

@@ -64,12 +64,14 @@ type Propose struct {
 	Reservation uint64
 }
 
-// Conditions and states are those of package entry.
-type (
-	Condition = entry.Condition
-	Check     = entry.Check
-	State     = entry.State
-)
+// Condition must hold in the newest state, or the mutation is not logged.
+type Condition = entry.Condition
+
+// Check is a key of a transaction that must meet a condition, or whose state the answer contains.
+type Check = entry.Check
+
+// State is the state of a key at one point of the log.
+type State = entry.State
 
 // Judged reports whether the outcome of the proposal depends on the key's state.
 func (ev *Propose) Judged() bool {
