@@ -169,7 +169,13 @@ func TestBootstrapToken(t *testing.T) {
 		cfg.Secure, cfg.BootstrapToken = true, secret
 	}
 	p.start()
-	c.form(1)
+	c.allReady()
+	node := newNode(1)
+	node.newestLevel = ring.NewestLevel
+	_, err = node.register(t, p)
+	require.NoError(t, err)
+	node.beat(t, c)
+	c.formed()
 	holder, err := p.coordinator.machine.tokens().list.Find(secret, time.Now())
 	require.NoError(t, err)
 	require.Equal(t, "root", holder.Name())
