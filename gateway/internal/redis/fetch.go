@@ -2,8 +2,6 @@ package redis
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -114,7 +112,7 @@ func (v *view) read(keys []string, headOnly bool) ([]client.OpResult, error) {
 }
 
 func (s *Server) readAtomic(ctx context.Context, keys []string, options ...client.Option) ([]client.OpResult, error) {
-	done, err := s.awaitRead(ctx, len(keys))
+	done, err := s.AwaitRead(ctx, len(keys))
 	if err != nil {
 		return nil, err
 	}
@@ -124,21 +122,4 @@ func (s *Server) readAtomic(ctx context.Context, keys []string, options ...clien
 		ops[i] = client.Op{Kind: client.OpGet, Key: resp.Bytes(key)}
 	}
 	return s.Client.Atomic(ctx, ops, options...)
-}
-
-// awaitRead bounds the reads of several keys that are in progress. The budget for answers counts values only after they
-// have arrived, so this assumes that all are of the largest size. A read that takes long waits for a partition and not
-// for its bytes. It gives up its place, so that it does not block the reads of other partitions.
-func (s *Server) awaitRead(ctx context.Context, keys int) (done func(), err error) {
-	const longRead = 200 * time.Millisecond
-	weight := min(int64(keys)*s.Limits.MaxValueBytes, client.MaxAtomicBytes, s.Answers.Limit())
-	if s.reads.Acquire(ctx, weight) != nil {
-		return nil, kverr.New(kverr.Busy, "the gateway has reached its limit of concurrent reads: try again")
-	}
-	release := sync.OnceFunc(func() { s.reads.Release(weight) })
-	timer := time.AfterFunc(longRead, release)
-	return func() {
-		timer.Stop()
-		release()
-	}, nil
 }

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/kringdb/kring/gateway/internal/core"
 )
 
@@ -36,7 +34,6 @@ type Server struct {
 	config    Config
 	metrics   *metrics
 	turns     turns
-	reads     *semaphore.Weighted // see awaitRead
 	scripts   *scriptCache
 	publisher publisher
 	hub       *hub
@@ -55,7 +52,7 @@ type Server struct {
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
 	s := &Server{
-		Core: c, config: config, turns: turns{queues: map[string][]*job{}}, reads: semaphore.NewWeighted(c.Answers.Limit()),
+		Core: c, config: config, turns: turns{queues: map[string][]*job{}},
 		scripts: newScriptCache(), conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
