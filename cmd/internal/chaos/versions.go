@@ -11,8 +11,9 @@ import (
 
 var _ faults.Versions = (*Cluster)(nil)
 
-// raiseTimeout limits each call of a raise. Partitions pause for about a lease.
-const raiseTimeout = 30 * time.Second
+// raiseTimeout limits each call of a raise. A raised partition serves again when it has its copies, which takes long on a
+// busy machine.
+const raiseTimeout = 2 * time.Minute
 
 // RaiseVersions implements faults.Versions.
 func (c *Cluster) RaiseVersions(ctx context.Context, chosen func(partition uint32) bool) (raised int, err error) {
