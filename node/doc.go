@@ -8,9 +8,9 @@
 //  2. The node proposes all writes of the frame to the protocol under one lock (engine.do, replica.Propose). Under the
 //     same lock it queues the resulting entries for the log. So the log has the protocol's order.
 //  3. The store's goroutine writes and syncs all queued entries, from all partitions, and reports the position
-//     (engine.synced). At the same time, the link to each backup collects the new entries and sends them in one frame
+//     (engine.synced). At the same time, the link to each follower collects the new entries and sends them in one frame
 //     (link.send).
-//  4. The backup receives the frame (Node.Exchange) and logs the entries in the same way. It acknowledges them in its
+//  4. The follower receives the frame (Node.Exchange) and logs the entries in the same way. It acknowledges them in its
 //     next frame to the primary.
 //  5. When all in-sync replicas have synced an entry, it is committed. The applier makes it visible to reads
 //     (engine.applyLoop), and the answer goes into the next frame to the client (session.respond).

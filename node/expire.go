@@ -72,7 +72,7 @@ func (e *engine) expireRound() (busy bool, err error) {
 	return found > 0 || len(due) == expirePartitions, nil
 }
 
-// expire reports the expired keys of a partition to the protocol. On a backup, its only effect is that the store
+// expire reports the expired keys of a partition to the protocol. On a follower, its only effect is that the store
 // removes outdated records from its index of expiries.
 func (e *engine) expire(p ring.PartitionID, before uint64) (found int, err error) {
 	e.mu.Lock()

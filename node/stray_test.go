@@ -36,7 +36,7 @@ func TestVirtualStrayCopy(t *testing.T) {
 			require.NoError(t, err)
 			return c.Keys
 		}
-		v.pass(time.Second) // backups apply what the primary's beacons say is committed
+		v.pass(time.Second) // followers apply what the primary's beacons say is committed
 		had := keys()
 		require.NotZero(t, had)
 

@@ -28,7 +28,7 @@ func TestAskByOthers(t *testing.T) {
 	stepped := current.Clone()
 	stepped.InSync, stepped.Joining = set(replicaA, replicaC), set(replicaB, replicaD)
 	next, err := Ask(current, current.Epoch, stepped, 2, replicaB)
-	require.NoError(t, err, "a backup that stops leaves the in-sync set")
+	require.NoError(t, err, "a follower that stops leaves the in-sync set")
 	require.Equal(t, stepped.InSync, next.InSync)
 	require.Equal(t, stepped.Joining, next.Joining)
 
@@ -38,13 +38,13 @@ func TestAskByOthers(t *testing.T) {
 		desired func(p *Partition)
 		want    error
 	}{
-		"a backup about another":       {replicaC, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
-		"a joiner about a backup":      {replicaD, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
-		"another disk of the backup":   {otherB, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
+		"a follower about another":       {replicaC, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
+		"a joiner about a follower":      {replicaD, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
+		"another disk of the follower":   {otherB, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
 		"a joiner about its addition":  {replicaD, 2, func(p *Partition) { p.InSync, p.Joining = append(p.InSync, replicaD), nil }, ErrNotToAsk},
-		"a backup about its promotion": {replicaB, 2, func(p *Partition) { p.Primary = replicaB }, ErrNotToAsk},
-		"a backup and a joiner":        {replicaB, 2, func(p *Partition) { p.InSync, p.Joining = set(replicaA, replicaC), set(replicaB) }, ErrNotToAsk},
-		"a backup that is needed":      {replicaB, 3, func(p *Partition) { *p = stepped.Clone() }, ErrBelowMinInSync},
+		"a follower about its promotion": {replicaB, 2, func(p *Partition) { p.Primary = replicaB }, ErrNotToAsk},
+		"a follower and a joiner":        {replicaB, 2, func(p *Partition) { p.InSync, p.Joining = set(replicaA, replicaC), set(replicaB) }, ErrNotToAsk},
+		"a follower that is needed":      {replicaB, 3, func(p *Partition) { *p = stepped.Clone() }, ErrBelowMinInSync},
 		"nothing":                      {replicaB, 2, func(*Partition) {}, ErrNoChange},
 	} {
 		t.Run(name, func(t *testing.T) {

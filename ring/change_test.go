@@ -50,16 +50,16 @@ func TestChangeRules(t *testing.T) {
 		"a joiner gives up": {
 			desired: func(p *Partition) { p.Joining = nil },
 		},
-		"a backup falls back to joining": {
+		"a follower falls back to joining": {
 			desired: func(p *Partition) { p.InSync, p.Joining = set(replicaA, replicaC), set(replicaB, replicaD) },
 		},
 		"a node returns with an empty disk": {
 			desired: func(p *Partition) { p.InSync, p.Joining = set(replicaA, replicaC), set(otherB, replicaD) },
 		},
-		"a backup is promoted": {
+		"a follower is promoted": {
 			desired: func(p *Partition) { p.Primary = replicaB },
 		},
-		"a backup is promoted, the old primary leaves": {
+		"a follower is promoted, the old primary leaves": {
 			desired: func(p *Partition) { p.Primary, p.InSync = replicaB, set(replicaB, replicaC) },
 		},
 		"a joiner is promoted": {

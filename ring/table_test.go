@@ -69,23 +69,23 @@ func TestTableChangeKnowsItsMembers(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoSuchPartition)
 }
 
-// TestALostDiskLeavesInsteadOfJoining: a primary requests that a backup become a joiner, and does not know yet that the
-// backup's disk is lost.
+// TestALostDiskLeavesInsteadOfJoining: a primary requests that a follower become a joiner, and does not know yet that the
+// follower's disk is lost.
 func TestALostDiskLeavesInsteadOfJoining(t *testing.T) {
 	table := formed(t, testSettings(8, 3), testMembers(4))
 	p := table.Partitions[3]
-	var backup Replica
+	var follower Replica
 	for _, r := range p.InSync {
 		if r != p.Primary {
-			backup = r
+			follower = r
 		}
 	}
-	m := *table.Member(backup.Node)
+	m := *table.Member(follower.Node)
 	m.Store++
 	table = table.WithMember(2, m)
 	desired := p.Clone()
-	desired.InSync = without(desired.InSync, set(backup))
-	desired.Joining = set(backup, m.Replica())
+	desired.InSync = without(desired.InSync, set(follower))
+	desired.Joining = set(follower, m.Replica())
 	asked := desired.Clone()
 	got, err := table.Change(p.Epoch, desired)
 	require.NoError(t, err)
@@ -93,7 +93,7 @@ func TestALostDiskLeavesInsteadOfJoining(t *testing.T) {
 	require.Equal(t, asked, desired, "the desired configuration was written to")
 
 	desired = p.Clone()
-	desired.Joining = set(backup)
+	desired.Joining = set(follower)
 	_, err = table.Change(p.Epoch, desired)
 	require.ErrorIs(t, err, ErrDuplicateNode, "in sync and joining with one disk")
 }

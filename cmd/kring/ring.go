@@ -89,7 +89,7 @@ func printLocation(w io.Writer, l *api.Location) error {
 		if m.Node == l.Partition.Primary.Node {
 			roles = append(roles, "primary")
 		} else if l.Partition.Holds(m.Node) {
-			roles = append(roles, "backup")
+			roles = append(roles, "follower")
 		}
 		if m.Node == l.PreferredNode {
 			roles = append(roles, "preferred")

@@ -46,7 +46,7 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 			why = "the primary " + string(p.Primary.Node) + " is lost"
 		}
 		if demoted := demote(t, v, &next, p.Primary); demoted != "" && why == "" {
-			why = "the backup " + string(demoted) + " is lost"
+			why = "the follower " + string(demoted) + " is lost"
 		}
 		if why == "" && len(next.Joining) != len(p.Joining) {
 			why = "a joiner's disk is gone"

@@ -81,14 +81,14 @@ func TestFailover(t *testing.T) {
 		"a suspect rather than nobody": {
 			p: abc, failed: []ring.NodeID{"a", "c"}, suspect: []ring.NodeID{"b"}, want: ring.Partition{Primary: rB, InSync: reps(rA, rB, rC)},
 		},
-		"a backup":                             {p: abc, failed: []ring.NodeID{"b"}, want: ring.Partition{Primary: rA, InSync: reps(rA, rC), Joining: reps(rB)}},
-		"two backups: either may return first": {p: abc, failed: []ring.NodeID{"b", "c"}},
+		"a follower":                             {p: abc, failed: []ring.NodeID{"b"}, want: ring.Partition{Primary: rA, InSync: reps(rA, rC), Joining: reps(rB)}},
+		"two followers: either may return first": {p: abc, failed: []ring.NodeID{"b", "c"}},
 		"all":                                  {p: abc, failed: []ring.NodeID{"a", "b", "c"}},
 		"the primary, at min_insync": {
 			p: ring.Partition{Primary: rA, InSync: reps(rA, rB)}, failed: []ring.NodeID{"a"},
 			want: ring.Partition{Primary: rB, InSync: reps(rA, rB)},
 		},
-		"a backup, at min_insync": {p: ring.Partition{Primary: rA, InSync: reps(rA, rB), Joining: reps(rC)}, failed: []ring.NodeID{"b"}},
+		"a follower, at min_insync": {p: ring.Partition{Primary: rA, InSync: reps(rA, rB), Joining: reps(rC)}, failed: []ring.NodeID{"b"}},
 		"a joiner is never promoted": {
 			p: ring.Partition{Primary: rA, InSync: reps(rA), Joining: reps(rB, rC)}, failed: []ring.NodeID{"a"},
 		},
@@ -101,7 +101,7 @@ func TestFailover(t *testing.T) {
 		"the primary's disk is gone, at min_insync": {
 			p: ring.Partition{Primary: oldB, InSync: reps(rA, oldB)}, want: ring.Partition{Primary: rA, InSync: reps(rA, oldB)},
 		},
-		"a backup's disk is gone, and the new one joins": {
+		"a follower's disk is gone, and the new one joins": {
 			p:    ring.Partition{Primary: rA, InSync: reps(rA, oldB, rC), Joining: reps(rB)},
 			want: ring.Partition{Primary: rA, InSync: reps(rA, rC), Joining: reps(rB)},
 		},

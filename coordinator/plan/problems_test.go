@@ -29,8 +29,8 @@ func TestProblems(t *testing.T) {
 		found := ProblemOf(s.State, nil, time.Time{}, &s.State.Table.Partitions[0])
 		return found.GetKind(), found.GetSinceUnixMillis()
 	}
-	backups := backupsOf(&p)
-	s.Mark(100, ring.MemberDown, backups[0])
+	followers := backupsOf(&p)
+	s.Mark(100, ring.MemberDown, followers[0])
 	kind, since := problem()
 	require.Equal(t, kringv1.PartitionProblem_KIND_UNDER_REPLICATED, kind)
 	require.EqualValues(t, 100, since)
@@ -39,7 +39,7 @@ func TestProblems(t *testing.T) {
 	require.Equal(t, kringv1.PartitionProblem_KIND_LEADERLESS, kind)
 	require.EqualValues(t, 200, since)
 	s.Mark(210, ring.MemberUp, p.Primary.Node)
-	s.Mark(220, ring.MemberDown, backups[1])
+	s.Mark(220, ring.MemberDown, followers[1])
 	kind, since = problem()
 	require.Equal(t, kringv1.PartitionProblem_KIND_LEADERLESS, kind, "one copy of three is up, two are needed")
 	require.EqualValues(t, 220, since)
@@ -47,14 +47,14 @@ func TestProblems(t *testing.T) {
 	kind, since = problem()
 	require.Equal(t, kringv1.PartitionProblem_KIND_OFFLINE, kind)
 	require.EqualValues(t, 300, since)
-	s.Mark(400, ring.MemberUp, backups[1], p.Primary.Node)
+	s.Mark(400, ring.MemberUp, followers[1], p.Primary.Node)
 
 	// The replica leaves the in-sync set, and its node returns. The copy is missing from that change until it has
 	// caught up.
 	out := statetest.ChangesCommand(statetest.OneChange(statetest.WithoutBackup(p), ring.Replica{}))
 	out.UnixMillis = 500
 	require.NoError(t, s.ApplyAll(out)[0].Err)
-	s.Mark(600, ring.MemberUp, backups[0])
+	s.Mark(600, ring.MemberUp, followers[0])
 	kind, since = problem()
 	require.Equal(t, kringv1.PartitionProblem_KIND_UNDER_REPLICATED, kind)
 	require.EqualValues(t, 500, since)

@@ -1,5 +1,5 @@
 // Package entry defines the entries of partition logs, the records of a node's log, and their encodings. An entry is
-// one change of one partition. The primary encodes it once. The same bytes go to its own log, to its backups, and to
+// one change of one partition. The primary encodes it once. The same bytes go to its own log, to its followers, and to
 // their logs.
 package entry
 

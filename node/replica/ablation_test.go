@@ -29,7 +29,7 @@ type ablation struct {
 	asksFirst     bool // reads check the lease before they read
 	races         bool // the coordinator bases changes on an outdated configuration
 	keepsReleased bool // Released stays set in later epochs
-	adoptsNothing bool // restored coordinators trust their backup and ask no node
+	adoptsNothing bool // restored coordinators trust their follower and ask no node
 	promotesAnyof bool // the coordinator also promotes replicas that are not in sync
 	wipes         bool // disks are empty after a crash but keep their store id
 	// trusts makes restarted primaries trust their logs. It removes rule 27. It is also set for some other rules,
@@ -40,7 +40,7 @@ type ablation struct {
 
 	// For transactions across partitions.
 	readsOnce       bool     // a read has no second round
-	backsUpAnything bool     // backups ignore Position.Unsettled
+	backsUpAnything bool     // followers ignore Position.Unsettled
 	keepsLocks      bool     // a lock at the end of the run is a violation
 	loadsNo         entry.Op // a new primary does not find such entries in the slots
 }
@@ -348,7 +348,7 @@ var ablations = []ablation{
 	}},
 	{rule: "10", what: "a flip is acked before it is durable", seeds: 4000, profile: syncingLate, trusts: true, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {
-			if p.durable == 0 && p.tailBase == p.last && p.role == roleBackup {
+			if p.durable == 0 && p.tailBase == p.last && p.role == roleFollower {
 				p.durable = p.last
 				n.core.ackDue(p)
 			}
@@ -370,7 +370,7 @@ var ablations = []ablation{
 		}
 		p := n.core.partitions[d.Partition]
 		config, role, matched := p.config, p.role, p.matched
-		if role != roleBackup || p.queued != p.applied || p.fetch != nil {
+		if role != roleFollower || p.queued != p.applied || p.fetch != nil {
 			return nil
 		}
 		d.Epoch, p.role = config.Epoch, roleNone
@@ -500,19 +500,19 @@ var ablations = []ablation{
 			return millis
 		}
 	}},
-	{rule: "19", what: "backups expire by their clocks", seeds: 500, profile: expiring, onAfter: func(n *simNode, ev Event) {
+	{rule: "19", what: "followers expire by their clocks", seeds: 500, profile: expiring, onAfter: func(n *simNode, ev Event) {
 		if _, ok := ev.(*Tick); !ok {
 			return
 		}
 		for _, p := range n.core.all {
 			for key, v := range n.disk.state[p.id].values {
-				if p.role == roleBackup && v.expires != 0 && v.expires <= n.wall() {
+				if p.role == roleFollower && v.expires != 0 && v.expires <= n.wall() {
 					delete(n.disk.state[p.id].write(), key)
 				}
 			}
 		}
 	}},
-	{rule: "23", what: "restored coordinators believe their backup", seeds: 4000, profile: restoring, adoptsNothing: true},
+	{rule: "23", what: "restored coordinators believe their follower", seeds: 4000, profile: restoring, adoptsNothing: true},
 	{rule: "26", what: "an overridden partition goes on right above the copy that was chosen", seeds: 4000, profile: overriding, noGap: true},
 	{rule: "26", what: "an overridden partition takes every repeat for new", seeds: 4000, profile: repeatingOver, onAfter: forgetsNothing},
 	{rule: "26", what: "an overridden partition's primary does not wait", seeds: 4000, profile: abandoning, onAfter: func(n *simNode, _ Event) {
@@ -557,7 +557,7 @@ var ablations = []ablation{
 	{rule: "30", what: "a write needs only the in-sync set, however small", seeds: 500, profile: raising, onAfter: acceptsOneCopy},
 	{rule: "(clocks)", what: "acks echo an earlier primary's clock", seeds: 4000, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {
-			if p.role == roleBackup && p.ackSentAt == 0 {
+			if p.role == roleFollower && p.ackSentAt == 0 {
 				p.ackSentAt = n.clock().add(time.Hour)
 			}
 		}
@@ -580,7 +580,7 @@ func acrossGaps(n *simNode, ev Event) func() {
 	return nil
 }
 
-// ackLowerEpochs makes a backup ignore epochs, so that it acks the entries of a deposed primary.
+// ackLowerEpochs makes a follower ignore epochs, so that it acks the entries of a deposed primary.
 func ackLowerEpochs(l *link, f *Frame) {
 	c := l.to.core
 	keep := f.Appends[:0]
@@ -599,7 +599,7 @@ func ackLowerEpochs(l *link, f *Frame) {
 	f.Appends = keep
 }
 
-// agreeBlindly makes a backup accept its own entries as the primary's if only their seqs are equal.
+// agreeBlindly makes a follower accept its own entries as the primary's if only their seqs are equal.
 func agreeBlindly(l *link, f *Frame) {
 	for i := range f.Appends {
 		a := &f.Appends[i]

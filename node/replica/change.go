@@ -41,7 +41,7 @@ func (c *Core) wish(p *partition) {
 		desired, reason = c.wishClosing(p)
 	case p.isPrimary():
 		desired, reason = c.wishMembers(p)
-	case c.handedOver && p.role == roleBackup && c.mayShrink(p):
+	case c.handedOver && p.role == roleFollower && c.mayShrink(p):
 		desired, reason = demoted(p.config.Clone(), c.cfg.Self), "the node is stopping"
 	}
 	if reason != "" {

@@ -50,7 +50,7 @@ func (r *rig) isolate(name string) {
 	}
 }
 
-func TestSilentBackupIsLeftOutOnceThatIsDecided(t *testing.T) {
+func TestSilentFollowerIsLeftOutOnceThatIsDecided(t *testing.T) {
 	r := mended(t)
 	r.isolate("n3")
 	r.put(0, "w", "a", 1, nil)
@@ -68,7 +68,7 @@ func TestSilentBackupIsLeftOutOnceThatIsDecided(t *testing.T) {
 	r.configure(r.of(2, []int{0, 1}, []int{2}), 0)
 	r.settle()
 	require.Equal(t, "w: ok version 2; v: ok version 3", r.told(0))
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	require.Equal(t, "1@1 2@1 3@1", r.log(0), "the primary goes on: no no-op, nobody is turned away")
 	require.Equal(t, "allowed", r.get(0, "g", 2))
 	require.True(t, r.nodes[0].core.NeedsLog())
@@ -198,13 +198,13 @@ func TestOpeningPrimaryAddsFirst(t *testing.T) {
 	r.nodes[0].core.Step(r.now, &Configure{MinInSync: 2, Replicas: 3})
 	r.configure(r.of(2, []int{0, 1}, []int{2}), 0, 2)
 	r.pass(3 * time.Second) // n1 has restarted, so it first waits for n2 to report where its log ends
-	r.roles("opening backup backup")
+	r.roles("opening follower follower")
 	asked := r.asked(0)
 	require.NotEmpty(t, asked)
 	require.Equal(t, "p0 epoch 2 primary n1 in sync {n1 n3} joining {n2} for 2", asked[len(asked)-1])
 	r.configure(r.of(3, []int{0, 2}, []int{1}), 0, 2)
 	r.pass(2 * time.Second)
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	require.Equal(t, "1@1 2@2 3@3", r.log(2))
 }
 
@@ -349,7 +349,7 @@ func TestPlannedHandoverWaitsForNoGrant(t *testing.T) {
 	r.configure(next)
 	r.settle()
 	require.Equal(t, "g: not primary, epoch 2; late: not primary, epoch 2", r.told(0))
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 	r.now++
 	require.Equal(t, "allowed", r.get(1, "g", 2), "n2 had granted n1 a lease that would not have run out yet")
 }
@@ -367,11 +367,11 @@ func TestSuccessorHearsOfItFromTheOneBefore(t *testing.T) {
 	r.nodes[0].unsynced = true
 	r.nodes[0].core.Step(r.now, &Configure{Partitions: []ring.Partition{next}})
 	r.settle()
-	r.roles("backup opening backup")
+	r.roles("follower opening follower")
 	require.EqualValues(t, 2, r.nodes[1].core.partitions[0].config.Epoch, "told before the disk of the one before had its promise")
 	r.nodes[0].unsynced = false
 	r.settle()
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 	r.now++
 	require.Equal(t, "allowed", r.get(1, "g", 2), "it knows that the partition was released")
 
@@ -381,9 +381,9 @@ func TestSuccessorHearsOfItFromTheOneBefore(t *testing.T) {
 	require.EqualValues(t, 2, r.nodes[0].core.partitions[0].config.Epoch)
 }
 
-// TestPrimaryHearsFromABackupThatItHasLeft checks that a leaving backup sends the decided configuration to its primary.
-// The backup then acks nothing more, so the primary must not wait for the coordinators.
-func TestPrimaryHearsFromABackupThatItHasLeft(t *testing.T) {
+// TestPrimaryHearsFromAFollowerThatItHasLeft checks that a leaving follower sends the decided configuration to its primary.
+// The follower then acks nothing more, so the primary must not wait for the coordinators.
+func TestPrimaryHearsFromAFollowerThatItHasLeft(t *testing.T) {
 	r := mended(t)
 	r.pass(time.Second)
 	r.nodes[2].core.Step(r.now, &Leave{})
@@ -396,7 +396,7 @@ func TestPrimaryHearsFromABackupThatItHasLeft(t *testing.T) {
 	require.Equal(t, "w: ok version 2", r.told(0))
 }
 
-// leadingMany returns a core that is the primary of many partitions, and their only backup.
+// leadingMany returns a core that is the primary of many partitions, and their only follower.
 func leadingMany(partitions int) (c *Core, other ring.Replica) {
 	c, other = bareCore(), ring.Replica{Node: "other", Store: 77}
 	c.cfg.MinInSync = 1
@@ -483,7 +483,7 @@ func TestLateHandover(t *testing.T) {
 	require.Equal(t, "waits", r.get(0, "g", 1))
 	r.settle()
 	require.Equal(t, "g: not primary", r.told(0), "n2 leads already")
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 }
 
 func TestReleaseOfAnotherEpochIsOfNoEffect(t *testing.T) {
@@ -508,14 +508,14 @@ func TestLeavingNodeHandsOverAndLeavesTheSet(t *testing.T) {
 	r.configure(next)
 	r.settle()
 	require.True(t, r.nodes[0].core.Left())
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 	r.put(1, "w", "a", 2, nil)
 	r.pass(time.Second)
 	require.Equal(t, "w: ok version 3", r.told(1))
 	require.Empty(t, r.asked(1), "it is not taken back before it has stopped")
 }
 
-func TestLeavingBackupAsksToLeave(t *testing.T) {
+func TestLeavingFollowerAsksToLeave(t *testing.T) {
 	r := mended(t)
 	r.nodes[2].core.Step(r.now, &Leave{})
 	r.settle()

@@ -107,7 +107,7 @@ func (c *Core) collectAcks(q *peer, f *Frame) {
 			p.tells = false
 			f.Decided = append(f.Decided, p.config.Clone())
 		}
-		if p.role == roleBackup && c.canAck(p) && !c.idlesAsJoiner(p) {
+		if p.role == roleFollower && c.canAck(p) && !c.idlesAsJoiner(p) {
 			f.Acks = append(f.Acks, c.ackOf(p))
 		}
 	}

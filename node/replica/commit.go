@@ -51,7 +51,7 @@ func (c *Core) syncedTo(position uint64) {
 			m.p.durable = m.seq
 		}
 		switch m.p.role {
-		case roleBackup:
+		case roleFollower:
 			c.ackDue(m.p)
 		case rolePrimary, roleOpening:
 			if m.position == m.p.promisePosition {
@@ -153,7 +153,7 @@ func (c *Core) advanceCommit(p *partition) {
 	c.commitTo(p, seq)
 }
 
-// learnCommitted raises a backup's commit point. Commits do not wait for joiners, so a committed entry may not be on a
+// learnCommitted raises a follower's commit point. Commits do not wait for joiners, so a committed entry may not be on a
 // joiner's disk yet. The joiner waits for that, because a crash could otherwise leave it with data that its log lacks.
 func (c *Core) learnCommitted(p *partition, seq uint64) {
 	c.commitTo(p, min(seq, p.matched, p.durable))

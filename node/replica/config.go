@@ -90,8 +90,8 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// grant returns how long a backup must keep its promise after it has granted a lease. This allows for the slowest clock
-// of the primary and the fastest clock of the backup within Drift. The result is slightly more than Lease·(1+Drift).
+// grant returns how long a follower must keep its promise after it has granted a lease. This allows for the slowest clock
+// of the primary and the fastest clock of the follower within Drift. The result is slightly more than Lease·(1+Drift).
 func (c *Config) grant() time.Duration {
 	return time.Duration(float64(c.Lease) * (1 + c.Drift/2) / (1 - c.Drift/2))
 }

@@ -174,7 +174,7 @@ func opened(t *testing.T) *rig {
 	r.configure(r.partition(1, 0))
 	r.settle()
 	r.pass(2 * tickEvery)
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	return r
 }
 
@@ -245,7 +245,7 @@ func TestOpensAtFormation(t *testing.T) {
 	r.configure(r.partition(1, 0), 0) // the others learn of it from n1's first message
 	require.Equal(t, "waits", r.get(0, "g", 1), "not open before everybody has the no-op")
 	r.settle()
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	for i := range r.nodes {
 		require.Equal(t, "1@1", r.log(i))
 	}
@@ -288,7 +288,7 @@ func TestMismatchIsTruncated(t *testing.T) {
 	clear(r.cut)
 	r.pass(2 * time.Second)
 	require.Equal(t, "1@1 2@2", r.log(0), "n1's own entries gave way at the first that differs")
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 }
 
 func TestRestartedPrimaryStaysClosedInItsEpoch(t *testing.T) {
@@ -303,7 +303,7 @@ func TestRestartedPrimaryStaysClosedInItsEpoch(t *testing.T) {
 	require.Equal(t, "unavailable", r.get(0, "g", 1))
 	r.configure(r.partition(2, 0))
 	r.pass(2 * time.Second)
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	require.Equal(t, "1@1 2@1 3@2", r.log(0))
 	require.Equal(t, "allowed", r.get(0, "g", 2))
 }
@@ -314,9 +314,9 @@ func TestRestartedPrimaryWaitsForTheGrantItMayHaveGiven(t *testing.T) {
 	r.start(0)
 	r.configure(r.partition(2, 0))
 	r.pass(time.Second)
-	r.roles("opening backup backup")
+	r.roles("opening follower follower")
 	r.pass(500 * time.Millisecond)
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 }
 
 func TestPromotedReplicaWaitsOutItsGrant(t *testing.T) {
@@ -331,7 +331,7 @@ func TestPromotedReplicaWaitsOutItsGrant(t *testing.T) {
 	next.InSync = next.InSync[1:]
 	r.configure(next, 1, 2)
 	r.settle()
-	r.roles("primary opening backup")
+	r.roles("primary opening follower")
 	for r.nodes[1].core.partitions[0].role == roleOpening {
 		r.pass(10 * time.Millisecond)
 	}
@@ -503,7 +503,7 @@ func TestAnotherDiskOfTheNodeIsRefused(t *testing.T) {
 	r.configure(p)
 	r.settle()
 	require.Empty(t, r.log(2))
-	r.roles("opening backup none")
+	r.roles("opening follower none")
 }
 
 // crash0 simulates a crash that keeps all records, because the rig has synced them. The applied state returns to the

@@ -1,6 +1,6 @@
 // Package replica implements the replication protocol of one node as a pure state machine. Each partition has a primary
-// and backups, under a configuration manager (after PacificA, Lin et al. 2008, and Vertical Paxos, Lamport et al.
-// 2009). The backups grant read leases to the primary. The package has no goroutine, clock, socket or disk of its own.
+// and followers, under a configuration manager (after PacificA, Lin et al. 2008, and Vertical Paxos, Lamport et al.
+// 2009). The followers grant read leases to the primary. The package has no goroutine, clock, socket or disk of its own.
 // Time, messages, syncs and applies come in as events through Core.Step. The caller gets its work from Core.Out,
 // Core.Collect and Core.TakeApplies.
 //
@@ -46,7 +46,7 @@
 // Release closes an open primary. Once everything is committed, the primary requests the change with Released set. Then
 // the successor need not wait until its grant ends. If nothing is decided within a second, the primary serves on
 // without leases and requests a new epoch for itself. Leave does this for a whole node. It also requests that the node
-// leaves the in-sync sets in which it is a backup.
+// leaves the in-sync sets in which it is a follower.
 //
 // # Transactions across partitions
 //

@@ -400,10 +400,10 @@ type Encoded struct {
 	Bytes []byte
 }
 
-// Ack reports how far a backup's log has got, and grants a lease.
+// Ack reports how far a follower's log has got, and grants a lease.
 type Ack struct {
 	Partition ring.PartitionID
-	Epoch     ring.Epoch // promised by the backup
+	Epoch     ring.Epoch // promised by the follower
 	Match     uint64
 	Mismatch  bool
 	Hint      uint64
@@ -415,10 +415,10 @@ type Ack struct {
 	TellsEnd     bool
 	EndEpoch     ring.Epoch
 	EndSeq       uint64 // the last entry, of epoch EndEpoch
-	EndCommitted uint64 // the backup's commit point
+	EndCommitted uint64 // the follower's commit point
 }
 
-// Beacon lists the partitions that have the sender as primary and the receiver as a backup.
+// Beacon lists the partitions that have the sender as primary and the receiver as a follower.
 type Beacon struct {
 	Number  uint64
 	Entries []BeaconEntry

@@ -11,7 +11,7 @@ import (
 
 // Expiry (rule 19). A key that has expired by the primary's clock stays in the state until an OpExpire entry removes
 // it. A request that treats the key as gone first logs that entry and waits for it. So if an answer says that the key
-// is gone, no later primary with a slower clock can answer that it exists. Backups ignore clocks. For expired keys that
+// is gone, no later primary with a slower clock can answer that it exists. Followers ignore clocks. For expired keys that
 // no request touches, the caller searches periodically. It reports them with the event Expire.
 //
 // The clock comes from the caller (New). The hybrid times of entries play no part in expiry. A log takes them from
@@ -129,7 +129,7 @@ func (c *Core) expireReplaced(p *partition, ev *Propose) error {
 const (
 	expirySweep   = 256              // partitions checked per call of ExpiryDue
 	expiryAgain   = time.Second      // until a retry, if the expiry could not be logged
-	expiryBackups = 30 * time.Second // until a retry, if this node is not an open primary
+	expiryFollowers = 30 * time.Second // until a retry, if this node is not an open primary
 	expiryReads   = 8                // keys read from the disk per event, if the caller's reads are outdated
 )
 
@@ -168,7 +168,7 @@ func (c *Core) expireKeys(ev *Expire) {
 	}
 	for i, k := range ev.Keys {
 		if p.role != rolePrimary || p.closing != nil {
-			again(expiryBackups)
+			again(expiryFollowers)
 			return
 		}
 		if _, refused := c.cannotLog(p); refused || p.last-p.applied >= uint64(c.cfg.MaxTail/2) {

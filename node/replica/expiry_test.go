@@ -104,7 +104,7 @@ func TestHybridTimeDecidesNoExpiry(t *testing.T) {
 	ttl(0, "poison", 1, 0)
 	r.configure(r.partition(2, 1))
 	r.pass(2 * time.Second)
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 	require.GreaterOrEqual(t, r.nodes[1].core.partitions[0].hybrid>>16, uint64(now+hours))
 
 	require.Equal(t, ReadAllowed, read(1, "session", 2).Result)

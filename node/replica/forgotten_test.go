@@ -29,7 +29,7 @@ func TestForgottenRun(t *testing.T) {
 		r.put(0, "w", "a", e, nil)
 		r.settle()
 	}
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	p := r.nodes[0].core.partitions[0]
 	m := p.member(r.nodes[0].core.peer(r.nodes[2].replica))
 	require.Zero(t, p.epochAt(m.match))
@@ -51,8 +51,8 @@ func TestForgottenRun(t *testing.T) {
 	require.Equal(t, p.last, n3.last)
 }
 
-// TestEntryOfAnEarlierEpochIsNotLogged checks that a defective primary cannot crash a backup. It sends an entry whose
-// epoch is lower than that of the backup's last entry.
+// TestEntryOfAnEarlierEpochIsNotLogged checks that a defective primary cannot crash a follower. It sends an entry whose
+// epoch is lower than that of the follower's last entry.
 func TestEntryOfAnEarlierEpochIsNotLogged(t *testing.T) {
 	r := opened(t)
 	r.configure(r.partition(2, 0))

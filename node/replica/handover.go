@@ -197,7 +197,7 @@ func (c *Core) leaveNext() {
 		return
 	}
 	for _, p := range c.all {
-		if p.role == roleBackup {
+		if p.role == roleFollower {
 			c.wish(p)
 		}
 	}
@@ -217,7 +217,7 @@ func (c *Core) Left() bool {
 					return false
 				}
 			}
-		case p.role == roleBackup && c.mayShrink(p):
+		case p.role == roleFollower && c.mayShrink(p):
 			return false
 		}
 	}

@@ -73,7 +73,7 @@ func TestRequestsDoNotWaitForWhatTakesLong(t *testing.T) {
 	r.pass(time.Second)
 	r.configure(r.of(2, []int{1, 0, 2}, nil)) // a promotion: n1 may not know of it and still answer reads
 	r.settle()
-	r.roles("backup opening backup")
+	r.roles("follower opening follower")
 	require.Equal(t, "unavailable", r.get(1, "g", 2))
 	require.Equal(t, "not primary, epoch 2", r.get(0, "g", 1), "it is known who leads")
 }

@@ -57,7 +57,7 @@ func TestIdempotencyKeyTakenBack(t *testing.T) {
 	r.pass(2 * time.Second)
 	r.configure(r.partition(3, 0))
 	r.pass(2 * time.Second)
-	r.roles("primary backup backup")
+	r.roles("primary follower follower")
 	r.told(0)
 	r.once(0, "anew", "a", "hash one", 3)
 	r.settle()

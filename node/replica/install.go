@@ -80,7 +80,7 @@ func (c *Core) flipIfReady(p *partition) {
 	}
 	ev := f.ready
 	given := ev.Seq < p.config.SeqFloor // dropped by an operator, together with the copy that it was made from
-	if f.void || given || p.role != roleBackup || ev.Seq <= f.cap || ev.Seq < p.committed || ev.Seq <= p.applied {
+	if f.void || given || p.role != roleFollower || ev.Seq <= f.cap || ev.Seq < p.committed || ev.Seq <= p.applied {
 		c.dropFetch(p)
 		return
 	}

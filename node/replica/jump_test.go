@@ -123,7 +123,7 @@ func TestReturningReplicaTakesASnapshot(t *testing.T) {
 		r.configure(r.overridden(3), 0)
 		r.pass(2 * time.Second)
 		p1, p3 := r.nodes[0].core.partitions[0], r.nodes[2].core.partitions[0]
-		require.Equal(t, roleBackup, p1.role)
+		require.Equal(t, roleFollower, p1.role)
 		require.EqualValues(t, 5, p1.last, "its log is as it was")
 		require.Zero(t, p1.matched)
 		m := p3.member(r.nodes[2].core.peer(r.nodes[0].replica))

@@ -35,13 +35,13 @@ func TestSetBackPrimaryMakesWayForTheWholeLog(t *testing.T) {
 	r := setBackRig(t)
 	r.configure(r.partition(2, 0))
 	r.pass(time.Second)
-	r.roles("opening backup backup")
+	r.roles("opening follower follower")
 	require.Equal(t, "1@1 2@1 3@1 4@1 5@1", r.log(1), "nothing is cut off")
 	require.Equal(t, "p0 epoch 2 primary n2 in sync {n1 n2 n3} joining {} for 2", r.asked(0)[0])
 	require.Equal(t, []SetBack{{Replica: r.nodes[0].replica, Last: 2, Committed: 5}}, r.nodes[0].setBack, "what the others had flushed proves it")
 	r.configure(r.partition(3, 1))
 	r.pass(3 * time.Second)
-	r.roles("backup primary backup")
+	r.roles("follower primary follower")
 	for i := range r.nodes {
 		require.Equal(t, "1@1 2@1 3@1 4@1 5@1 6@3", r.log(i))
 	}
@@ -76,9 +76,9 @@ func TestSetBackPrimaryWaitsForThoseThatStartLater(t *testing.T) {
 	require.Equal(t, "1@1 2@1 3@2", r.log(0), "n2 is taken for lost")
 }
 
-// TestRunningBackupAsksNobody checks that a failover to a replica that has not restarted takes no additional round
+// TestRunningFollowerAsksNobody checks that a failover to a replica that has not restarted takes no additional round
 // trip.
-func TestRunningBackupAsksNobody(t *testing.T) {
+func TestRunningFollowerAsksNobody(t *testing.T) {
 	r := opened(t)
 	r.pass(time.Second)
 	r.configure(r.partition(2, 1), 1)
@@ -103,9 +103,9 @@ func TestEarlierVersionsAreNotWaitedFor(t *testing.T) {
 	require.EqualValues(t, 1, c.partitions[0].last)
 }
 
-// TestSetBackBackupGetsWhatItLacks checks that a backup whose disk was set back gets the missing entries. The primary
+// TestSetBackFollowerGetsWhatItLacks checks that a follower whose disk was set back gets the missing entries. The primary
 // kept running, and knows that more entries are committed.
-func TestSetBackBackupGetsWhatItLacks(t *testing.T) {
+func TestSetBackFollowerGetsWhatItLacks(t *testing.T) {
 	r := mended(t)
 	r.put(0, "w1", "a", 1, nil)
 	r.pass(time.Second)

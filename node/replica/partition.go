@@ -12,13 +12,13 @@ type role uint8
 
 const (
 	roleNone    role = iota // not a member, or no configuration has arrived since the start
-	roleBackup              // follows config.Primary
+	roleFollower              // follows config.Primary
 	roleOpening             // primary that still brings the other replicas to its log
 	rolePrimary             // open primary
 )
 
 func (r role) String() string {
-	return [...]string{"none", "backup", "opening", "primary"}[r]
+	return [...]string{"none", "follower", "opening", "primary"}[r]
 }
 
 // partition is this node's copy of one partition.
@@ -56,7 +56,7 @@ type partition struct {
 	inActive        bool   // is in Core.active
 	applyDue        bool   // is in Core.applies
 
-	// As a backup, in the promised epoch.
+	// As a follower, in the promised epoch.
 	primary    *peer
 	matched    uint64 // the log equals the primary's up to here
 	ackSentAt  Time   // newest SentAt of the primary, to be echoed; 0: none in this epoch, so acks grant no lease
@@ -149,7 +149,7 @@ func (c *Core) isActive(p *partition) bool {
 		return len(p.waits) > 0 || p.applied < p.last || len(p.config.Joining) > 0 || p.closing != nil || p.asked != nil ||
 			c.leaving || c.hindered(p)
 	default:
-		return c.leaving && p.role == roleBackup
+		return c.leaving && p.role == roleFollower
 	}
 }
 
@@ -276,18 +276,18 @@ func (c *Core) configure(config *ring.Partition) {
 		c.becomePrimary(p)
 	default:
 		asked := p.hasAsked(config)
-		// A backup takes the epoch from here or from its primary's first message, whichever comes first. The sooner it
+		// A follower takes the epoch from here or from its primary's first message, whichever comes first. The sooner it
 		// refuses the old primary, the sooner that primary stops.
 		c.promise(p, config.Clone())
 		c.follow(p)
-		if p.tells = asked && p.role == roleBackup; p.tells {
+		if p.tells = asked && p.role == roleFollower; p.tells {
 			c.ackDue(p)
 		}
 	}
 	c.retryHeld(p)
 }
 
-// resume lets a restarted backup continue in the epoch that it had promised. A restarted primary stays closed until its
+// resume lets a restarted follower continue in the epoch that it had promised. A restarted primary stays closed until its
 // epoch has been raised (rule 6).
 func (c *Core) resume(p *partition) {
 	if !p.restarted || p.config.Primary == c.cfg.Self {
@@ -304,7 +304,7 @@ func (c *Core) follow(p *partition) {
 		c.dropTail(p)
 		return
 	}
-	p.role = roleBackup
+	p.role = roleFollower
 	p.primary = c.peer(p.config.Primary)
 }
 

@@ -22,7 +22,7 @@ type peer struct {
 
 	due      []*partition // this node is the primary and has something to send; member.due is set
 	spare    []*partition // the other buffer of due
-	acks     []*partition // this node is a backup and has an ack to send; partition.ackPending is set
+	acks     []*partition // this node is a follower and has an ack to send; partition.ackPending is set
 	refusals []Ack        // answers to appends since the last Collect that this node could not take
 	wake     bool         // already in Out.Wake since the last Collect
 
@@ -88,7 +88,7 @@ func (c *Core) peerUp(ev *PeerUp) {
 			m.seen = p.last
 			c.sendDue(p, m)
 		}
-		if p.role == roleBackup && p.primary == q {
+		if p.role == roleFollower && p.primary == q {
 			c.ackDue(p)
 		}
 	}

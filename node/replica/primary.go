@@ -105,7 +105,7 @@ func (c *Core) AppliedMark(id ring.PartitionID) (mark uint64, ok bool) {
 func (c *Core) openIfReady(p *partition) {
 	if p.role == roleOpening && p.applied >= p.openSeq && c.canAck(p) && c.now >= p.grantUntil && c.openTable(p) {
 		p.role, p.openedAt, p.complete = rolePrimary, c.now, true
-		p.expiresFrom = 0 // as a backup, this node left expired keys to the primary
+		p.expiresFrom = 0 // as a follower, this node left expired keys to the primary
 		c.changed(p)
 		c.retryHeld(p)
 	}

@@ -163,7 +163,7 @@ func (p *partition) invariants() error {
 		return fmt.Errorf("durable %d above last %d", p.durable, p.last)
 	case p.tailBase+uint64(p.tail.len()) != p.last:
 		return fmt.Errorf("%d entries in memory after %d, last is %d", p.tail.len(), p.tailBase, p.last)
-	case p.role == roleBackup && p.matched > p.last:
+	case p.role == roleFollower && p.matched > p.last:
 		return fmt.Errorf("matched %d above last %d", p.matched, p.last)
 	}
 	for i := range p.members {

@@ -298,8 +298,8 @@ func (t *toyCoordinator) promote(current ring.Partition) {
 	t.try(current, desired)
 }
 
-// depose creates the case that leases are for. The coordinators cannot reach the primary, but some of its backups still
-// can. The backup that replaces it cannot.
+// depose creates the case that leases are for. The coordinators cannot reach the primary, but some of its followers still
+// can. The follower that replaces it cannot.
 func (t *toyCoordinator) depose() {
 	w := t.w
 	current := t.current[w.rnd.IntN(len(t.current))]

@@ -12,7 +12,7 @@ import (
 type Status struct {
 	Partition ring.PartitionID
 	Epoch     ring.Epoch
-	Role      string // "none", "backup", "opening", "primary"
+	Role      string // "none", "follower", "opening", "primary"
 	Last      uint64
 	Durable   uint64
 	Committed uint64
@@ -127,7 +127,7 @@ func (c *Core) livesOn(q *peer) bool {
 // shares reports whether q is a member or the primary of a partition that this node holds.
 func (c *Core) shares(q *peer) bool {
 	for _, p := range c.all {
-		if p.role == roleBackup && p.primary == q {
+		if p.role == roleFollower && p.primary == q {
 			return true
 		}
 		if m := p.member(q); m != nil {

@@ -19,7 +19,7 @@ func removed(t *testing.T) (r *rig, p *partition) {
 	config.InSync = config.InSync[:2]
 	r.configure(config)
 	r.settle()
-	r.roles("primary backup none")
+	r.roles("primary follower none")
 	return r, r.nodes[2].core.partitions[0]
 }
 

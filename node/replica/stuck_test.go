@@ -18,7 +18,7 @@ func threeOpen(t *testing.T) *rig {
 	return r
 }
 
-func TestStuckBackupIsLeftOut(t *testing.T) {
+func TestStuckFollowerIsLeftOut(t *testing.T) {
 	r := threeOpen(t)
 	n1 := r.nodes[0]
 	r.nodes[2].unsynced = true

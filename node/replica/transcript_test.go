@@ -58,7 +58,7 @@ type transcript struct {
 
 func newTranscript(t *testing.T) *transcript {
 	r := mended(t)
-	r.pass(time.Second) // beacons bring the commit point to the backups
+	r.pass(time.Second) // beacons bring the commit point to the followers
 	r.transcript = &transcript{rig: r, began: r.now, config: r.partition(1, 0), shown: map[*rigNode]string{}}
 	for _, n := range r.nodes {
 		r.transcript.shown[n] = n.core.partitions[0].role.String()

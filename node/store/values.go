@@ -39,7 +39,7 @@ type values struct {
 
 	counting sync.RWMutex // held shared while a read caches a value, and exclusively while a counter rises
 	changed  [ring.MaxPartitions]atomic.Uint64
-	// kept is set once a value of a partition was cached. Backups are seldom read, so their flushes can skip the cache.
+	// kept is set once a value of a partition was cached. Followers are seldom read, so their flushes can skip the cache.
 	kept [ring.MaxPartitions]atomic.Bool
 }
 

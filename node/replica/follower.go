@@ -4,7 +4,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// receiveAppend is a backup's part of the write path. It refuses or takes the epoch, finds where the logs agree,
+// receiveAppend is a follower's part of the write path. It refuses or takes the epoch, finds where the logs agree,
 // appends new entries and learns the commit point. The ack goes out once everything that it reports is durable.
 func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 	p := c.partitions[a.Partition]
@@ -17,8 +17,8 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 		c.refuse(q, p.id)
 		return
 	}
-	if p.role != roleBackup || p.primary != q {
-		return // this replica is not a backup of q in this epoch
+	if p.role != roleFollower || p.primary != q {
+		return // this replica is not a follower of q in this epoch
 	}
 	if c.idlesAsJoiner(p) {
 		return
@@ -156,7 +156,7 @@ func (c *Core) receiveBeacon(q *peer, b *Beacon) {
 	reply := &BeaconAck{Number: b.Number}
 	for _, e := range b.Entries {
 		p := c.partitions[e.Partition]
-		if p == nil || p.role != roleBackup || p.primary != q || p.config.Epoch != e.Epoch || !c.canAck(p) {
+		if p == nil || p.role != roleFollower || p.primary != q || p.config.Epoch != e.Epoch || !c.canAck(p) {
 			reply.Exceptions = append(reply.Exceptions, e.Partition)
 			continue
 		}
