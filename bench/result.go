@@ -145,7 +145,8 @@ func (r *Runner) result(ctx context.Context, stopped time.Time, u usage) (*Resul
 		if b.Service, err = total.service[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
-		if b.Errors = byName(total.errorsByKind[k]); b.Latency.Count > 0 || len(b.Errors) > 0 {
+		b.Errors = byName(total.errorsByKind[k])
+		if b.Latency.Count > 0 || len(b.Errors) > 0 {
 			res.Kinds[k.String()] = b
 		}
 	}

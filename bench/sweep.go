@@ -196,7 +196,8 @@ func (s *Sweep) add(ctx context.Context, r *SweepResult, rate float64) (SweepSte
 			}
 			r.LimitP99 = sweepTolerance * step.P99
 		}
-		if step.judge(r.LimitP99); step.Held {
+		step.judge(r.LimitP99)
+		if step.Held {
 			break
 		}
 	}

@@ -22,7 +22,8 @@ func queue(capacity, slow float64) func(context.Context, Pace) (*Result, error) 
 			r.Throughput = capacity
 			return r, nil
 		}
-		if r.Throughput = min(p.Rate, capacity); p.Rate < capacity {
+		r.Throughput = min(p.Rate, capacity)
+		if p.Rate < capacity {
 			r.Latency.P99 = 1000 / (1 - p.Rate/capacity)
 		} else {
 			r.Latency.P99 = 1e6
@@ -94,7 +95,8 @@ func TestSweepEndsWithTheContextAndWithErrors(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	steps := 0
 	measure := func(ctx context.Context, p Pace) (*Result, error) {
-		if steps++; steps == 4 {
+		steps++
+		if steps == 4 {
 			cancel()
 		}
 		return queue(1000, 1e9)(ctx, p)
@@ -130,7 +132,8 @@ func TestSweepRepeatsADoubtfulStep(t *testing.T) {
 	steps, undisturbed := 0, queue(10_000, 1e9)
 	r, _ := sweep(t, Sweep{Refine: 10, measure: func(ctx context.Context, p Pace) (*Result, error) {
 		result, err := undisturbed(ctx, p)
-		if steps++; steps%3 == 0 {
+		steps++
+		if steps%3 == 0 {
 			result.Latency.P99 = 1e6
 		}
 		return result, err

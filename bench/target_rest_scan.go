@@ -33,7 +33,8 @@ func (t *REST) Scan(ctx context.Context, from []byte, limit int) (keys int, err 
 		if err := json.Unmarshal(a.Body, &found); err != nil {
 			return keys, kverr.Newf(kverr.Corrupt, "the answer is no page of keys: %v", err)
 		}
-		if keys += len(found.Keys); found.Next == "" || keys == limit {
+		keys += len(found.Keys)
+		if found.Next == "" || keys == limit {
 			return keys, nil
 		}
 		query.Set("cursor", found.Next)

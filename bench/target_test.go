@@ -193,7 +193,8 @@ func TestRESTNamesWhatBecameOfALostRequest(t *testing.T) {
 func TestRESTIsCutOffByItsContext(t *testing.T) {
 	arrived := make(chan struct{}, 10)
 	url, _ := rawServer(t, func(n int64, c net.Conn) {
-		if arrived <- struct{}{}; n > 2 {
+		arrived <- struct{}{}
+		if n > 2 {
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 		}
 	})

@@ -241,7 +241,8 @@ func (s *mixSource) appendValue(dst, key []byte, number uint64) []byte {
 func (s *mixSource) kind() Kind {
 	drawn := s.random.Float64()
 	for _, share := range s.mix.shares {
-		if drawn -= share.part; drawn < 0 {
+		drawn -= share.part
+		if drawn < 0 {
 			return share.kind
 		}
 	}

@@ -51,7 +51,8 @@ func TestInsertedKeysAreReadOnceAcknowledged(t *testing.T) {
 	insert := func(source bench.Source) string {
 		for {
 			var op bench.Operation
-			if source.Next(&op); op.Kind == bench.OpInsert {
+			source.Next(&op)
+			if op.Kind == bench.OpInsert {
 				return string(op.Key)
 			}
 		}

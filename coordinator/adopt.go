@@ -208,7 +208,8 @@ func (e *evidence) members(newest *ring.Table, overrides map[ring.NodeID]state.O
 		}
 		said, old := r.member, byID[id]
 		said = set.Overridden(said)
-		if said.State = ring.MemberUp; old.State == ring.MemberDraining {
+		said.State = ring.MemberUp
+		if old.State == ring.MemberDraining {
 			said.State = ring.MemberDraining
 		}
 		byID[id] = said

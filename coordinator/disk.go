@@ -224,7 +224,8 @@ func (d *disk) findFresh() error {
 	if err != nil {
 		return fmt.Errorf("coordinator: snapshots: %w", err)
 	}
-	if d.fresh = last == 0 && len(kept) == 0; !d.fresh {
+	d.fresh = last == 0 && len(kept) == 0
+	if !d.fresh {
 		return nil
 	}
 	term, err := d.log.GetUint64([]byte(currentTermEntry))

@@ -83,7 +83,8 @@ func (f *flight) expire() {
 		return
 	}
 	f.late = true
-	if w.late++; w.late == 1 {
+	w.late++
+	if w.late == 1 {
 		w.change(f)
 	}
 }
@@ -108,7 +109,8 @@ func (f *flight) end() {
 		now := time.Now()
 		w.learn(now.Sub(f.began), now)
 	}
-	if w.late--; w.late == 0 {
+	w.late--
+	if w.late == 0 {
 		w.change(f)
 	}
 }

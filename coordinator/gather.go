@@ -46,7 +46,8 @@ func (g *gatherer) due(apart time.Duration, now time.Time) time.Duration {
 func (g *gatherer) shut(b *gathering, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.decided = now; g.open == b {
+	g.decided = now
+	if g.open == b {
 		g.open = nil
 	}
 }

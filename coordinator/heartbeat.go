@@ -199,7 +199,8 @@ func (h *heartbeats) goOn(b *beat, req *kringv1.HeartbeatRequest) {
 		before = beat{at: b.at, diskProgress: b.diskProgress}
 	}
 	if req.GetDiskWaiting() && before.diskProgress == b.diskProgress {
-		if b.stuck = before.stuck; b.stuck.IsZero() {
+		b.stuck = before.stuck
+		if b.stuck.IsZero() {
 			b.stuck = before.at
 		}
 	}
@@ -207,7 +208,8 @@ func (h *heartbeats) goOn(b *beat, req *kringv1.HeartbeatRequest) {
 		b.stalledSince = cmp.Or(before.stalledSince, b.at)
 	}
 	if b.ahead > 0 {
-		if b.aheadSince = before.aheadSince; b.aheadSince.IsZero() {
+		b.aheadSince = before.aheadSince
+		if b.aheadSince.IsZero() {
 			b.aheadSince = b.at
 		}
 	}

@@ -90,7 +90,8 @@ func ask[Response any](c *cluster, call func(ctx context.Context, p *process) (R
 	i := 0
 	await.Until(c.t, "a final answer", func() bool {
 		p := c.processes[i%len(c.processes)]
-		if i++; !p.running() {
+		i++
+		if !p.running() {
 			return false
 		}
 		var err error

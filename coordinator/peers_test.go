@@ -92,8 +92,11 @@ func TestCoordinatorsExchangeTheirAddresses(t *testing.T) {
 			for i, p := range c.processes {
 				if i+1 < coordinators {
 					p.raft = c.processes[i+1].raft
-				} else if p.raft = first; coordinators == 1 {
-					p.raft = reserve(t)
+				} else {
+					p.raft = first
+					if coordinators == 1 {
+						p.raft = reserve(t)
+					}
 				}
 			}
 			for _, p := range c.processes {

@@ -73,7 +73,8 @@ func Rebuild(ctx context.Context, cfg RebuildConfig, confirm func(*Rebuilt) erro
 	found := e.find()
 	out := found.rebuilt(e)
 	tokens := cfg.access(found)
-	if out.Open = tokens == nil; !out.Open {
+	out.Open = tokens == nil
+	if !out.Open {
 		for _, t := range tokens.GetTokens() {
 			out.Tokens = append(out.Tokens, t.GetName())
 		}

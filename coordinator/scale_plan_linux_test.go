@@ -210,7 +210,8 @@ func TestScalePlanAfterMany(t *testing.T) {
 	require.NoError(t, err)
 	copies, most := 0, 0
 	for i := range target.Nodes {
-		if copies += target.Nodes[i].Copies; target.Nodes[i].Node >= s.node(s.nodes).Node {
+		copies += target.Nodes[i].Copies
+		if target.Nodes[i].Node >= s.node(s.nodes).Node {
 			most = max(most, target.Nodes[i].Copies)
 		}
 	}

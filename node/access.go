@@ -54,7 +54,8 @@ func (n *Node) audit(ctx context.Context, method string, caller guard.Caller, er
 // learnAccess takes the list of tokens from an answer to a heartbeat.
 func (n *Node) learnAccess(answer *kringv1.HeartbeatResponse) {
 	before := n.access.Load()
-	if access.Learn(&n.access, answer); n.access.Load() != before {
+	access.Learn(&n.access, answer)
+	if n.access.Load() != before {
 		wake(n.newAccess)
 	}
 }

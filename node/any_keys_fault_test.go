@@ -365,7 +365,8 @@ func TestVirtualManyReadsOfALargeValue(t *testing.T) {
 		first := 0
 		for range readers {
 			v := <-values
-			if require.EqualValues(t, size, v.Size); v.Attempts == 1 {
+			require.EqualValues(t, size, v.Size)
+			if v.Attempts == 1 {
 				first++
 			}
 		}

@@ -75,7 +75,8 @@ func (c *cluster) nothingPending() {
 			}
 			for p := range c.coordinator.settings.Partitions {
 				pending, err := m.store.(store.PendingKeeper).Pending(ring.PartitionID(p))
-				if require.NoError(c.t, err); len(pending) > 0 {
+				require.NoError(c.t, err)
+				if len(pending) > 0 {
 					return false
 				}
 			}

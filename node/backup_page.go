@@ -95,7 +95,8 @@ func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
 		return errors.New("this node's store has no history")
 	}
 	proven, err := continuesMark(history, p.Position, req.GetMark())
-	if p.Unproven = !proven; p.Unproven || err != nil {
+	p.Unproven = !proven
+	if p.Unproven || err != nil {
 		return err
 	}
 	if req.GetLog() {
@@ -112,7 +113,8 @@ func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
 
 // add appends a record as field 1 of BackupRecords.
 func (p *page) add(r *kringv1.BackupRecord) error {
-	if p.Count++; p.Count == 1 {
+	p.Count++
+	if p.Count == 1 {
 		p.FirstKey = bytes.Clone(r.Key)
 	}
 	p.LastKey = append(p.LastKey[:0], r.Key...)
@@ -133,7 +135,8 @@ func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
 	}
 	var failure error
 	err := walker.Walk(ring.PartitionID(req.GetPartition()), req.GetFrom(), func(key []byte, v *store.Value) bool {
-		if p.More = p.read >= pageBytes; p.More {
+		p.More = p.read >= pageBytes
+		if p.More {
 			return false
 		}
 		r := kringv1.BackupRecord{Key: key, Kind: kringv1.BackupRecord_KIND_UNCHANGED}
@@ -151,7 +154,8 @@ func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
 func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) error {
 	encoded, err := historian.History(ring.PartitionID(req.GetPartition()), req.GetSince(), req.GetUntil(), pageBytes)
 	// Shortly after a start, the store has not found old entries yet. The backup then scans instead of waiting.
-	if p.Trimmed = errors.Is(err, store.ErrTrimmed) || err == nil && len(encoded) == 0; p.Trimmed {
+	p.Trimmed = errors.Is(err, store.ErrTrimmed) || err == nil && len(encoded) == 0
+	if p.Trimmed {
 		return nil
 	}
 	if err != nil {

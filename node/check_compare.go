@@ -119,7 +119,8 @@ func (c *checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 	if !done {
 		return
 	}
-	if s.Partitions++; r.GetMissed() {
+	s.Partitions++
+	if r.GetMissed() {
 		s.NotCompared++
 	}
 	moveTo(r, r.GetPartition()+1)
@@ -135,7 +136,8 @@ func (c *checker) checkRange(ctx context.Context, peers *peerConnections, id rin
 		}
 		result = rangeResult{next: sums.To, bytes: result.bytes + sums.Bytes}
 		failure := c.compareWithOthers(ctx, peers, id, sums, &result)
-		if result.missed = failure != nil; !result.missed || ctx.Err() != nil {
+		result.missed = failure != nil
+		if !result.missed || ctx.Err() != nil {
 			return result, ctx.Err()
 		}
 		if attempt == compareAttempts || status.Code(failure) == codes.Unimplemented {

@@ -113,7 +113,8 @@ func (c *checker) state() *kringv1.CheckState {
 	if restart {
 		s.Running, s.Requested, s.Bytes, s.Partitions, s.NotCompared, r.Partition = true, true, 0, 0, 0, 0
 	}
-	if s.Replica = ringpb.FromReplica(self); s.GetRunning() {
+	s.Replica = ringpb.FromReplica(self)
+	if s.GetRunning() {
 		s.PartitionsLeft = uint32(len(inSyncFrom(t, self, ring.PartitionID(r.GetPartition()))))
 	}
 	s.Differences = slices.DeleteFunc(s.GetDifferences(), func(d *kringv1.CheckState_Difference) bool {

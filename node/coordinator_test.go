@@ -111,11 +111,13 @@ func (m *coordinator) readmit(t *ring.Table, before *ring.Member, now ring.Membe
 		case before != nil && before.Store != now.Store && (p.IsInSync(before.Replica()) || p.IsJoining(before.Replica())):
 			next = without(next, before.Replica())
 			next.Joining = append(next.Joining, now.Replica())
-			if next, *err = ring.Change(p, p.Epoch, next, int(m.settings.MinInSync)); *err != nil {
+			next, *err = ring.Change(p, p.Epoch, next, int(m.settings.MinInSync))
+			if *err != nil {
 				return nil
 			}
 		case p.Primary == now.Replica():
-			if next, *err = ring.Reopen(p); *err != nil {
+			next, *err = ring.Reopen(p)
+			if *err != nil {
 				return nil
 			}
 		default:

@@ -86,7 +86,8 @@ func (d diskReader) states(p ring.PartitionID, checks []replica.Check) ([]replic
 	size := 0
 	for i := range checks {
 		s, err := d.State(p, checks[i].Key, checks[i].WithValue)
-		if size += len(s.Value); err != nil || size > replica.MaxReadBytes {
+		size += len(s.Value)
+		if err != nil || size > replica.MaxReadBytes {
 			return nil, err
 		}
 		states[i] = s
@@ -241,7 +242,8 @@ func (e *engine) applyLoop(ctx context.Context) {
 		for {
 			var err error
 			e.mu.Lock()
-			if batch = batch[:0]; e.backup.hold == 0 {
+			batch = batch[:0]
+			if e.backup.hold == 0 {
 				batch, err = e.core.TakeApplies(batch, applyBytes)
 			}
 			millis := e.clock.millis(e.now())

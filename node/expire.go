@@ -37,7 +37,8 @@ func (e *engine) expireLoop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if idle++; busy {
+		idle++
+		if busy {
 			idle = 0
 		}
 		e.expiryBusy.Store(idle < expireLinger)
@@ -65,7 +66,8 @@ func (e *engine) expireRound() (busy bool, err error) {
 	e.mu.Unlock()
 	for _, p := range due {
 		n, err := e.expire(p, before)
-		if found += n; err != nil {
+		found += n
+		if err != nil {
 			return false, err
 		}
 	}

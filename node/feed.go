@@ -264,7 +264,8 @@ func (f *feed) sendNew() error {
 			} else if run.Through > c.read && run.Through < applied {
 				f.markAgain(c)
 			}
-			if c.read = run.Through; run.Missing || len(run.Changes) > 0 {
+			c.read = run.Through
+			if run.Missing || len(run.Changes) > 0 {
 				run.After, run.Missing, c.sent = c.sent, false, c.read
 				resp.Runs = append(resp.Runs, run)
 			}
@@ -332,7 +333,8 @@ func (f *feed) send(resp *kringv1.FeedResponse) error {
 func (f *feed) read(id ring.PartitionID, after, limit uint64, room *int) (*kringv1.FeedRun, error) {
 	run := &kringv1.FeedRun{Partition: uint32(id), After: after, Through: after}
 	encoded, err := f.history.History(id, after, limit, *room)
-	if run.Missing = errors.Is(err, store.ErrTrimmed); err != nil && !run.Missing {
+	run.Missing = errors.Is(err, store.ErrTrimmed)
+	if err != nil && !run.Missing {
 		return nil, err
 	}
 	for _, b := range encoded {
@@ -378,7 +380,8 @@ func (f *feed) addFilter(filter keyfilter.Filter) {
 		return
 	}
 	f.filters.Set(filter, filter.Values)
-	if f.filterBytes += len(filter.Key) + filterOverhead; f.filterBytes > feedFilterBytes {
+	f.filterBytes += len(filter.Key) + filterOverhead
+	if f.filterBytes > feedFilterBytes {
 		f.refuse(filter, kverr.New(kverr.Busy, "this client watches as many different keys as a node allows: watch prefixes instead"))
 	} else {
 		f.judge(filter)

@@ -46,7 +46,8 @@ func (w *pulled) next() string {
 	for {
 		c, err, _ := w.pull()
 		require.NoError(w.t, err)
-		if w.last = c; c.Position != "" {
+		w.last = c
+		if c.Position != "" {
 			w.at = c.Position
 		}
 		text := strings.TrimSpace(c.Kind.String() + " " + string(c.Key))

@@ -52,7 +52,8 @@ func (e *frameEncoder) forget() {
 	for _, a := range e.appends.taken() {
 		a.Entries, a.Configuration = nil, nil
 	}
-	if clear(e.entries); len(e.entries) > keptMessages {
+	clear(e.entries)
+	if len(e.entries) > keptMessages {
 		e.entries = nil
 	}
 	e.entries = e.entries[:0]

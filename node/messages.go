@@ -30,7 +30,8 @@ func fromShare(s *txn.Share) []*kringv1.Request_Part {
 		parts[i] = part
 		if i < len(s.Checks) {
 			check := &s.Checks[i]
-			if part.Key, part.Condition = check.Key, fromCondition(check.Condition); check.WithValue {
+			part.Key, part.Condition = check.Key, fromCondition(check.Condition)
+			if check.WithValue {
 				part.Op = kringv1.Op_OP_GET
 			}
 			continue

@@ -165,7 +165,8 @@ func copiesAgreeOn(t *testing.T, cl *client.Client, partitions uint32) bool {
 	for _, node := range copies {
 		require.NoError(t, node.Err)
 		for _, copy := range node.Copies {
-			if found[copy.Partition]++; found[copy.Partition] == 1 {
+			found[copy.Partition]++
+			if found[copy.Partition] == 1 {
 				first[copy.Partition] = copy.Digest
 			} else if first[copy.Partition] != copy.Digest {
 				return false

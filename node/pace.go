@@ -58,7 +58,8 @@ func (p *pacer) tell(limits *kringv1.TransferLimits) bool {
 	now := time.Now()
 	setRate(p.moves, limits.GetBytesPerSecond(), now)
 	setRate(p.repairs, limits.GetRepairBytesPerSecond(), now)
-	if p.places = int(limits.GetTransfers()); p.places == 0 {
+	p.places = int(limits.GetTransfers())
+	if p.places == 0 {
 		p.places = defaultTransfers
 	}
 	p.repair = make(map[ring.PartitionID]bool, len(limits.GetRepairs()))

@@ -61,7 +61,8 @@ func (s *strangers) GetCluster(context.Context, *kringv1.GetClusterRequest) (*kr
 }
 
 func (s *strangers) Register(context.Context, *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
-	if s.left--; s.left >= 0 {
+	s.left--
+	if s.left >= 0 {
 		return nil, kverr.ToGRPC(kverr.New(kverr.WrongCluster, "this is another cluster"))
 	}
 	return &kringv1.RegisterResponse{ClusterId: "mine"}, nil

@@ -157,12 +157,14 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 		if i == 0 {
 			r.arrived = at
 		}
-		if s.unsampled--; s.unsampled <= 0 {
+		s.unsampled--
+		if s.unsampled <= 0 {
 			s.unsampled = nextSample()
 			n.busy.count(req, partitions, time.Now())
 		}
 		n.prepare(b, r, req, at)
-		if unsent += len(r.response.Value); unsent > maxFrameBytes {
+		unsent += len(r.response.Value)
+		if unsent > maxFrameBytes {
 			n.ask(b)
 			s.flush(1)
 			if !s.throttle() {

@@ -108,7 +108,8 @@ func (m transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(waitingDesc, float64(s.Waiting))
 	var oldest time.Duration
 	for _, l := range s.Locks {
-		if oldest = max(oldest, l.Oldest); l.Oldest >= shownLock {
+		oldest = max(oldest, l.Oldest)
+		if l.Oldest >= shownLock {
 			gauge(lastingDesc, l.Oldest.Seconds(), strconv.Itoa(int(l.Home)))
 		}
 	}

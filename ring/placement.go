@@ -144,7 +144,8 @@ func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
 	p.choosePrimaries()
 	leaders := make([]Replica, len(t.Partitions))
 	for i := range leaders {
-		if leaders[i] = t.Partitions[i].Primary; !p.partitions[i].offline {
+		leaders[i] = t.Partitions[i].Primary
+		if !p.partitions[i].offline {
 			leaders[i] = p.nodes[p.partitions[i].primary].replica
 		}
 	}

@@ -91,7 +91,8 @@ func (c *CompareConfig) turn(ctx context.Context, r *Compare, round int, s Syste
 		}
 		step.Duration, step.WarmUp = c.Duration, c.WarmUp
 		if len(step.halfOf) > 0 {
-			if step.Rate = r.halfOfPeak(step); step.Rate == 0 {
+			step.Rate = r.halfOfPeak(step)
+			if step.Rate == 0 {
 				c.say("%-16s %-12s left out: it takes %s's peak rate, which was not measured", s.Name, step.Name, reference)
 				continue
 			}

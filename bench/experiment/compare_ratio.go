@@ -39,7 +39,8 @@ func (r *Compare) compare() error {
 			continue
 		}
 		c.Unequal = differences
-		if c.Refused = unusable(a, b, g); c.Refused == "" {
+		c.Refused = unusable(a, b, g)
+		if c.Refused == "" {
 			ratios, err := ratiosByRound(a, b, g.Figure)
 			if err != nil {
 				return fmt.Errorf("%s, %s against %s: %w", g.Title, g.Of, g.Against, err)

@@ -214,7 +214,8 @@ func (c *CostConfig) load(ctx context.Context, cluster *Cluster, data *Data) (pe
 		workers = costWorkers
 	}
 	return data.load(ctx, cluster.Client, workers, func(written uint64) {
-		if seconds++; seconds%costSayEvery == 0 {
+		seconds++
+		if seconds%costSayEvery == 0 {
 			c.say("  loaded %s of %s keys", report.Count.Text(float64(written)), report.Count.Text(float64(data.Keys)))
 		}
 	})

@@ -420,7 +420,8 @@ func (c *fakeCluster) Node(_ context.Context, id string) (NodeState, error) {
 func (c *fakeCluster) SetWeight(_ context.Context, id string, weight uint32) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.light = id; weight == 0 {
+	c.light = id
+	if weight == 0 {
 		c.light = ""
 	}
 	return nil

@@ -69,7 +69,8 @@ func (m *Mark) acknowledged(key int, before, call, now time.Duration) {
 	m.any = now
 	if m.first[key] == 0 && call >= m.from {
 		m.first[key] = now
-		if m.missing--; m.missing == 0 {
+		m.missing--
+		if m.missing == 0 {
 			close(m.all)
 		}
 	}

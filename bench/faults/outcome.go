@@ -208,7 +208,8 @@ func (t *tally) count(kind string, err error, call time.Duration) {
 }
 
 func (w *window) add(kind string, err error) {
-	if w.failed++; w.failed == 1 {
+	w.failed++
+	if w.failed == 1 {
 		w.first = kind + ": " + err.Error()
 	}
 	if kind != kindGet && outcomeOf(err) == Unknown {

@@ -232,10 +232,12 @@ func (w *watchers) audit(ctx context.Context) {
 		if c.stop != nil {
 			c.stop()
 		}
-		if w.every.checked(uint64(c.writes)); missing != nil {
+		w.every.checked(uint64(c.writes))
+		if missing != nil {
 			w.every.violation("%v", missing)
 		}
-		if w.final.checked(1); differs != nil {
+		w.final.checked(1)
+		if differs != nil {
 			w.final.violation("%q: %v", c.prefix(), differs)
 		}
 	}
@@ -265,12 +267,14 @@ func (c *watchClient) differs(ctx context.Context) error {
 	listed, watched := make(map[string]string), make(map[string]string)
 	for cursor, again := "", true; again; again = cursor != "" {
 		names, next, err := c.w.watcher.List(ctx, c.prefix(), cursor)
-		if cursor = next; err != nil {
+		cursor = next
+		if err != nil {
 			return err
 		}
 		for _, name := range names {
 			a, err := c.w.store.Get(ctx, name)
-			if listed[name] = string(a.Value); err != nil {
+			listed[name] = string(a.Value)
+			if err != nil {
 				return err
 			}
 		}

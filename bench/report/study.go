@@ -122,7 +122,8 @@ func (p *Plot) chart() (chart, error) {
 		c.xTicks = append(c.xTicks, tick{x, p.X.Unit.Text(x)})
 	}
 	c.x = between(places[0], places[len(places)-1], p.X.Log)
-	if c.y = linear(highest(c.series) * 1.05); p.Y.Log {
+	c.y = linear(highest(c.series) * 1.05)
+	if p.Y.Log {
 		c.y = logarithmic(lowest(c.series), highest(c.series))
 	}
 	return c, nil

@@ -68,7 +68,8 @@ func (a *acked) audit(ctx context.Context, target bench.Target, check func(key, 
 			if what != "" {
 				mu.Lock()
 				defer mu.Unlock()
-				if lost++; len(findings) < findingsKept {
+				lost++
+				if len(findings) < findingsKept {
 					findings = append(findings, fmt.Sprintf("key %q: %s", key, what))
 				}
 			}

@@ -64,7 +64,8 @@ func (o *operated) survive(t *testing.T, victim string, at stage, args ...string
 		require.NoError(t, o.Start(victim))
 		o.waitHealthy(t)
 	}
-	if t.Logf("%s: error %v", args[0], err); err == nil {
+	t.Logf("%s: error %v", args[0], err)
+	if err == nil {
 		return
 	}
 	if signal != os.Kill {

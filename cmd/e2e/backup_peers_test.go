@@ -135,7 +135,8 @@ func etcdPut(url string, records []*kringv1.BackupRecord) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if body, err = io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
+	body, err = io.ReadAll(resp.Body)
+	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("etcd: %s", body)
 	}
 	return err

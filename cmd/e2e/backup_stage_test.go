@@ -59,7 +59,8 @@ func (o *operated) disturb(t *testing.T, server string, at stage, fault func(*ex
 		if err != nil {
 			return // the command was killed
 		}
-		if r.Body = io.NopCloser(bytes.NewReader(body)); at(r.URL.Path, body) {
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if at(r.URL.Path, body) {
 			reach()
 		}
 		select {

@@ -286,7 +286,8 @@ func (d *dashboard) testFailedNode(t *testing.T) {
 		require.Empty(t, d.Audit())
 		d.dev.ok(t, "dev", local.OrderStart, "n2")
 		d.Until("!document.querySelector('#story').innerText.includes('n2')")
-		if t.Logf("shown after %s", took); took < shownWithin {
+		t.Logf("shown after %s", took)
+		if took < shownWithin {
 			return
 		}
 		require.Less(t, try, shownTries, "the page shows the failure too late")

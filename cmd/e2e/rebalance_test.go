@@ -151,7 +151,8 @@ func (r *rebalancing) apply(c change) outcome {
 	for _, p := range ended {
 		n, what := r.tr.failures(p, before)
 		before = r.tr.load.Counts() // failures of the checked clients count once
-		if o.failed += n; o.failure == "" {
+		o.failed += n
+		if o.failure == "" {
 			o.failure = what
 		}
 	}

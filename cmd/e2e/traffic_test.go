@@ -179,8 +179,11 @@ func (tr *traffic) observe(o bench.Observation) {
 	if o.Err == nil {
 		// A value outside the histogram's bounds counts as the nearest bound.
 		_ = tr.phase.latency.RecordValue(min(max(o.End.Sub(o.Intended).Microseconds(), 1), time.Minute.Microseconds()))
-	} else if tr.phase.failed[kverr.Name(kverr.CodeOf(o.Err))]++; tr.phase.first == "" {
-		tr.phase.first = fmt.Sprintf("%v %s: %v", o.Kind, o.Key, o.Err)
+	} else {
+		tr.phase.failed[kverr.Name(kverr.CodeOf(o.Err))]++
+		if tr.phase.first == "" {
+			tr.phase.first = fmt.Sprintf("%v %s: %v", o.Kind, o.Key, o.Err)
+		}
 	}
 	tr.mu.Unlock()
 	if o.Err == nil {
@@ -215,7 +218,8 @@ func (tr *traffic) know(key string, kind bench.Kind, version uint64, start, end 
 func (tr *traffic) accuse(format string, args ...any) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	if tr.count++; len(tr.wrong) < maxWrongKept {
+	tr.count++
+	if len(tr.wrong) < maxWrongKept {
 		tr.wrong = append(tr.wrong, fmt.Sprintf(format, args...))
 	}
 }

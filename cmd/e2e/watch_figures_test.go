@@ -153,7 +153,8 @@ func figureWatchersOfOneKey(t *testing.T, f *fixture, c *client.Client) {
 				} else if !bytes.HasPrefix(line, []byte(`{"event":"put"`)) {
 					continue
 				}
-				if counts[i]++; (counts[i]+i)%101 == 0 {
+				counts[i]++
+				if (counts[i]+i)%101 == 0 {
 					_, value, _ := bytes.Cut(line, []byte(`"value":"`))
 					at, err := strconv.ParseInt(string(bytes.TrimRight(value, "\"}\n")), 10, 64)
 					if err != nil {

@@ -51,7 +51,8 @@ func testWatchOneByOne(t *testing.T, f *fixture) {
 			for line := range strings.Lines(out) {
 				var c api.Change
 				require.NoError(t, json.Unmarshal([]byte(line), &c), out)
-				if since = c.Position; c.Key != nil {
+				since = c.Position
+				if c.Key != nil {
 					got = append(got, c.Key.Key)
 				}
 			}
@@ -102,7 +103,8 @@ func (f *fixture) watchUntilSynced(t *testing.T, since string) (events map[strin
 	defer cancel()
 	events, synced := map[string]int{}, errors.New("synced")
 	require.ErrorIs(t, f.rest[0].Watch(ctx, url.Values{"since": {since}}, func(c *api.Change) error {
-		if events[c.Event]++; c.Event != api.ChangeSynced {
+		events[c.Event]++
+		if c.Event != api.ChangeSynced {
 			return nil
 		}
 		position = c.Position

@@ -210,7 +210,8 @@ func (f *keysBackupFlags) repeat(cmd *cobra.Command, args []string) error {
 		if err != nil && (first || ctx.Err() != nil) {
 			return err
 		}
-		if wait = f.every - time.Since(began); err != nil {
+		wait = f.every - time.Since(began)
+		if err != nil {
 			wait = min(f.every, retryBackupAfter)
 			fmt.Fprintf(cmd.ErrOrStderr(), "kring: a backup has failed, and the next attempt is in %s: %v\n", output.Span(wait), err)
 		}

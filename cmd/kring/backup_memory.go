@@ -61,7 +61,8 @@ func (m *targetMemory) has(cluster string, t target.Target) bool {
 
 func (m *targetMemory) add(cluster string, t target.Target) error {
 	text, path, err := m.entry(cluster, t)
-	if m.used[text] = true; err != nil {
+	m.used[text] = true
+	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -72,7 +73,8 @@ func (m *targetMemory) add(cluster string, t target.Target) error {
 
 func (m *targetMemory) forget(cluster string, t target.Target) error {
 	text, path, err := m.entry(cluster, t)
-	if delete(m.used, text); err != nil {
+	delete(m.used, text)
+	if err != nil {
 		return err
 	}
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {

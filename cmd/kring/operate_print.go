@@ -50,7 +50,8 @@ func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
 	reasons := map[string]int{}
 	var order []string
 	for _, m := range p.Moves {
-		if reasons[m.Reason]++; reasons[m.Reason] == 1 {
+		reasons[m.Reason]++
+		if reasons[m.Reason] == 1 {
 			order = append(order, m.Reason)
 		}
 	}

@@ -73,7 +73,8 @@ func (f *fakeOperations) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		op["state"] = "paused"
 		answer(200, op)
 	case path == "/v1/operations/812":
-		if f.away--; f.away >= 0 {
+		f.away--
+		if f.away >= 0 {
 			answer(503, map[string]any{"code": "unavailable", "retryable": true, "outcome": "none", "detail": "no leader"})
 			return
 		}

@@ -62,7 +62,8 @@ func newPut() *cobra.Command {
 				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
 					answer, err := c.Put(ctx, key, value, rest.PutOptions{Mutation: m, ContentType: contentType, TTL: ttl})
 					text, object := "replaced", mutationObject(key, &answer)
-					if object["created"] = answer.Created; answer.Created {
+					object["created"] = answer.Created
+					if answer.Created {
 						text = "created"
 					}
 					return withVersion(text, &answer), object, err

@@ -292,7 +292,8 @@ func serving(c *rest.Client, partitions map[uint32]bool) lookup {
 			if p.Kind == "under_replicated" {
 				continue
 			}
-			if want--; partitions[p.Partition] {
+			want--
+			if partitions[p.Partition] {
 				return false, fmt.Sprintf("partition %d is %s", p.Partition, p.Kind), nil
 			}
 		}

@@ -63,7 +63,8 @@ func anything(random *rand.Rand, most int) []byte {
 func header(random *rand.Rand) string {
 	b := make([]byte, random.IntN(20))
 	for i := range b {
-		if b[i] = byte(' ' + random.IntN(256-' ')); b[i] == 0x7f {
+		b[i] = byte(' ' + random.IntN(256-' '))
+		if b[i] == 0x7f {
 			b[i] = '\t'
 		}
 	}

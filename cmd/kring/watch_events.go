@@ -63,7 +63,8 @@ func (e *watchEvents) take(ctx context.Context, c *api.Change) error {
 	case c.Key != nil && e.endsWithPosition(): // a position follows within a second
 		e.changes, e.after = e.changes+1, append(e.after, item)
 	case c.Key != nil:
-		if e.changes++; e.changes == e.limit {
+		e.changes++
+		if e.changes == e.limit {
 			return errWatchedEnough
 		}
 	}

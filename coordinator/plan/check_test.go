@@ -138,7 +138,8 @@ func (w *world) checkZones() {
 	zoneOf, sizes := map[ring.NodeID]string{}, map[string]int{}
 	for i := range w.table.Members {
 		m := &w.table.Members[i]
-		if zoneOf[m.Node] = m.Zone; m.Zone == "" {
+		zoneOf[m.Node] = m.Zone
+		if m.Zone == "" {
 			zoneOf[m.Node] = "node " + string(m.Node)
 		}
 		if m.State == ring.MemberUp {

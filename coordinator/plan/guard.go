@@ -108,7 +108,8 @@ func (g *guard) look(l guardLook) {
 	}
 	g.noteFloor(l.now)
 	g.renew(l)
-	if g.threshold = g.allowed(l.settings); g.threshold == 0 {
+	g.threshold = g.allowed(l.settings)
+	if g.threshold == 0 {
 		g.share = guardFloor
 		return
 	}
@@ -152,7 +153,8 @@ func (g *guard) step(l guardLook) {
 // Then it takes small steps, each longer than the one before. After two similar shares in a row were too high, the
 // steps grow slowly.
 func (g *guard) up() {
-	if g.returning = g.returning && g.share < g.high*guardNear; g.returning {
+	g.returning = g.returning && g.share < g.high*guardNear
+	if g.returning {
 		g.share = math.Sqrt(g.share * g.high)
 		return
 	}

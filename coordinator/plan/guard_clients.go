@@ -83,7 +83,8 @@ func (w *clientWindow) waited(from, now time.Time, threshold time.Duration) clie
 			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped
 			failed += s.failed
 			n := countAbove(s.histogram, threshold)
-			if late += n; n > most {
+			late += n
+			if n > most {
 				most, there = n, uint64(s.histogram.TotalCount())
 			}
 		}

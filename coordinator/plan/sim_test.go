@@ -318,7 +318,8 @@ func TestBrokenPlansAreNoticed(t *testing.T) {
 			for seed := range uint64(40) {
 				w := anyWorld(t, seed)
 				spoil(w)
-				if w.live(120); len(w.wrong) > 0 {
+				w.live(120)
+				if len(w.wrong) > 0 {
 					t.Logf("seed %d: %s", seed, w.wrong[0])
 					return
 				}

@@ -57,7 +57,8 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 	case s.alive == 0:
 		return verdict{rests: true, ill: true} // unchanged, so that the first replica to return can continue
 	case s.urgent != target.urgent:
-		if v.stale = outdated; s.urgent {
+		v.stale = outdated
+		if s.urgent {
 			v.stale = overturned
 		}
 		return v // the target was computed for another situation
@@ -98,7 +99,8 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 func (m *Plan) addsOf(p *ring.Partition, target *partitionTarget, s *shortage) (adds []ring.Replica, begin int) {
 	missing := Without(Without(target.holders, p.InSync...), p.Joining...)
 	open := Filter(missing, func(r ring.Replica) bool { c := m.member(r); return c != nil && c.receives })
-	if begin = len(open); s.urgent {
+	begin = len(open)
+	if s.urgent {
 		begin = min(begin, s.need)
 	}
 	return slices.Concat(open, Without(missing, open...)), begin

@@ -163,8 +163,10 @@ func (w *world) markMembers() {
 			w.downFor[m.Node] = 0
 			continue
 		}
-		if w.downFor[m.Node]++; w.downFor[m.Node] > outAfterLooks && m.State == ring.MemberDown {
-			if out[m.Node] = true; !w.out[m.Node] {
+		w.downFor[m.Node]++
+		if w.downFor[m.Node] > outAfterLooks && m.State == ring.MemberDown {
+			out[m.Node] = true
+			if !w.out[m.Node] {
 				w.happened("%s is out", m.Node)
 			}
 		}
@@ -190,7 +192,8 @@ func (w *world) handOver() {
 		if p.Epoch != a.epoch || w.view[p.Primary.Node].Health == Failed || w.view[a.to.Node].Health == Failed {
 			continue
 		}
-		if w.handing[id]++; w.handing[id] < 2 {
+		w.handing[id]++
+		if w.handing[id] < 2 {
 			continue
 		}
 		delete(w.handing, id)
@@ -213,7 +216,8 @@ func (w *world) catchUp() {
 			if _, known := w.catching[k]; !known {
 				w.catching[k] = 1 + w.random.IntN(12)
 			}
-			if w.catching[k]--; w.catching[k] <= 0 {
+			w.catching[k]--
+			if w.catching[k] <= 0 {
 				w.takeIn(p, r)
 				break // the epoch of p has changed
 			}

@@ -29,7 +29,8 @@ func (s *State) changeCoordinator(c *kringv1.ChangeCoordinatorCommand) error {
 			return nil
 		}
 		s.Leaving[id] = Leaving{after}
-		if event.Text = "coordinator " + id + " leaves"; after != "" {
+		event.Text = "coordinator " + id + " leaves"
+		if after != "" {
 			event.Text += " when " + after + " votes"
 		} else {
 			s.keepThoseReplacedBy(id)

@@ -21,14 +21,16 @@ type Override struct {
 
 // SetWeight restores a weight. If it is the node's own, the override ends.
 func (o *Override) SetWeight(weight uint32) {
-	if o.Weight = weight; weight == o.RegisteredWeight {
+	o.Weight = weight
+	if weight == o.RegisteredWeight {
 		o.Weight = 0
 	}
 }
 
 // SetZone restores a zone, or none. If it is the node's own, the override ends.
 func (o *Override) SetZone(zone string, none bool) {
-	if o.zone, o.NoZone = zone, none; zone == o.RegisteredZone {
+	o.zone, o.NoZone = zone, none
+	if zone == o.RegisteredZone {
 		o.zone, o.NoZone = "", false
 	}
 }

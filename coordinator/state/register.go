@@ -104,7 +104,8 @@ func (s *State) replaceStore(index uint64, now int64, old *ring.Member, m ring.M
 	needed, first := 0, (*ring.Partition)(nil)
 	for i := range s.Table.Partitions {
 		if p := &s.Table.Partitions[i]; p.IsInSync(old.Replica()) && len(LivingBeside(s.Table, p, old.Replica())) == 0 {
-			if needed++; first == nil {
+			needed++
+			if first == nil {
 				first = p
 			}
 		}

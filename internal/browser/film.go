@@ -55,7 +55,8 @@ func (f *Film) Save(path string) {
 				index = uint8(opaque.Index(c))
 				nearest[c] = index
 			}
-			if frame.Pix[i] = unchanged; shown[i] != index {
+			frame.Pix[i] = unchanged
+			if shown[i] != index {
 				frame.Pix[i], shown[i] = index, index
 			}
 		}

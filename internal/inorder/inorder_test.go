@@ -103,7 +103,8 @@ func TestIdleIsRepeated(t *testing.T) {
 		yield(Task[int]{Run: func(context.Context) int { <-enough; return 1 }})
 	}
 	err := Run(t.Context(), Limit{Tasks: 1, Bytes: 1, Patience: time.Millisecond}, tasks, func(int) error { return nil }, func() error {
-		if calls++; calls == 3 {
+		calls++
+		if calls == 3 {
 			close(enough)
 		}
 		return nil

@@ -49,7 +49,8 @@ func HasHalfPair(text []byte) bool {
 			continue
 		}
 		r := escaped(text[i+2:])
-		if text = text[min(i+6, len(text)):]; !utf16.IsSurrogate(r) {
+		text = text[min(i+6, len(text)):]
+		if !utf16.IsSurrogate(r) {
 			continue
 		}
 		if len(text) < 6 || text[0] != '\\' || text[1] != 'u' || utf16.DecodeRune(r, escaped(text[2:])) == '\ufffd' {

@@ -36,8 +36,11 @@ func (x *Index[T]) count(f Filter, n int) {
 	i := slices.IndexFunc(x.shapes, func(s shape) bool { return s.length == length && s.values == f.Values })
 	if i < 0 {
 		x.shapes = append(x.shapes, shape{length, f.Values, n})
-	} else if x.shapes[i].filters += n; x.shapes[i].filters == 0 {
-		x.shapes = slices.Delete(x.shapes, i, i+1)
+	} else {
+		x.shapes[i].filters += n
+		if x.shapes[i].filters == 0 {
+			x.shapes = slices.Delete(x.shapes, i, i+1)
+		}
 	}
 }
 

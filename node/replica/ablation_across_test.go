@@ -53,7 +53,8 @@ func (l *brokenLog) Append(e *entry.Entry) {
 		l.hooks.appending(l, e)
 	}
 	l.partitionLog.Append(e)
-	if l.appended = append(l.appended, e); l.hooks.appended != nil {
+	l.appended = append(l.appended, e)
+	if l.hooks.appended != nil {
 		l.hooks.appended(l, e)
 	}
 }
@@ -295,7 +296,8 @@ var acrossAblations = []ablation{
 	{
 		rule: "8", what: "the home answers without confirmations", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{send: func(l *brokenLog, m *txn.Message) {
-			if l.transactionHost.Send(m); m.Kind == txn.Commit {
+			l.transactionHost.Send(m)
+			if m.Kind == txn.Commit {
 				l.transactionHost.Send(&txn.Message{Kind: txn.Confirm, From: m.To, To: m.From, Run: m.Run})
 			}
 		}}),

@@ -118,7 +118,8 @@ func (c *Core) readAgain(p *partition, ev *Read) {
 	case err != nil:
 		c.answerFor(p, Answer{Token: ev.Token, Verdict: Failed, Err: err})
 	case s.Exists && s.Attributes.Expired(c.millis()):
-		if c.readExpired(p, ev); ev.Result == ReadRefused {
+		c.readExpired(p, ev)
+		if ev.Result == ReadRefused {
 			c.answer(ev.Answer)
 		}
 	default:
@@ -226,7 +227,8 @@ func (l *partitionLog) Answer(token any, deadline txn.Time, r txn.Result) {
 	a := Answer{Token: token, Reason: r.Reason, States: r.States}
 	switch r.Outcome {
 	case txn.OK:
-		if a.Verdict = OK; r.States == nil {
+		a.Verdict = OK
+		if r.States == nil {
 			a.Version = r.Seq
 		}
 	case txn.ConditionFailed:

@@ -245,7 +245,8 @@ func (c *Core) tick() {
 		}
 		c.reopen(p)
 		c.wish(p)
-		if p.inActive = c.isActive(p); p.inActive {
+		p.inActive = c.isActive(p)
+		if p.inActive {
 			keep = append(keep, p)
 		} else {
 			p.tail.release()

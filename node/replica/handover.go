@@ -193,7 +193,8 @@ func (c *Core) leaveNext() {
 			closing++
 		}
 	}
-	if c.handedOver = closing == 0; !c.handedOver {
+	c.handedOver = closing == 0
+	if !c.handedOver {
 		return
 	}
 	for _, p := range c.all {

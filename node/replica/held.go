@@ -88,7 +88,8 @@ func (c *Core) refuseHeld(p *partition, h *held) {
 	if !refused {
 		a = Answer{Verdict: Unavailable, Committed: p.committed, Reason: "the partition has just opened"}
 	}
-	if a.Token = h.token; h.propose != nil {
+	a.Token = h.token
+	if h.propose != nil {
 		a.Token = h.propose.Token
 	}
 	c.answer(a)

@@ -11,10 +11,10 @@ import (
 type role uint8
 
 const (
-	roleNone    role = iota // not a member, or no configuration has arrived since the start
-	roleFollower              // follows config.Primary
-	roleOpening             // primary that still brings the other replicas to its log
-	rolePrimary             // open primary
+	roleNone     role = iota // not a member, or no configuration has arrived since the start
+	roleFollower             // follows config.Primary
+	roleOpening              // primary that still brings the other replicas to its log
+	rolePrimary              // open primary
 )
 
 func (r role) String() string {
@@ -280,7 +280,8 @@ func (c *Core) configure(config *ring.Partition) {
 		// refuses the old primary, the sooner that primary stops.
 		c.promise(p, config.Clone())
 		c.follow(p)
-		if p.tells = asked && p.role == roleFollower; p.tells {
+		p.tells = asked && p.role == roleFollower
+		if p.tells {
 			c.ackDue(p)
 		}
 	}

@@ -118,7 +118,8 @@ func (w *world) readLogs() *committedLogs {
 			if err := entry.Decode(committed[seq], e); err != nil {
 				w.fail("partition %d: committed entry %d: %v", id, seq, err)
 			}
-			if entries = append(entries, e); e.Op == entry.OpDecide {
+			entries = append(entries, e)
+			if e.Op == entry.OpDecide {
 				logs.decided[e.Run.ID] = e
 			}
 		}
@@ -235,7 +236,8 @@ func (s *wholeState) step(o *op, logs *committedLogs) bool {
 	}
 	for _, c := range changes {
 		k, e := &s[c.key], c.entry
-		if k.keyState, k.changed = (keyState{}), e.Seq; e.Op == entry.OpPut {
+		k.keyState, k.changed = (keyState{}), e.Seq
+		if e.Op == entry.OpPut {
 			k.keyState = keyState{exists: true, version: e.Seq, value: numberOf(e.Value), expires: e.Attributes.ExpiresMillis}
 		}
 	}

@@ -170,7 +170,8 @@ func (c *client) readAcross(parts []part, reservation uint64, then func(*op)) {
 		then(whole)
 	}
 	c.round(parts, reservation, func(states []State) {
-		if whole.out.states = states; states == nil {
+		whole.out.states = states
+		if states == nil {
 			then(nil)
 			return
 		}
@@ -204,7 +205,8 @@ func (c *client) round(parts []part, reservation uint64, then func([]State)) {
 	}
 	missing := len(ops)
 	ended := func() {
-		if missing--; missing > 0 {
+		missing--
+		if missing > 0 {
 			return
 		}
 		var states []State
@@ -259,7 +261,8 @@ func (b *simBackup) onAll(do func(*simNode), then func()) {
 			if n.up && n.pausedUntil <= b.w.now {
 				do(n)
 			}
-			if b.missing--; b.missing == 0 {
+			b.missing--
+			if b.missing == 0 {
 				then()
 			}
 		})

@@ -148,7 +148,8 @@ func (s *partitionState) transact(o *op) bool {
 	for i := range o.entry.Parts {
 		e := &o.entry.Parts[i]
 		k := s.at(o.w, int(e.Key[1]-'0'))
-		if *k = (keyState{}); e.Op == entry.OpPut {
+		*k = (keyState{})
+		if e.Op == entry.OpPut {
 			*k = keyState{exists: true, version: e.Seq, value: numberOf(e.Value), expires: e.Attributes.ExpiresMillis}
 		}
 	}

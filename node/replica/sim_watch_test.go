@@ -45,12 +45,14 @@ func (s *simWatch) step(w *world) {
 		if b == nil {
 			continue
 		}
-		if at++; !s.committed(w, id, at, b) {
+		at++
+		if !s.committed(w, id, at, b) {
 			w.fail("partition %d: a watch at %d gets something other than the next committed entry from %v", id, at-1, n.replica)
 		}
 		w.saw(sawWatched)
 	}
-	if s.seqs[id] = through; at != through {
+	s.seqs[id] = through
+	if at != through {
 		w.fail("partition %d: a watch skips %d entries up to %d at %v", id, through-at, through, n.replica)
 	}
 }

@@ -33,7 +33,7 @@ type world struct {
 	ops        []*op
 	attempts   []*attempt
 	wholeReads []*op                         // of several partitions, each made of several ops
-	followers    []map[ring.PartitionID]uint64 // positions
+	followers  []map[ring.PartitionID]uint64 // positions
 	ghost      *ghost
 	watch      simWatch
 	stamp      int64 // counter that orders calls and returns
@@ -247,10 +247,12 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	if without != nil && without.profile != nil {
 		without.profile(&w.profile)
 	}
-	if w.profile.transacts = w.profile.transacts || without == nil && seed%3 == 0; w.profile.transacts {
+	w.profile.transacts = w.profile.transacts || without == nil && seed%3 == 0
+	if w.profile.transacts {
 		w.profile.keys = w.profile.partitions * keysOfPartition
 	}
-	if w.profile.across = w.profile.across || without == nil && (*allAcross || (seed+seed/8)%8 == 0); w.profile.across {
+	w.profile.across = w.profile.across || without == nil && (*allAcross || (seed+seed/8)%8 == 0)
+	if w.profile.across {
 		w.goAcross()
 	}
 	w.ghost = newGhost(w)

@@ -35,7 +35,8 @@ func (c *Core) lookAtDisks() {
 			q.lagsSince = c.now
 		}
 		before := q.stuck
-		if q.stuck = q.lags && c.now-max(q.lagsSince, c.awake) >= Time(c.cfg.StuckAfter); q.stuck && !before {
+		q.stuck = q.lags && c.now-max(q.lagsSince, c.awake) >= Time(c.cfg.StuckAfter)
+		if q.stuck && !before {
 			c.activateShared(q)
 		}
 	}

@@ -64,7 +64,8 @@ func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences 
 		if s.Exists {
 			s.TTLMillis = c.ttl(s.Attributes.ExpiresMillis)
 		} else if absences {
-			if s.Absence = max(c.deleteMark(p, check.Key), p.applied); s.Absence > p.applied {
+			s.Absence = max(c.deleteMark(p, check.Key), p.applied)
+			if s.Absence > p.applied {
 				pending = max(pending, s.Absence) // after a failover, another entry could have this seq
 			}
 		}

@@ -44,7 +44,8 @@ func (u *fileUse) add(at pointer) {
 	if u.file.shrinksTo != 0 {
 		return
 	}
-	if u.candidates++; len(u.sample) < sampleValues {
+	u.candidates++
+	if len(u.sample) < sampleValues {
 		u.sample = append(u.sample, at)
 	} else if i := rand.IntN(u.candidates); i < sampleValues {
 		u.sample[i] = at
@@ -93,7 +94,8 @@ func (d *disk) tryCompression(u *fileUse) error {
 			return err
 		}
 		before, after = before+len(value), after+len(compress(value, &scratch))
-		if u.file.shrinksTo = float64(after) / float64(before); before >= sampleBytes {
+		u.file.shrinksTo = float64(after) / float64(before)
+		if before >= sampleBytes {
 			break
 		}
 	}
@@ -149,7 +151,8 @@ const mostMadeUp = 50 * time.Millisecond
 // pause returns an error if the work must end.
 func (p *pauser) pause() error {
 	if worked := time.Since(p.resumed); worked >= workAtOnce {
-		if p.owed = min(p.owed+worked, 2*workAtOnce); p.owed > 0 && !p.disk.scarce() {
+		p.owed = min(p.owed+worked, 2*workAtOnce)
+		if p.owed > 0 && !p.disk.scarce() {
 			begun := time.Now()
 			time.Sleep(p.owed)
 			p.owed = max(p.owed-time.Since(begun), -mostMadeUp)

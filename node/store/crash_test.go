@@ -155,7 +155,8 @@ func (w *wreck) check() (err error) {
 				// The outline can match too early, because an entry that was truncated and written again looks the same
 				// in it. The first state that matches in every byte is the recovered one.
 				err := m.check(s)
-				if differs = errors.Join(differs, err); err == nil {
+				differs = errors.Join(differs, err)
+				if err == nil {
 					for _, p := range m {
 						p.applied = p.last() // check has applied all entries
 					}

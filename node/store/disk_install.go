@@ -192,7 +192,8 @@ func (n *diskInstall) toTables() error {
 // mu must be held.
 func (n *diskInstall) commit(batch **pebble.Batch) error {
 	b := *batch
-	if *batch = nil; b == nil {
+	*batch = nil
+	if b == nil {
 		return nil
 	}
 	n.unflushed += int64(b.Len())

@@ -121,7 +121,8 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 				return dst, false, firstError(err, iter.Close())
 			}
 		}
-		if maxBytes -= len(iter.Key()) + len(value) + f.length; maxBytes < 0 && !first {
+		maxBytes -= len(iter.Key()) + len(value) + f.length
+		if maxBytes < 0 && !first {
 			s.from = bytes.Clone(iter.Key())
 			return dst, false, dataError(iter.Close())
 		}

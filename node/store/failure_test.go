@@ -297,7 +297,8 @@ func killedBeforeSync(t *testing.T) (found []entry.Recovered, after *vfs.MemFS) 
 	files.mu.Lock()
 	files.cut = func() {
 		// The calls come before the write, in the middle of it, and before the sync. The process ends at the third.
-		if operations++; operations != 3 {
+		operations++
+		if operations != 3 {
 			return
 		}
 		options.FS = unlockedFS{disk}

@@ -132,7 +132,8 @@ func (d *disk) markDirty(p ring.PartitionID) {
 		return
 	}
 	d.isDirty[p/64] |= 1 << (p % 64)
-	if d.dirty = append(d.dirty, p); len(d.dirty) == 1 {
+	d.dirty = append(d.dirty, p)
+	if len(d.dirty) == 1 {
 		d.flusher.wake()
 	}
 }

@@ -70,7 +70,8 @@ func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int
 	var locations []location
 	for seq := after + 1; seq <= min(through, limit, after+historyAtOnce); seq++ {
 		at := p.run.find(seq)
-		if maxBytes -= int(at.bytes); maxBytes < 0 && len(locations) > 0 {
+		maxBytes -= int(at.bytes)
+		if maxBytes < 0 && len(locations) > 0 {
 			break
 		}
 		locations = append(locations, at)
@@ -112,7 +113,8 @@ func (d *disk) dropPast() error {
 		}
 		past := p.run.past
 		n := sort.Search(len(past), func(i int) bool { return past[i].address() >= first.first })
-		if p.run.past = past[n:]; 2*n > len(past) {
+		p.run.past = past[n:]
+		if 2*n > len(past) {
 			p.run.past = append([]location(nil), past[n:]...) // frees the memory of the dropped part
 		}
 	}

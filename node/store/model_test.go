@@ -271,7 +271,8 @@ func (p *modelPartition) keys() (map[string]*entry.Entry, error) {
 
 // change applies e to keys, which holds the entry that wrote each key.
 func change(keys map[string]*entry.Entry, e *entry.Entry) {
-	if keys[string(e.Key)] = e; e.Op != entry.OpPut {
+	keys[string(e.Key)] = e
+	if e.Op != entry.OpPut {
 		delete(keys, string(e.Key))
 	}
 	for i := range e.Parts {
@@ -329,7 +330,8 @@ func checkSlots(s store.Store, id ring.PartitionID, want map[string]*entry.Entry
 	}
 	for slot := range uint32(modelSlots) {
 		e := want[slotKey(slot)]
-		if delete(want, slotKey(slot)); e == nil {
+		delete(want, slotKey(slot))
+		if e == nil {
 			continue
 		}
 		if len(pending) == 0 || !bytes.Equal(entry.Encode(nil, pending[0]), entry.Encode(nil, e)) {

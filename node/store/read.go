@@ -69,7 +69,8 @@ func (l *log) unpin(readings []reading, err error) error {
 	l.mu.Lock()
 	for i := range readings {
 		if seg := readings[i].segment; seg != nil {
-			if seg.readers--; seg.readers == 0 && seg.retired {
+			seg.readers--
+			if seg.readers == 0 && seg.retired {
 				remove = append(remove, seg)
 			}
 		}

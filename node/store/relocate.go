@@ -122,7 +122,8 @@ func (l *log) crowded(bytes int64) uint64 {
 	}
 	kept := int64(0)
 	for i := len(l.segments) - 1; i > 0; i-- {
-		if kept += l.segments[i].size; kept > bytes/2 {
+		kept += l.segments[i].size
+		if kept > bytes/2 {
 			return l.segments[i].first
 		}
 	}

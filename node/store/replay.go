@@ -45,7 +45,8 @@ func (d *disk) replay() error {
 	}
 	var inLog []uint64
 	for _, seg := range d.log.segments {
-		if inLog = append(inLog, seg.number); seg.number < meta.first {
+		inLog = append(inLog, seg.number)
+		if seg.number < meta.first {
 			d.unindexed = append(d.unindexed, seg)
 		}
 	}

@@ -201,7 +201,8 @@ func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 
 // advance removes the first key of the first source, and restores the order of the heap.
 func (s *scan) advance(src *scanSource) error {
-	if src.at++; src.at == len(src.keys) && !src.done {
+	src.at++
+	if src.at == len(src.keys) && !src.done {
 		if err := s.fill(src); err != nil {
 			return err
 		}
@@ -280,7 +281,8 @@ func (s *scan) fill(src *scanSource) error {
 			return err
 		}
 		k := ScannedKey{Key: bytes.Clone(s.iter.Key()[len(src.prefix):]), Value: f.Value, Size: f.length}
-		if k.Value.Value = nil; s.Values && k.Size <= scanLargest {
+		k.Value.Value = nil
+		if s.Values && k.Size <= scanLargest {
 			if k.Value.Value, err = s.view.valueOf(&f); err != nil {
 				return err
 			}

@@ -136,7 +136,8 @@ func BenchmarkScan(b *testing.B) {
 			for b.Loop() {
 				page, err := h.Store.(store.Scanner).Scan(ids, in)
 				require.NoError(b, err)
-				if in.From = nil; page.More {
+				in.From = nil
+				if page.More {
 					in.From = append(page.Keys[len(page.Keys)-1].Key, 0)
 				}
 			}

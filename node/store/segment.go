@@ -145,7 +145,8 @@ func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {
 		if err != nil {
 			return err
 		}
-		if written += int64(n); written%calmBytes != 0 || written == size || s.waited.Load() > 0 {
+		written += int64(n)
+		if written%calmBytes != 0 || written == size || s.waited.Load() > 0 {
 			continue
 		}
 		if _, err := f.SyncTo(written); err != nil {

@@ -102,7 +102,8 @@ func (d *disk) Entries(id ring.PartitionID, from, to uint64, maxBytes int) ([][]
 	var locations []location
 	for seq := from; seq <= min(to, p.run.last()); seq++ {
 		at := *p.run.at(seq)
-		if maxBytes -= int(at.bytes); maxBytes < 0 && len(locations) > 0 {
+		maxBytes -= int(at.bytes)
+		if maxBytes < 0 && len(locations) > 0 {
 			break
 		}
 		locations = append(locations, at)

@@ -70,7 +70,8 @@ func newStart(fs vfs.FS, dir string) (starts, error) {
 		if s, err = decodeStarts(b); err != nil {
 			return starts{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), err, corruptAdvice)
 		}
-		if s.before = append(s.before, s.own); len(s.before) > maxStarts {
+		s.before = append(s.before, s.own)
+		if len(s.before) > maxStarts {
 			s.before = slices.Delete(s.before, 1, 2)
 		}
 	}

@@ -76,7 +76,8 @@ func (w *valueWriter) end() error {
 		return err
 	}
 	err := errors.Join(w.file.Sync(), w.file.Close())
-	if w.file = nil; err != nil {
+	w.file = nil
+	if err != nil {
 		return fmt.Errorf("store: sync a value file: %w", err)
 	}
 	return nil

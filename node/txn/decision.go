@@ -149,7 +149,8 @@ func (t *Table) confirm(r *run, p *participant) {
 		return
 	}
 	p.confirmed = true
-	if r.missing--; r.missing > 0 {
+	r.missing--
+	if r.missing > 0 {
 		return
 	}
 	t.answer(r, Result{Outcome: OK, Seq: r.seq})

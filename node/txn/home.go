@@ -255,7 +255,8 @@ func (t *Table) receiveBeforeVote(r *run, i int, m *Message) {
 		t.refuse(r, i+1, Result{Outcome: TooLarge})
 	default:
 		r.participants[i].seq, r.participants[i].states = m.Seq, m.States
-		if r.missing--; r.missing == 0 {
+		r.missing--
+		if r.missing == 0 {
 			t.enter(r, voted)
 			t.decideWhenFree(r)
 		}

@@ -187,7 +187,8 @@ func (p *rigPartition) apply() bool {
 			require.Nil(p.t, p.slots[kept.Run.Slot], "the slot is in use")
 			p.slots[kept.Run.Slot] = kept
 		}
-		if p.applied++; e.Run != nil {
+		p.applied++
+		if e.Run != nil {
 			p.table.Applied(e)
 		}
 	}
@@ -247,7 +248,8 @@ func (p *rigPartition) Judge(s *Share) (r Result) {
 				state, r.Seq = entry.State{Exists: true, Version: e.Seq, Value: change.Value}, max(r.Seq, e.Seq)
 			}
 		}
-		if state.Failed = !check.Condition.Holds(state.Version, state.Exists); state.Failed {
+		state.Failed = !check.Condition.Holds(state.Version, state.Exists)
+		if state.Failed {
 			r.Outcome = ConditionFailed
 		}
 		r.States = append(r.States, state)

@@ -101,7 +101,8 @@ func TestTypingErrorsAreNoticed(t *testing.T) {
 	require.Len(t, secret, 55)
 	for i := range secret {
 		changed := []byte(secret)
-		if changed[i]++; changed[i] == 'z'+1 {
+		changed[i]++
+		if changed[i] == 'z'+1 {
 			changed[i] = 'a'
 		}
 		_, err := access.HashOf(string(changed))

@@ -75,7 +75,8 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 			pause := min(pauseOfHold*limit, longestHold)
 			refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pause.Milliseconds()), Decisions: true})
 		}
-		if limit = min(2*limit, longestHold); refused == nil {
+		limit = min(2*limit, longestHold)
+		if refused == nil {
 			refused = b.hold(ctx, t, hold)
 		}
 		resp, failure = b.positions(ctx, t, hold.Hold) // also after a refusal, to end the other holds

@@ -55,7 +55,8 @@ func (w *Watcher) overdue() {
 		held = w.base.Version
 	}
 	version := w.expected.version
-	if w.expected.missed++; w.expected.missed >= maxMissed {
+	w.expected.missed++
+	if w.expected.missed >= maxMissed {
 		w.expected.version, w.expected.missed = 0, 0
 	}
 	w.expected.cancel(kverr.Newf(kverr.Unavailable, "its partition map is behind: version %d is known to be decided, and it stays at %d or below "+

@@ -61,7 +61,8 @@ func (m *memory) answer(r *kringv1.Request) (*kringv1.Response, error) {
 	}
 	m.version++
 	next := &kringv1.Response{Version: m.version, Value: r.GetValue(), Number: now.GetNumber() + r.GetIncrement()}
-	if m.keys[string(r.GetKey())] = next; r.GetOp() == kringv1.Op_OP_DELETE {
+	m.keys[string(r.GetKey())] = next
+	if r.GetOp() == kringv1.Op_OP_DELETE {
 		delete(m.keys, string(r.GetKey()))
 	}
 	if id := string(r.GetIdempotencyKey()); id != "" {

@@ -123,7 +123,8 @@ func (f *eventFollower) follow(ctx context.Context, address string) error {
 		if err != nil {
 			return fmt.Errorf("coordinator %s: %w", address, kverr.FromGRPC(err))
 		}
-		if f.failed = f.take(f.fresh(resp)); f.failed != nil {
+		f.failed = f.take(f.fresh(resp))
+		if f.failed != nil {
 			return f.failed
 		}
 	}

@@ -37,7 +37,8 @@ func (s *teller) WatchEvents(req *kringv1.WatchEventsRequest, stream grpc.Server
 		return err
 	}
 	for range 3 {
-		if at++; at > newest {
+		at++
+		if at > newest {
 			break
 		}
 		// Repeat the event before, because another coordinator may split the same events differently.

@@ -97,7 +97,8 @@ func (d *prefixDeletion) delete(ctx context.Context, ops []Op) error {
 		if len(limited) == len(ops) && waited {
 			return results[0].Err // other requests use up the token's rate
 		}
-		if ops = limited; !backoff.Pause(ctx, time.Second) {
+		ops = limited
+		if !backoff.Pause(ctx, time.Second) {
 			return contextError(ctx)
 		}
 	}

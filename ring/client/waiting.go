@@ -43,7 +43,8 @@ func (w *waiting) leave(node ring.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.held--
-	if w.nodes[node]--; w.nodes[node] == 0 {
+	w.nodes[node]--
+	if w.nodes[node] == 0 {
 		delete(w.nodes, node)
 	}
 }

@@ -180,7 +180,8 @@ func (w *watchRun) run(ctx context.Context, o WatchOptions) (err error) {
 
 // resume begins at a position. It sends the rest of the present state, if the position lies within it.
 func (w *watchRun) resume(ctx context.Context, since Position) error {
-	if w.at, w.page = since.split(); w.scopeNow().decode(w.at) == nil {
+	w.at, w.page = since.split()
+	if w.scopeNow().decode(w.at) == nil {
 		return errReset
 	}
 	if err := w.send(&Change{Kind: ChangePosition, Position: since}); err != nil || w.page == nil {

@@ -238,7 +238,8 @@ func (fs *feeds) exchange(ctx context.Context, n *node, f *feed) error {
 func (fs *feeds) sendRequests(ctx context.Context, stream kringv1.FeedService_FeedClient, f *feed) {
 	for {
 		var req *kringv1.FeedRequest
-		if fs.do(func(h *hub) { req = h.request(f) }); req != nil {
+		fs.do(func(h *hub) { req = h.request(f) })
+		if req != nil {
 			if stream.Send(req) != nil {
 				return // Recv returns the reason
 			}

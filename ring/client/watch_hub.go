@@ -190,7 +190,8 @@ func (f *feed) count(id ring.PartitionID, n int) {
 	if f == nil {
 		return
 	}
-	if f.followed += n; f.open {
+	f.followed += n
+	if f.open {
 		f.partitions[id] = struct{}{}
 	}
 }
@@ -226,7 +227,8 @@ func (h *hub) enter(w *watch) bool {
 		if w.scope.decode(w.at) == nil {
 			return false
 		}
-		if g = (&group{origin: from, scope: w.scope, members: set[*watch]{}}); w.scope.count > 1 {
+		g = (&group{origin: from, scope: w.scope, members: set[*watch]{}})
+		if w.scope.count > 1 {
 			h.gathering[from], h.waiting = g, append(h.waiting, g)
 		}
 	}
@@ -240,7 +242,8 @@ func (h *hub) enter(w *watch) bool {
 		h.noteFilter(w.filter)
 	}
 	same[w] = struct{}{}
-	if h.count(w, 1); w.scope.count == 1 {
+	h.count(w, 1)
+	if w.scope.count == 1 {
 		h.begin(g)
 	}
 	return true
@@ -291,7 +294,8 @@ func (h *hub) leave(w *watch, why error) {
 	}
 	w.at, w.left = h.positionOf(w), why
 	if g := w.group; g != nil {
-		if delete(g.members, w); len(g.members) == 0 && g.waits() {
+		delete(g.members, w)
+		if len(g.members) == 0 && g.waits() {
 			h.endWait(g)
 		}
 		for i := 0; len(g.members) == 0 && g.lags > 0; i++ {
@@ -302,7 +306,8 @@ func (h *hub) leave(w *watch, why error) {
 	delete(h.watches, w)
 	h.sharers = len(h.watches)
 	same, _ := h.filters.Get(w.filter)
-	if delete(same, w); len(same) == 0 {
+	delete(same, w)
+	if len(same) == 0 {
 		h.filters.Delete(w.filter)
 		h.noteFilter(w.filter)
 	}
@@ -322,9 +327,12 @@ func (h *hub) count(w *watch, n int) {
 	if w.scope.count == 1 {
 		h.partitions[w.scope.first].narrow += n
 		h.assign(w.scope.first)
-	} else if h.wide += n; h.wide <= 1 {
-		for id := range h.partitions {
-			h.assign(ring.PartitionID(id))
+	} else {
+		h.wide += n
+		if h.wide <= 1 {
+			for id := range h.partitions {
+				h.assign(ring.PartitionID(id))
+			}
 		}
 	}
 }
@@ -343,14 +351,16 @@ func (h *hub) endLag(g *group, id ring.PartitionID) {
 	if _, ok := p.lags[g]; !ok {
 		return
 	}
-	if delete(p.lags, g); len(p.lags) == 0 {
+	delete(p.lags, g)
+	if len(p.lags) == 0 {
 		p.lags, p.lacking = nil, nil
 		delete(h.lagging, id)
 	}
 	if g.scope.count > 1 {
 		h.lags--
 	}
-	if g.lags--; g.lags > 0 {
+	g.lags--
+	if g.lags > 0 {
 		return
 	}
 	for w := range g.members {
@@ -424,7 +434,8 @@ func (h *hub) tick() {
 		h.feedTo(h.source(id)).idle = 0
 	}
 	for node, f := range h.feeds {
-		if f.idle++; f.followed > 0 {
+		f.idle++
+		if f.followed > 0 {
 			f.idle = 0
 		} else if f.idle > feedLingers {
 			delete(h.feeds, node)

@@ -74,7 +74,8 @@ func (w *hubWorld) read(n *hubNode, p uint32, after, limit uint64) *kringv1.Feed
 	for end := min(limit, n.applied[p], after+3); !run.Missing && run.Through < end; {
 		key, selected := []byte(w.logs[p][run.Through]), false
 		run.Through++
-		if n.filters.Match(key, func(bool) { selected = true }); selected {
+		n.filters.Match(key, func(bool) { selected = true })
+		if selected {
 			run.Changes = append(run.Changes, &kringv1.FeedChange{Item: &kringv1.ScanResponse_Item{Key: key, Version: run.Through}})
 		}
 	}
@@ -264,7 +265,8 @@ func (w *hubWorld) run(seed uint64) error {
 			w.serve(n, true)
 		}
 		w.hub.admit()
-		if w.consume(round % len(w.watches)); round%10 == 0 {
+		w.consume(round % len(w.watches))
+		if round%10 == 0 {
 			w.hub.tick()
 		}
 	}

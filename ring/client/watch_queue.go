@@ -42,7 +42,8 @@ type queues struct {
 }
 
 func (qs *queues) push(w *watch, c *queued) {
-	if c.holders++; c.holders == 1 {
+	c.holders++
+	if c.holders == 1 {
 		qs.bytes += c.bytes
 	}
 	if !w.full && (w.bytes > queueBytes || qs.bytes > allQueuesBytes && w.bytes+c.bytes > min(tightQueueBytes, allQueuesBytes/max(qs.sharers, 1))) {
@@ -91,7 +92,8 @@ func (qs *queues) take(w *watch) []*Change {
 
 func (qs *queues) release(w *watch) {
 	for _, c := range w.taken {
-		if c.holders--; c.holders == 0 {
+		c.holders--
+		if c.holders == 0 {
 			qs.bytes -= c.bytes
 		}
 	}

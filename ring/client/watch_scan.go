@@ -67,7 +67,8 @@ func (w *watchRun) now(ctx context.Context, without func() []ring.PartitionID) (
 		if err := s.fill(ctx); err != nil {
 			return err
 		}
-		if at = now.encode(s.applied); shared {
+		at = now.encode(s.applied)
+		if shared {
 			feeds.present.Store(&present{asked, at})
 		}
 		return nil

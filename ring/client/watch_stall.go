@@ -98,7 +98,8 @@ func (h *hub) confirmed(f *feed, req *kringv1.ScanRequest, resp *kringv1.ScanRes
 		if p.feed != f {
 			continue
 		}
-		if _, p.refused = refused[asked.GetId()]; p.refused || !f.heard {
+		_, p.refused = refused[asked.GetId()]
+		if p.refused || !f.heard {
 			continue
 		}
 		p.unconfirmed = 0
@@ -127,10 +128,12 @@ func (h *hub) age() (doubtful []ring.PartitionID) {
 			continue
 		}
 		p.unconfirmed++
-		if p.unread++; len(p.lacking) == 0 || h.feedTo(h.source(id)).heard {
+		p.unread++
+		if len(p.lacking) == 0 || h.feedTo(h.source(id)).heard {
 			p.unread = 0
 		}
-		if p.excused = max(p.excused-1, 0); p.refused || p.doubtful() && down(h.table, id) {
+		p.excused = max(p.excused-1, 0)
+		if p.refused || p.doubtful() && down(h.table, id) {
 			p.excused = stallAfter
 		}
 		if p.doubtful() || len(p.lags) > 0 {
@@ -215,7 +218,8 @@ func (h *hub) endAt(f *feed, why error) {
 func (fs *feeds) keepConfirming(ctx context.Context, f *feed) {
 	for backoff.Pause(ctx, confirmEvery) {
 		var req *kringv1.ScanRequest
-		if fs.do(func(h *hub) { req = h.question(f) }); req == nil {
+		fs.do(func(h *hub) { req = h.question(f) })
+		if req == nil {
 			continue
 		}
 		resp, err := fs.ask(ctx, f.node, req)

@@ -117,7 +117,8 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 		if err != nil {
 			return nil, err
 		}
-		if page.final = item == nil; page.final {
+		page.final = item == nil
+		if page.final {
 			break
 		}
 		if size-marked >= max(statePositionBytes, positionShare*len(w.at)) {

@@ -128,7 +128,8 @@ func readCatalog(ctx context.Context, t target.Target, o Common, near time.Time)
 	slices.SortFunc(c.backups, func(a, b *Info) int { return cmp.Or(a.order().Compare(b.order()), a.Moment.Compare(b.Moment)) })
 	limit := time.Now()
 	for _, info := range slices.Backward(c.backups) {
-		if info.Misdated = info.Moment.After(limit.Add(clockSlack)); !info.Misdated {
+		info.Misdated = info.Moment.After(limit.Add(clockSlack))
+		if !info.Misdated {
 			limit = info.Moment
 		}
 	}

@@ -169,7 +169,8 @@ func (c *copier) advance(ctx context.Context, p *copying, at *kringv1.BackupPosi
 		if ok = p.Seq == at.GetSeq(); !ok {
 			ok, err = c.readLog(ctx, p, at, false)
 		}
-		if p.current = p.Seq == at.GetSeq(); ok || err != nil {
+		p.current = p.Seq == at.GetSeq()
+		if ok || err != nil {
 			return ok, err
 		}
 	}

@@ -47,7 +47,8 @@ func (r *reader) pages(ctx context.Context, pages []*page) cursor {
 				continue
 			}
 			rec := &records[0]
-			if records = records[1:]; bytes.HasPrefix(rec.Key, r.prefix) {
+			records = records[1:]
+			if bytes.HasPrefix(rec.Key, r.prefix) {
 				return rec, nil
 			}
 		}
@@ -107,7 +108,8 @@ func withChanges(state cursor, changes []*record) cursor {
 				rec, ahead = ahead, nil
 				return rec, nil
 			}
-			if rec, changes = changes[0], changes[1:]; bytes.Equal(ahead.GetKey(), rec.Key) {
+			rec, changes = changes[0], changes[1:]
+			if bytes.Equal(ahead.GetKey(), rec.Key) {
 				ahead = nil
 			}
 			if rec.Kind != kringv1.BackupRecord_KIND_DELETED {

@@ -28,7 +28,8 @@ type fuse struct {
 func (f *fuse) arm(calls int) { f.armed, f.left = true, calls }
 
 func (f *fuse) pass() error {
-	if f.left--; f.armed && f.left < 0 {
+	f.left--
+	if f.armed && f.left < 0 {
 		return errCut
 	}
 	return nil
@@ -272,7 +273,8 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.between()
-	if m.millis += 1000; exact {
+	m.millis += 1000
+	if exact {
 		m.moments[m.millis] = m.values()
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
@@ -314,7 +316,8 @@ func (m *model) ReadPage(_ context.Context, req *kringv1.ReadPageRequest) (resp 
 		if key < string(req.From) || resp.Trimmed {
 			continue
 		}
-		if resp.More = resp.Count == 3; resp.More {
+		resp.More = resp.Count == 3
+		if resp.More {
 			break
 		}
 		e := found[key]
@@ -354,7 +357,8 @@ func (m *model) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) 
 			continue
 		}
 		_, exists := present[string(r.Key)]
-		if m.restored++; exists && (req.DryRun || !req.Overwrite) {
+		m.restored++
+		if exists && (req.DryRun || !req.Overwrite) {
 			resp.Existed++
 		} else if !req.DryRun {
 			m.write(r)

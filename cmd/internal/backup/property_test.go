@@ -115,7 +115,8 @@ func (h *history) overtake() {
 func (h *history) disturbed(writes int, command func() error) (ok bool) {
 	h.faults = h.c.random.IntN(3)
 	h.c.between = func() {
-		if h.c.churn(h.c.random.IntN(writes + 1)); h.faults > 0 && h.chance(8) {
+		h.c.churn(h.c.random.IntN(writes + 1))
+		if h.faults > 0 && h.chance(8) {
 			h.fault()
 			h.faults--
 		}
@@ -135,7 +136,8 @@ func (h *history) retention() Retention {
 
 func (h *history) backUp() {
 	o := h.take
-	if o.Full = h.chance(10); h.chance(3) {
+	o.Full = h.chance(10)
+	if h.chance(3) {
 		o.Keep = h.retention()
 	}
 	var taken *Taken
@@ -174,7 +176,8 @@ func (h *history) restore() {
 	h.restores++
 	have := h.c.values()
 	for key, value := range below(h.c.moments[result.Moment.UnixMilli()], "a/") {
-		if require.Contains(h.t, have, key); o.Overwrite {
+		require.Contains(h.t, have, key)
+		if o.Overwrite {
 			require.Equal(h.t, value, have[key], key)
 		}
 	}

@@ -83,7 +83,8 @@ func DeleteUnfinished(ctx context.Context, t target.Target, o Common, dryRun boo
 
 // stopBackup makes a running backup fail, because it may need files that are about to go.
 func (p *pruner) stopBackup(ctx context.Context) (err error) {
-	if p.stopped = true; !p.result.DryRun {
+	p.stopped = true
+	if !p.result.DryRun {
 		_, err = newClaim(ctx, p.target, p.catalog.sizes)
 	}
 	return err
@@ -198,7 +199,8 @@ func usedBy(moment int64, notes *kringv1.BackupNotes, all []pin) string {
 func (p *pruner) filesToCheck(doomed []*Info) ([]file, error) {
 	users, complete, goes := make(map[file]int), 0, make(map[*Info]bool)
 	for _, info := range doomed {
-		if goes[info] = true; info.State == Damaged {
+		goes[info] = true
+		if info.State == Damaged {
 			continue
 		}
 		complete++

@@ -149,7 +149,8 @@ func (r *restoring) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.id = notes.GetClusterId(); !r.NoKeys {
+	r.id = notes.GetClusterId()
+	if !r.NoKeys {
 		if moment, err = r.resume(ctx, notes, moment); err != nil {
 			return err
 		}

@@ -73,7 +73,8 @@ func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
 func (l *loader) write(ctx context.Context, counts []int64) error {
 	bounds, keys := []int{0}, int64(0)
 	for id := range counts {
-		if keys += counts[id]; id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > int64(l.batchKeys) {
+		keys += counts[id]
+		if id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > int64(l.batchKeys) {
 			bounds, keys = append(bounds, id+1), 0
 		}
 	}
@@ -145,7 +146,8 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 			if err != nil {
 				return err
 			}
-			if batch, size = append(batch, rec), size+rec.SizeVT(); len(batch) < l.batchKeys && size < batchBytes {
+			batch, size = append(batch, rec), size+rec.SizeVT()
+			if len(batch) < l.batchKeys && size < batchBytes {
 				return nil
 			}
 			full := batch

@@ -25,7 +25,8 @@ func TestRestoreCutOffAtEveryCall(t *testing.T) {
 		if err == nil {
 			return
 		}
-		if require.ErrorIs(t, err, errCut); len(into.values()) > 0 {
+		require.ErrorIs(t, err, errCut)
+		if len(into.values()) > 0 {
 			require.ErrorContains(t, err, "Run the same command again")
 			require.Len(t, into.notes, 1)
 		}
@@ -169,7 +170,8 @@ func TestResumeChecksWhatItSkips(t *testing.T) {
 		o.Merge, o.Overwrite = true, overwrite
 		require.Error(t, interruptRestore(t, into, from, o))
 		for key := range into.values() {
-			if into.delete(key); overwrite {
+			into.delete(key)
+			if overwrite {
 				into.put(key, "wrong")
 			}
 		}

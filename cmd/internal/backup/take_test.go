@@ -39,7 +39,8 @@ func requireMoments(t *testing.T, c *model, to *memory) (complete int) {
 	infos, err := Verify(t.Context(), to, quiet)
 	require.NoError(t, err)
 	for _, info := range infos {
-		if require.Empty(t, info.Problem); info.State == Unfinished {
+		require.Empty(t, info.Problem)
+		if info.State == Unfinished {
 			continue
 		}
 		complete++
@@ -69,7 +70,8 @@ func TestEveryBackupIsOneMoment(t *testing.T) {
 					return
 				}
 				l := &c.logs[c.random.IntN(len(c.logs))]
-				if faults--; c.random.IntN(5) == 0 {
+				faults--
+				if c.random.IntN(5) == 0 {
 					l.floor = l.last() + ring.OverrideGap
 					l.entries = l.entries[:len(l.entries)*3/4]
 				}

@@ -75,7 +75,8 @@ func Collect(ctx context.Context, w io.Writer, config Config) (Summary, error) {
 	if err := errors.Join(group.Wait(), ctx.Err()); err != nil {
 		return Summary{}, err
 	}
-	if slices.Sort(c.summary.Missing); len(c.summary.Missing) > 0 {
+	slices.Sort(c.summary.Missing)
+	if len(c.summary.Missing) > 0 {
 		err = c.write([]byte(strings.Join(c.summary.Missing, "\n")+"\n"), "missing.txt")
 	}
 	return c.summary, errors.Join(err, c.archive.Close())

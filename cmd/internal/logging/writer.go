@@ -138,7 +138,8 @@ func (w *Writer) writeNext() bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.size -= len(line); w.size == 0 {
+	w.size -= len(line)
+	if w.size == 0 {
 		w.waiting, w.behind = nil, false
 		close(w.empty)
 	}

@@ -209,7 +209,8 @@ func (o *Options) findHeader(rows []row) (int, error) {
 	for i := range rows {
 		fits := 2*rows[i].filled > widest // a title has fewer cells than the table
 		if o.wants(&rows[i]) && (best < 0 || fits) {
-			if best = i; fits {
+			best = i
+			if fits {
 				break
 			}
 		}

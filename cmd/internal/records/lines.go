@@ -60,7 +60,8 @@ func (l *lines) read() ([]byte, error) {
 		if err == nil && len(l.text) == 0 {
 			return part, nil
 		}
-		if size += len(part) - 5*bytes.Count(part, []byte(`\u`)); size > maxLineBytes {
+		size += len(part) - 5*bytes.Count(part, []byte(`\u`))
+		if size > maxLineBytes {
 			return nil, fmt.Errorf("line %d has over %d bytes, more than any value: write one object on each line", l.line, maxLineBytes)
 		}
 		l.text = append(l.text, part...)

@@ -259,7 +259,8 @@ func TestEncodings(t *testing.T) {
 		{"", `{"key":"a","value":"","meta":{"x":"\ude00"}}`, "line 1 has half of a surrogate pair"},
 	} {
 		o, _ := options(func(o *Options) {
-			if o.Encoding = test.encoding; strings.HasPrefix(test.file, "\xff") {
+			o.Encoding = test.encoding
+			if strings.HasPrefix(test.file, "\xff") {
 				o.Key, o.Value = "k", "v"
 			}
 		})

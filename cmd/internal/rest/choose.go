@@ -93,7 +93,8 @@ func (c *Client) probe(ctx context.Context, order []*url.URL) (best *url.URL) {
 		}
 		select {
 		case a := <-answers:
-			if answered++; a.status == http.StatusOK {
+			answered++
+			if a.status == http.StatusOK {
 				return a.base
 			}
 			if best == nil && a.status != 0 {

@@ -133,7 +133,8 @@ func (w *watch) line(text []byte) error {
 	if change.Event == api.ChangeError { // if it lasts, the next request gets it with its status
 		return errors.New(change.Error)
 	}
-	if w.lines++; w.interrupted && w.lines > 1 { // the first line only repeats the position
+	w.lines++
+	if w.interrupted && w.lines > 1 { // the first line only repeats the position
 		w.interrupted = false
 		w.note(nil)
 	}
@@ -169,7 +170,8 @@ func (w *watch) advance(change *api.Change) {
 
 // BytesOf returns the key and the value of a line.
 func BytesOf(k *api.Key) (key, value []byte, err error) {
-	if key = []byte(k.Key); k.KeyBase64 != "" {
+	key = []byte(k.Key)
+	if k.KeyBase64 != "" {
 		if key, err = FromBase64(k.KeyBase64); err != nil {
 			return nil, nil, fmt.Errorf("the gateway sent the key %q: %w", k.KeyBase64, err)
 		}

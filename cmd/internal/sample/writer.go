@@ -136,7 +136,8 @@ func (w *writer) check(ctx context.Context, i int) bool {
 		return true
 	}
 	number, wrong := w.judge(i, value)
-	if r.least = number; wrong != "" {
+	r.least = number
+	if wrong != "" {
 		w.lost.Add(1)
 		w.mu.Lock()
 		defer w.mu.Unlock()

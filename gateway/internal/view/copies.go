@@ -36,7 +36,8 @@ func Copies(table *ring.Table, answers []client.NodeCopies, page ...ring.Partiti
 	}
 	if page != nil {
 		end := int(page[0]) + len(page)
-		if v.Partitions = v.Partitions[page[0]:end]; end < len(table.Partitions) {
+		v.Partitions = v.Partitions[page[0]:end]
+		if end < len(table.Partitions) {
 			v.Next = uint32(end)
 		}
 	}

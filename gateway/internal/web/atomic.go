@@ -118,7 +118,8 @@ func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []u
 		if len(ops) == client.MaxAtomicOps {
 			return nil, nil, errManyLines
 		}
-		if size += len(op.key) + len(op.value); size > client.MaxAtomicBytes { // the client also counts the attributes
+		size += len(op.key) + len(op.value)
+		if size > client.MaxAtomicBytes { // the client also counts the attributes
 			return nil, nil, errManyBytes
 		}
 		lines = append(lines, reader.number)

@@ -323,7 +323,8 @@ func (b *batch) write() error {
 	}
 	b.server.core.Answers.Release(b.held)
 	b.held = 0
-	if b.text = b.text[:0]; cap(b.text) > 8*streamWrites {
+	b.text = b.text[:0]
+	if cap(b.text) > 8*streamWrites {
 		b.text = nil
 	}
 	return nil

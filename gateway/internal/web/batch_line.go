@@ -56,7 +56,8 @@ func (l *lineReader) next() ([]byte, error) {
 func (l *lineReader) read() (line []byte, size int, err error) {
 	for {
 		part, err := l.from.ReadSlice('\n')
-		if size += len(part); size <= l.longest {
+		size += len(part)
+		if size <= l.longest {
 			line = append(line, part...)
 		} else {
 			line = nil

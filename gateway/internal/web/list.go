@@ -133,7 +133,8 @@ func keyParameter(q *query, name string) (key []byte, given bool, err error) {
 	if plain && other {
 		return nil, false, kverr.Newf(kverr.BadRequest, "give %s= or %[1]s_base64=, not both", name)
 	}
-	if key = []byte(text); other {
+	key = []byte(text)
+	if other {
 		key, err = decodeBase64(encoded)
 	}
 	if len(key) > core.MaxKeyBytes {

@@ -56,7 +56,8 @@ func (h *harness) pages(query string) (keys []string, pages int) {
 		for i := range page.Keys {
 			keys = append(keys, keyOf(h.t, &page.Keys[i]))
 		}
-		if pages++; page.Next == "" {
+		pages++
+		if page.Next == "" {
 			return keys, pages
 		}
 		cursor = page.Next

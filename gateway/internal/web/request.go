@@ -216,7 +216,8 @@ func parseTags(name string, lines []string) (tagList, error) {
 			}
 			return list, nil
 		}
-		if count++; count > maxTags {
+		count++
+		if count > maxTags {
 			return tagList{}, kverr.Newf(kverr.BadRequest, "%s names more than %d entity tags", name, maxTags)
 		}
 		weak, opaque, after, ok := cutTag(rest)

@@ -196,7 +196,8 @@ func TestOpening(t *testing.T) {
 
 	attempts := 0
 	require.NoError(t, opening.Run(t.Context(), func(context.Context) (core.Backend, error) {
-		if attempts++; attempts == 1 {
+		attempts++
+		if attempts == 1 {
 			return nil, errors.New("waiting for 2 more nodes")
 		}
 		require.Contains(t, h.do(http.MethodGet, "/readyz", nil).problem(t).Detail, "waiting for 2 more nodes")

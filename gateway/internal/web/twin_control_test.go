@@ -196,7 +196,8 @@ func (c *twinControl) WatchEvents(
 				resp.Events = append(resp.Events, e)
 			}
 		}
-		if resp.More = len(resp.GetEvents()) > 1; resp.GetMore() { // one at a time
+		resp.More = len(resp.GetEvents()) > 1
+		if resp.GetMore() { // one at a time
 			resp.Events = resp.GetEvents()[:1]
 			newest = resp.GetEvents()[0].GetId()
 			resp.NewestId = newest
@@ -208,7 +209,8 @@ func (c *twinControl) WatchEvents(
 				return err
 			}
 		}
-		if at, first = newest, false; resp.GetMore() {
+		at, first = newest, false
+		if resp.GetMore() {
 			continue
 		}
 		select {

@@ -210,7 +210,8 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 	buffer := watchBuffers.Get().(*[]byte)
 	text := (*buffer)[:0]
 	defer func() {
-		if *buffer = text; cap(text) <= 4*watchPiece {
+		*buffer = text
+		if cap(text) <= 4*watchPiece {
 			watchBuffers.Put(buffer)
 		}
 	}()

@@ -22,7 +22,8 @@ func TestUntilAndClose(t *testing.T) {
 	require.NoError(t, g.Start("s", "/bin/sh", nil, "-c", "exec sleep 1000"))
 	looks := 0
 	require.NoError(t, g.Until(t.Context(), "three looks", func(context.Context) error {
-		if looks++; looks < 3 {
+		looks++
+		if looks < 3 {
 			return errors.New("not yet")
 		}
 		return nil

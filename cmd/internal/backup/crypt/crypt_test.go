@@ -35,7 +35,8 @@ func TestEachOwnerDecrypts(t *testing.T) {
 		secret, err := ReadSecretKeys([]string{path})
 		require.NoError(t, err)
 		got, err := secret.Decrypt(message)
-		if require.Equal(t, want, err); err == nil {
+		require.Equal(t, want, err)
+		if err == nil {
 			require.Equal(t, "a value", string(got))
 			_, err = secret.Decrypt(message[:len(message)-1])
 			require.Error(t, err)

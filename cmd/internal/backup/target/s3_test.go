@@ -90,7 +90,8 @@ func TestS3Errors(t *testing.T) {
 			require.Contains(t, s.Objects(), c.code)
 			continue
 		}
-		if require.ErrorContains(t, err, c.text); c.kind != nil {
+		require.ErrorContains(t, err, c.text)
+		if c.kind != nil {
 			require.ErrorIs(t, err, c.kind)
 		}
 	}

@@ -139,7 +139,8 @@ func (r *reader) next(ctx context.Context) (chunk, error) {
 		if !more {
 			return part, ctx.Err()
 		}
-		if r.ended = part.err; part.err != nil && len(part.records) == 0 {
+		r.ended = part.err
+		if part.err != nil && len(part.records) == 0 {
 			return part, part.err
 		}
 		return part, nil

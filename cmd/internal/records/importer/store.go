@@ -98,7 +98,8 @@ func (s *sending) take(sent []int, failures []api.BatchAnswer) (again []int, ref
 			}
 		} else if !a.Retryable {
 			denied[at] = true
-			if s.refused++; refused < 0 {
+			s.refused++
+			if refused < 0 {
 				refused, err = at, why
 			}
 		}

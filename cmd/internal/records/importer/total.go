@@ -22,7 +22,8 @@ func (t *total) count(s *sending) uint64 {
 		}
 		t.stored++
 		if !t.keys.add(s.all[i].Key) {
-			if t.replaced++; t.first == 0 {
+			t.replaced++
+			if t.first == 0 {
 				t.first = s.all[i].Line
 			}
 		}
