@@ -41,11 +41,11 @@ func TestAskByOthers(t *testing.T) {
 		"a follower about another":       {replicaC, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
 		"a joiner about a follower":      {replicaD, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
 		"another disk of the follower":   {otherB, 2, func(p *Partition) { *p = stepped.Clone() }, ErrNotToAsk},
-		"a joiner about its addition":  {replicaD, 2, func(p *Partition) { p.InSync, p.Joining = append(p.InSync, replicaD), nil }, ErrNotToAsk},
+		"a joiner about its addition":    {replicaD, 2, func(p *Partition) { p.InSync, p.Joining = append(p.InSync, replicaD), nil }, ErrNotToAsk},
 		"a follower about its promotion": {replicaB, 2, func(p *Partition) { p.Primary = replicaB }, ErrNotToAsk},
 		"a follower and a joiner":        {replicaB, 2, func(p *Partition) { p.InSync, p.Joining = set(replicaA, replicaC), set(replicaB) }, ErrNotToAsk},
 		"a follower that is needed":      {replicaB, 3, func(p *Partition) { *p = stepped.Clone() }, ErrBelowMinInSync},
-		"nothing":                      {replicaB, 2, func(*Partition) {}, ErrNoChange},
+		"nothing":                        {replicaB, 2, func(*Partition) {}, ErrNoChange},
 	} {
 		t.Run(name, func(t *testing.T) {
 			desired := current.Clone()

@@ -83,7 +83,7 @@ func TestFailover(t *testing.T) {
 		},
 		"a follower":                             {p: abc, failed: []ring.NodeID{"b"}, want: ring.Partition{Primary: rA, InSync: reps(rA, rC), Joining: reps(rB)}},
 		"two followers: either may return first": {p: abc, failed: []ring.NodeID{"b", "c"}},
-		"all":                                  {p: abc, failed: []ring.NodeID{"a", "b", "c"}},
+		"all":                                    {p: abc, failed: []ring.NodeID{"a", "b", "c"}},
 		"the primary, at min_insync": {
 			p: ring.Partition{Primary: rA, InSync: reps(rA, rB)}, failed: []ring.NodeID{"a"},
 			want: ring.Partition{Primary: rB, InSync: reps(rA, rB)},

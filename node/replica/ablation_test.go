@@ -29,7 +29,7 @@ type ablation struct {
 	asksFirst     bool // reads check the lease before they read
 	races         bool // the coordinator bases changes on an outdated configuration
 	keepsReleased bool // Released stays set in later epochs
-	adoptsNothing bool // restored coordinators trust their follower and ask no node
+	adoptsNothing bool // restored coordinators trust their backup and ask no node
 	promotesAnyof bool // the coordinator also promotes replicas that are not in sync
 	wipes         bool // disks are empty after a crash but keep their store id
 	// trusts makes restarted primaries trust their logs. It removes rule 27. It is also set for some other rules,
@@ -40,7 +40,7 @@ type ablation struct {
 
 	// For transactions across partitions.
 	readsOnce       bool     // a read has no second round
-	backsUpAnything bool     // followers ignore Position.Unsettled
+	backsUpAnything bool     // backups ignore Position.Unsettled
 	keepsLocks      bool     // a lock at the end of the run is a violation
 	loadsNo         entry.Op // a new primary does not find such entries in the slots
 }
@@ -512,7 +512,7 @@ var ablations = []ablation{
 			}
 		}
 	}},
-	{rule: "23", what: "restored coordinators believe their follower", seeds: 4000, profile: restoring, adoptsNothing: true},
+	{rule: "23", what: "restored coordinators believe their backup", seeds: 4000, profile: restoring, adoptsNothing: true},
 	{rule: "26", what: "an overridden partition goes on right above the copy that was chosen", seeds: 4000, profile: overriding, noGap: true},
 	{rule: "26", what: "an overridden partition takes every repeat for new", seeds: 4000, profile: repeatingOver, onAfter: forgetsNothing},
 	{rule: "26", what: "an overridden partition's primary does not wait", seeds: 4000, profile: abandoning, onAfter: func(n *simNode, _ Event) {

@@ -127,10 +127,10 @@ func (c *Core) expireReplaced(p *partition, ev *Propose) error {
 }
 
 const (
-	expirySweep   = 256              // partitions checked per call of ExpiryDue
-	expiryAgain   = time.Second      // until a retry, if the expiry could not be logged
+	expirySweep     = 256              // partitions checked per call of ExpiryDue
+	expiryAgain     = time.Second      // until a retry, if the expiry could not be logged
 	expiryFollowers = 30 * time.Second // until a retry, if this node is not an open primary
-	expiryReads   = 8                // keys read from the disk per event, if the caller's reads are outdated
+	expiryReads     = 8                // keys read from the disk per event, if the caller's reads are outdated
 )
 
 // ExpiryDue returns at most limit partitions whose applied state may hold expired keys. The caller searches them and

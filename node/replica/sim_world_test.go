@@ -33,7 +33,7 @@ type world struct {
 	ops        []*op
 	attempts   []*attempt
 	wholeReads []*op                         // of several partitions, each made of several ops
-	followers  []map[ring.PartitionID]uint64 // positions
+	backups    []map[ring.PartitionID]uint64 // positions
 	ghost      *ghost
 	watch      simWatch
 	stamp      int64 // counter that orders calls and returns
