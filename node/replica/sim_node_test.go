@@ -36,7 +36,7 @@ type simNode struct {
 	assumed  Time // end of the grant that a restarted node assumes (rule 13), for ablations
 	dead     bool // the node never restarts
 	leaving  bool
-	holds    bool // applies nothing, for a follower
+	holds    bool // applies nothing, for a backup
 	nextTick Time
 
 	copied     *simDisk // an older copy of the disk; nil: none
