@@ -66,7 +66,7 @@ func (c *conn) serve() {
 	defer c.close()
 	defer func() {
 		if r := recover(); r != nil {
-			c.recovered(r)
+			c.reportPanic(r)
 		}
 	}()
 	if c.surplus {
@@ -89,11 +89,11 @@ func (c *conn) serve() {
 	}
 }
 
-// recovered reports a panic, and returns the error for the commands that it has ended.
-func (s *Server) recovered(r any) error {
+var errPanic = kverr.New(kverr.Internal, "the gateway has a defect: report it with the gateway's log")
+
+func (s *Server) reportPanic(r any) {
 	s.Panics.Inc()
 	s.Log.Error("a Redis command has panicked", "panic", r, "stack", string(debug.Stack()))
-	return kverr.New(kverr.Internal, "the gateway has a defect: report it with the gateway's log")
 }
 
 // readRequests waits for a command, and returns it with those that have arrived behind it. It can return commands and an error.

@@ -145,7 +145,7 @@ func (p *peer) read() reply {
 	r := reply{kind: line[0], text: strings.TrimSuffix(line[1:], "\r\n")}
 	n, err := strconv.Atoi(r.text)
 	switch {
-	case err != nil || !strings.Contains("$=*~>%", line[:1]):
+	case err != nil || strings.IndexByte("$=*~>%", line[0]) < 0:
 	case n < 0:
 		r.text = "nil"
 	case r.kind == '$' || r.kind == '=':

@@ -190,7 +190,8 @@ func (s *Server) runRound(jobs []*job) {
 func (s *Server) settle(tasks []*task, deadline time.Time, repeat bool) (err error) {
 	defer func() { // other connections wait for this round, so it must end
 		if r := recover(); r != nil {
-			err = s.recovered(r)
+			s.reportPanic(r)
+			err = errPanic
 		}
 	}()
 	ctx, cancel := context.WithDeadline(s.ctx, deadline)

@@ -84,7 +84,7 @@ func generate(random *rand.Rand) (args []string) {
 			word = word[1 : len(word)-1]
 		}
 		word = pick(strings.Split(word, "|"))
-		if len(word) == 1 && strings.Contains("SHEZL", word) && random.IntN(20) == 0 {
+		if len(word) == 1 && strings.ContainsAny(word, "SHEZL") && random.IntN(20) == 0 {
 			word = "K"
 		}
 		if i > 0 && fillers[word] != nil {

@@ -65,7 +65,7 @@ func matchClass(pattern string, c byte) (length int, ok bool) {
 // LiteralPrefix returns the text with which every match of a pattern begins.
 func LiteralPrefix(pattern string) string {
 	var prefix []byte
-	for i := 0; i < len(pattern) && !strings.Contains("*?[", pattern[i:i+1]); i++ {
+	for i := 0; i < len(pattern) && strings.IndexByte("*?[", pattern[i]) < 0; i++ {
 		if pattern[i] == '\\' && i+1 < len(pattern) {
 			i++
 		}

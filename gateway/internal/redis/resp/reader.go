@@ -143,14 +143,12 @@ func (r *Reader) beginArgument() error {
 }
 
 func (r *Reader) admit(command *Command, count, size int) error {
-	if command.Refused != nil {
-		return nil
+	if command.Refused == nil {
+		command.Refused = r.Admit(count, size)
 	}
-	err := r.Admit(count, size)
-	if _, fatal := errors.AsType[ProtocolError](err); fatal {
-		return err
+	if fatal, ok := errors.AsType[ProtocolError](command.Refused); ok {
+		return fatal
 	}
-	command.Refused = err
 	return nil
 }
 

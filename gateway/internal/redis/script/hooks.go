@@ -19,149 +19,149 @@ const (
 
 func (m *machine) hooks() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
-		hookConcat: func(L *lua.LState) int { return results(L, m.concat(L, arguments(L, 1))) },
-		hookSet: func(L *lua.LState) int {
-			m.set(L, L.Get(1), L.Get(2), L.Get(3))
+		hookConcat: func(vm *lua.LState) int { return results(vm, m.concat(vm, arguments(vm, 1))) },
+		hookSet: func(vm *lua.LState) int {
+			m.set(vm, vm.Get(1), vm.Get(2), vm.Get(3))
 			return 0
 		},
-		hookKey: func(L *lua.LState) int {
-			if i, ok := sequenceIndex(L.Get(1)); ok && i <= maxSequence {
-				m.charge(L, i*elementBytes)
+		hookKey: func(vm *lua.LState) int {
+			if i, ok := sequenceIndex(vm.Get(1)); ok && i <= maxSequence {
+				m.charge(vm, i*elementBytes)
 			}
 			return 1
 		},
-		hookTable: func(L *lua.LState) int { return results(L, m.adopt(L, L.CheckTable(1))) },
-		hookClosure: func(L *lua.LState) int {
-			m.charge(L, closureBytes*(1+len(L.CheckFunction(1).Upvalues)))
+		hookTable: func(vm *lua.LState) int { return results(vm, m.adopt(vm, vm.CheckTable(1))) },
+		hookClosure: func(vm *lua.LState) int {
+			m.charge(vm, closureBytes*(1+len(vm.CheckFunction(1).Upvalues)))
 			return 1
 		},
-		hookNumber: func(L *lua.LState) int {
-			if _, ok := L.Get(1).(lua.LString); !ok {
+		hookNumber: func(vm *lua.LState) int {
+			if _, ok := vm.Get(1).(lua.LString); !ok {
 				return 1
 			}
-			n, ok := m.toNumber(L, L.Get(1))
+			n, ok := m.toNumber(vm, vm.Get(1))
 			if !ok {
-				L.RaiseError("attempt to perform arithmetic on a string value")
+				vm.RaiseError("attempt to perform arithmetic on a string value")
 			}
-			return results(L, lua.LNumber(n))
+			return results(vm, lua.LNumber(n))
 		},
 	}
 }
 
 // text counts a string that a function has built.
-func (m *machine) text(L *lua.LState, s string) lua.LValue {
-	m.charge(L, stringBytes+len(s))
+func (m *machine) text(vm *lua.LState, s string) lua.LValue {
+	m.charge(vm, stringBytes+len(s))
 	return lua.LString(s)
 }
 
 // join concatenates strings. It counts the result before it allocates it.
-func (m *machine) join(L *lua.LState, parts []string, separator string) lua.LValue {
+func (m *machine) join(vm *lua.LState, parts []string, separator string) lua.LValue {
 	size := stringBytes + len(separator)*len(parts)
 	for _, s := range parts {
 		size += len(s)
 	}
-	m.charge(L, size)
+	m.charge(vm, size)
 	return lua.LString(strings.Join(parts, separator))
 }
 
-func (m *machine) concat(L *lua.LState, operands []lua.LValue) lua.LValue {
+func (m *machine) concat(vm *lua.LState, operands []lua.LValue) lua.LValue {
 	parts := make([]string, len(operands))
 	for i, v := range operands {
 		if !lua.LVCanConvToString(v) {
-			return m.concatByMetatable(L, operands)
+			return m.concatByMetatable(vm, operands)
 		}
 		parts[i] = toString(v)
 	}
-	return m.join(L, parts, "")
+	return m.join(vm, parts, "")
 }
 
-func (m *machine) concatByMetatable(L *lua.LState, operands []lua.LValue) lua.LValue {
+func (m *machine) concatByMetatable(vm *lua.LState, operands []lua.LValue) lua.LValue {
 	right := operands[len(operands)-1]
 	for i := len(operands) - 2; i >= 0; i-- {
 		left := operands[i]
 		if lua.LVCanConvToString(left) && lua.LVCanConvToString(right) {
-			right = m.concat(L, []lua.LValue{left, right})
+			right = m.concat(vm, []lua.LValue{left, right})
 			continue
 		}
-		method := L.GetMetaField(left, "__concat")
+		method := vm.GetMetaField(left, "__concat")
 		if method == lua.LNil {
-			method = L.GetMetaField(right, "__concat")
+			method = vm.GetMetaField(right, "__concat")
 		}
 		if method == lua.LNil {
 			if lua.LVCanConvToString(left) {
 				left = right
 			}
-			L.RaiseError("attempt to concatenate a %s value", left.Type())
+			vm.RaiseError("attempt to concatenate a %s value", left.Type())
 		}
-		right = callOne(L, method, left, right)
+		right = callOne(vm, method, left, right)
 	}
 	return right
 }
 
 // callOne calls a function, and returns its first result.
-func callOne(L *lua.LState, function lua.LValue, args ...lua.LValue) lua.LValue {
-	L.Push(function)
-	L.Call(results(L, args...), 1)
-	result := L.Get(-1)
-	L.Pop(1)
+func callOne(vm *lua.LState, function lua.LValue, args ...lua.LValue) lua.LValue {
+	vm.Push(function)
+	vm.Call(results(vm, args...), 1)
+	result := vm.Get(-1)
+	vm.Pop(1)
 	return result
 }
 
 // newTable returns an empty table. With capacities above 0, gopher-lua does not allocate room for 32 keys at first use.
-func (m *machine) newTable(L *lua.LState) *lua.LTable {
-	m.charge(L, tableBytes)
-	return L.CreateTable(1, 1)
+func (m *machine) newTable(vm *lua.LState) *lua.LTable {
+	m.charge(vm, tableBytes)
+	return vm.CreateTable(1, 1)
 }
 
 // adopt returns a counted copy of the table that a constructor has built.
-func (m *machine) adopt(L *lua.LState, built *lua.LTable) *lua.LTable {
-	t := m.newTable(L)
+func (m *machine) adopt(vm *lua.LState, built *lua.LTable) *lua.LTable {
+	t := m.newTable(vm)
 	for k, v := built.Next(lua.LNil); k != lua.LNil; k, v = built.Next(k) {
-		m.step(L, 1)
-		m.rawSet(L, t, k, v)
+		m.step(vm, 1)
+		m.rawSet(vm, t, k, v)
 	}
 	return t
 }
 
-func (m *machine) sequence(L *lua.LState, texts []string) *lua.LTable {
-	t := m.newTable(L)
+func (m *machine) sequence(vm *lua.LState, texts []string) *lua.LTable {
+	t := m.newTable(vm)
 	for i, s := range texts {
-		m.rawSet(L, t, lua.LNumber(i+1), lua.LString(s))
+		m.rawSet(vm, t, lua.LNumber(i+1), lua.LString(s))
 	}
 	return t
 }
 
 // set is an assignment to a field, with the metamethod __newindex.
-func (m *machine) set(L *lua.LState, object, key, value lua.LValue) {
+func (m *machine) set(vm *lua.LState, object, key, value lua.LValue) {
 	for range lua.MaxTableGetLoop {
 		t, ok := object.(*lua.LTable)
 		if !ok {
-			L.RaiseError("attempt to index a %s value", object.Type())
+			vm.RaiseError("attempt to index a %s value", object.Type())
 		}
-		object = L.GetMetaField(t, "__newindex")
+		object = vm.GetMetaField(t, "__newindex")
 		if object == lua.LNil || t.RawGet(key) != lua.LNil {
-			m.rawSet(L, t, key, value)
+			m.rawSet(vm, t, key, value)
 			return
 		}
 		if object.Type() == lua.LTFunction {
-			callOne(L, object, t, key, value)
+			callOne(vm, object, t, key, value)
 			return
 		}
 	}
-	L.RaiseError("loop in settable")
+	vm.RaiseError("loop in settable")
 }
 
-func (m *machine) requireWritable(L *lua.LState, t *lua.LTable) {
+func (m *machine) requireWritable(vm *lua.LState, t *lua.LTable) {
 	if m.readOnly[t] {
-		L.RaiseError("Attempt to modify a readonly table")
+		vm.RaiseError("Attempt to modify a readonly table")
 	}
 }
 
 // rawSet stores a field, and counts it if it is new.
-func (m *machine) rawSet(L *lua.LState, t *lua.LTable, key, value lua.LValue) {
-	m.requireWritable(L, t)
+func (m *machine) rawSet(vm *lua.LState, t *lua.LTable, key, value lua.LValue) {
+	m.requireWritable(vm, t)
 	if key == lua.LNil || t.RawGet(key) != lua.LNil {
-		L.RawSet(t, key, value)
+		vm.RawSet(t, key, value)
 		return
 	}
 	if value == lua.LNil {
@@ -169,18 +169,18 @@ func (m *machine) rawSet(L *lua.LState, t *lua.LTable, key, value lua.LValue) {
 	}
 	switch i, ok := sequenceIndex(key); {
 	case ok && i == maxSequence+1 && t.RawGetInt(maxSequence) != lua.LNil:
-		m.stop(L, LimitError("a table of the script has more than 262,143 elements in a row: split its work"))
+		m.stop(vm, LimitError("a table of the script has more than 262,143 elements in a row: split its work"))
 	case ok && i <= maxSequence:
-		m.charge(L, elementBytes*max(i-t.Len(), 1))
+		m.charge(vm, elementBytes*max(i-t.Len(), 1))
 	default:
-		m.charge(L, fieldBytes+firstField(t))
+		m.charge(vm, fieldBytes+firstField(t))
 	}
-	L.RawSet(t, key, value)
+	vm.RawSet(t, key, value)
 }
 
 // firstField returns fieldsBytes unless the table has a field outside its slice.
 func firstField(t *lua.LTable) int {
-	var last lua.LValue = lua.LNil
+	last := lua.LNil
 	if n := t.Len(); n > 0 {
 		last = lua.LNumber(n)
 	}

@@ -15,19 +15,19 @@ import (
 
 const maxJSONDepth = 1000
 
-func (m *machine) jsonModule(L *lua.LState) *lua.LTable {
-	module := m.module(L, library{
-		"encode": func(L *lua.LState) int {
-			out := builder{m: m, L: L}
-			m.encodeJSON(&out, L.CheckAny(1), 0)
-			return results(L, out.value())
+func (m *machine) jsonModule(vm *lua.LState) *lua.LTable {
+	module := m.module(vm, library{
+		"encode": func(vm *lua.LState) int {
+			out := builder{m: m, vm: vm}
+			m.encodeJSON(&out, vm.CheckAny(1), 0)
+			return results(vm, out.value())
 		},
-		"decode": func(L *lua.LState) int {
-			d := jsonDecoder{m: m, L: L, text: stringAt(L, 1)}
-			m.step(L, len(d.text)/8)
+		"decode": func(vm *lua.LState) int {
+			d := jsonDecoder{m: m, vm: vm, text: stringAt(vm, 1)}
+			m.step(vm, len(d.text)/8)
 			v := d.value(0)
 			d.expect(d.peek() == 0 && d.at == len(d.text), "the end")
-			return results(L, v)
+			return results(vm, v)
 		},
 	})
 	module.RawSetString("null", m.null)
@@ -35,7 +35,7 @@ func (m *machine) jsonModule(L *lua.LState) *lua.LTable {
 }
 
 func (m *machine) encodeJSON(out *builder, value lua.LValue, depth int) {
-	m.step(out.L, 1)
+	m.step(out.vm, 1)
 	switch v := value.(type) {
 	case *lua.LNilType, *lua.LUserData:
 		out.add("null")
@@ -43,23 +43,23 @@ func (m *machine) encodeJSON(out *builder, value lua.LValue, depth int) {
 		out.add(v.String())
 	case lua.LNumber:
 		if math.IsInf(float64(v), 0) || math.IsNaN(float64(v)) {
-			out.L.RaiseError("Cannot serialise number: must not be NaN or Inf")
+			out.vm.RaiseError("Cannot serialise number: must not be NaN or Inf")
 		}
 		out.add(toString(v))
 	case lua.LString:
 		encodeJSONString(out, string(v))
 	case *lua.LTable:
 		if depth == maxJSONDepth {
-			out.L.RaiseError("Cannot serialise, excessive nesting (%d)", depth+1)
+			out.vm.RaiseError("Cannot serialise, excessive nesting (%d)", depth+1)
 		}
 		m.encodeJSONTable(out, v, depth+1)
 	default:
-		out.L.RaiseError("Cannot serialise %s: type not supported", value.Type())
+		out.vm.RaiseError("Cannot serialise %s: type not supported", value.Type())
 	}
 }
 
 func (m *machine) encodeJSONTable(out *builder, t *lua.LTable, depth int) {
-	if n := m.arrayLength(out.L, t); n > 0 {
+	if n := m.arrayLength(out.vm, t); n > 0 {
 		for i, separator := 1, "["; i <= n; i, separator = i+1, "," {
 			out.add(separator)
 			m.encodeJSON(out, t.RawGet(lua.LNumber(i)), depth)
@@ -71,7 +71,7 @@ func (m *machine) encodeJSONTable(out *builder, t *lua.LTable, depth int) {
 	separator := ""
 	for k, v := t.Next(lua.LNil); k != lua.LNil; k, v = t.Next(k) {
 		if !lua.LVCanConvToString(k) {
-			out.L.RaiseError("Cannot serialise %s: table key must be a number or string", k.Type())
+			out.vm.RaiseError("Cannot serialise %s: table key must be a number or string", k.Type())
 		}
 		out.add(separator)
 		encodeJSONString(out, toString(k))
@@ -83,10 +83,10 @@ func (m *machine) encodeJSONTable(out *builder, t *lua.LTable, depth int) {
 }
 
 // arrayLength returns the highest key if all keys are positive integers, and otherwise 0.
-func (m *machine) arrayLength(L *lua.LState, t *lua.LTable) (highest int) {
+func (m *machine) arrayLength(vm *lua.LState, t *lua.LTable) (highest int) {
 	count := 0
 	for k, _ := t.Next(lua.LNil); k != lua.LNil; k, _ = t.Next(k) {
-		m.step(L, 1)
+		m.step(vm, 1)
 		i, ok := sequenceIndex(k)
 		if !ok {
 			return 0
@@ -94,7 +94,7 @@ func (m *machine) arrayLength(L *lua.LState, t *lua.LTable) (highest int) {
 		highest, count = max(highest, i), count+1
 	}
 	if highest > 10 && highest > 2*count {
-		L.RaiseError("Cannot serialise table: excessively sparse array")
+		vm.RaiseError("Cannot serialise table: excessively sparse array")
 	}
 	return highest
 }
@@ -113,7 +113,7 @@ func encodeJSONString(out *builder, s string) {
 		if c >= ' ' && c != 0x7f && c != '"' && c != '\\' && c != '/' {
 			continue
 		}
-		out.m.step(out.L, 1)
+		out.m.step(out.vm, 1)
 		out.add(s[plain:i])
 		plain = i + 1
 		if k := strings.IndexByte(escapedBytes, c); k >= 0 {
@@ -128,14 +128,14 @@ func encodeJSONString(out *builder, s string) {
 
 type jsonDecoder struct {
 	m    *machine
-	L    *lua.LState
+	vm   *lua.LState
 	text string
 	at   int
 }
 
 func (d *jsonDecoder) expect(ok bool, what string) {
 	if !ok {
-		d.L.RaiseError("Expected %s but found invalid token at character %d", what, d.at+1)
+		d.vm.RaiseError("Expected %s but found invalid token at character %d", what, d.at+1)
 	}
 }
 
@@ -159,9 +159,9 @@ func (d *jsonDecoder) take(token string) bool {
 }
 
 func (d *jsonDecoder) value(depth int) lua.LValue {
-	d.m.step(d.L, 1)
+	d.m.step(d.vm, 1)
 	if depth > maxJSONDepth {
-		d.L.RaiseError("Found too many nested data structures (%d) at character %d", depth, d.at)
+		d.vm.RaiseError("Found too many nested data structures (%d) at character %d", depth, d.at)
 	}
 	switch {
 	case d.peek() == '"':
@@ -186,7 +186,7 @@ func (d *jsonDecoder) value(depth int) lua.LValue {
 }
 
 func (d *jsonDecoder) table(closing string, depth int) lua.LValue {
-	t := d.m.newTable(d.L)
+	t := d.m.newTable(d.vm)
 	for i := 1; !d.take(closing); i++ {
 		d.expect(i == 1 || d.take(","), "comma or "+closing)
 		var key lua.LValue = lua.LNumber(i)
@@ -195,13 +195,13 @@ func (d *jsonDecoder) table(closing string, depth int) lua.LValue {
 			key = d.string()
 			d.expect(d.take(":"), "colon")
 		}
-		d.m.rawSet(d.L, t, key, d.value(depth))
+		d.m.rawSet(d.vm, t, key, d.value(depth))
 	}
 	return t
 }
 
 func (d *jsonDecoder) string() lua.LValue {
-	out := builder{m: d.m, L: d.L}
+	out := builder{m: d.m, vm: d.vm}
 	for d.at++; ; {
 		rest := d.text[d.at:]
 		n := strings.IndexAny(rest, `"\`)

@@ -8,65 +8,65 @@ import (
 
 // search returns string.find or string.match.
 func (m *machine) search(positions bool) lua.LGFunction {
-	return func(L *lua.LState) int {
-		s, pattern, start := stringAt(L, 1), stringAt(L, 2), m.integerOr(L, 3, 1)
+	return func(vm *lua.LState) int {
+		s, pattern, start := stringAt(vm, 1), stringAt(vm, 2), m.integerOr(vm, 3, 1)
 		if start < 0 {
 			start += len(s) + 1
 		}
 		start = min(max(start-1, 0), len(s))
-		if positions && (lua.LVAsBool(L.Get(4)) || !strings.ContainsAny(pattern, "^$*+?.([%-")) {
-			m.step(L, (len(s)-start)/256)
+		if positions && (lua.LVAsBool(vm.Get(4)) || !strings.ContainsAny(pattern, "^$*+?.([%-")) {
+			m.step(vm, (len(s)-start)/256)
 			if i := strings.Index(s[start:], pattern); i >= 0 {
-				return results(L, lua.LNumber(start+i+1), lua.LNumber(start+i+len(pattern)))
+				return results(vm, lua.LNumber(start+i+1), lua.LNumber(start+i+len(pattern)))
 			}
-			return results(L, lua.LNil)
+			return results(vm, lua.LNil)
 		}
 		pattern, anchored := strings.CutPrefix(pattern, "^")
-		p := matcher{m: m, L: L, s: s, pattern: pattern}
+		p := matcher{m: m, vm: vm, s: s, pattern: pattern}
 		from, to, ok := p.next(start, anchored)
 		switch {
 		case !ok:
-			return results(L, lua.LNil)
+			return results(vm, lua.LNil)
 		case !positions:
-			return results(L, p.values(from, to)...)
+			return results(vm, p.values(from, to)...)
 		case len(p.captures) == 0:
-			return results(L, lua.LNumber(from+1), lua.LNumber(to))
+			return results(vm, lua.LNumber(from+1), lua.LNumber(to))
 		}
-		return results(L, lua.LNumber(from+1), lua.LNumber(to)) + results(L, p.values(from, to)...)
+		return results(vm, lua.LNumber(from+1), lua.LNumber(to)) + results(vm, p.values(from, to)...)
 	}
 }
 
-func (m *machine) gmatch(L *lua.LState) int {
-	s, pattern, start := stringAt(L, 1), stringAt(L, 2), 0
-	m.charge(L, 2*closureBytes)
-	return results(L, L.NewFunction(func(L *lua.LState) int {
-		p := matcher{m: m, L: L, s: s, pattern: pattern}
+func (m *machine) gmatch(vm *lua.LState) int {
+	s, pattern, start := stringAt(vm, 1), stringAt(vm, 2), 0
+	m.charge(vm, 2*closureBytes)
+	return results(vm, vm.NewFunction(func(vm *lua.LState) int {
+		p := matcher{m: m, vm: vm, s: s, pattern: pattern}
 		from, to, ok := p.next(start, false)
 		if !ok {
 			return 0
 		}
 		start = max(to, from+1)
-		return results(L, p.values(from, to)...)
+		return results(vm, p.values(from, to)...)
 	}))
 }
 
-func (m *machine) gsub(L *lua.LState) int {
-	s := stringAt(L, 1)
-	pattern, anchored := strings.CutPrefix(stringAt(L, 2), "^")
-	L.CheckTypes(3, lua.LTString, lua.LTNumber, lua.LTTable, lua.LTFunction)
-	p, out := matcher{m: m, L: L, s: s, pattern: pattern}, builder{m: m, L: L}
+func (m *machine) gsub(vm *lua.LState) int {
+	s := stringAt(vm, 1)
+	pattern, anchored := strings.CutPrefix(stringAt(vm, 2), "^")
+	vm.CheckTypes(3, lua.LTString, lua.LTNumber, lua.LTTable, lua.LTFunction)
+	p, out := matcher{m: m, vm: vm, s: s, pattern: pattern}, builder{m: m, vm: vm}
 	copied, count := 0, 0
-	for start, most := 0, m.integerOr(L, 4, len(s)+1); count < most && (count == 0 || !anchored); count++ {
+	for start, most := 0, m.integerOr(vm, 4, len(s)+1); count < most && (count == 0 || !anchored); count++ {
 		from, to, ok := p.next(start, anchored)
 		if !ok {
 			break
 		}
 		out.add(s[copied:from])
-		p.replace(&out, L.Get(3), from, to)
+		p.replace(&out, vm.Get(3), from, to)
 		copied, start = to, max(to, from+1)
 	}
 	out.add(s[copied:])
-	return results(L, out.value(), lua.LNumber(count))
+	return results(vm, out.value(), lua.LNumber(count))
 }
 
 // replace adds what gsub puts in place of a match.
@@ -75,9 +75,9 @@ func (p *matcher) replace(out *builder, with lua.LValue, from, to int) {
 	var value lua.LValue
 	switch with.Type() {
 	case lua.LTFunction:
-		value = callOne(p.L, with, values...)
+		value = callOne(p.vm, with, values...)
 	case lua.LTTable:
-		value = p.L.GetTable(with, values[0])
+		value = p.vm.GetTable(with, values[0])
 	default:
 		p.expand(out, toString(with), p.s[from:to], values)
 		return
@@ -88,14 +88,14 @@ func (p *matcher) replace(out *builder, with lua.LValue, from, to int) {
 	case lua.LVCanConvToString(value):
 		out.add(toString(value))
 	default:
-		p.L.RaiseError("invalid replacement value (a %s)", value.Type())
+		p.vm.RaiseError("invalid replacement value (a %s)", value.Type())
 	}
 }
 
 // expand adds a template, in which %0 is the match and %1 to %9 are its captures.
 func (p *matcher) expand(out *builder, template, match string, values []lua.LValue) {
 	for {
-		p.m.step(p.L, 1)
+		p.m.step(p.vm, 1)
 		text, rest, _ := strings.Cut(template, "%")
 		out.add(text)
 		if rest == "" {
@@ -107,7 +107,7 @@ func (p *matcher) expand(out *builder, template, match string, values []lua.LVal
 		case n == 0:
 			out.add(match)
 		case n > len(values):
-			p.L.RaiseError("invalid capture index")
+			p.vm.RaiseError("invalid capture index")
 		default:
 			out.add(toString(values[n-1]))
 		}

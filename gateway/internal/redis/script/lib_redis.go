@@ -15,42 +15,42 @@ const (
 	redisVersionNumber = 0x07000f
 )
 
-func (m *machine) redisModule(L *lua.LState) *lua.LTable {
+func (m *machine) redisModule(vm *lua.LState) *lua.LTable {
 	nothing := func(*lua.LState) int { return 0 }
-	module := m.module(L, library{
-		"call": func(L *lua.LState) int {
-			answer := m.call(L)
+	module := m.module(vm, library{
+		"call": func(vm *lua.LState) int {
+			answer := m.call(vm)
 			if answer.Failed() {
-				L.Error(m.toLua(L, answer), 0)
+				vm.Error(m.toLua(vm, answer), 0)
 			}
-			return results(L, m.toLua(L, answer))
+			return results(vm, m.toLua(vm, answer))
 		},
-		"pcall": func(L *lua.LState) int { return results(L, m.toLua(L, m.call(L))) },
-		"error_reply": func(L *lua.LState) int {
-			text := strings.TrimPrefix(stringAt(L, 1), "-")
+		"pcall": func(vm *lua.LState) int { return results(vm, m.toLua(vm, m.call(vm))) },
+		"error_reply": func(vm *lua.LState) int {
+			text := strings.TrimPrefix(stringAt(vm, 1), "-")
 			if !strings.Contains(text, " ") {
 				text = "ERR " + text
 			}
-			return results(L, m.field(L, "err", m.text(L, text)))
+			return results(vm, m.field(vm, "err", m.text(vm, text)))
 		},
-		"status_reply": func(L *lua.LState) int { return results(L, m.field(L, "ok", lua.LString(stringAt(L, 1)))) },
-		"sha1hex": func(L *lua.LState) int {
-			if L.GetTop() != 1 {
-				L.RaiseError("wrong number of arguments")
+		"status_reply": func(vm *lua.LState) int { return results(vm, m.field(vm, "ok", lua.LString(stringAt(vm, 1)))) },
+		"sha1hex": func(vm *lua.LState) int {
+			if vm.GetTop() != 1 {
+				vm.RaiseError("wrong number of arguments")
 			}
-			m.step(L, len(stringAt(L, 1))/32)
-			return results(L, m.text(L, SHA(stringAt(L, 1))))
+			m.step(vm, len(stringAt(vm, 1))/32)
+			return results(vm, m.text(vm, SHA(stringAt(vm, 1))))
 		},
-		"setresp": func(L *lua.LState) int {
-			protocol := m.integer(L, 1)
+		"setresp": func(vm *lua.LState) int {
+			protocol := m.integer(vm, 1)
 			if protocol != 2 && protocol != 3 {
-				L.RaiseError("RESP version must be 2 or 3.")
+				vm.RaiseError("RESP version must be 2 or 3.")
 			}
 			m.protocol = protocol
 			return 0
 		},
 		// Kring always replicates a script's writes, and a script may run several times: its log lines would mislead.
-		"replicate_commands": func(L *lua.LState) int { return results(L, lua.LTrue) },
+		"replicate_commands": func(vm *lua.LState) int { return results(vm, lua.LTrue) },
 		"log":                nothing,
 	})
 	for level, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
@@ -62,14 +62,14 @@ func (m *machine) redisModule(L *lua.LState) *lua.LTable {
 }
 
 // call runs the command in the arguments.
-func (m *machine) call(L *lua.LState) resp.Value {
+func (m *machine) call(vm *lua.LState) resp.Value {
 	const commandSteps = 20
-	if L.GetTop() == 0 {
+	if vm.GetTop() == 0 {
 		return resp.Error("ERR Please specify at least one argument for this redis lib call")
 	}
-	args := make([]string, L.GetTop())
+	args := make([]string, vm.GetTop())
 	for i := range args {
-		switch v := L.Get(i + 1).(type) {
+		switch v := vm.Get(i + 1).(type) {
 		case lua.LString:
 			args[i] = string(v)
 		case lua.LNumber:
@@ -79,24 +79,24 @@ func (m *machine) call(L *lua.LState) resp.Value {
 		}
 	}
 	m.nextCheck = 0 // a command can take long, so look at the clock
-	m.step(L, commandSteps+len(args))
+	m.step(vm, commandSteps+len(args))
 	answer, err := m.host.Call(args)
 	if err != nil {
-		m.stop(L, err)
+		m.stop(vm, err)
 	}
 	return answer
 }
 
 // field returns a table with one field, such as {ok = "OK"}.
-func (m *machine) field(L *lua.LState, name string, value lua.LValue) *lua.LTable {
-	t := m.newTable(L)
-	m.rawSet(L, t, lua.LString(name), value)
+func (m *machine) field(vm *lua.LState, name string, value lua.LValue) *lua.LTable {
+	t := m.newTable(vm)
+	m.rawSet(vm, t, lua.LString(name), value)
 	return t
 }
 
 // toLua converts the answer of a command.
-func (m *machine) toLua(L *lua.LState, v resp.Value) lua.LValue {
-	m.step(L, 1)
+func (m *machine) toLua(vm *lua.LState, v resp.Value) lua.LValue {
+	m.step(vm, 1)
 	if m.protocol == 2 {
 		v = v.InRESP2()
 	}
@@ -107,47 +107,47 @@ func (m *machine) toLua(L *lua.LState, v resp.Value) lua.LValue {
 		}
 		return lua.LNil
 	case resp.KindStatus:
-		return m.field(L, "ok", lua.LString(v.Text))
+		return m.field(vm, "ok", lua.LString(v.Text))
 	case resp.KindError:
-		return m.field(L, "err", m.text(L, v.Text))
+		return m.field(vm, "err", m.text(vm, v.Text))
 	case resp.KindInt:
 		return lua.LNumber(v.Int)
 	case resp.KindDouble:
-		return m.field(L, "double", lua.LNumber(v.Float()))
+		return m.field(vm, "double", lua.LNumber(v.Float()))
 	case resp.KindArray, resp.KindSet, resp.KindMap, resp.KindPairs:
-		return m.itemsToLua(L, v)
+		return m.itemsToLua(vm, v)
 	}
-	return m.text(L, v.Text)
+	return m.text(vm, v.Text)
 }
 
-func (m *machine) itemsToLua(L *lua.LState, v resp.Value) lua.LValue {
-	t := m.newTable(L)
+func (m *machine) itemsToLua(vm *lua.LState, v resp.Value) lua.LValue {
+	t := m.newTable(vm)
 	for i := range v.Items {
 		switch {
 		case v.Kind == resp.KindArray:
-			m.rawSet(L, t, lua.LNumber(i+1), m.toLua(L, v.Items[i]))
+			m.rawSet(vm, t, lua.LNumber(i+1), m.toLua(vm, v.Items[i]))
 		case v.Kind == resp.KindSet:
-			m.rawSet(L, t, m.toLua(L, v.Items[i]), lua.LTrue)
+			m.rawSet(vm, t, m.toLua(vm, v.Items[i]), lua.LTrue)
 		case i%2 == 1:
 		case v.Kind == resp.KindMap:
-			m.rawSet(L, t, m.toLua(L, v.Items[i]), m.toLua(L, v.Items[i+1]))
+			m.rawSet(vm, t, m.toLua(vm, v.Items[i]), m.toLua(vm, v.Items[i+1]))
 		default:
-			m.rawSet(L, t, lua.LNumber(i/2+1), m.toLua(L, resp.Array(v.Items[i:i+2]...)))
+			m.rawSet(vm, t, lua.LNumber(i/2+1), m.toLua(vm, resp.Array(v.Items[i:i+2]...)))
 		}
 	}
 	switch v.Kind {
 	case resp.KindSet:
-		return m.field(L, "set", t)
+		return m.field(vm, "set", t)
 	case resp.KindMap:
-		return m.field(L, "map", t)
+		return m.field(vm, "map", t)
 	}
 	return t
 }
 
 // toRESP converts the result of a script.
-func (m *machine) toRESP(L *lua.LState, value lua.LValue, depth int) resp.Value {
-	m.step(L, 1)
-	m.charge(L, 2*resp.ItemBytes) // with the spare capacity of its array
+func (m *machine) toRESP(vm *lua.LState, value lua.LValue, depth int) resp.Value {
+	m.step(vm, 1)
+	m.charge(vm, 2*resp.ItemBytes) // with the spare capacity of its array
 	switch v := value.(type) {
 	case lua.LString:
 		return resp.Bulk(string(v))
@@ -169,12 +169,12 @@ func (m *machine) toRESP(L *lua.LState, value lua.LValue, depth int) resp.Value 
 		if depth == maxDepth {
 			return resp.Error("ERR reached lua stack limit")
 		}
-		return m.tableToRESP(L, v, depth+1)
+		return m.tableToRESP(vm, v, depth+1)
 	}
 	return resp.Null
 }
 
-func (m *machine) tableToRESP(L *lua.LState, t *lua.LTable, depth int) resp.Value {
+func (m *machine) tableToRESP(vm *lua.LState, t *lua.LTable, depth int) resp.Value {
 	for _, form := range [...]struct {
 		field string
 		kind  resp.Kind
@@ -189,18 +189,18 @@ func (m *machine) tableToRESP(L *lua.LState, t *lua.LTable, depth int) resp.Valu
 	out := resp.Array()
 	if fields, ok := t.RawGetString("map").(*lua.LTable); ok {
 		for k, v := fields.Next(lua.LNil); k != lua.LNil; k, v = fields.Next(k) {
-			out.Items = append(out.Items, m.toRESP(L, k, depth), m.toRESP(L, v, depth))
+			out.Items = append(out.Items, m.toRESP(vm, k, depth), m.toRESP(vm, v, depth))
 		}
 		return resp.Map(out.Items...)
 	}
 	if members, ok := t.RawGetString("set").(*lua.LTable); ok {
 		for k, _ := members.Next(lua.LNil); k != lua.LNil; k, _ = members.Next(k) {
-			out.Items = append(out.Items, m.toRESP(L, k, depth))
+			out.Items = append(out.Items, m.toRESP(vm, k, depth))
 		}
 		return resp.Value{Kind: resp.KindSet, Items: out.Items}
 	}
 	for i := 1; t.RawGetInt(i) != lua.LNil; i++ {
-		out.Items = append(out.Items, m.toRESP(L, t.RawGetInt(i), depth))
+		out.Items = append(out.Items, m.toRESP(vm, t.RawGetInt(i), depth))
 	}
 	return out
 }

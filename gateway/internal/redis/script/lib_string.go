@@ -14,18 +14,18 @@ import (
 
 func (m *machine) stringLibrary() library {
 	return library{
-		"len": func(L *lua.LState) int { return results(L, lua.LNumber(len(stringAt(L, 1)))) },
-		"sub": func(L *lua.LState) int {
-			m.charge(L, stringBytes) // the bytes are shared
-			return results(L, lua.LString(substring(stringAt(L, 1), m.integer(L, 2), m.integerOr(L, 3, -1))))
+		"len": func(vm *lua.LState) int { return results(vm, lua.LNumber(len(stringAt(vm, 1)))) },
+		"sub": func(vm *lua.LState) int {
+			m.charge(vm, stringBytes) // the bytes are shared
+			return results(vm, lua.LString(substring(stringAt(vm, 1), m.integer(vm, 2), m.integerOr(vm, 3, -1))))
 		},
 		"lower":   m.transform(shiftLetters('A', 'a')),
 		"upper":   m.transform(shiftLetters('a', 'A')),
 		"reverse": m.transform(slices.Reverse[[]byte]),
-		"rep": func(L *lua.LState) int {
-			s, n := stringAt(L, 1), max(m.integer(L, 2), 0)
-			m.charge(L, stringBytes+len(s)*n)
-			return results(L, lua.LString(strings.Repeat(s, n)))
+		"rep": func(vm *lua.LState) int {
+			s, n := stringAt(vm, 1), max(m.integer(vm, 2), 0)
+			m.charge(vm, stringBytes+len(s)*n)
+			return results(vm, lua.LString(strings.Repeat(s, n)))
 		},
 		"byte": m.bytesOf, "char": m.char, "format": m.format,
 		"find": m.search(true), "match": m.search(false), "gmatch": m.gmatch, "gfind": m.gmatch, "gsub": m.gsub,
@@ -49,12 +49,12 @@ func substring(s string, first, last int) string {
 
 // transform returns a function that changes a copy of its argument.
 func (m *machine) transform(change func([]byte)) lua.LGFunction {
-	return func(L *lua.LState) int {
-		s := stringAt(L, 1)
-		m.charge(L, stringBytes+len(s))
+	return func(vm *lua.LState) int {
+		s := stringAt(vm, 1)
+		m.charge(vm, stringBytes+len(s))
 		b := []byte(s)
 		change(b)
-		return results(L, lua.LString(resp.Text(b)))
+		return results(vm, lua.LString(resp.Text(b)))
 	}
 }
 
@@ -69,59 +69,59 @@ func shiftLetters(from, to byte) func([]byte) {
 	}
 }
 
-func (m *machine) bytesOf(L *lua.LState) int {
-	first := m.integerOr(L, 2, 1)
-	s := substring(stringAt(L, 1), first, m.integerOr(L, 3, first))
+func (m *machine) bytesOf(vm *lua.LState) int {
+	first := m.integerOr(vm, 2, 1)
+	s := substring(stringAt(vm, 1), first, m.integerOr(vm, 3, first))
 	if len(s) > maxResults {
-		L.RaiseError("string slice too long")
+		vm.RaiseError("string slice too long")
 	}
-	m.step(L, len(s))
+	m.step(vm, len(s))
 	for i := range len(s) {
-		L.Push(lua.LNumber(s[i]))
+		vm.Push(lua.LNumber(s[i]))
 	}
 	return len(s)
 }
 
-func (m *machine) char(L *lua.LState) int {
-	b := make([]byte, L.GetTop())
+func (m *machine) char(vm *lua.LState) int {
+	b := make([]byte, vm.GetTop())
 	for i := range b {
-		c := m.integer(L, i+1)
+		c := m.integer(vm, i+1)
 		if c < 0 || c > math.MaxUint8 {
-			L.ArgError(i+1, "invalid value")
+			vm.ArgError(i+1, "invalid value")
 		}
 		b[i] = byte(c)
 	}
-	return results(L, m.text(L, resp.Text(b)))
+	return results(vm, m.text(vm, resp.Text(b)))
 }
 
 // builder builds a string, and counts each part before it grows.
 type builder struct {
-	m *machine
-	L *lua.LState
-	b []byte
+	m  *machine
+	vm *lua.LState
+	b  []byte
 }
 
 func (b *builder) add(s string) {
-	b.m.charge(b.L, 2*len(s)) // with the spare capacity
+	b.m.charge(b.vm, 2*len(s)) // with the spare capacity
 	b.b = append(b.b, s...)
 }
 
 func (b *builder) value() lua.LValue {
-	b.m.charge(b.L, stringBytes)
+	b.m.charge(b.vm, stringBytes)
 	return lua.LString(resp.Text(b.b))
 }
 
 // directive matches what follows a percent sign: flags, width, precision and verb.
 var directive = regexp.MustCompile(`^([-+ #0]{0,5})(\d{0,2})(\.\d{0,2})?([cdiouxXeEfgGqs])`)
 
-func (m *machine) format(L *lua.LState) int {
-	out, rest := builder{m: m, L: L}, stringAt(L, 1)
+func (m *machine) format(vm *lua.LState) int {
+	out, rest := builder{m: m, vm: vm}, stringAt(vm, 1)
 	for argument := 2; ; {
-		m.step(L, 10)
+		m.step(vm, 10)
 		text, after, found := strings.Cut(rest, "%")
 		out.add(text)
 		if !found {
-			return results(L, out.value())
+			return results(vm, out.value())
 		}
 		if rest, found = strings.CutPrefix(after, "%"); found {
 			out.add("%")
@@ -129,7 +129,7 @@ func (m *machine) format(L *lua.LState) int {
 		}
 		d := directive.FindStringSubmatch(after[:min(len(after), 16)])
 		if d == nil {
-			L.RaiseError("invalid option '%%%.1s' to 'format'", after)
+			vm.RaiseError("invalid option '%%%.1s' to 'format'", after)
 		}
 		m.formatOne(&out, argument, d[1], d[2], d[3], d[4])
 		argument, rest = argument+1, after[len(d[0]):]
@@ -139,26 +139,26 @@ func (m *machine) format(L *lua.LState) int {
 var quoter = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
 
 func (m *machine) formatOne(out *builder, argument int, flags, width, precision, verb string) {
-	L, spec := out.L, "%"+flags+width+precision
+	vm, spec := out.vm, "%"+flags+width+precision
 	switch verb {
 	case "d", "i":
-		out.add(fmt.Sprintf(spec+"d", int64(m.number(L, argument))))
+		out.add(fmt.Sprintf(spec+"d", int64(m.number(vm, argument))))
 	case "o", "u", "x", "X":
-		out.add(fmt.Sprintf(spec+strings.Replace(verb, "u", "d", 1), uint64(int64(m.number(L, argument)))))
+		out.add(fmt.Sprintf(spec+strings.Replace(verb, "u", "d", 1), uint64(int64(m.number(vm, argument)))))
 	case "c":
-		pad(out, string([]byte{byte(m.integer(L, argument))}), flags, width)
+		pad(out, string([]byte{byte(m.integer(vm, argument))}), flags, width)
 	case "q":
-		s := stringAt(L, argument)
-		m.charge(L, 4*len(s))
+		s := stringAt(vm, argument)
+		m.charge(vm, 4*len(s))
 		out.add(`"` + quoter.Replace(s) + `"`)
 	case "s":
-		s := stringAt(L, argument)
+		s := stringAt(vm, argument)
 		if precision != "" {
 			s = s[:min(len(s), decimal(precision[1:]))]
 		}
 		pad(out, s, flags, width)
 	default:
-		f := m.number(L, argument)
+		f := m.number(vm, argument)
 		switch {
 		case math.IsInf(f, 0) || math.IsNaN(f):
 			pad(out, formatNumber(f, 1), flags, width)

@@ -19,8 +19,8 @@ import (
 const maxSequence = 1<<18 - 1
 
 func init() {
-	lua.MaxArrayIndex = maxSequence + 1 //nolint:reassign // gopher-lua has no other way to set it
-	lua.CompatVarArg = false            //nolint:reassign // the table "arg" of Lua 5.0 would be an uncounted allocation
+	lua.MaxArrayIndex = maxSequence + 1 // gopher-lua has no other way to set it
+	lua.CompatVarArg = false            // the table "arg" of Lua 5.0 would be an uncounted allocation
 }
 
 var machines = sync.Pool{New: func() any { return newMachine() }}
@@ -50,12 +50,12 @@ type machine struct {
 }
 
 func newMachine() *machine {
-	L := lua.NewState(lua.Options{
+	vm := lua.NewState(lua.Options{
 		SkipOpenLibs: true, CallStackSize: 1000, MinimizeStackMemory: true, RegistrySize: 256, RegistryGrowStep: 512, RegistryMaxSize: 1 << 15,
 	})
-	m := &machine{Context: context.Background(), threads: []*lua.LState{L}, readOnly: map[*lua.LTable]bool{}, null: L.NewUserData()}
-	m.openLibraries(L)
-	L.SetContext(m)
+	m := &machine{Context: context.Background(), threads: []*lua.LState{vm}, readOnly: map[*lua.LTable]bool{}, null: vm.NewUserData()}
+	m.openLibraries(vm)
+	vm.SetContext(m)
 	return m
 }
 
@@ -101,47 +101,47 @@ func (m *machine) count(steps int) bool {
 }
 
 // step counts the work of a library function.
-func (m *machine) step(L *lua.LState, steps int) {
+func (m *machine) step(vm *lua.LState, steps int) {
 	if !m.count(steps) {
-		L.RaiseError("%v", errStopped)
+		vm.RaiseError("%v", errStopped)
 	}
 }
 
 // charge counts memory before it is allocated. The first bytes of a script need no reservation from the host.
-func (m *machine) charge(L *lua.LState, bytes int) {
+func (m *machine) charge(vm *lua.LState, bytes int) {
 	const free, portion = 32 << 10, 128 << 10
 	m.bytes += min(bytes, MaxBytes+1)
 	switch needed := m.bytes - free - m.taken; {
 	case m.bytes > MaxBytes:
-		m.stop(L, LimitError(fmt.Sprintf("the script allocated more than %d MiB: split its work", MaxBytes>>20)))
+		m.stop(vm, LimitError(fmt.Sprintf("the script allocated more than %d MiB: split its work", MaxBytes>>20)))
 	case needed > 0:
 		if err := m.host.Take(needed + portion); err != nil {
-			m.stop(L, err)
+			m.stop(vm, err)
 		}
 		m.taken += needed + portion
 	}
 }
 
-func (m *machine) stop(L *lua.LState, why error) {
+func (m *machine) stop(vm *lua.LState, why error) {
 	if m.stopped == nil {
 		m.stopped = why
 	}
-	L.RaiseError("%v", errStopped)
+	vm.RaiseError("%v", errStopped)
 }
 
 func (m *machine) run(s *Script, host Host, keys, args []string, deadline time.Time) (answer resp.Value, stopped error) {
 	m.host, m.deadline, m.protocol, m.random = host, deadline, 2, nil
 	m.steps, m.nextCheck, m.bytes, m.taken = 0, 0, 0, 0
-	L := m.threads[0]
-	L.Push(L.NewFunction(func(L *lua.LState) int {
-		m.globals.RawSetString("KEYS", m.sequence(L, keys))
-		m.globals.RawSetString("ARGV", m.sequence(L, args))
-		L.Push(L.NewFunctionFromProto(s.code))
-		L.Call(0, 1)
-		answer = m.toRESP(L, L.Get(-1), 0)
+	vm := m.threads[0]
+	vm.Push(vm.NewFunction(func(vm *lua.LState) int {
+		m.globals.RawSetString("KEYS", m.sequence(vm, keys))
+		m.globals.RawSetString("ARGV", m.sequence(vm, args))
+		vm.Push(vm.NewFunctionFromProto(s.code))
+		vm.Call(0, 1)
+		answer = m.toRESP(vm, vm.Get(-1), 0)
 		return 0
 	}))
-	err := L.PCall(0, 0, nil)
+	err := vm.PCall(0, 0, nil)
 	m.host = nil
 	m.globals.RawSetString("KEYS", lua.LNil)
 	m.globals.RawSetString("ARGV", lua.LNil)
@@ -172,15 +172,15 @@ func errorField(v lua.LValue) (string, bool) {
 }
 
 // protect calls a function, and returns its results or its error.
-func (m *machine) protect(L *lua.LState, call []lua.LValue) (results []lua.LValue, failure lua.LValue) {
+func (m *machine) protect(vm *lua.LState, call []lua.LValue) (results []lua.LValue, failure lua.LValue) {
 	const maxDepth = 16
 	if m.depth == maxDepth {
-		L.RaiseError("pcall is nested more than %d times", maxDepth)
+		vm.RaiseError("pcall is nested more than %d times", maxDepth)
 	}
 	if m.depth+1 == len(m.threads) {
-		L.RemoveContext() // or NewThread would derive a context, with a goroutine
-		thread, _ := L.NewThread()
-		L.SetContext(m)
+		vm.RemoveContext() // or NewThread would derive a context, with a goroutine
+		thread, _ := vm.NewThread()
+		vm.SetContext(m)
 		thread.SetContext(m)
 		m.threads = append(m.threads, thread)
 	}
@@ -194,26 +194,26 @@ func (m *machine) protect(L *lua.LState, call []lua.LValue) (results []lua.LValu
 		thread.Push(v)
 	}
 	if err, ok := errors.AsType[*lua.ApiError](thread.PCall(len(call)-1, lua.MultRet, nil)); ok {
-		m.charge(L, len(err.StackTrace)+len(toString(err.Object)))
-		m.step(L, 100)
+		m.charge(vm, len(err.StackTrace)+len(toString(err.Object)))
+		m.step(vm, 100)
 		return nil, err.Object
 	}
 	return arguments(thread, 1), nil
 }
 
 // arguments returns the values on the stack from position first on.
-func arguments(L *lua.LState, first int) []lua.LValue {
-	values := make([]lua.LValue, 0, max(L.GetTop()-first+1, 0))
-	for i := first; i <= L.GetTop(); i++ {
-		values = append(values, L.Get(i))
+func arguments(vm *lua.LState, first int) []lua.LValue {
+	values := make([]lua.LValue, 0, max(vm.GetTop()-first+1, 0))
+	for i := first; i <= vm.GetTop(); i++ {
+		values = append(values, vm.Get(i))
 	}
 	return values
 }
 
 // results returns values from a library function.
-func results(L *lua.LState, values ...lua.LValue) int {
+func results(vm *lua.LState, values ...lua.LValue) int {
 	for _, v := range values {
-		L.Push(v)
+		vm.Push(v)
 	}
 	return len(values)
 }

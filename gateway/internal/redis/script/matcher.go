@@ -9,7 +9,7 @@ import (
 // matcher matches Lua's patterns by backtracking. That can take exponential time, so it counts its steps.
 type matcher struct {
 	m          *machine
-	L          *lua.LState
+	vm         *lua.LState
 	s, pattern string
 	captures   []capture
 	depth      int
@@ -43,11 +43,11 @@ func (p *matcher) next(start int, anchored bool) (from, to int, ok bool) {
 
 // values returns the captures, or the match if the pattern has none.
 func (p *matcher) values(from, to int) (out []lua.LValue) {
-	p.m.charge(p.L, stringBytes*max(len(p.captures), 1))
+	p.m.charge(p.vm, stringBytes*max(len(p.captures), 1))
 	for _, c := range p.captures {
 		switch c.to {
 		case captureOpen:
-			p.L.RaiseError("unfinished capture")
+			p.vm.RaiseError("unfinished capture")
 		case capturePosition:
 			out = append(out, lua.LNumber(c.from+1))
 		default:
@@ -65,10 +65,10 @@ func (p *matcher) match(i, j int) int {
 	p.depth++
 	defer func() { p.depth-- }()
 	if p.depth > maxMatchDepth {
-		p.L.RaiseError("pattern too complex")
+		p.vm.RaiseError("pattern too complex")
 	}
 	for i != noMatch && j < len(p.pattern) {
-		p.m.step(p.L, 1)
+		p.m.step(p.vm, 1)
 		rest := p.pattern[j:]
 		switch {
 		case rest[0] == '(' || rest[0] == ')':
@@ -77,12 +77,12 @@ func (p *matcher) match(i, j int) int {
 			return noMatch
 		case rest == "$":
 			return i
-		case len(rest) > 1 && rest[0] == '%' && strings.Contains("bf0123456789", rest[1:2]):
+		case len(rest) > 1 && rest[0] == '%' && strings.IndexByte("bf0123456789", rest[1]) >= 0:
 			i, j = p.matchSpecial(i, j)
 		default:
 			class := p.classAt(j)
 			j += len(class)
-			if j < len(p.pattern) && strings.Contains("?*+-", p.pattern[j:j+1]) {
+			if j < len(p.pattern) && strings.IndexByte("?*+-", p.pattern[j]) >= 0 {
 				return p.matchRepeated(i, j+1, class, p.pattern[j])
 			}
 			if !p.has(i, class) {
@@ -102,7 +102,7 @@ func (p *matcher) matchCapture(i, j int) int {
 			n--
 		}
 		if n < 0 {
-			p.L.RaiseError("invalid pattern capture")
+			p.vm.RaiseError("invalid pattern capture")
 		}
 		p.captures[n].to = i
 		end := p.match(i, j+1)
@@ -112,7 +112,7 @@ func (p *matcher) matchCapture(i, j int) int {
 		return end
 	}
 	if len(p.captures) == maxCaptures {
-		p.L.RaiseError("too many captures")
+		p.vm.RaiseError("too many captures")
 	}
 	c, width := capture{i, captureOpen}, 1
 	if strings.HasPrefix(p.pattern[j:], "()") {
@@ -131,12 +131,12 @@ func (p *matcher) matchSpecial(i, j int) (int, int) {
 	switch rest := p.pattern[j+2:]; p.pattern[j+1] {
 	case 'b':
 		if len(rest) < 2 {
-			p.L.RaiseError("unbalanced pattern")
+			p.vm.RaiseError("unbalanced pattern")
 		}
 		return p.matchBalanced(i, rest[0], rest[1]), j + 4
 	case 'f':
 		if !strings.HasPrefix(rest, "[") {
-			p.L.RaiseError("missing '[' after '%%f' in pattern")
+			p.vm.RaiseError("missing '[' after '%%f' in pattern")
 		}
 		class := p.classAt(j + 2)
 		if inClass(class, p.byteAt(i-1)) || !inClass(class, p.byteAt(i)) {
@@ -146,10 +146,10 @@ func (p *matcher) matchSpecial(i, j int) (int, int) {
 	}
 	n := int(p.pattern[j+1]) - '1'
 	if n < 0 || n >= len(p.captures) || p.captures[n].to < 0 {
-		p.L.RaiseError("invalid capture index")
+		p.vm.RaiseError("invalid capture index")
 	}
 	text := p.s[p.captures[n].from:p.captures[n].to]
-	p.m.step(p.L, len(text)/256)
+	p.m.step(p.vm, len(text)/256)
 	if !strings.HasPrefix(p.s[i:], text) {
 		return noMatch, j
 	}
@@ -169,7 +169,7 @@ func (p *matcher) matchBalanced(i int, opening, closing byte) int {
 		return noMatch
 	}
 	for level, k := 1, i+1; k < len(p.s); k++ {
-		p.m.step(p.L, 1)
+		p.m.step(p.vm, 1)
 		switch p.s[k] {
 		case closing:
 			level--
@@ -209,7 +209,7 @@ func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 
 // has reports whether the text has a byte of the class at i.
 func (p *matcher) has(i int, class string) bool {
-	p.m.step(p.L, 1+len(class)/8)
+	p.m.step(p.vm, 1+len(class)/8)
 	return i < len(p.s) && inClass(class, p.s[i])
 }
 
@@ -218,7 +218,7 @@ func (p *matcher) classAt(j int) string {
 	rest := p.pattern[j:]
 	switch {
 	case rest == "%":
-		p.L.RaiseError("malformed pattern (ends with '%%')")
+		p.vm.RaiseError("malformed pattern (ends with '%%')")
 	case rest[0] == '%':
 		return rest[:2]
 	case rest[0] != '[':
@@ -233,11 +233,11 @@ func (p *matcher) classAt(j int) string {
 		case rest[k] == '%':
 			k++
 		case rest[k] == ']' && k > first:
-			p.m.step(p.L, k/8)
+			p.m.step(p.vm, k/8)
 			return rest[:k+1]
 		}
 	}
-	p.L.RaiseError("malformed pattern (missing ']')")
+	p.vm.RaiseError("malformed pattern (missing ']')")
 	return ""
 }
 

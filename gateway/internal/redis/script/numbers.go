@@ -39,47 +39,47 @@ func parseNumber(s string) (float64, bool) {
 	return f, (err == nil || math.IsInf(f, 0)) && !strings.Contains(s, "_")
 }
 
-func (m *machine) toNumber(L *lua.LState, v lua.LValue) (float64, bool) {
+func (m *machine) toNumber(vm *lua.LState, v lua.LValue) (float64, bool) {
 	switch v := v.(type) {
 	case lua.LNumber:
 		return float64(v), true
 	case lua.LString:
-		m.step(L, len(v)/8)
+		m.step(vm, len(v)/8)
 		return parseNumber(string(v))
 	}
 	return 0, false
 }
 
 // number returns argument i as a number.
-func (m *machine) number(L *lua.LState, i int) float64 {
-	n, ok := m.toNumber(L, L.Get(i))
+func (m *machine) number(vm *lua.LState, i int) float64 {
+	n, ok := m.toNumber(vm, vm.Get(i))
 	if !ok {
-		L.TypeError(i, lua.LTNumber)
+		vm.TypeError(i, lua.LTNumber)
 	}
 	return n
 }
 
 // integer returns argument i without its decimals. The range of an int32 keeps sums of positions from overflowing.
-func (m *machine) integer(L *lua.LState, i int) int {
-	n := m.number(L, i)
+func (m *machine) integer(vm *lua.LState, i int) int {
+	n := m.number(vm, i)
 	if math.IsNaN(n) {
 		return 0
 	}
 	return int(min(max(n, math.MinInt32), math.MaxInt32))
 }
 
-func (m *machine) integerOr(L *lua.LState, i, otherwise int) int {
-	if L.Get(i) == lua.LNil {
+func (m *machine) integerOr(vm *lua.LState, i, otherwise int) int {
+	if vm.Get(i) == lua.LNil {
 		return otherwise
 	}
-	return m.integer(L, i)
+	return m.integer(vm, i)
 }
 
 // stringAt returns argument i, which is a string or a number.
-func stringAt(L *lua.LState, i int) string {
-	v := L.Get(i)
+func stringAt(vm *lua.LState, i int) string {
+	v := vm.Get(i)
 	if !lua.LVCanConvToString(v) {
-		L.TypeError(i, lua.LTString)
+		vm.TypeError(i, lua.LTString)
 	}
 	return toString(v)
 }

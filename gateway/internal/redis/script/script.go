@@ -68,7 +68,7 @@ func Compile(text string) (*Script, error) {
 		return nil, err
 	}
 	if s.code, err = compile(body); err != nil {
-		return nil, fmt.Errorf("Error compiling script (new function): %s", strings.TrimSpace(err.Error())) //nolint:staticcheck // Redis's text
+		return nil, fmt.Errorf("Error compiling script (new function): %s", strings.TrimSpace(err.Error()))
 	}
 	return s, nil
 }
