@@ -89,7 +89,7 @@ func startNodeAt(t testing.TB, id ring.NodeID, address string, h handler) *fakeN
 func serve(t testing.TB, s *grpc.Server, l net.Listener) {
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := s.Serve(l); err != nil {
+		if err := s.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Errorf("serving: %v", err)
 		}
 	})
