@@ -179,6 +179,9 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 	case len(req.Parts) > entry.MaxPartsOfOneTag:
 		needs, what = ring.AnyKeysLevel, "transactions of so many keys need"
 	}
+	if needs > level && n.table.Load() == nil {
+		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and does not know the cluster level yet")
+	}
 	if needs > level {
 		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and %s %d", n.cfg.ID, level, what, needs)
 	}
