@@ -36,7 +36,8 @@ Otherwise it needs cluster level 6, and get shows the new versions.
 With --file, the operations are the lines of a file, as POST /v1/batch?atomic=true takes them.`
 
 const txnExamples = `  kring txn get accounts/ann get accounts/bob
-  kring txn check accounts/ann 17 put accounts/ann 70 check accounts/bob 4 put accounts/bob 30
+  kring txn check accounts/ann 17 put accounts/ann 70 \
+      check accounts/bob 4 put accounts/bob 30
   kring txn put '{order-7}state' paid delete '{order-7}cart'`
 
 func newTxn() *cobra.Command {

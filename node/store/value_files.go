@@ -271,7 +271,7 @@ func (f *valueFiles) retire(files []*valueFile) {
 // forget forgets a retired file, unless it may still be read. If ok is true, the caller must remove it.
 func (f *valueFiles) forget(file *valueFile) (ok bool, err error) {
 	f.mu.Lock()
-	ok = file.readers == 0
+	ok = file.readers == 0 && f.all[file.number] == file // of two callers, only one removes it
 	for view := range f.views {
 		ok = ok && view > file.retiredAt
 	}

@@ -33,12 +33,14 @@ Redis by SCAN, which has no order). --steps chooses some.
 put-4k, put-16k, put-256k and get-256k have 64 callers and values of their own size. They compare Kring with etcd.
 
 Six steps measure transactions:
-  transfer-64    64 callers read two random keys, and write both if they are unchanged; also with etcd
+  transfer-64    64 callers read two random keys, and write both if they are
+                 unchanged; also with etcd
   transfer-hot   the same on 10 keys; also with etcd
   transfer-kill  transfer-64 while a node is killed
   pair-1         one caller writes two keys at a time; also with etcd
-  tag-64         64 callers write two keys at a time, and all keys have one hash tag
-  wide-hot       one caller writes 1,024 keys at a time, while 64 callers write 10 of them
+  tag-64         64 callers write two keys at a time, all with one hash tag
+  wide-hot       one caller writes 1,024 keys at a time, while 64 callers
+                 write 10 of them
 
 With --baseline, another build of kring takes its turn in put-64, put-1 (one caller) and get-64. Its servers also run
 tag-64, with the Go client of this build.

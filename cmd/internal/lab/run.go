@@ -34,7 +34,8 @@ Workloads, those of one letter as in YCSB, with its zipfian keys unless said oth
   list  lists all keys at a time
 
 Workloads of transactions, with uniform keys. They need cluster level 6:
-  transfer  reads two keys, and writes both if they are unchanged; after a conflict, it starts again
+  transfer  reads two keys, and writes both if they are unchanged; after a
+            conflict, it starts again
   pair      writes two keys
   wide      writes 1,024 keys
 
