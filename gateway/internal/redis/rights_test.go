@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // grant replaces the cluster's tokens, and returns their secrets.
@@ -43,7 +44,7 @@ func TestLogin(t *testing.T) {
 	d.grant(2, &kringv1.Token{Name: "other"})
 	p.expect("exec => -NOAUTH…", "get shop/a => -NOAUTH…")
 	subscriber.requireClosed()
-	require.NotContains(t, d.store.values, "shop/a")
+	require.Empty(t, d.store.items(client.OneKey([]byte("shop/a"))))
 }
 
 func TestTokenReachesOnlyItsPrefix(t *testing.T) {
