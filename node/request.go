@@ -73,6 +73,10 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 	if err := r.check(req, partitions); err != nil {
 		return err
 	}
+	if partitions == 0 && req.Op == kringv1.Op_OP_TRANSACT {
+		// check could not split the keys by partition. checkLevel is no protection, because the map may have arrived since.
+		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet")
+	}
 	if err := n.checkLevel(r, req); err != nil {
 		return err
 	}

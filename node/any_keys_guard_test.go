@@ -1,0 +1,34 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// transaction returns a first attempt for the home's primary. The first part must have the key c.a.
+func (c *trapped) transaction(parts ...*kringv1.Request_Part) *kringv1.Request {
+	return &kringv1.Request{
+		Op: kringv1.Op_OP_TRANSACT, Key: c.a, Parts: parts, RequestId: []byte("request 12345678"), Attempt: 1,
+		Partition: uint32(homePartition), Epoch: uint64(c.coordinator.current().Partitions[homePartition].Epoch),
+	}
+}
+
+func partOf(op kringv1.Op, key []byte, condition *kringv1.Condition) *kringv1.Request_Part {
+	return &kringv1.Request_Part{Op: op, Key: key, Condition: condition}
+}
+
+// TestVirtualTransactionBeforeThePartitionMap: a session reads the number of partitions once for each frame. If the first
+// partition map arrives after that, the node must not store all keys of a transaction in its home.
+func TestVirtualTransactionBeforeThePartitionMap(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		s, r := &session{node: c.primary(homePartition).node}, &request{mutation: new(mutation)}
+		refusal := s.admit(r, c.transaction(partOf(kringv1.Op_OP_PUT, c.a, nil), partOf(kringv1.Op_OP_PUT, c.b, nil)), 0)
+		s.node.discharge(r)
+		require.NotNil(t, refusal, "the entry of the home has %d keys", len(r.mutation.entry.Parts))
+		require.Equal(t, kverr.Unavailable, refusal.Code)
+	})
+}
