@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/entry"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -30,5 +31,35 @@ func TestVirtualTransactionBeforeThePartitionMap(t *testing.T) {
 		s.node.discharge(r)
 		require.NotNil(t, refusal, "the entry of the home has %d keys", len(r.mutation.entry.Parts))
 		require.Equal(t, kverr.Unavailable, refusal.Code)
+	})
+}
+
+// TestVirtualRetryWithOtherKeys: a faulty client uses the ID of a running request for another transaction. The node survives.
+func TestVirtualRetryWithOtherKeys(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		const put = kringv1.Op_OP_PUT
+		absent := &kringv1.Condition{IfAbsent: true}
+		first := c.transaction(partOf(put, c.a, absent), partOf(put, c.b, absent))
+		second := c.transaction(partOf(put, c.a, nil), partOf(put, c.b, nil))
+		second.Attempt = 2
+
+		stopped, resume := c.stopAt(entry.OpPrepare)
+		answers := make(chan kverr.Code, 2)
+		for _, req := range []*kringv1.Request{first, second} {
+			go func() {
+				resp, err := c.primary(homePartition).node.Single(t.Context(), req)
+				answers <- max(resp.GetCode(), kverr.CodeOf(err))
+			}()
+			<-stopped
+		}
+		require.Equal(t, kverr.OutcomeUnknown, <-answers)
+		written := inBackground(func() error { // the condition on c.a now fails
+			_, err := c.cl.Put(t.Context(), c.a, nil)
+			return err
+		})
+		require.NoError(t, <-written)
+		resume()
+		require.Equal(t, kverr.PreconditionFailed, <-answers)
+		c.nothingPending()
 	})
 }

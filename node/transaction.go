@@ -189,9 +189,10 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 	return nil
 }
 
-// inOrder returns the states of an answer in the order of the request's parts.
+// inOrder returns the states of an answer in the order of the request's parts. If a faulty client has used the ID of a running
+// request again, the states are those of the other request, and their number may differ.
 func (m *mutation) inOrder(states []*kringv1.Response_State) []*kringv1.Response_State {
-	if m.order == nil {
+	if len(m.order) != len(states) {
 		return states
 	}
 	out := make([]*kringv1.Response_State, len(states))
