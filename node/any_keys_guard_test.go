@@ -1,10 +1,12 @@
 package node
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/node/entry"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -61,5 +63,37 @@ func TestVirtualRetryWithOtherKeys(t *testing.T) {
 		resume()
 		require.Equal(t, kverr.PreconditionFailed, <-answers)
 		c.nothingPending()
+	})
+}
+
+// TestVirtualUnreadReadsUnderLocks: the values of other partitions arrive after the session has accepted the whole frame. If
+// the client does not read its answers, the node keeps only a limited amount of them.
+func TestVirtualUnreadReadsUnderLocks(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		const size = 4 << 20
+		_, err := c.cl.Put(t.Context(), c.b, make([]byte, size))
+		require.NoError(t, err)
+		n, frame := c.primary(homePartition).node, new(kringv1.BatchRequest)
+		for range n.cfg.MaxInFlightBytes/size + 4 {
+			frame.Requests = append(frame.Requests, c.transaction(partOf(kringv1.Op_OP_GET, c.a, nil), partOf(kringv1.Op_OP_GET, c.b, nil)))
+		}
+		s := &session{node: n, sending: true} // as if the client had blocked a send
+		s.sent.L = &s.mu
+		var handling sync.WaitGroup
+		handling.Go(func() { s.handle(frame) })
+		defer handling.Wait()
+		defer s.close()
+		kept, last := 0, kverr.Code(0)
+		await.Until(t, "all requests are answered", func() bool {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if len(s.out) < len(frame.Requests) {
+				return false
+			}
+			kept, last = s.outBytes, s.out[len(s.out)-1].response.GetCode()
+			return true
+		})
+		require.Less(t, kept, n.cfg.MaxInFlightBytes+2*size)
+		require.Equal(t, kverr.Busy, last)
 	})
 }

@@ -191,6 +191,9 @@ func countMutations(frame *kringv1.BatchRequest) int {
 
 // respond queues an answer. The caller must then call flush or wake the writer.
 func (s *session) respond(r *request) {
+	if len(r.response.States) > 0 {
+		s.refuseIfUnread(r)
+	}
 	s.node.metrics.answered(r.response.Code)
 	s.node.measure(r)
 	s.node.discharge(r)
@@ -203,6 +206,18 @@ func (s *session) respond(r *request) {
 	}
 	s.out = append(s.out, r)
 	s.outBytes += r.size
+}
+
+// refuseIfUnread replaces the values of a transaction with Busy if too many answers wait for the client. throttle cannot limit
+// them: the values of other partitions arrive after the session has accepted the whole frame.
+func (s *session) refuseIfUnread(r *request) {
+	s.mu.Lock()
+	full := s.outBytes > s.node.cfg.MaxInFlightBytes
+	s.mu.Unlock()
+	if full && r.response.Code == 0 { // a successful answer has states only if the transaction writes nothing
+		r.response.States = nil
+		fillRefusal(&r.response, kverr.Retry(kverr.Busy, busyRetryAfter, "too many answers of this stream are unread"))
+	}
 }
 
 func (s *session) wakeWriter() { wake(s.wake) }
