@@ -1,6 +1,7 @@
 package node
 
 import (
+	"strings"
 	"sync"
 	"testing"
 
@@ -96,4 +97,16 @@ func TestVirtualUnreadReadsUnderLocks(t *testing.T) {
 		require.Less(t, kept, n.cfg.MaxInFlightBytes+2*size)
 		require.Equal(t, kverr.Busy, last)
 	})
+}
+
+// TestSizeOfTransaction: attributes and conditions can make up nearly all of a transaction.
+func TestSizeOfTransaction(t *testing.T) {
+	const size = 8 << 10
+	for _, part := range []*kringv1.Request_Part{
+		{Value: make([]byte, size)},
+		{Attributes: &kringv1.Attributes{Metadata: map[string]string{"name": strings.Repeat("x", size)}}},
+		{Condition: &kringv1.Condition{IfNotVersions: make([]uint64, size)}},
+	} {
+		require.GreaterOrEqual(t, sizeOf(&kringv1.Request{Parts: []*kringv1.Request_Part{part}}), size)
+	}
 }

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"math"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -64,6 +66,15 @@ func TestMessagesOfTransactions(t *testing.T) {
 		_, err := decodeMessage(m, anyKeys.Partitions)
 		require.Error(t, err, name)
 	}
+}
+
+// TestMessageBytesCoverConditions: a link fills its frames by Message.Bytes. A frame above the limit of gRPC breaks the link.
+func TestMessageBytesCoverConditions(t *testing.T) {
+	m := prepareAndVote()[0]
+	condition := m.Share.Checks[0].Condition
+	condition.IfVersions = slices.Repeat([]uint64{math.MaxUint64}, 1000)
+	condition.IfNotVersions = condition.IfVersions
+	require.GreaterOrEqual(t, m.Bytes(), encodedMessage(m).SizeVT())
 }
 
 // FuzzTransactionMessage: a message that is accepted has only keys of its partition, and stays the same if a node forwards it.

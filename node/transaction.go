@@ -224,11 +224,12 @@ func stores(req *kringv1.Request) bool {
 	return false
 }
 
-// sizeOf returns the bytes of keys and values in a request.
+// sizeOf returns the bytes of keys and values in a request. Of a transaction, it also counts the attributes and the conditions,
+// because they can take 16 MiB too.
 func sizeOf(req *kringv1.Request) int {
 	n := len(req.Key) + len(req.Value)
 	for _, part := range req.Parts {
-		n += len(part.Key) + len(part.Value)
+		n += len(part.Key) + len(part.Value) + part.Attributes.SizeVT() + part.Condition.SizeVT()
 	}
 	return n
 }

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -98,6 +99,9 @@ func (s *Share) Bytes() int {
 	n := 0
 	for i := range s.Checks {
 		n += partBytes + len(s.Checks[i].Key)
+		if c := s.Checks[i].Condition; c != nil {
+			n += binary.MaxVarintLen64 * (len(c.IfVersions) + len(c.IfNotVersions))
+		}
 	}
 	for i := range s.Writes {
 		w := &s.Writes[i]

@@ -139,7 +139,7 @@ func (c *Client) fill(w *waiter, q *call) {
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
 	r.Parts, w.reserved = q.parts, q.reservation != 0 || q.reserved
 	for _, p := range q.parts {
-		w.bytes += len(p.GetKey()) + len(p.GetValue())
+		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()
 	}
 }
 

@@ -27,7 +27,7 @@ type waiter struct {
 	requestID [16]byte // memory for request.RequestId of a mutation
 	deadline  time.Time
 	ownTime   bool // the caller's context has no deadline, so the stream ends the request at this one (expire.go)
-	bytes     int  // of key, value and idempotency key
+	bytes     int  // of key, value and idempotency key, or of the parts of a transaction
 	reserved  bool // the request belongs to a call with a reservation
 	done      chan struct{}
 
