@@ -127,6 +127,24 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/plan$
           deny: *decides
+        coordinator-adopt-is-pure:
+          files: ["${base-path}/coordinator/internal/adopt/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/proto
+            - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/ring/access
+            - github.com/kringdb/kring/ring/ringpb
+            - github.com/kringdb/kring/coordinator/state$
+          deny: *decides
+        consensus-knows-no-cluster:
+          files: ["${base-path}/coordinator/internal/consensus/**"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/internal
+            - github.com/kringdb/kring/proto/kverr
+          deny:
+            - {pkg: github.com/kringdb/kring, desc: "consensus replicates bytes: package coordinator has the state and gossip"}
         entry-is-small:
           files: ["${base-path}/node/entry/**", "!$test"]
           list-mode: strict
@@ -267,7 +285,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

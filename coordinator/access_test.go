@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/proto/guard"
@@ -91,7 +92,7 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 func TestAdoptTokensAgain(t *testing.T) {
 	from := &kringv1.AccessList{Version: 3, Tokens: []*kringv1.Token{token("root"), token("stolen")}}
 	to := &kringv1.AccessList{Version: 4, Tokens: []*kringv1.Token{token("new"), token("root")}}
-	for cut := range accessCommands(from, to) {
+	for cut := range adopt.AccessCommands(from, to) {
 		s := state.New()
 		s.Table = &ring.Table{Settings: ring.Settings{ClusterID: "k", Level: ring.TokenLevel}}
 		s.Access = from
@@ -104,8 +105,8 @@ func TestAdoptTokensAgain(t *testing.T) {
 				require.NoError(t, r.Err)
 			}
 		}
-		apply(accessCommands(s.Access, to)[:cut])
-		apply(accessCommands(s.Access, to))
+		apply(adopt.AccessCommands(s.Access, to)[:cut])
+		apply(adopt.AccessCommands(s.Access, to))
 		require.Equal(t, []string{"new", "root"}, tokenNames(s.Access))
 	}
 }

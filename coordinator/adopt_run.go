@@ -3,7 +3,6 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -43,15 +43,15 @@ func (c *Coordinator) adopt(ctx context.Context, now time.Time, restored *kringv
 	if err != nil {
 		return err
 	}
-	c.awaited.Store(&found.awaited)
-	if !found.ready() {
-		c.setWaiting(adoptWaiting(found))
+	c.awaited.Store(&found.Awaited)
+	if !found.Ready() {
+		c.setWaiting(found.WaitingFor())
 		return nil
 	}
 	if err := c.adoptAccess(found); err != nil {
 		return err
 	}
-	cmd, err := found.command(uint16(restored.GetRestores()), c.consensus.raft.LastIndex())
+	cmd, err := found.Command(uint16(restored.GetRestores()), c.consensus.LastIndex())
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (c *Coordinator) adopt(ctx context.Context, now time.Time, restored *kringv
 	if err == nil {
 		c.setWaiting("")
 		c.cfg.Logger.Warn("restored: took over what the nodes follow", "nodes", len(cmd.GetMembers()), "partitions", len(cmd.GetPartitions()),
-			"answered", found.answered, "without", strings.Join(restored.GetAcceptedMissing(), ","))
+			"answered", len(found.Answered), "without", strings.Join(restored.GetAcceptedMissing(), ","))
 	}
 	return err
 }
@@ -68,7 +68,7 @@ func (c *Coordinator) adopt(ctx context.Context, now time.Time, restored *kringv
 // were not lost after all. While any of them runs, the leader does not ask the nodes. A node that answers no longer
 // accepts the decisions of the other coordinators.
 func (c *Coordinator) othersDecide() (string, error) {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return "", err
 	}
@@ -99,22 +99,22 @@ func strangers(servers []raft.Server, seen map[string]gossip.Member) []string {
 }
 
 // hear requests the records of the nodes and evaluates them.
-func (c *Coordinator) hear(ctx context.Context, restored *kringv1.CoordinatorSnapshot_Restored) (*finding, error) {
+func (c *Coordinator) hear(ctx context.Context, restored *kringv1.CoordinatorSnapshot_Restored) (*adopt.Finding, error) {
 	s := c.machine.times()
-	e := &evidence{
-		clusterID: s.Table.Settings.ClusterID, base: s.Table, overrides: s.Overrides, retired: map[ring.StoreID]bool{},
-		without: map[ring.NodeID]bool{},
+	e := &adopt.Evidence{
+		ClusterID: s.Table.Settings.ClusterID, Base: s.Table, Overrides: s.Overrides, Retired: map[ring.StoreID]bool{},
+		Without: map[ring.NodeID]bool{},
 	}
 	for id := range s.Retired {
-		e.retired[id] = true
+		e.Retired[id] = true
 	}
 	for _, id := range restored.GetAcceptedMissing() {
-		e.without[ring.NodeID(id)] = true
+		e.Without[ring.NodeID(id)] = true
 	}
 	seeds := map[string]bool{}
 	for _, m := range c.cfg.Gossip.Members() {
 		if m.Role == gossip.RoleNode && m.Alive && m.GRPCAddress != "" {
-			e.heard = append(e.heard, ring.NodeID(m.ID))
+			e.Alive = append(e.Alive, ring.NodeID(m.ID))
 			seeds[m.GRPCAddress] = true
 		}
 	}
@@ -122,83 +122,13 @@ func (c *Coordinator) hear(ctx context.Context, restored *kringv1.CoordinatorSna
 	defer cancel()
 	// Every later leader has the applied entries in its log, so its partition maps have higher versions. It may lack
 	// the end of this log.
-	asker := &asker{options: c.connections.options, tablesAbove: c.consensus.raft.AppliedIndex(), clusterID: e.clusterID}
-	if err := e.gather(ctx, asker, seeds); err != nil {
+	asker := &asker{options: c.connections.options, tablesAbove: c.consensus.AppliedIndex(), clusterID: e.ClusterID}
+	if err := e.Gather(asker.within(ctx), seeds); err != nil {
 		return nil, err
 	}
-	found := e.find()
-	if last := c.consensus.raft.LastIndex(); found.version > last {
-		found.trouble = append(found.trouble, fmt.Sprintf("nodes know of tables up to version %d, above %d: the clock was behind when these coordinators "+
-			"were restored; set it right and restore them again", found.version, last))
-	}
+	found := e.Find()
+	found.CheckVersion(c.consensus.LastIndex())
 	return found, nil
-}
-
-// adoptWaiting tells operators what the coordinators wait for.
-func adoptWaiting(f *finding) string {
-	if len(f.trouble) > 0 {
-		return "an operator: these coordinators were restored, and the records of the nodes contradict each other: " + strings.Join(f.trouble, "; ")
-	}
-	names := make([]string, len(f.awaited))
-	for i, id := range f.awaited {
-		names[i] = string(id)
-	}
-	return "the records of " + strings.Join(f.missing, ", ") + ": these coordinators were restored, and ask every node before they decide; start " +
-		"the missing nodes or, if they are permanently lost: kring coordinator accept-missing " + strings.Join(names, " ")
-}
-
-// gather requests records from the seeds, from the members of the base, and from the members of every newer partition
-// map that it finds.
-func (e *evidence) gather(ctx context.Context, a *asker, seeds map[string]bool) error {
-	e.records = map[ring.NodeID]*records{}
-	asked := map[string]bool{}
-	next := maps.Clone(seeds)
-	for i := range e.base.Members {
-		next[e.base.Members[i].Address] = true
-	}
-	for len(next) > 0 {
-		answers := a.all(ctx, next, false)
-		maps.Copy(asked, next)
-		next = map[string]bool{}
-		for address, r := range answers {
-			if e.retired[r.member.Store] {
-				continue // the cluster no longer uses this disk
-			}
-			if old := e.records[r.member.Node]; old != nil && old.member.Store != r.member.Store {
-				return fmt.Errorf("two processes answer as node %s, one of them at %s: stop one of them", r.member.Node, address)
-			}
-			e.records[r.member.Node] = r
-		}
-		if err := e.fetchTable(ctx, a, answers); err != nil {
-			return err
-		}
-		for _, m := range e.newestTable().Members {
-			if r := e.records[m.Node]; r == nil && !asked[m.Address] {
-				next[m.Address] = true
-			}
-		}
-	}
-	return nil
-}
-
-// fetchTable fetches the newest partition map that a node reports, if it is newer than the known ones. One map is
-// enough, because each contains all earlier decisions.
-func (e *evidence) fetchTable(ctx context.Context, a *asker, answers map[string]*records) error {
-	newest := ""
-	for address, r := range answers {
-		if e.own(r) && r.version > e.newestTable().Version && (newest == "" || r.version > answers[newest].version) {
-			newest = address
-		}
-	}
-	if newest == "" {
-		return nil
-	}
-	r := a.all(ctx, map[string]bool{newest: true}, true)[newest]
-	if r == nil || r.table == nil {
-		return fmt.Errorf("the node at %s told of a partition map and did not send it: it is asked again", newest)
-	}
-	e.records[r.member.Node] = r
-	return nil
 }
 
 // asker asks nodes for their records.
@@ -208,10 +138,17 @@ type asker struct {
 	clusterID   string // see GetRecordsRequest
 }
 
+// within returns a function that asks nodes until ctx ends.
+func (a *asker) within(ctx context.Context) adopt.Ask {
+	return func(addresses map[string]bool, table bool) map[string]*adopt.Records {
+		return a.all(ctx, addresses, table)
+	}
+}
+
 // all returns the records of the nodes that answered, by address. The caller judges whether a missing answer matters.
-func (a *asker) all(ctx context.Context, addresses map[string]bool, table bool) map[string]*records {
+func (a *asker) all(ctx context.Context, addresses map[string]bool, table bool) map[string]*adopt.Records {
 	var mu sync.Mutex
-	out := map[string]*records{}
+	out := map[string]*adopt.Records{}
 	var asking sync.WaitGroup
 	places := make(chan struct{}, recordsAtOnce)
 	for address := range addresses {
@@ -232,7 +169,7 @@ func (a *asker) all(ctx context.Context, addresses map[string]bool, table bool) 
 	return out
 }
 
-func (a *asker) one(ctx context.Context, address string, table bool) (_ *records, err error) {
+func (a *asker) one(ctx context.Context, address string, table bool) (_ *adopt.Records, err error) {
 	all := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	conn, err := grpc.NewClient("passthrough:///"+address, append(all, a.options...)...)
 	if err != nil {
@@ -247,7 +184,7 @@ func (a *asker) one(ctx context.Context, address string, table bool) (_ *records
 	if err != nil {
 		return nil, kverr.FromGRPC(err)
 	}
-	return toRecords(resp)
+	return adopt.DecodeRecords(resp)
 }
 
 // checkDeciding returns an error if this coordinator does not lead, or if it was restored and still waits for the

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -100,7 +99,7 @@ func ReadBackup(r io.Reader) (*kringv1.BackupHeader, []byte, error) {
 // Backup streams a backup of the leader's state. Other coordinators relay it from the leader.
 func (s server) Backup(_ *kringv1.BackupRequest, stream grpc.ServerStreamingServer[kringv1.BackupResponse]) error {
 	ctx := stream.Context()
-	if !s.consensus.leading() {
+	if !s.consensus.Leading() {
 		return s.relayBackup(ctx, stream)
 	}
 	b, err := s.backup()
@@ -143,15 +142,12 @@ func (c *Coordinator) backup() ([]byte, error) {
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	if err := c.consensus.await(c.consensus.raft.Barrier(barrierTimeout)); err != nil {
+	if err := c.consensus.Barrier(); err != nil {
 		return nil, kverr.Retry(kverr.NotLeader, retryNoLeader, "this coordinator lost the lead: ask again")
 	}
 	header := &kringv1.BackupHeader{
-		CoordinatorId: c.cfg.ID, Release: c.cfg.Release, UnixMillis: time.Now().UnixMilli(), AppliedIndex: c.consensus.raft.AppliedIndex(),
-	}
-	var err error
-	if header.Term, err = strconv.ParseUint(c.consensus.raft.Stats()["term"], 10, 64); err != nil {
-		return nil, kverr.Newf(kverr.Internal, "raft's term: %v", err)
+		CoordinatorId: c.cfg.ID, Release: c.cfg.Release, UnixMillis: time.Now().UnixMilli(), AppliedIndex: c.consensus.AppliedIndex(),
+		Term: c.consensus.Term(),
 	}
 	s := c.machine.times()
 	if !s.Table.Formed() {

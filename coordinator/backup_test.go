@@ -15,7 +15,7 @@ import (
 
 func TestBackupsThatAreNotWhole(t *testing.T) {
 	s := state.New()
-	s.Table = old()
+	s.Table = backedUp()
 	s.MemberSince = state.SinceThen(s.Table, s.Table, nil, 1)
 	s.PartitionChanged, s.PartitionShort = make([]int64, 2), make([]int64, 2)
 	b, err := encodeBackup(&kringv1.BackupHeader{CoordinatorId: "c1", AppliedIndex: 11}, s)

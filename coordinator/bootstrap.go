@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 )
 
 const (
@@ -130,8 +131,8 @@ func digestOf(expected int, settings string, fresh []gossip.Member) uint64 {
 }
 
 // beginLife turns a coordinator with an empty disk into one with a vote.
-func (c *Coordinator) beginLife(ctx context.Context, d *disk) error {
-	if d.fresh {
+func (c *Coordinator) beginLife(ctx context.Context, d *consensus.Disk) error {
+	if d.Fresh() {
 		if err := c.bootstrap(ctx); err != nil {
 			return err
 		}
@@ -149,7 +150,7 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 	defer ticker.Stop()
 	started := time.Now()
 	for {
-		if c.consensus.raft.LastIndex() > 0 {
+		if c.consensus.LastIndex() > 0 {
 			c.setWaiting("")
 			return c.cfg.Gossip.SetDisk(gossip.DiskCatchingUp)
 		}
@@ -187,22 +188,22 @@ func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	if census.waiting != "" || census.members[0].ID != c.cfg.ID {
 		return nil
 	}
-	var configuration raft.Configuration
+	var voters []raft.Server
 	for _, m := range census.members {
-		configuration.Servers = append(configuration.Servers, raft.Server{
+		voters = append(voters, raft.Server{
 			Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.RaftAddress),
 		})
 	}
-	err := c.consensus.await(c.consensus.raft.BootstrapCluster(configuration))
+	err := c.consensus.Bootstrap(voters)
 	switch {
-	case errors.Is(err, errDiskStuck):
+	case errors.Is(err, consensus.ErrDiskStuck):
 		return nil // raft completes the bootstrap when the disk answers
-	case errors.Is(err, raft.ErrCantBootstrap) && c.consensus.raft.LastIndex() == 0:
+	case errors.Is(err, raft.ErrCantBootstrap) && c.consensus.LastIndex() == 0:
 		return fmt.Errorf("coordinator: %s took part in the election of a cluster that is gone: delete its data directory %s",
 			c.cfg.ID, c.cfg.DataDir)
 	case err != nil && !errors.Is(err, raft.ErrCantBootstrap):
 		return fmt.Errorf("coordinator: bootstrap: %w", err)
 	}
-	c.cfg.Logger.Info("bootstrapped the coordinators", "coordinators", len(configuration.Servers))
+	c.cfg.Logger.Info("bootstrapped the coordinators", "coordinators", len(voters))
 	return nil
 }

@@ -101,7 +101,7 @@ func TestManyChangesAreOneDecision(t *testing.T) {
 	c.form(3)
 	leader := c.leader()
 	table := leader.coordinator.feed.table()
-	before := leader.coordinator.consensus.raft.AppliedIndex()
+	before := leader.coordinator.consensus.AppliedIndex()
 	started := time.Now()
 	decided := 0
 	for i := range table.Members {
@@ -124,6 +124,6 @@ func TestManyChangesAreOneDecision(t *testing.T) {
 		}
 	}
 	require.Equal(t, 1024, decided)
-	require.LessOrEqual(t, leader.coordinator.consensus.raft.AppliedIndex()-before, uint64(10), "entries of the log")
+	require.LessOrEqual(t, leader.coordinator.consensus.AppliedIndex()-before, uint64(10), "entries of the log")
 	t.Logf("1024 changes of three askers took %v", time.Since(started))
 }

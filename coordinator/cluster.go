@@ -40,14 +40,14 @@ func (c *Coordinator) clusterWithoutLeader(cause error) (*kringv1.GetClusterResp
 	switch text := c.waiting.Load(); {
 	case text != nil && *text != "":
 		resp.WaitingFor = *text
-	case c.consensus.leader() == "":
+	case c.consensus.Leader() == "":
 		resp.WaitingFor = c.waitingText()
 	default:
 		resp.WaitingFor = "an answer of the leader: " + kverr.As(cause).Message
 	}
 	// A coordinator with a used disk does not wait for the first start of a cluster, although its partition map may be
 	// empty. It reads the map from its log only when there is a leader.
-	if c.consensus.raft.LastIndex() > 0 {
+	if c.consensus.LastIndex() > 0 {
 		resp.ExpectedCoordinators, resp.ExpectedNodes = 0, 0
 	}
 	return resp, nil
@@ -113,7 +113,7 @@ func (c *Coordinator) coordinatorInfos(leader string) ([]*kringv1.CoordinatorInf
 			ids = append(ids, m.ID)
 		}
 	}
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (c *Coordinator) coordinatorInfos(leader string) ([]*kringv1.CoordinatorInf
 		info := &kringv1.CoordinatorInfo{Id: id, Address: m.GRPCAddress, Leader: id == leader, Alive: m.Alive && !m.Leaving,
 			NewestLevel: m.NewestLevel, StartedUnixMillis: startedMillis(&m)}
 		if id == c.cfg.ID {
-			info.AppliedIndex = c.consensus.raft.AppliedIndex()
+			info.AppliedIndex = c.consensus.AppliedIndex()
 		}
 		out = append(out, info)
 	}
@@ -193,7 +193,7 @@ func (c *Coordinator) waitingText() string {
 	if text := c.waiting.Load(); text != nil && *text != "" {
 		return *text
 	}
-	if c.consensus.leader() == "" {
+	if c.consensus.Leader() == "" {
 		return "a leader, none is elected: " + c.electionText()
 	}
 	return "the leader to give the cluster its id and lay it out"
@@ -208,7 +208,7 @@ func (c *Coordinator) electionText() string {
 	if err != nil {
 		return err.Error()
 	}
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return err.Error()
 	}

@@ -277,7 +277,7 @@ func (c *cluster) leader() *process {
 	var found *process
 	await.Until(c.t, "a leader", func() bool {
 		for _, p := range c.processes {
-			if p.running() && p.coordinator.Ready() && p.coordinator.led.Load() && p.coordinator.consensus.leading() {
+			if p.running() && p.coordinator.Ready() && p.coordinator.led.Load() && p.coordinator.consensus.Leading() {
 				found = p
 				return true
 			}

@@ -55,13 +55,13 @@ func (c *Coordinator) watchColleagues(ctx context.Context) error {
 }
 
 func (c *Coordinator) checkColleagues(ctx context.Context) error {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return err
 	}
 	all := &c.colleagues
 	all.mu.Lock()
-	all.applied.note(c.consensus.raft.AppliedIndex(), time.Now())
+	all.applied.note(c.consensus.AppliedIndex(), time.Now())
 	oldIndex := all.applied.old
 	maps.DeleteFunc(all.found, func(id string, _ colleague) bool {
 		return !slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
@@ -86,7 +86,7 @@ func (c *Coordinator) checkColleagues(ctx context.Context) error {
 
 // checkColleague checks one coordinator, which should have applied the log up to oldIndex.
 func (c *Coordinator) checkColleague(ctx context.Context, m *gossip.Member, oldIndex uint64) colleague {
-	found := colleague{boot: m.BootID, refused: !c.consensus.network.accepts(ctx, m.RaftAddress)}
+	found := colleague{boot: m.BootID, refused: !c.consensus.Reaches(ctx, m.RaftAddress)}
 	if !c.led.Load() {
 		return found
 	}
@@ -117,14 +117,14 @@ func (c *Coordinator) ownConcerns(servers []raft.Server) []*kringv1.Concern {
 		}
 	}
 	switch {
-	case c.consensus.stuck():
+	case c.consensus.Stuck():
 		return append(own, concern.New(concern.Raft, "check its disk and its log", "has a disk that fails or hangs"))
-	case c.consensus.leader() == "":
+	case c.consensus.Leader() == "":
 		return append(own, concern.New(concern.Raft, "check its --advertise-raft and the firewall", "has no contact with the leader"))
 	case len(refusing) > 0:
 		return append(own, concern.New(concern.Raft, "check --advertise-raft there, and the firewall",
 			"cannot reach the raft port of %s", strings.Join(refusing, ", ")))
-	case !c.consensus.votes.has.Load():
+	case !c.consensus.HasVote():
 		return append(own, concern.New(concern.Raft, "wait until it has all decisions", "started with an empty directory, and has no vote yet"))
 	}
 	return own
@@ -133,7 +133,7 @@ func (c *Coordinator) ownConcerns(servers []raft.Server) []*kringv1.Concern {
 // coordinatorReports returns what the leader knows about each coordinator. offset is how far the cluster's clock is ahead
 // of its own.
 func (c *Coordinator) coordinatorReports(offset time.Duration) []health.Coordinator {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return nil // raft has stopped, and so does this coordinator
 	}

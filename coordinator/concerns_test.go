@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
@@ -129,13 +128,4 @@ func TestCoordinatorWithoutRaftIsAConcern(t *testing.T) {
 	await.Until(t, "both sides say so", func() bool {
 		return says("coordinator "+cut.id+" has no contact with the leader") && says("cannot reach the raft port of "+cut.id)
 	})
-}
-
-func TestFreshCoordinatorFollowsOnlyAnInvitation(t *testing.T) {
-	mark := clusterMark{invited: func(id string) bool { return id == "own" }}
-	from := func(id string) raft.RPCHeader {
-		return raft.RPCHeader{Addr: []byte("127.0.0.1:1" + clusterSeparator + id)}
-	}
-	require.NoError(t, mark.check(from("own")))
-	require.ErrorContains(t, mark.check(from("other")), "--join")
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
@@ -29,6 +30,19 @@ const (
 	DefaultMinDiskFree    = 256 << 20
 	DefaultOutAfter       = 5 * time.Minute
 )
+
+// DiskFault simulates a failing disk in tests and fault runs. It is a func(operation string) error. The coordinator calls
+// it before every operation on its log and its snapshots. An error that it returns is the error of the disk. Until it
+// returns, the disk hangs.
+type DiskFault = consensus.DiskFault
+
+// RaftSecurity encrypts the connections between coordinators. It is an interface with two methods:
+//
+//	// Dialed secures a connection that this coordinator has opened. It closes the connection if that fails.
+//	Dialed(conn net.Conn) (net.Conn, error)
+//	// Accepted secures a connection that another coordinator has opened. It does not block: the first Read does.
+//	Accepted(conn net.Conn) net.Conn
+type RaftSecurity = consensus.RaftSecurity
 
 // Config configures a Coordinator. Start from DefaultConfig.
 type Config struct {

@@ -11,11 +11,11 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
-	"golang.org/x/time/rate"
-
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/ring"
 )
@@ -42,7 +42,7 @@ type Coordinator struct {
 	colleagues  colleagues
 	voting      sync.Mutex // serializes requests that change which coordinators there are
 
-	consensus *consensus             // set by Run before it serves anything
+	consensus *consensus.Group       // set by Run before it serves anything
 	started   atomic.Bool            // consensus is set
 	led       atomic.Bool            // this coordinator leads and has applied all earlier decisions
 	waiting   atomic.Pointer[string] // what the coordinator waits for, for operators; empty: nothing special
@@ -114,7 +114,7 @@ func (c *Coordinator) Ready() bool {
 		return false
 	default:
 	}
-	return c.started.Load() && c.consensus.leader() != "" && c.feed.table().Settings.ClusterID != ""
+	return c.started.Load() && c.consensus.Leader() != "" && c.feed.table().Settings.ClusterID != ""
 }
 
 // Voters returns the IDs of the coordinators that have a vote. It returns none while this coordinator knows none.
@@ -122,7 +122,7 @@ func (c *Coordinator) Voters() (ids []string, err error) {
 	if !c.started.Load() {
 		return nil, nil
 	}
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter {
 			ids = append(ids, string(s.ID))
@@ -146,33 +146,47 @@ func (c *Coordinator) Run(ctx context.Context) (err error) {
 	defer func() {
 		// If the disk is stuck, an operation in progress may still change the directory. Then the directory stays
 		// locked.
-		if !errors.Is(err, errDiskStuck) {
-			err = errors.Join(err, d.close())
+		if !errors.Is(err, consensus.ErrDiskStuck) {
+			err = errors.Join(err, d.Close())
 		}
 		err = errors.Join(err, c.connections.close())
 	}()
 	state := gossip.DiskUsed
 	switch {
-	case d.fresh:
+	case d.Fresh():
 		state = gossip.DiskFresh
-	case d.isNew:
+	case d.CatchingUp():
 		state = gossip.DiskCatchingUp
 	}
 	if err := errors.Join(c.cfg.Gossip.SetDisk(state), c.publishCluster(d)); err != nil {
 		return errors.Join(err, c.cfg.RaftListener.Close(), c.cfg.Listener.Close())
 	}
-	if c.consensus, err = startConsensus(&c.cfg, d, c.machine); err != nil {
+	if c.consensus, err = c.startConsensus(d); err != nil {
 		return errors.Join(err, c.cfg.Listener.Close())
 	}
 	c.started.Store(true)
 	c.cfg.Logger.Info("coordinator started", "id", c.cfg.ID, "address", c.cfg.AdvertiseAddress, "raft", c.cfg.RaftAdvertise,
-		"fresh", d.fresh)
+		"fresh", d.Fresh())
 	err = c.runAll(ctx, d)
-	return errors.Join(err, c.consensus.close())
+	return errors.Join(err, c.consensus.Close())
+}
+
+// startConsensus starts raft. It closes the raft listener after an error.
+func (c *Coordinator) startConsensus(d *consensus.Disk) (*consensus.Group, error) {
+	cfg := &c.cfg
+	return consensus.Start(&consensus.Options{
+		ID: cfg.ID, ClusterName: cfg.Gossip.ClusterName(), Listener: cfg.RaftListener, Advertise: cfg.RaftAdvertise,
+		Security: cfg.RaftSecurity, Timeout: cfg.RaftTimeout, Logger: cfg.Logger, Invited: cfg.Gossip.Invited,
+		Address: func(id string) string {
+			m, _ := cfg.Gossip.Member(gossip.RoleCoordinator, id)
+			return m.RaftAddress
+		},
+		MostAreNew: func() bool { return mostAreNew(cfg.BootstrapCoordinators, cfg.Gossip.Members()) },
+	}, d, c.machine)
 }
 
 // runAll runs the server and the background loops. When ctx ends or one of them fails, it stops them all.
-func (c *Coordinator) runAll(ctx context.Context, d *disk) error {
+func (c *Coordinator) runAll(ctx context.Context, d *consensus.Disk) error {
 	server := c.newServer()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.serve(server) })
@@ -183,7 +197,7 @@ func (c *Coordinator) runAll(ctx context.Context, d *disk) error {
 	group.Go(func() error { return c.keepCluster(ctx, d) })
 	group.Go(func() error { return c.watchDisplaced(ctx) })
 	group.Go(func() error { return c.watchColleagues(ctx) })
-	if d.isNew {
+	if d.CatchingUp() {
 		group.Go(func() error { return c.beginLife(ctx, d) })
 	}
 	group.Go(func() error {
@@ -195,9 +209,20 @@ func (c *Coordinator) runAll(ctx context.Context, d *disk) error {
 }
 
 func (c *Coordinator) stop(server *grpc.Server) {
-	c.consensus.transfer()
+	c.handOver()
 	close(c.stopping)
 	stopServer(server, c.cfg.StopTimeout)
+}
+
+// handOver transfers the leadership, so that a clean stop does not cost an election timeout. The stop continues even if
+// no coordinator takes over.
+func (c *Coordinator) handOver() {
+	if !c.mayBeReplaced() || !c.consensus.Leading() {
+		return
+	}
+	if err := c.consensus.TransferLeadership(); err != nil {
+		c.cfg.Logger.Info("the lead was not taken over before the stop", "error", err)
+	}
 }
 
 // watchMachine ends Run if the state machine cannot continue.

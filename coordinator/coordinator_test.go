@@ -129,7 +129,7 @@ func TestFreshCoordinatorDoesNotBootstrapBesideAnother(t *testing.T) {
 		return resp.GetWaitingFor() == "coordinator c1 has the data of a cluster and c0 has none: waiting to be taken in by its leader; "+
 			"where c0 is new, add it: kring coordinator add c0"
 	})
-	require.Zero(t, late.coordinator.consensus.raft.LastIndex())
+	require.Zero(t, late.coordinator.consensus.LastIndex())
 }
 
 func TestRegistration(t *testing.T) {
@@ -185,9 +185,9 @@ func TestForwardedCallsAreNotForwardedAgain(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(timeout(t), forwardedKey, "c9")
 	await.Until(t, "a call to one that follows all the time", func() bool {
 		follower := c.followers()[0]
-		term := follower.coordinator.consensus.raft.CurrentTerm()
+		term := follower.coordinator.consensus.Term()
 		_, err := follower.client().Heartbeat(ctx, beatOf(1, 1))
-		if follower.coordinator.consensus.leading() || follower.coordinator.consensus.raft.CurrentTerm() != term {
+		if follower.coordinator.consensus.Leading() || follower.coordinator.consensus.Term() != term {
 			return false
 		}
 		statetest.Refused(t, kverr.NotLeader, kverr.FromGRPC(err))
@@ -256,7 +256,7 @@ func TestLocateAndWatchWithoutQuorum(t *testing.T) {
 	last := c.processes[2]
 	c.processes[0].halt()
 	c.processes[1].halt()
-	await.Until(t, "no leader", func() bool { return last.coordinator.consensus.leader() == "" })
+	await.Until(t, "no leader", func() bool { return last.coordinator.consensus.Leader() == "" })
 	first, err := watch(t, last, &kringv1.WatchRingRequest{}).Recv()
 	require.NoError(t, err)
 	require.Len(t, first.GetTable().GetPartitions(), 16)
@@ -482,4 +482,18 @@ func TestPanicsEndOneCall(t *testing.T) {
 	_, err := c.processes[0].coordinator.unary(context.Background(), nil, &grpc.UnaryServerInfo{FullMethod: "/x/Y"},
 		func(context.Context, any) (any, error) { panic("oh") })
 	statetest.Refused(t, kverr.Internal, kverr.FromGRPC(err))
+}
+
+// TestGossipMayBeClosedFirst: to simulate a crash, tests close the gossip before the coordinator. This must not make
+// the coordinator fail.
+func TestGossipMayBeClosedFirst(t *testing.T) {
+	p := prepareCluster(t, 1, 1).processes[0]
+	p.create()
+	require.NoError(t, p.talk.Close())
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- p.coordinator.Run(ctx) }()
+	await.Until(t, "its start", p.coordinator.started.Load)
+	cancel()
+	require.NoError(t, <-done)
 }

@@ -1,133 +1,119 @@
 package coordinator
 
 import (
-	"net"
-	"os"
-	"path/filepath"
 	"slices"
+	"sync"
+	"syscall"
 	"testing"
-	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/await"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-func TestDiskGuardsItsDirectory(t *testing.T) {
-	dir := t.TempDir()
-	d, err := openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	require.True(t, d.fresh)
-	_, err = openDisk(dir, "c1", testLogger("c1"))
-	require.ErrorContains(t, err, "in use by another process")
-	require.NoError(t, d.close())
-	_, err = openDisk(dir, "c2", testLogger("c2"))
-	require.ErrorContains(t, err, `data directory of coordinator "c1"`)
-	d, err = openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	require.True(t, d.fresh)
-	require.NoError(t, d.close())
+// brokenDisk simulates a disk that returns errors or hangs.
+type brokenDisk struct {
+	mu      sync.Mutex
+	err     error
+	hanging chan struct{} // closed when the disk no longer hangs; nil: it does not hang
 }
 
-// TestDiskMendsACutBootstrap: a bootstrap writes the term and then the first entry. After a crash between the two, the
-// disk is still fresh.
-func TestDiskMendsACutBootstrap(t *testing.T) {
-	dir := t.TempDir()
-	d, err := openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	require.NoError(t, d.log.SetUint64([]byte(currentTermEntry), firstTerm))
-	require.NoError(t, d.close())
-
-	d, err = openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	require.True(t, d.fresh)
-	used, err := raft.HasExistingState(d.log, d.log, d.snapshots)
-	require.NoError(t, err)
-	require.False(t, used, "raft would refuse to bootstrap")
-	require.NoError(t, d.log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
-	require.NoError(t, d.close())
-
-	d, err = openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	require.False(t, d.fresh)
-	require.NoError(t, d.close())
+func (b *brokenDisk) fault(string) error {
+	b.mu.Lock()
+	err, hanging := b.err, b.hanging
+	b.mu.Unlock()
+	if hanging != nil {
+		<-hanging
+	}
+	return err
 }
 
-// TestDiskIsReadableAfterEntriesWereReplaced: a coordinator that led without a majority has entries that the others
-// replace. Their segment must stay readable. raft-wal 0.4.0 left it without its index, and the coordinator could no
-// longer start.
-func TestDiskIsReadableAfterEntriesWereReplaced(t *testing.T) {
-	dir := t.TempDir()
-	d, err := openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	const last, kept = 9, 6
-	for i := uint64(1); i <= last; i++ {
-		require.NoError(t, d.log.StoreLog(&raft.Log{Index: i, Term: 1, Type: raft.LogNoop}))
-	}
-	require.NoError(t, d.log.DeleteRange(kept+1, last))
-	require.NoError(t, d.close())
-
-	d, err = openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	for i := uint64(kept + 1); i <= last; i++ {
-		require.NoError(t, d.log.StoreLog(&raft.Log{Index: i, Term: 2, Type: raft.LogNoop}))
-	}
-	require.NoError(t, d.close())
-	d, err = openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	for i := uint64(1); i <= last; i++ {
-		var entry raft.Log
-		require.NoError(t, d.log.GetLog(i, &entry))
-		require.Equal(t, i > kept, entry.Term == 2, "entry %d of term %d", i, entry.Term)
-	}
-	require.NoError(t, d.close())
+func (b *brokenDisk) fail(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.err = err
 }
 
-func TestDiskTellsADamagedLog(t *testing.T) {
-	dir := t.TempDir()
-	d, err := openDisk(dir, "c1", testLogger("c1"))
-	require.NoError(t, err)
-	const entries, bytes = 8, 1 << 20 // two segments: opening the log does not read a sealed one
-	for i := uint64(1); i <= entries; i++ {
-		require.NoError(t, d.log.StoreLog(&raft.Log{Index: i, Term: 1, Data: make([]byte, bytes)}))
-	}
-	require.NoError(t, d.close())
-	segments, err := filepath.Glob(filepath.Join(dir, "log", "*.wal"))
-	require.NoError(t, err)
-	slices.Sort(segments)
-	f, err := os.OpenFile(segments[0], os.O_RDWR, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt(make([]byte, 2*bytes), bytes)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
-	_, err = openDisk(dir, "c1", testLogger("c1"))
-	require.ErrorContains(t, err, "is damaged")
-	require.ErrorContains(t, err, "move the directory away")
+// hang makes the disk hang until the returned function is called.
+func (b *brokenDisk) hang() func() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c := make(chan struct{})
+	b.hanging = c
+	return sync.OnceFunc(func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.hanging = nil
+		close(c)
+	})
 }
 
-func TestStreamRefusesStrangers(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	server := newStream(l, l.Addr().String(), "mine")
-	defer func() { require.NoError(t, server.Close()) }()
-	for cluster, welcome := range map[string]bool{"mine": true, "other": false, "mine too": false} {
-		other, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		dialer := newStream(other, other.Addr().String(), cluster)
-		conn, err := dialer.Dial(raft.ServerAddress(l.Addr().String()), time.Second)
-		require.NoError(t, err)
-		_, err = conn.Write([]byte("hello to you all"))
-		require.NoError(t, err)
-		accepted, err := server.Accept()
-		require.NoError(t, err)
-		buffer := make([]byte, 16)
-		n, err := accepted.Read(buffer)
-		if welcome {
-			require.NoError(t, err)
-			require.Equal(t, "hello to you all", string(buffer[:n]))
-		} else {
-			require.ErrorContains(t, err, "no coordinator of this cluster")
+// faulty starts a cluster in which every coordinator has a disk that can be broken.
+func faulty(t *testing.T, coordinators int) (*cluster, map[*process]*brokenDisk) {
+	t.Helper()
+	c := prepareCluster(t, coordinators, 1)
+	disks := map[*process]*brokenDisk{}
+	for _, p := range c.processes {
+		disk, change := &brokenDisk{}, p.change
+		disks[p] = disk
+		p.change = func(cfg *Config) { change(cfg); cfg.DiskFault = disk.fault }
+		p.start()
+	}
+	c.allReady()
+	return c, disks
+}
+
+func TestLeaderWithAHangingDiskIsReplaced(t *testing.T) {
+	c, disks := faulty(t, 3)
+	c.allVote()
+	first := c.leader()
+	end := disks[first].hang()
+	defer end()
+	await.Until(t, "another leader", func() bool {
+		for _, p := range c.processes {
+			if p != first && p.coordinator.led.Load() && p.coordinator.consensus.Leading() {
+				return true
+			}
 		}
-		require.NoError(t, accepted.Close())
-		require.NoError(t, dialer.Close())
+		return false
+	})
+	require.False(t, first.coordinator.consensus.Leading(), "though there was nothing to decide")
+	_, err := newNode(1).register(t, c.leader())
+	require.NoError(t, err)
+	end()
+	await.Until(t, "the first one follows", func() bool { return first.coordinator.feed.table().Member("n1") != nil })
+}
+
+func TestCoordinatorsOutlastFullDisks(t *testing.T) {
+	for _, coordinators := range []int{1, 3} {
+		t.Run(map[int]string{1: "one", 3: "three"}[coordinators], func(t *testing.T) {
+			c, disks := faulty(t, coordinators)
+			for _, d := range disks {
+				d.fail(syscall.ENOSPC)
+			}
+			_, err := c.leader().client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
+			require.Error(t, err)
+			await.Until(t, "nobody leads", func() bool {
+				return !slices.ContainsFunc(c.processes, func(p *process) bool { return p.coordinator.led.Load() })
+			})
+			for _, d := range disks {
+				d.fail(nil)
+			}
+			_, err = newNode(1).register(t, c.processes[0])
+			require.NoError(t, err)
+		})
 	}
+}
+
+func TestCoordinatorStopsWhileItsDiskFails(t *testing.T) {
+	c, disks := faulty(t, 1)
+	c.allVote()
+	p := c.processes[0]
+	disks[p].fail(syscall.EIO)
+	_, err := p.client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
+	require.Error(t, err)
+	require.True(t, p.coordinator.consensus.Stuck())
+	p.halt() // fails the test on an error
 }

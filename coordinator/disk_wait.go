@@ -5,16 +5,18 @@ import (
 	"errors"
 	"syscall"
 	"time"
+
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 )
 
 const diskWaitEvery = time.Second
 
 // openDisk opens the data directory. While the disk is full or fails, it tries again, so that no operator has to
 // restart this coordinator when the disk recovers. If ctx ends first, it returns nil without an error.
-func (c *Coordinator) openDisk(ctx context.Context) (*disk, error) {
+func (c *Coordinator) openDisk(ctx context.Context) (*consensus.Disk, error) {
 	said := ""
 	for {
-		d, err := openFaultyDisk(c.cfg.DataDir, c.cfg.ID, c.cfg.Logger, c.cfg.DiskFault)
+		d, err := consensus.OpenDisk(c.cfg.DataDir, c.cfg.ID, c.cfg.Logger, c.cfg.DiskFault)
 		if err == nil {
 			return d, nil
 		}

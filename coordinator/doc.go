@@ -10,6 +10,7 @@
 //  3. Package state applies the command, in the same way on every coordinator.
 //  4. machine.go connects the state to raft, and feed.go sends the new partition map to all watchers.
 //
-// consensus.go and bootstrap.go start raft. disk.go owns the data directory, disk_log.go hides disk failures from raft,
-// and peers.go finds the other coordinators.
+// Package internal/consensus runs raft and owns the data directory. bootstrap.go founds a cluster, and voters.go changes
+// which coordinators there are. After restore.go or rebuild.go has replaced lost coordinators, adopt_run.go asks the nodes
+// what was decided, and package internal/adopt evaluates their answers.
 package coordinator

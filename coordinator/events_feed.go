@@ -119,7 +119,7 @@ func (w *eventWatcher) begin(ctx context.Context) error {
 	timer := time.NewTimer(behindTimeout)
 	defer timer.Stop()
 	for w.at > w.c.events.position() {
-		if w.c.led.Load() && w.c.consensus.leading() {
+		if w.c.led.Load() && w.c.consensus.Leading() {
 			w.at, w.lost = 0, true
 			return nil
 		}

@@ -90,7 +90,7 @@ func onLeader[Request, Response any](
 	there func(peer, context.Context, Request, ...grpc.CallOption) (Response, error),
 ) (Response, error) {
 	var none Response
-	if c.consensus.leading() {
+	if c.consensus.Leading() {
 		return here(ctx, req)
 	}
 	if forwarded(ctx) {
@@ -123,7 +123,7 @@ func forwarded(ctx context.Context) bool {
 }
 
 func (c *Coordinator) leaderClient() (peer, error) {
-	leader := c.consensus.leader()
+	leader := c.consensus.Leader()
 	if leader == "" || leader == c.cfg.ID {
 		return peer{}, kverr.Retry(kverr.NotLeader, retryNoLeader, "the coordinators have no leader: "+c.electionText())
 	}

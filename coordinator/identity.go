@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -16,16 +17,16 @@ const keepClusterAgain = time.Second
 
 // publishCluster tells gossip the cluster that the directory belongs to. A coordinator with an empty directory follows only
 // a cluster that answers it there.
-func (c *Coordinator) publishCluster(d *disk) error {
-	if d.identity.Cluster == "" {
+func (c *Coordinator) publishCluster(d *consensus.Disk) error {
+	if d.Cluster() == "" {
 		return nil
 	}
-	return c.cfg.Gossip.SetCluster(d.identity.Cluster)
+	return c.cfg.Gossip.SetCluster(d.Cluster())
 }
 
 // keepCluster waits until the ID of the cluster is known. Then it saves the ID in the data directory, and this
 // coordinator accepts only members of that cluster.
-func (c *Coordinator) keepCluster(ctx context.Context, d *disk) error {
+func (c *Coordinator) keepCluster(ctx context.Context, d *consensus.Disk) error {
 	for {
 		_, changed := c.feed.wait()
 		if id := c.machine.clusterID(); id != "" {
@@ -39,17 +40,17 @@ func (c *Coordinator) keepCluster(ctx context.Context, d *disk) error {
 	}
 }
 
-func (c *Coordinator) joinCluster(ctx context.Context, d *disk, id string) error {
-	if known := d.identity.Cluster; known != "" && known != id {
+func (c *Coordinator) joinCluster(ctx context.Context, d *consensus.Disk, id string) error {
+	if known := d.Cluster(); known != "" && known != id {
 		return fmt.Errorf("coordinator: the directory %s belongs to cluster %s, and the log in it to cluster %s: move the directory away, and "+
-			"start this coordinator with an empty one", d.dir, known, id)
+			"start this coordinator with an empty one", d.Dir(), known, id)
 	}
-	c.consensus.votes.cluster.set(id)
+	c.consensus.SetCluster(id)
 	if err := c.cfg.Gossip.SetCluster(id); err != nil {
 		return fmt.Errorf("coordinator: %w", err)
 	}
 	for said := false; ; said = true {
-		err := d.setCluster(id)
+		err := d.SetCluster(id)
 		if err == nil {
 			return nil
 		}
@@ -121,4 +122,11 @@ func clashes(found []gossip.Clash) []*kringv1.GetClusterResponse_Clash {
 		out = append(out, &kringv1.GetClusterResponse_Clash{Member: c.Role.String() + " " + c.ID, Address: c.Address, Others: c.Others})
 	}
 	return out
+}
+
+// ReadIdentity returns the IDs of the coordinator and of the cluster that a data directory belongs to. They are empty if
+// the directory does not name them.
+func ReadIdentity(dir string) (id, cluster string, err error) {
+	found, err := consensus.ReadIdentity(dir)
+	return found.ID, found.Cluster, err
 }

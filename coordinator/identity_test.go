@@ -3,65 +3,23 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/await"
-	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
-
-func header(address string) raft.RPCHeader {
-	return raft.RPCHeader{ID: []byte("c1"), Addr: []byte(address)}
-}
-
-func TestRaftMessagesNameTheirCluster(t *testing.T) {
-	var none, mine, other clusterMark
-	mine.set("mine")
-	other.set("other")
-	const address = "10.0.0.1:7101"
-	for name, test := range map[string]struct {
-		from, to *clusterMark
-		refused  bool
-	}{
-		"within the cluster":              {&mine, &mine, false},
-		"of another cluster":              {&other, &mine, true},
-		"of an older release, or a new":   {&none, &mine, false},
-		"to one that has no cluster yet":  {&mine, &none, false},
-		"both before the first formation": {&none, &none, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			encoded := test.from.encode([]byte(address))
-			require.EqualValues(t, address, test.to.decode(raft.ServerAddress(encoded)))
-			require.Equal(t, test.refused, test.to.check(header(string(encoded))) != nil)
-		})
-	}
-}
-
-// TestVotesRefuseOtherClusters: heartbeats and all other requests take different ways through raft's network.
-func TestVotesRefuseOtherClusters(t *testing.T) {
-	v := &votes{peers: &peers{}}
-	v.cluster.set("mine")
-	answer := make(chan raft.RPCResponse, 1)
-	rpc := raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: header("a:1" + clusterSeparator + "other")}, RespChan: answer}
-	require.True(t, v.foreign(&rpc))
-	require.ErrorContains(t, (<-answer).Error, "belongs to cluster other")
-	rpc.Command = &raft.AppendEntriesRequest{RPCHeader: header("a:1" + clusterSeparator + "mine")}
-	require.False(t, v.foreign(&rpc))
-}
 
 func TestCoordinatorKeepsToItsCluster(t *testing.T) {
 	c := newCluster(t, 3, 1)
@@ -74,7 +32,7 @@ func TestCoordinatorKeepsToItsCluster(t *testing.T) {
 			return kept == id
 		})
 		require.Equal(t, id, p.talk.ClusterID())
-		require.Equal(t, id, p.coordinator.consensus.votes.cluster.own())
+		require.Equal(t, id, p.coordinator.consensus.Cluster())
 		for cluster, welcome := range map[string]bool{"": true, id: true, "other": false} {
 			_, err := p.client().GetCluster(guard.ForCluster(timeout(t), cluster), &kringv1.GetClusterRequest{})
 			if welcome {
@@ -84,8 +42,11 @@ func TestCoordinatorKeepsToItsCluster(t *testing.T) {
 			}
 		}
 	}
-	swapped := &disk{dir: "dir", identity: identity{Cluster: "other"}}
-	require.ErrorContains(t, c.processes[0].coordinator.joinCluster(timeout(t), swapped, id), "dir belongs to cluster other")
+	swapped, err := consensus.OpenDisk(t.TempDir(), "c1", testLogger("c1"), nil)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, swapped.Close()) }()
+	require.NoError(t, swapped.SetCluster("other"))
+	require.ErrorContains(t, c.processes[0].coordinator.joinCluster(timeout(t), swapped, id), swapped.Dir()+" belongs to cluster other")
 }
 
 // TestCopyOfANodeIsRefused registers a start with the same store and another address, once while the first one runs and
@@ -175,16 +136,4 @@ func valueOf(t *testing.T, g prometheus.Gauge) float64 {
 	var out dto.Metric
 	require.NoError(t, g.Write(&out))
 	return out.GetGauge().GetValue()
-}
-
-func TestForeignDirectoryIsLeftAlone(t *testing.T) {
-	dir := t.TempDir()
-	for _, name := range []string{"IDENTITY", "STARTS"} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
-	}
-	_, err := openDisk(dir, "c1", testLogger("c1"))
-	require.ErrorIs(t, err, datadir.ErrForeign)
-	names, err := datadir.Names(dir)
-	require.NoError(t, err)
-	require.Equal(t, []string{"IDENTITY", "STARTS"}, names)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
@@ -21,7 +23,6 @@ import (
 const (
 	leadEvery      = 100 * time.Millisecond // between two rounds of the leader's loop
 	stallAfter     = 3 * leadEvery          // a longer gap means that this process was stopped or starved
-	barrierTimeout = 10 * time.Second
 	clusterIDBytes = 16
 )
 
@@ -37,17 +38,17 @@ func (c *Coordinator) followLeadership(ctx context.Context) error {
 		}
 	}
 	defer end()
-	_, stuck := c.consensus.log.watch.stuck()
+	stuck := c.consensus.StuckChanged()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-c.consensus.raft.LeaderCh():
+		case <-c.consensus.LeadershipChanged():
 		case <-stuck:
 		}
 		end()
-		_, stuck = c.consensus.log.watch.stuck() // before the call of leading, so that no change is missed
-		if c.consensus.leading() {
+		stuck = c.consensus.StuckChanged() // before the call of Leading, so that no change is missed
+		if c.consensus.Leading() {
 			stop = c.startLeading(ctx)
 		}
 	}
@@ -89,7 +90,7 @@ func (c *Coordinator) lead(ctx context.Context) {
 		c.beats.kept(last, now)
 		c.lookAround(ctx, now)
 		if c.mayBeReplaced() {
-			c.consensus.log.probe(now)
+			c.consensus.ProbeDisk(now)
 		}
 		last = time.Now()
 		_, changed := c.feed.wait()
@@ -121,18 +122,18 @@ func (c *Coordinator) endLead() {
 
 // mayBeReplaced reports whether another coordinator could lead.
 func (c *Coordinator) mayBeReplaced() bool {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	return err == nil && len(servers) > 1
 }
 
 // catchUp waits until all decisions are applied here. It returns false if the leadership ends first.
 func (c *Coordinator) catchUp(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		err := c.consensus.await(c.consensus.raft.Barrier(barrierTimeout))
+		err := c.consensus.Barrier()
 		if err == nil {
 			return true
 		}
-		if !c.consensus.leading() {
+		if !c.consensus.Leading() {
 			c.cfg.Logger.Info("lost the lead again before it began", "error", err)
 			return false
 		}
@@ -167,7 +168,7 @@ func (c *Coordinator) lookAround(ctx context.Context, now time.Time) {
 
 // complain logs a failure once, and not again in every round.
 func (c *Coordinator) complain(step string, err error) {
-	if trouble := step + ": " + err.Error(); c.consensus.leading() && trouble != c.trouble {
+	if trouble := step + ": " + err.Error(); c.consensus.Leading() && trouble != c.trouble {
 		c.cfg.Logger.Warn("could not "+step, "error", err)
 		c.trouble = trouble
 	}
@@ -257,14 +258,14 @@ func (c *Coordinator) gossipsNow() func(ring.NodeID) bool {
 	return func(id ring.NodeID) bool { return alive()[id] }
 }
 
-// propose sets the time of a command, calls consensus.propose and updates the metrics.
+// propose sets the time of a command, calls commit and updates the metrics.
 func (c *Coordinator) propose(name string, cmd *kringv1.CoordinatorCommand) (state.Result, error) {
 	started := time.Now()
 	// Remove fields that only a newer release knows. A member of that release may have sent them, and they would stop
 	// every coordinator.
 	state.DiscardUnknown(cmd.ProtoReflect())
 	cmd.UnixMillis = c.beats.wall(c.feed.table(), started).UnixMilli()
-	r, err := c.consensus.propose(cmd)
+	r, err := c.commit(cmd)
 	c.metrics.proposals.WithLabelValues(name, codeLabel(err)).Inc()
 	if err == nil {
 		c.metrics.decided.Observe(time.Since(started).Seconds())
@@ -272,9 +273,27 @@ func (c *Coordinator) propose(name string, cmd *kringv1.CoordinatorCommand) (sta
 	return r, err
 }
 
+// commit passes a command to raft, and returns its result. consensus.Group.Propose describes the errors.
+func (c *Coordinator) commit(cmd *kringv1.CoordinatorCommand) (state.Result, error) {
+	cmd.KeepsEvents = true
+	b, err := proto.Marshal(cmd)
+	if err != nil {
+		return state.Result{}, kverr.Newf(kverr.Internal, "command: %v", err)
+	}
+	response, err := c.consensus.Propose(b)
+	if err != nil {
+		return state.Result{}, err
+	}
+	r, ok := response.(state.Result)
+	if !ok {
+		return state.Result{}, kverr.Newf(kverr.Internal, "the state machine answered %T", response)
+	}
+	return r, r.Err
+}
+
 // checkLeading returns an error if this coordinator does not lead or has not applied all earlier decisions yet.
 func (c *Coordinator) checkLeading() error {
-	if !c.led.Load() || !c.consensus.leading() {
+	if !c.led.Load() || !c.consensus.Leading() {
 		return kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator was elected a moment ago, or has just lost the lead: ask again")
 	}
 	return nil

@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // leaderLoss tells watchers when this coordinator has known no leader for too long. It may be cut off from the other
@@ -44,19 +42,13 @@ func (l *leaderLoss) set(lost bool) bool {
 
 // watchLeader keeps loss up to date until ctx ends.
 func (c *Coordinator) watchLeader(ctx context.Context) error {
-	// One observation is enough to wake the loop, which then reads the leader from raft.
-	changes := make(chan raft.Observation, 1)
-	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
-		_, ok := o.Data.(raft.LeaderObservation)
-		return ok
-	})
-	c.consensus.raft.RegisterObserver(observer)
-	defer c.consensus.raft.DeregisterObserver(observer)
+	changes, stop := c.consensus.WatchLeader()
+	defer stop()
 	timer := time.NewTimer(c.cfg.LeaderlessAfter)
 	defer timer.Stop()
 	for {
-		_, stuck := c.consensus.log.watch.stuck() // a stuck disk changes the result of leader
-		if leader := c.consensus.leader(); leader == "" {
+		stuck := c.consensus.StuckChanged() // a stuck disk changes the result of Leader
+		if leader := c.consensus.Leader(); leader == "" {
 			timer.Reset(c.cfg.LeaderlessAfter)
 		} else {
 			timer.Stop()

@@ -70,16 +70,16 @@ func newMetrics(c *Coordinator) *metrics {
 	gauge := func(name, help string, read func() float64) {
 		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(opts(name, help), read))
 	}
-	gauge("leader", "1 while this coordinator leads.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.leading()) }) })
-	gauge("has_leader", "1 while a leader is known.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.leader() != "") }) })
+	gauge("leader", "1 while this coordinator leads.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leading()) }) })
+	gauge("has_leader", "1 while a leader is known.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leader() != "") }) })
 	gauge("has_vote", "1 unless the disk was empty and not everything decided is on it yet.", func() float64 {
-		return c.sample(func() float64 { return flag(c.consensus.votes.has.Load()) })
+		return c.sample(func() float64 { return flag(c.consensus.HasVote()) })
 	})
 	gauge("raft_state", "0 follower, 1 candidate, 2 leader, 3 stopped.", func() float64 {
-		return c.sample(func() float64 { return float64(c.consensus.raft.State()) })
+		return c.sample(func() float64 { return float64(c.consensus.State()) })
 	})
 	gauge("raft_applied_index", "Log index applied.", func() float64 {
-		return c.sample(func() float64 { return float64(c.consensus.raft.AppliedIndex()) })
+		return c.sample(func() float64 { return float64(c.consensus.AppliedIndex()) })
 	})
 	gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.feed.table().Version) })
 	gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })

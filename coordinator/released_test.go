@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/fixture"
 )
@@ -49,22 +50,19 @@ func TestReleasedLog(t *testing.T) {
 // replay applies every entry of the log.
 func replay(t *testing.T, dir string) string {
 	t.Helper()
-	d, err := openDisk(dir, "c1", slog.New(slog.DiscardHandler))
+	d, err := consensus.OpenDisk(dir, "c1", slog.New(slog.DiscardHandler), nil)
 	require.NoError(t, err)
-	defer func() { require.NoError(t, d.close()) }()
-	last, err := d.log.LastIndex()
-	require.NoError(t, err)
+	defer func() { require.NoError(t, d.Close()) }()
 	m := newMachine(newFeed())
-	commands := 0
-	for i := uint64(1); i <= last; i++ {
-		var entry raft.Log
-		require.NoError(t, d.log.GetLog(i, &entry))
-		m.Apply(&entry)
+	last, commands := uint64(0), 0
+	require.NoError(t, d.ReadLog(func(entry *raft.Log) {
+		last = entry.Index
+		m.Apply(entry)
 		require.NoError(t, m.failure())
 		if entry.Type == raft.LogCommand {
 			commands++
 		}
-	}
+	}))
 	return fmt.Sprintf("%d entries, %d commands\n", last, commands) + tell(t, "log", m.state)
 }
 

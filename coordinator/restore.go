@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -68,13 +69,13 @@ func BackupTokens(backup []byte) (*kringv1.AccessList, error) {
 // checkEmpty returns an error if the data directory contains anything. It accepts the files of a coordinator that has
 // only waited for a cluster: a supervisor starts one on every empty volume.
 func (cfg RestoreConfig) checkEmpty() error {
-	found, err := readIdentity(cfg.DataDir)
+	found, err := consensus.ReadIdentity(cfg.DataDir)
 	if err == nil && found.ID == cfg.ID && found.Format != 0 && found.Cluster == "" {
-		d, err := openDisk(cfg.DataDir, cfg.ID, slog.New(slog.DiscardHandler))
+		d, err := consensus.OpenDisk(cfg.DataDir, cfg.ID, slog.New(slog.DiscardHandler), nil)
 		if err != nil {
 			return err
 		}
-		if err := d.close(); err != nil || d.fresh {
+		if err := d.Close(); err != nil || d.Fresh() {
 			return err
 		}
 	}
@@ -104,31 +105,18 @@ func (cfg RestoreConfig) write(s *state.State, index, term uint64, without []str
 		return fmt.Errorf("coordinator: the restore count of epochs is at its end, %d", restores)
 	}
 	s.Restored = &kringv1.CoordinatorSnapshot_Restored{Restores: uint32(restores) + 1, AcceptedMissing: without}
-	d, err := openDisk(cfg.DataDir, cfg.ID, cfg.Logger)
+	d, err := consensus.OpenDisk(cfg.DataDir, cfg.ID, cfg.Logger, nil)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
+	defer func() { err = errors.Join(err, d.Close()) }()
 	index = max(index+restoredIndexLeast, uint64(time.Now().Unix())<<restoredIndexShift)
-	if err := writeFirstSnapshot(d, s, index, term+1, raft.Server{
+	if err := d.WriteFirstSnapshot(snapshot{s}, index, term+1, raft.Server{
 		Suffrage: raft.Voter, ID: raft.ServerID(cfg.ID), Address: raft.ServerAddress(cfg.RaftAdvertise),
 	}); err != nil {
 		return err
 	}
-	return d.setNew(false) // the disk holds all known decisions
-}
-
-// writeFirstSnapshot writes the term and the snapshot from which raft starts.
-func writeFirstSnapshot(d *disk, s *state.State, index, term uint64, self raft.Server) error {
-	if err := d.log.SetUint64([]byte(currentTermEntry), term); err != nil {
-		return fmt.Errorf("coordinator: log: %w", err)
-	}
-	_, transport := raft.NewInmemTransport(self.Address) // only to encode addresses
-	sink, err := d.snapshots.Create(raft.SnapshotVersionMax, index, term, raft.Configuration{Servers: []raft.Server{self}}, index, transport)
-	if err != nil {
-		return errors.Join(fmt.Errorf("coordinator: snapshot: %w", err), transport.Close())
-	}
-	return errors.Join(snapshot{s}.Persist(sink), transport.Close())
+	return d.MarkCaughtUp() // the disk holds all known decisions
 }
 
 func highestRestores(t *ring.Table) uint16 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -220,7 +221,8 @@ func (l *lossy) adopted(p *process, restores uint16) {
 	require.Greater(l.t, t.Version, l.last.Version)
 	for i := range t.Partitions {
 		got, want := &t.Partitions[i], &l.last.Partitions[i]
-		require.True(l.t, sameMembers(got, want), "partition %d: %+v, want %+v", i, got, want)
+		same := got.Primary == want.Primary && slices.Equal(got.InSync, want.InSync) && slices.Equal(got.Joining, want.Joining)
+		require.True(l.t, same, "partition %d: %+v, want %+v", i, got, want)
 		require.Equal(l.t, restores, got.Epoch.Restores())
 		require.Greater(l.t, got.Epoch, want.Epoch)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/internal/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -211,7 +212,7 @@ func (c *scaleCluster) sizes() {
 	change := proto.Size(ringpb.FromPartition(&table.Partitions[0]))
 	c.log("the table: %d bytes encoded, %d of them members; one partition in a change: %d bytes", whole,
 		proto.Size(&kringv1.Table{Members: ringpb.FromTable(table).GetMembers()}), change)
-	require.Less(c.t, whole, maxCommandBytes, "the layout would not fit in one command")
+	require.Less(c.t, whole, consensus.MaxCommandBytes, "the layout would not fit in one command")
 }
 
 // during logs what the coordinators use while f runs.

@@ -26,7 +26,7 @@ func (c *Coordinator) changeVoters(ctx context.Context) {
 	for {
 		if c.led.Load() {
 			err := c.takeVoterStep()
-			if err != nil && err.Error() != said && c.consensus.leading() {
+			if err != nil && err.Error() != said && c.consensus.Leading() {
 				c.cfg.Logger.Warn("could not change the coordinators", "error", err)
 				said = err.Error()
 			}
@@ -44,7 +44,7 @@ func (c *Coordinator) changeVoters(ctx context.Context) {
 
 // takeVoterStep takes the first step that is due.
 func (c *Coordinator) takeVoterStep() error {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func nextVoterStep(servers []raft.Server, leavers map[string]state.Leaving, seen
 }
 
 func (c *Coordinator) promote(s raft.Server) error {
-	if err := c.consensus.changed(c.consensus.raft.AddVoter(s.ID, s.Address, 0, proposeTimeout)); err != nil {
+	if err := c.consensus.Promote(s); err != nil {
 		return fmt.Errorf("give %s its vote: %w", s.ID, err)
 	}
 	c.cfg.Logger.Info("a coordinator has caught up and votes", "id", s.ID, "raft", s.Address)
@@ -126,12 +126,12 @@ func (c *Coordinator) confirmLeaving(s raft.Server) error {
 func (c *Coordinator) takeOut(s raft.Server) error {
 	if string(s.ID) == c.cfg.ID {
 		c.cfg.Logger.Info("this coordinator is to be removed: it hands its lead over first")
-		if err := c.consensus.await(c.consensus.raft.LeadershipTransfer()); err != nil {
+		if err := c.consensus.TransferLeadership(); err != nil {
 			return fmt.Errorf("hand the lead over before leaving: %w", err)
 		}
 		return nil
 	}
-	if err := c.consensus.changed(c.consensus.raft.RemoveServer(s.ID, 0, proposeTimeout)); err != nil {
+	if err := c.consensus.Remove(s.ID); err != nil {
 		return fmt.Errorf("remove %s: %w", s.ID, err)
 	}
 	c.cfg.Logger.Info("removed a coordinator", "id", s.ID)
@@ -143,18 +143,6 @@ func (c *Coordinator) proposeCoordinator(cmd *kringv1.ChangeCoordinatorCommand) 
 		Command: &kringv1.CoordinatorCommand_ChangeCoordinator{ChangeCoordinator: cmd},
 	})
 	return err
-}
-
-// changed waits for a change of raft's configuration. It returns within a few raft timeouts, as propose does.
-func (c *consensus) changed(f raft.IndexFuture) error {
-	err := c.await(f)
-	if err == nil {
-		return nil
-	}
-	if pe := proposeError(err); kverr.CodeOf(pe) != kverr.OutcomeUnknown {
-		return pe
-	}
-	return kverr.Retry(kverr.Unavailable, leadEvery, "the outcome is not known: "+err.Error()+"; to ask again does no harm")
 }
 
 // coordinatorsNow returns the coordinators that gossip knows, by id.
@@ -171,7 +159,7 @@ func (c *Coordinator) coordinatorsNow() map[string]gossip.Member {
 // checkRest returns an error if the other coordinators could decide nothing without the voter id. Gossip may be wrong
 // about which of them are alive: with force, checkRest does not require live ones.
 func (c *Coordinator) checkRest(id string, force bool) error {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return err
 	}

@@ -43,12 +43,7 @@ func readdress(servers []raft.Server, seen map[string]gossip.Member) (raft.Serve
 func noAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(id) + ".invalid:1" }
 
 func (c *Coordinator) readdress(s raft.Server) error {
-	c.consensus.votes.meet.Store(&c.consensus.meet)
-	change := c.consensus.raft.AddVoter
-	if s.Suffrage != raft.Voter {
-		change = c.consensus.raft.AddNonvoter
-	}
-	if err := c.consensus.changed(change(s.ID, s.Address, 0, proposeTimeout)); err != nil {
+	if err := c.consensus.Readdress(s); err != nil {
 		return fmt.Errorf("change the address of %s to %s: %w", s.ID, s.Address, err)
 	}
 	if s.Address != noAddress(s.ID) {

@@ -77,12 +77,12 @@ func (s server) ReplaceCoordinator(ctx context.Context, req *kringv1.ReplaceCoor
 }
 
 func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStateRequest) (*kringv1.GetCoordinatorStateResponse, error) {
-	servers, err := s.consensus.servers()
+	servers, err := s.consensus.Servers()
 	if err != nil {
 		return nil, err
 	}
 	resp := &kringv1.GetCoordinatorStateResponse{
-		Id: s.cfg.ID, ClusterId: s.machine.clusterID(), AppliedIndex: s.consensus.raft.AppliedIndex(), Removed: s.machine.gone(),
+		Id: s.cfg.ID, ClusterId: s.machine.clusterID(), AppliedIndex: s.consensus.AppliedIndex(), Removed: s.machine.gone(),
 		Concerns: s.ownConcerns(servers), UnixNanos: wallNow(time.Now()).UnixNano(),
 	}
 	for _, other := range servers {
@@ -108,7 +108,7 @@ func (c *Coordinator) listCoordinators(ctx context.Context, _ *kringv1.ListCoord
 // coordinatorList returns the coordinators that this one knows. It asks each live one for its applied index. leader is
 // the id of the leader, or empty.
 func (c *Coordinator) coordinatorList(ctx context.Context, leader string) (*kringv1.ListCoordinatorsResponse, error) {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (c *Coordinator) coordinatorList(ctx context.Context, leader string) (*krin
 	var asking sync.WaitGroup
 	for _, s := range list {
 		if s.GetId() == c.cfg.ID {
-			s.AppliedIndex = c.consensus.raft.AppliedIndex()
+			s.AppliedIndex = c.consensus.AppliedIndex()
 		} else if s.GetAlive() && s.GetAddress() != "" {
 			asking.Go(func() {
 				// A coordinator that does not answer is listed without an index.
@@ -190,7 +190,7 @@ func (c *Coordinator) takeIn(ctx context.Context, id string) ([]raft.Server, err
 	if err := c.checkLeading(); err != nil {
 		return nil, err
 	}
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (c *Coordinator) takeIn(ctx context.Context, id string) ([]raft.Server, err
 	if err != nil || m.ID == "" {
 		return servers, err
 	}
-	err = c.consensus.changed(c.consensus.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(m.RaftAddress), 0, proposeTimeout))
+	err = c.consensus.Add(raft.ServerID(id), raft.ServerAddress(m.RaftAddress))
 	if err != nil {
 		return nil, err
 	}
@@ -281,7 +281,7 @@ func (c *Coordinator) removeCoordinator(_ context.Context, req *kringv1.RemoveCo
 // findOld checks that the coordinator to remove exists, and returns raft's servers. done means that its removal is
 // already decided.
 func (c *Coordinator) findOld(id string) (servers []raft.Server, done bool, err error) {
-	if servers, err = c.consensus.servers(); err != nil {
+	if servers, err = c.consensus.Servers(); err != nil {
 		return nil, false, err
 	}
 	l, leaves := c.machine.leaving()[id]

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/await"
@@ -205,7 +206,7 @@ func (c *cluster) allVote() {
 	c.t.Helper()
 	await.Until(c.t, "all have their votes", func() bool {
 		for _, p := range c.processes {
-			if p.running() && !p.coordinator.consensus.votes.has.Load() {
+			if p.running() && !p.coordinator.consensus.HasVote() {
 				return false
 			}
 		}
@@ -266,7 +267,7 @@ func TestCoordinatorsAreAdded(t *testing.T) {
 	_, err = c.add(c.processes[0], "c2")
 	require.NoError(t, err, "to ask again does no harm")
 	c.voters("c1", "c2")
-	require.True(t, c2.coordinator.consensus.votes.has.Load())
+	require.True(t, c2.coordinator.consensus.HasVote())
 	c3 := c.join("c3")
 	resp, err = c.add(c2, "c3") // any coordinator accepts the request
 	require.NoError(t, err)
@@ -298,8 +299,8 @@ func TestCoordinatorsAreRemoved(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, resp.GetWarnings(), 1)
 	require.ErrorContains(t, leader.ended(), "was removed from the cluster's coordinators")
-	require.FileExists(t, leader.dir+"/"+removedFile)
-	_, err = openDisk(leader.dir, leader.id, testLogger(leader.id))
+	require.FileExists(t, leader.dir+"/REMOVED")
+	_, err = consensus.OpenDisk(leader.dir, leader.id, testLogger(leader.id), nil)
 	require.ErrorContains(t, err, "was removed from the cluster's coordinators")
 	_, err = c.remove(c.leader(), leader.id)
 	require.NoError(t, err, "to ask again does no harm")
@@ -312,7 +313,7 @@ func TestCoordinatorsAreRemoved(t *testing.T) {
 	left := c.followers()[0]
 	last := c.leader()
 	left.halt()
-	await.Until(t, "nobody leads", func() bool { return last.coordinator.consensus.leader() == "" })
+	await.Until(t, "nobody leads", func() bool { return last.coordinator.consensus.Leader() == "" })
 	left.start()
 	c.allReady()
 	_, err = c.remove(last, left.id)
@@ -340,7 +341,7 @@ func TestRemovedWhileAway(t *testing.T) {
 	_, err = c.remove(c.leader(), away.id)
 	require.NoError(t, err)
 	await.Until(t, "it is out", func() bool {
-		servers, err := c.leader().coordinator.consensus.servers()
+		servers, err := c.leader().coordinator.consensus.Servers()
 		return err == nil && len(servers) == 2
 	})
 	away.start()

@@ -3,24 +3,19 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 )
 
-const (
-	removedFile  = "REMOVED" // exists once the coordinator was removed
-	removalEvery = 500 * time.Millisecond
-)
+const removalEvery = 500 * time.Millisecond
 
 // watchRemoval stops this coordinator after its removal, so that it does not pass for a valid one. It learns of the
 // removal from its own log. If it was down or cut off at that time, it learns of it from the other coordinators.
-func (c *Coordinator) watchRemoval(ctx context.Context, d *disk) error {
+func (c *Coordinator) watchRemoval(ctx context.Context, d *consensus.Disk) error {
 	ticker := time.NewTicker(removalEvery)
 	defer ticker.Stop()
 	for {
@@ -34,16 +29,16 @@ func (c *Coordinator) watchRemoval(ctx context.Context, d *disk) error {
 		case err != nil:
 			return err
 		case is && c.machine.clusterID() == "": // no decision is known: the others may be of another cluster
-			return d.removedError(c.cfg.ID)
+			return d.RemovedError()
 		case is:
-			return errors.Join(d.removedError(c.cfg.ID), d.setRemoved())
+			return errors.Join(d.RemovedError(), d.MarkRemoved())
 		}
 	}
 }
 
 // removed reports whether the removal of this coordinator was decided and carried out.
 func (c *Coordinator) removed(ctx context.Context) (bool, error) {
-	servers, err := c.consensus.servers()
+	servers, err := c.consensus.Servers()
 	if err != nil || len(servers) == 0 {
 		return false, err
 	}
@@ -52,7 +47,7 @@ func (c *Coordinator) removed(ctx context.Context) (bool, error) {
 	if decided && !in {
 		return true, nil
 	}
-	if !decided && in && c.consensus.leader() != "" {
+	if !decided && in && c.consensus.Leader() != "" {
 		return false, nil
 	}
 	return c.othersRemoved(ctx), nil
@@ -76,28 +71,4 @@ func (c *Coordinator) othersRemoved(ctx context.Context) bool {
 		}
 	}
 	return false
-}
-
-func (d *disk) removedError(id string) error {
-	return fmt.Errorf("coordinator: %s was removed from the cluster's coordinators, and its directory %s cannot be used again: stop it and "+
-		"delete the directory; to run a coordinator here again, start one with a new --id and an empty directory, and add it", id, d.dir)
-}
-
-// setRemoved marks the directory, which is refused from then on.
-func (d *disk) setRemoved() error {
-	if err := writeSynced(filepath.Join(d.dir, removedFile), nil); err != nil {
-		return fmt.Errorf("coordinator: data directory: %w", err)
-	}
-	return syncDirectory(d.dir)
-}
-
-func (d *disk) checkRemoved(id string) error {
-	_, err := os.Stat(filepath.Join(d.dir, removedFile))
-	switch {
-	case err == nil:
-		return d.removedError(id)
-	case !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("coordinator: data directory: %w", err)
-	}
-	return nil
 }

@@ -2,178 +2,13 @@ package coordinator
 
 import (
 	"context"
-	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/consensus"
 )
 
 const votesPoll = 100 * time.Millisecond // while this coordinator has no vote
-
-// votes is raft's network with one more rule. A coordinator whose disk was empty neither votes nor stands for election
-// before it holds all decisions. Its disk may have been wiped, with entries that it had acknowledged. With its vote, a
-// coordinator that missed those entries could win, and they would be lost.
-//
-// At the bootstrap all disks are empty, and no coordinator could win. So the rule does not apply while most
-// coordinators are new: an entry that most of them do not hold was never decided.
-type votes struct {
-	*peers
-	mostAreNew func() bool
-	consumer   chan raft.RPC
-	stop       chan struct{}
-	stopped    sync.WaitGroup
-	once       sync.Once
-
-	has     atomic.Bool
-	refused atomic.Uint64
-
-	mu     sync.Mutex
-	term   uint64 // of the last leader that was heard
-	commit uint64 // commit index of that leader
-}
-
-var (
-	_ raft.Transport   = (*votes)(nil)
-	_ raft.WithPreVote = (*votes)(nil)
-	_ raft.WithClose   = (*votes)(nil)
-)
-
-func newVotes(p *peers, has bool, mostAreNew func() bool) *votes {
-	v := &votes{peers: p, mostAreNew: mostAreNew, consumer: make(chan raft.RPC), stop: make(chan struct{})}
-	v.has.Store(has)
-	v.stopped.Go(v.filter)
-	return v
-}
-
-func (v *votes) may() bool { return v.has.Load() || v.mostAreNew() }
-
-// Consumer implements raft.Transport.
-func (v *votes) Consumer() <-chan raft.RPC { return v.consumer }
-
-// Close ends the filter and closes the network.
-func (v *votes) Close() error {
-	v.once.Do(func() { close(v.stop) })
-	v.stopped.Wait()
-	return v.peers.Close()
-}
-
-// RequestVote implements raft.Transport. It asks another coordinator for its vote.
-func (v *votes) RequestVote(
-	id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
-) error {
-	if !v.may() {
-		*resp = raft.RequestVoteResponse{RPCHeader: answerTo(req.RPCHeader)} // as if refused
-		return nil
-	}
-	return v.peers.RequestVote(id, target, req, resp)
-}
-
-// RequestPreVote implements raft.WithPreVote. It asks whether RequestVote would have a chance.
-func (v *votes) RequestPreVote(
-	id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
-) error {
-	if !v.may() {
-		*resp = raft.RequestPreVoteResponse{RPCHeader: answerTo(req.RPCHeader)}
-		return nil
-	}
-	return v.peers.RequestPreVote(id, target, req, resp)
-}
-
-// answerTo returns the header of a refusal. It names no term, because a refusal must not make a coordinator step down.
-func answerTo(h raft.RPCHeader) raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: h.ProtocolVersion}
-}
-
-// filter passes the requests of other coordinators to raft, except for votes that this coordinator must not give.
-func (v *votes) filter() {
-	in := v.peers.Consumer()
-	for {
-		select {
-		case <-v.stop:
-			return
-		case rpc := <-in:
-			if v.foreign(&rpc) || v.answered(&rpc) {
-				continue
-			}
-			select {
-			case v.consumer <- rpc:
-			case <-v.stop:
-				return
-			}
-		}
-	}
-}
-
-// SetHeartbeatHandler implements raft.Transport. Heartbeats do not pass through filter.
-func (v *votes) SetHeartbeatHandler(handle func(raft.RPC)) {
-	if handle == nil {
-		v.peers.SetHeartbeatHandler(nil)
-		return
-	}
-	v.peers.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if !v.foreign(&rpc) {
-			handle(rpc)
-		}
-	})
-}
-
-// foreign refuses a request of another cluster, and reports whether it did.
-func (v *votes) foreign(rpc *raft.RPC) bool {
-	request, ok := rpc.Command.(raft.WithRPCHeader)
-	if !ok {
-		return false
-	}
-	err := v.cluster.check(request.GetRPCHeader())
-	if err != nil {
-		rpc.Respond(nil, err)
-	}
-	return err != nil
-}
-
-// answered refuses votes that this coordinator must not give, and reports whether it did. It also records what a leader
-// reports as decided.
-func (v *votes) answered(rpc *raft.RPC) bool {
-	if v.has.Load() {
-		return false
-	}
-	switch req := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest:
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		switch {
-		case req.Term > v.term:
-			v.term, v.commit = req.Term, req.LeaderCommitIndex
-		case req.Term == v.term: // requests may arrive out of order
-			v.commit = max(v.commit, req.LeaderCommitIndex)
-		}
-	case *raft.RequestVoteRequest:
-		if !v.mostAreNew() {
-			v.refused.Add(1)
-			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: answerTo(req.RPCHeader)}, nil)
-			return true
-		}
-	case *raft.RequestPreVoteRequest:
-		if !v.mostAreNew() {
-			v.refused.Add(1)
-			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: answerTo(req.RPCHeader)}, nil)
-			return true
-		}
-	}
-	return false
-}
-
-// caughtUp reports whether the log holds everything that was decided when a leader was last heard. lastIndex and
-// lastTerm describe the last entry of the log. A leader begins its term with an entry of its own. If the log holds that
-// entry, it also holds all earlier decisions. Later decisions are not above the leader's commit index.
-func (v *votes) caughtUp(lastIndex, lastTerm uint64) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.term > 0 && v.commit > 0 && lastTerm == v.term && lastIndex >= v.commit
-}
 
 // mostAreNew reports whether most of the expected coordinators are alive according to gossip and have never had a vote.
 // It is a pure function of what gossip reports.
@@ -193,12 +28,12 @@ func mostAreNew(expected int, members []gossip.Member) bool {
 }
 
 // earnVote waits until this coordinator holds all decisions, and then gives it its permanent vote.
-func (c *Coordinator) earnVote(ctx context.Context, d *disk) error {
+func (c *Coordinator) earnVote(ctx context.Context, d *consensus.Disk) error {
 	ticker := time.NewTicker(votesPoll)
 	defer ticker.Stop()
 	for said := false; ; {
-		if c.holdsAll() {
-			err := d.setNew(false)
+		if c.led.Load() || c.consensus.CaughtUp() { // a leader has applied all decisions
+			err := d.MarkCaughtUp()
 			if err == nil {
 				break
 			}
@@ -213,20 +48,7 @@ func (c *Coordinator) earnVote(ctx context.Context, d *disk) error {
 		case <-ticker.C:
 		}
 	}
-	c.consensus.votes.has.Store(true)
+	c.consensus.GrantVote()
 	c.cfg.Logger.Info("caught up with the coordinators: has a vote from now on")
 	return c.cfg.Gossip.SetDisk(gossip.DiskUsed)
-}
-
-func (c *Coordinator) holdsAll() bool {
-	if c.led.Load() { // a leader has applied all decisions
-		return true
-	}
-	stats := c.consensus.raft.Stats()
-	entry, err := strconv.ParseUint(stats["last_log_term"], 10, 64)
-	if err != nil {
-		return false
-	}
-	snapshot, err := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
-	return err == nil && c.consensus.votes.caughtUp(c.consensus.raft.LastIndex(), max(entry, snapshot))
 }

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/gossip"
@@ -44,50 +43,6 @@ func TestMostAreNew(t *testing.T) {
 	require.False(t, mostAreNew(3, away), "the dead and other roles do not count")
 }
 
-func TestCaughtUp(t *testing.T) {
-	v := &votes{mostAreNew: func() bool { return true }}
-	require.False(t, v.caughtUp(0, 0), "no leader was heard")
-	hear := func(term, commit uint64) {
-		require.False(t, v.answered(&raft.RPC{Command: &raft.AppendEntriesRequest{Term: term, LeaderCommitIndex: commit}}))
-	}
-	hear(5, 0)
-	require.False(t, v.caughtUp(64, 5), "a leader that does not know yet what is decided")
-	hear(5, 100)
-	require.False(t, v.caughtUp(64, 4))
-	require.False(t, v.caughtUp(64, 5), "behind")
-	hear(5, 0)
-	hear(5, 50)
-	require.False(t, v.caughtUp(64, 5), "what was sent before and came late takes nothing back")
-	require.False(t, v.caughtUp(100, 4), "the leader's own first entry is missing")
-	require.True(t, v.caughtUp(100, 5))
-	hear(4, 200)
-	require.True(t, v.caughtUp(100, 5), "a former leader says nothing")
-	hear(6, 100)
-	require.False(t, v.caughtUp(100, 5), "a new leader says more")
-}
-
-func TestTheMarkOfAnEmptyDiskStays(t *testing.T) {
-	dir := t.TempDir()
-	open := func() *disk {
-		d, err := openDisk(dir, "c1", testLogger("c1"))
-		require.NoError(t, err)
-		return d
-	}
-	d := open()
-	require.True(t, d.isNew)
-	require.NoError(t, d.log.StoreLog(&raft.Log{Index: 1, Term: 1}))
-	require.NoError(t, d.close())
-	d = open()
-	require.False(t, d.fresh)
-	require.True(t, d.isNew, "holding something is not holding everything")
-	require.NoError(t, d.setNew(false))
-	require.NoError(t, d.setNew(false), "twice is once")
-	require.NoError(t, d.close())
-	d = open()
-	require.False(t, d.isNew)
-	require.NoError(t, d.close())
-}
-
 // TestWipedCoordinatorDoesNotVote: a coordinator with a wiped disk must not vote for one that missed decisions, because
 // those decisions would be lost.
 func TestWipedCoordinatorDoesNotVote(t *testing.T) {
@@ -109,35 +64,15 @@ func TestWipedCoordinatorDoesNotVote(t *testing.T) {
 	wiped.start()
 	stale.start()
 	await.Until(t, "the vote is refused", func() bool {
-		return wiped.coordinator.started.Load() && wiped.coordinator.consensus.votes.refused.Load() >= 3
+		return wiped.coordinator.started.Load() && wiped.coordinator.consensus.RefusedVotes() >= 3
 	})
-	require.Empty(t, stale.coordinator.consensus.leader())
-	require.Zero(t, wiped.coordinator.consensus.raft.LastIndex())
+	require.Empty(t, stale.coordinator.consensus.Leader())
+	require.Zero(t, wiped.coordinator.consensus.LastIndex())
 
 	leader.start()
 	c.allReady()
 	require.NotNil(t, c.leader().coordinator.feed.table().Member("n3"), "nothing decided is lost")
-	await.Until(t, "it has caught up and votes again", func() bool { return wiped.coordinator.consensus.votes.has.Load() })
-	require.NoFileExists(t, filepath.Join(wiped.dir, newFile))
+	await.Until(t, "it has caught up and votes again", func() bool { return wiped.coordinator.consensus.HasVote() })
+	require.NoFileExists(t, filepath.Join(wiped.dir, "NEW"))
 	require.NotNil(t, wiped.coordinator.feed.table().Member("n3"))
-}
-
-// TestNewCoordinatorDoesNotStand: a coordinator that holds only some of the decisions does not stand for election
-// either.
-func TestNewCoordinatorDoesNotStand(t *testing.T) {
-	v := &votes{mostAreNew: func() bool { return false }}
-	vote := raft.RequestVoteResponse{Granted: true}
-	require.NoError(t, v.RequestVote("c2", "127.0.0.1:1", &raft.RequestVoteRequest{Term: 9}, &vote))
-	require.False(t, vote.Granted)
-	pre := raft.RequestPreVoteResponse{Granted: true}
-	require.NoError(t, v.RequestPreVote("c2", "127.0.0.1:1", &raft.RequestPreVoteRequest{Term: 9}, &pre))
-	require.False(t, pre.Granted)
-	answers := make(chan raft.RPCResponse, 1)
-	for _, command := range []any{&raft.RequestVoteRequest{Term: 9}, &raft.RequestPreVoteRequest{Term: 9}} {
-		require.True(t, v.answered(&raft.RPC{Command: command, RespChan: answers}))
-		require.NoError(t, (<-answers).Error)
-	}
-	v.has.Store(true)
-	require.False(t, v.answered(&raft.RPC{Command: &raft.RequestVoteRequest{}}))
-	require.True(t, v.may())
 }

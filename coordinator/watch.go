@@ -84,7 +84,7 @@ func (w *watcher) due(newest uint64) bool {
 
 // send brings the caller from its version to the newest.
 func (w *watcher) send(send func(any) error) error {
-	f, err := w.c.feed.frame(frameKey{from: w.version, resumed: w.resumed, leader: w.c.consensus.leader()})
+	f, err := w.c.feed.frame(frameKey{from: w.version, resumed: w.resumed, leader: w.c.consensus.Leader()})
 	if err != nil {
 		return kverr.New(kverr.Internal, err.Error())
 	}

@@ -1,4 +1,4 @@
-package coordinator
+package consensus
 
 import (
 	"errors"
@@ -156,7 +156,7 @@ func (l *diskLog) closeLog() error {
 // to the others.
 func (l *diskLog) stop() { l.closeOnce.Do(func() { close(l.closing) }) }
 
-// close waits for operations in progress and closes the log. If they do not end, it returns errDiskStuck and leaves the
+// close waits for operations in progress and closes the log. If they do not end, it returns ErrDiskStuck and leaves the
 // log open, because they may still change it.
 func (l *diskLog) close() error {
 	l.stop()
@@ -172,7 +172,7 @@ func (l *diskLog) close() error {
 	case err := <-closed:
 		return err
 	case <-timer.C:
-		return errDiskStuck
+		return ErrDiskStuck
 	}
 }
 

@@ -1,4 +1,4 @@
-package coordinator
+package consensus
 
 import (
 	"encoding/json"
@@ -26,30 +26,27 @@ const (
 	currentTermEntry = "CurrentTerm" // the key that hashicorp/raft uses in the stable store
 )
 
-// disk is a coordinator's data directory, locked against a second process.
-type disk struct {
+// Disk is a coordinator's data directory, locked against a second process.
+type Disk struct {
 	lock      io.Closer
 	log       *diskLog
 	snapshots raft.SnapshotStore
 	dir       string
 	fresh     bool // it holds no log entry and no snapshot
 	isNew     bool // it was fresh and has not caught up since; see votes
-	identity  identity
+	identity  Identity
 }
 
-// identity says whose a data directory is. Older releases write only Format and ID, and ignore the rest.
-type identity struct {
+// Identity names the owner of a data directory. Older releases write only Format and ID, and ignore the rest.
+type Identity struct {
 	Format  int    `json:"format"`
 	ID      string `json:"id"`
 	Cluster string `json:"cluster,omitempty"` // ID of the cluster; empty: unknown
 }
 
-// openDisk opens or creates the data directory. An earlier run may have ended at any moment and left it incomplete.
-func openDisk(dir, id string, logger *slog.Logger) (*disk, error) {
-	return openFaultyDisk(dir, id, logger, nil)
-}
-
-func openFaultyDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *disk, err error) {
+// OpenDisk opens or creates the data directory of coordinator id. An earlier run may have ended at any moment and left
+// it incomplete. fault may be nil.
+func OpenDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *Disk, err error) {
 	if err := os.MkdirAll(dir, directoryMode); err != nil {
 		return nil, fmt.Errorf("coordinator: data directory: %w", err)
 	}
@@ -59,10 +56,10 @@ func openFaultyDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *di
 	if err := os.MkdirAll(filepath.Join(dir, "log"), directoryMode); err != nil {
 		return nil, fmt.Errorf("coordinator: data directory: %w", err)
 	}
-	d = &disk{dir: dir}
+	d = &Disk{dir: dir}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, d.close())
+			err = errors.Join(err, d.Close())
 		}
 	}()
 	if d.lock, err = datadir.Lock(dir, true); err != nil {
@@ -71,7 +68,7 @@ func openFaultyDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *di
 	if d.identity, err = checkIdentity(dir, id); err != nil {
 		return d, err
 	}
-	if err := d.checkRemoved(id); err != nil {
+	if err := d.checkRemoved(); err != nil {
 		return d, err
 	}
 	if d.log, err = openDiskLog(dir, logger, fault); err != nil {
@@ -86,14 +83,28 @@ func openFaultyDisk(dir, id string, logger *slog.Logger, fault DiskFault) (d *di
 	if err := d.findFresh(); err != nil {
 		return d, err
 	}
-	if err := d.checkLog(); err != nil {
+	// Raft reads the log too, but panics at the first entry that it cannot read.
+	if err := d.ReadLog(func(*raft.Log) {}); err != nil {
 		return d, err
 	}
 	return d, d.findNew()
 }
 
-// checkLog reads every log entry once. Raft does this too, but panics at the first entry that it cannot read.
-func (d *disk) checkLog() error {
+// Dir returns the path of the directory.
+func (d *Disk) Dir() string { return d.dir }
+
+// Fresh reports whether the directory had no log entry and no snapshot when it was opened.
+func (d *Disk) Fresh() bool { return d.fresh }
+
+// CatchingUp reports whether the directory may have lacked decisions when it was opened: it was fresh at this start or an
+// earlier one, and MarkCaughtUp was not called since.
+func (d *Disk) CatchingUp() bool { return d.isNew }
+
+// Cluster returns the ID of the cluster that the directory belongs to, or an empty string.
+func (d *Disk) Cluster() string { return d.identity.Cluster }
+
+// ReadLog calls visit for every entry of the log, in order.
+func (d *Disk) ReadLog(visit func(*raft.Log)) error {
 	first, err := d.log.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
@@ -111,6 +122,7 @@ func (d *disk) checkLog() error {
 			return fmt.Errorf("coordinator: the log in %s is damaged: entry %d of %d to %d: %w; while most other coordinators "+
 				"run, move the directory away and start this one again: it gets everything from them", d.dir, i, first, last, err)
 		}
+		visit(&entry)
 	}
 	return nil
 }
@@ -125,49 +137,42 @@ func checkWritable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(path))
 }
 
-// ReadIdentity returns the IDs of the coordinator and of the cluster that a data directory belongs to. They are empty if
-// the directory does not name them.
-func ReadIdentity(dir string) (id, cluster string, err error) {
-	found, err := readIdentity(dir)
-	return found.ID, found.Cluster, err
-}
-
-// readIdentity returns the zero identity if dir has none.
-func readIdentity(dir string) (found identity, err error) {
+// ReadIdentity returns the zero Identity if dir has none.
+func ReadIdentity(dir string) (found Identity, err error) {
 	path := filepath.Join(dir, identityFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return identity{}, nil
+		return Identity{}, nil
 	}
 	if err != nil {
-		return identity{}, fmt.Errorf("coordinator: data directory: %w", err)
+		return Identity{}, fmt.Errorf("coordinator: data directory: %w", err)
 	}
 	if err := json.Unmarshal(b, &found); err != nil {
-		return identity{}, fmt.Errorf("coordinator: %s: %w", path, err)
+		return Identity{}, fmt.Errorf("coordinator: %s: %w", path, err)
 	}
 	if found.Format != identityFormat {
-		return identity{}, fmt.Errorf("coordinator: %s has format %d, this release knows %d", path, found.Format, identityFormat)
+		return Identity{}, fmt.Errorf("coordinator: %s has format %d, this release knows %d", path, found.Format, identityFormat)
 	}
 	return found, nil
 }
 
-func checkIdentity(dir, id string) (identity, error) {
-	found, err := readIdentity(dir)
+func checkIdentity(dir, id string) (Identity, error) {
+	found, err := ReadIdentity(dir)
 	switch {
 	case err != nil:
-		return identity{}, err
+		return Identity{}, err
 	case found.Format == 0:
-		found = identity{Format: identityFormat, ID: id}
+		found = Identity{Format: identityFormat, ID: id}
 		return found, writeIdentity(dir, found)
 	case found.ID != id:
-		return identity{}, fmt.Errorf("coordinator: %s is the data directory of coordinator %q: start it with that id, or %q with its own "+
+		return Identity{}, fmt.Errorf("coordinator: %s is the data directory of coordinator %q: start it with that id, or %q with its own "+
 			"directory", dir, found.ID, id)
 	}
 	return found, nil
 }
 
-// setCluster saves the ID of the cluster, once it is known.
-func (d *disk) setCluster(id string) error {
+// SetCluster saves the ID of the cluster, once it is known.
+func (d *Disk) SetCluster(id string) error {
 	if d.identity.Cluster == id {
 		return nil
 	}
@@ -182,7 +187,7 @@ func (d *disk) setCluster(id string) error {
 
 // writeIdentity writes and syncs a temporary file, renames it and syncs the directory. So the file is complete or
 // missing.
-func writeIdentity(dir string, next identity) error {
+func writeIdentity(dir string, next Identity) error {
 	path := filepath.Join(dir, identityFile)
 	b, err := json.Marshal(next)
 	if err != nil {
@@ -215,7 +220,7 @@ func writeSynced(path string, b []byte) error {
 }
 
 // findFresh checks whether the disk is fresh. It also repairs a disk whose bootstrap was interrupted.
-func (d *disk) findFresh() error {
+func (d *Disk) findFresh() error {
 	last, err := d.log.LastIndex()
 	if err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
@@ -244,7 +249,7 @@ func (d *disk) findFresh() error {
 }
 
 // findNew sets isNew. It marks an empty disk before raft can write to it, so that the mark survives restarts.
-func (d *disk) findNew() error {
+func (d *Disk) findNew() error {
 	if d.fresh {
 		d.isNew = true
 		return d.setNew(true)
@@ -257,8 +262,11 @@ func (d *disk) findNew() error {
 	return nil
 }
 
+// MarkCaughtUp saves that the directory holds all decisions. After a restart, the coordinator then has its vote at once.
+func (d *Disk) MarkCaughtUp() error { return d.setNew(false) }
+
 // setNew creates or removes the mark.
-func (d *disk) setNew(is bool) error {
+func (d *Disk) setNew(is bool) error {
 	path := filepath.Join(d.dir, newFile)
 	var err error
 	if is {
@@ -272,11 +280,25 @@ func (d *disk) setNew(is bool) error {
 	return syncDirectory(d.dir)
 }
 
-func (d *disk) close() error {
+// WriteFirstSnapshot prepares a fresh directory so that raft starts from a snapshot, with self as the only voter.
+func (d *Disk) WriteFirstSnapshot(s raft.FSMSnapshot, index, term uint64, self raft.Server) error {
+	if err := d.log.SetUint64([]byte(currentTermEntry), term); err != nil {
+		return fmt.Errorf("coordinator: log: %w", err)
+	}
+	_, transport := raft.NewInmemTransport(self.Address) // only to encode addresses
+	sink, err := d.snapshots.Create(raft.SnapshotVersionMax, index, term, raft.Configuration{Servers: []raft.Server{self}}, index, transport)
+	if err != nil {
+		return errors.Join(fmt.Errorf("coordinator: snapshot: %w", err), transport.Close())
+	}
+	return errors.Join(s.Persist(sink), transport.Close())
+}
+
+// Close closes the log and unlocks the directory. After ErrDiskStuck, the directory stays locked until the process ends.
+func (d *Disk) Close() error {
 	var errs []error
 	if d.log != nil {
 		err := d.log.close()
-		if errors.Is(err, errDiskStuck) {
+		if errors.Is(err, ErrDiskStuck) {
 			return fmt.Errorf("coordinator: %s stays locked until this process ends: %w", d.dir, err)
 		}
 		errs = append(errs, err)

@@ -1,4 +1,4 @@
-package coordinator
+package adopt
 
 import (
 	"fmt"
@@ -108,18 +108,18 @@ func TestWhateverWasAcknowledgedIsFound(t *testing.T) {
 		}
 		base := old()
 		base.Settings.Partitions, base.Partitions = 1, []ring.Partition{first}
-		e := &evidence{clusterID: "k", base: base, records: map[ring.NodeID]*records{}}
-		f := e.find()
-		for ; len(f.awaited) > 0; f = e.find() {
-			for _, id := range f.awaited {
-				e.records[id] = &records{clusterID: "k", member: memberOf(id)}
+		e := &Evidence{ClusterID: "k", Base: base, records: map[ring.NodeID]*Records{}}
+		f := e.Find()
+		for ; len(f.Awaited) > 0; f = e.Find() {
+			for _, id := range f.Awaited {
+				e.records[id] = &Records{clusterID: "k", member: memberOf(id)}
 				if known, met := d.knows[id]; met {
 					e.records[id].configurations = []ring.Partition{known.Clone()}
 				}
 			}
 		}
-		require.True(t, f.ready(), "seed %d: %v", seed, f.trouble)
-		require.GreaterOrEqual(t, f.table.Partitions[0].Epoch, d.opened, "seed %d: now %+v", seed, d.now)
+		require.True(t, f.Ready(), "seed %d: %v", seed, f.trouble)
+		require.GreaterOrEqual(t, f.Table.Partitions[0].Epoch, d.opened, "seed %d: now %+v", seed, d.now)
 		if !slices.ContainsFunc(d.now.InSync, func(r ring.Replica) bool { return base.Member(r.Node) != nil }) {
 			strangers++
 		}

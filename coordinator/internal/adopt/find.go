@@ -1,103 +1,51 @@
-package coordinator
+package adopt
 
 import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
 	"github.com/kringdb/kring/coordinator/state"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/ringpb"
 )
 
 const maxNamedUnsure = 5 // partitions listed in one message
 
-// records holds what one node knows about the decisions of the coordinators.
-type records struct {
-	clusterID      string
-	member         ring.Member
-	configurations []ring.Partition // the primary is unset if the node knows only the epoch
-	settings       ring.Settings    // zero: unknown
-	version        uint64           // of the node's newest partition map
-	// above: the node accepts only partition maps of higher versions, because restored coordinators have requested its
-	// records. 0: any.
-	above  uint64
-	table  *ring.Table          // nil: not requested, or the node has none
-	access *kringv1.KnownAccess // nil: unknown
+// Evidence is everything that is known about the decisions of the coordinators. Set the fields, call Gather, then Find.
+type Evidence struct {
+	ClusterID string // empty: the cluster that the nodes agree on
+	// Base is the partition map of the coordinators. It may be old, and has no partitions if they have none.
+	Base      *ring.Table
+	Overrides map[ring.NodeID]state.Override // known to the coordinators
+	Retired   map[ring.StoreID]bool          // disks that were replaced or removed
+	Alive     []ring.NodeID                  // nodes that are alive according to gossip
+	Without   map[ring.NodeID]bool           // nodes that an operator accepted as missing
+
+	records map[ring.NodeID]*Records // of nodes that answered
 }
 
-func toRecords(in *kringv1.GetRecordsResponse) (*records, error) {
-	r := &records{
-		clusterID: in.GetClusterId(), member: ringpb.ToMember(in.GetMember()), version: in.GetTableVersion(), above: in.GetTablesAbove(),
-		settings: ringpb.ToSettings(in.GetSettings()), access: in.GetAccess(),
-	}
-	for _, p := range in.GetConfigurations() {
-		r.configurations = append(r.configurations, ringpb.ToPartition(p))
-	}
-	if in.GetTable() != nil {
-		t, err := ringpb.ToTable(in.GetTable())
-		if err == nil {
-			err = t.Validate()
-		}
-		if err != nil {
-			return nil, fmt.Errorf("table of node %s: %w", r.member.Node, err)
-		}
-		r.table = t
-	}
-	return r, nil
-}
-
-// evidence is everything that is known about the decisions of the coordinators.
-type evidence struct {
-	clusterID string // empty: the cluster that the nodes agree on
-	// base is the partition map of the coordinators. It may be old, and has no partitions if they have none.
-	base      *ring.Table
-	overrides map[ring.NodeID]state.Override // known to the coordinators
-	retired   map[ring.StoreID]bool          // disks that were replaced or removed
-	records   map[ring.NodeID]*records       // of nodes that answered
-	heard     []ring.NodeID                  // nodes that are alive according to gossip
-	without   map[ring.NodeID]bool           // nodes that an operator accepted as missing
-}
-
-// finding is the conclusion from the evidence.
-type finding struct {
-	table     *ring.Table // with the epochs and the version that were found
-	overrides map[ring.NodeID]state.Override
-	restores  uint16 // the highest restore count of all known epochs
-	// version is the highest version that a partition map has or that a node no longer accepts; see records.above.
-	version  uint64
-	answered int                  // number of nodes
-	access   *kringv1.KnownAccess // the newest list of tokens; nil: no node knows it
-	// What prevents the adoption.
-	missing []string      // nodes whose records are missing, sorted; with the reason if the node answered
-	awaited []ring.NodeID // the ids of the same nodes; never nil
-	trouble []string      // problems that waiting does not solve
-	unsure  []string      // what may be lost without the records of these nodes
-}
-
-func (f *finding) ready() bool { return len(f.missing) == 0 && len(f.trouble) == 0 }
-
-// find combines the newest decisions in the evidence. It is a pure function.
+// Find combines the newest decisions in the evidence. It is a pure function.
 //
 // Every write that was acknowledged under a configuration is on all of its in-sync replicas. Each of them saved its
 // promise for the configuration before the partition opened. So if all nodes answer, the highest epoch that any of them
 // knows is the newest that matters. The coordinators may have decided later configurations, but no node has acted on
 // them. Their epochs are never used again, because the restore count rises.
-func (e *evidence) find() *finding {
-	f := &finding{answered: len(e.records), awaited: []ring.NodeID{}, access: e.newestAccess()}
+func (e *Evidence) Find() *Finding {
+	f := &Finding{Awaited: []ring.NodeID{}, Access: e.newestAccess()}
+	for _, id := range slices.Sorted(maps.Keys(e.records)) {
+		f.Answered = append(f.Answered, string(id))
+	}
 	newest := e.newestTable()
 	e.checkClusters(f)
 	e.checkBoots(newest, f)
-	f.overrides = e.overridesBy(newest)
-	f.table = &ring.Table{Version: newest.Version, Settings: e.settings(newest, f), Members: e.members(newest, f.overrides)}
-	f.version = newest.Version
+	f.Overrides = e.overridesBy(newest)
+	f.Table = &ring.Table{Version: newest.Version, Settings: e.settings(newest, f), Members: e.members(newest, f.Overrides)}
+	f.Version = newest.Version
 	for _, r := range e.records {
 		if e.own(r) {
-			f.version = max(f.version, r.version, r.above)
+			f.Version = max(f.Version, r.version, r.above)
 		}
 	}
 	e.partitions(newest, f)
@@ -106,8 +54,8 @@ func (e *evidence) find() *finding {
 }
 
 // newestTable returns the partition map of the coordinators, or the newest one of a node if that is newer.
-func (e *evidence) newestTable() *ring.Table {
-	newest := e.base
+func (e *Evidence) newestTable() *ring.Table {
+	newest := e.Base
 	for _, id := range slices.Sorted(maps.Keys(e.records)) {
 		if t := e.records[id].table; t != nil && t.Formed() && t.Version > newest.Version && e.own(e.records[id]) {
 			newest = t
@@ -117,19 +65,19 @@ func (e *evidence) newestTable() *ring.Table {
 }
 
 // own reports whether the records are of this cluster.
-func (e *evidence) own(r *records) bool {
-	return r.clusterID != "" && (e.clusterID == "" || r.clusterID == e.clusterID)
+func (e *Evidence) own(r *Records) bool {
+	return r.clusterID != "" && (e.ClusterID == "" || r.clusterID == e.ClusterID)
 }
 
-func (e *evidence) checkClusters(f *finding) {
+func (e *Evidence) checkClusters(f *Finding) {
 	clusters := map[string][]string{}
 	for _, id := range slices.Sorted(maps.Keys(e.records)) {
 		if c := e.records[id].clusterID; c != "" {
 			clusters[c] = append(clusters[c], string(id))
 		}
 	}
-	if e.clusterID != "" {
-		clusters[e.clusterID] = append(clusters[e.clusterID], "the coordinators")
+	if e.ClusterID != "" {
+		clusters[e.ClusterID] = append(clusters[e.ClusterID], "the coordinators")
 	}
 	if len(clusters) > 1 {
 		var texts []string
@@ -140,7 +88,7 @@ func (e *evidence) checkClusters(f *finding) {
 	}
 }
 
-func (e *evidence) settings(newest *ring.Table, f *finding) ring.Settings {
+func (e *Evidence) settings(newest *ring.Table, f *Finding) ring.Settings {
 	if newest.Settings.Partitions > 0 {
 		return newest.Settings
 	}
@@ -163,7 +111,7 @@ func (e *evidence) settings(newest *ring.Table, f *finding) ring.Settings {
 }
 
 // checkBoots finds disks that are copies or were set back to an earlier state. They lack the promises made since then.
-func (e *evidence) checkBoots(newest *ring.Table, f *finding) {
+func (e *Evidence) checkBoots(newest *ring.Table, f *Finding) {
 	for _, id := range slices.Sorted(maps.Keys(e.records)) {
 		r := e.records[id]
 		if old := newest.Member(id); old != nil && e.own(r) && old.Store == r.member.Store && r.member.Boot < old.Boot {
@@ -175,9 +123,9 @@ func (e *evidence) checkBoots(newest *ring.Table, f *finding) {
 
 // overridesBy returns the weights and zones that operators have set. The coordinators know them, unless a node holds a
 // newer partition map. In that case, every difference between the map and the registration of a node is an override.
-func (e *evidence) overridesBy(newest *ring.Table) map[ring.NodeID]state.Override {
-	if newest == e.base {
-		return e.overrides
+func (e *Evidence) overridesBy(newest *ring.Table) map[ring.NodeID]state.Override {
+	if newest == e.Base {
+		return e.Overrides
 	}
 	out := map[ring.NodeID]state.Override{}
 	for id, r := range e.records {
@@ -197,7 +145,7 @@ func (e *evidence) overridesBy(newest *ring.Table) map[ring.NodeID]state.Overrid
 
 // members returns the members of the newest partition map and all other nodes of the cluster. It describes a node that
 // answered by its own records, with the overrides applied.
-func (e *evidence) members(newest *ring.Table, overrides map[ring.NodeID]state.Override) []ring.Member {
+func (e *Evidence) members(newest *ring.Table, overrides map[ring.NodeID]state.Override) []ring.Member {
 	byID, set := map[ring.NodeID]ring.Member{}, &state.State{Overrides: overrides}
 	for _, m := range newest.Members {
 		byID[m.Node] = m
@@ -226,8 +174,8 @@ func (e *evidence) members(newest *ring.Table, overrides map[ring.NodeID]state.O
 }
 
 // partitions finds the newest configuration of each partition.
-func (e *evidence) partitions(newest *ring.Table, f *finding) {
-	count := int(f.table.Settings.Partitions)
+func (e *Evidence) partitions(newest *ring.Table, f *Finding) {
+	count := int(f.Table.Settings.Partitions)
 	found, epochs := make([]ring.Partition, count), make([]ring.Epoch, count)
 	take := func(who string, p *ring.Partition) {
 		if int(p.ID) >= count {
@@ -235,7 +183,7 @@ func (e *evidence) partitions(newest *ring.Table, f *finding) {
 			return
 		}
 		epochs[p.ID] = max(epochs[p.ID], p.Epoch)
-		f.restores = max(f.restores, p.Epoch.Restores())
+		f.Restores = max(f.Restores, p.Epoch.Restores())
 		switch old := &found[p.ID]; {
 		case p.Primary.IsZero() || p.Epoch < old.Epoch:
 		case p.Epoch > old.Epoch:
@@ -245,7 +193,7 @@ func (e *evidence) partitions(newest *ring.Table, f *finding) {
 				"had been set back made a second decision", p.Epoch, p.ID, who))
 		}
 	}
-	for _, t := range []*ring.Table{e.base, newest} {
+	for _, t := range []*ring.Table{e.Base, newest} {
 		for i := range t.Partitions {
 			take("the partition map", &t.Partitions[i])
 		}
@@ -261,7 +209,7 @@ func (e *evidence) partitions(newest *ring.Table, f *finding) {
 }
 
 // complete checks that all partitions are known, or none. If none is known, the cluster has not formed.
-func (e *evidence) complete(found []ring.Partition, epochs []ring.Epoch, f *finding) {
+func (e *Evidence) complete(found []ring.Partition, epochs []ring.Epoch, f *Finding) {
 	var unknown, behind []string
 	for i := range found {
 		switch {
@@ -281,7 +229,7 @@ func (e *evidence) complete(found []ring.Partition, epochs []ring.Epoch, f *find
 	case len(unknown) > 0:
 		f.trouble = append(f.trouble, "no node knows partitions "+some(unknown))
 	}
-	f.table.Partitions = found
+	f.Table.Partitions = found
 }
 
 // miss lists the nodes whose records are missing. It needs the records of all known members, of all nodes that gossip
@@ -294,17 +242,17 @@ func (e *evidence) complete(found []ring.Partition, epochs []ring.Epoch, f *find
 // This finds the in-sync replicas of every later configuration. Suppose that c is the newest configuration that the
 // asked nodes know. They include all replicas of c, and the in-sync replicas of c+1 are among these. A replica that c+2
 // adds was a joiner of c+1, and the primary of c+1 knew that. So c would not be the newest.
-func (e *evidence) miss(newest *ring.Table, f *finding) {
+func (e *Evidence) miss(newest *ring.Table, f *Finding) {
 	needed := map[ring.NodeID]string{}
 	for i := range newest.Members {
 		needed[newest.Members[i].Node] = ""
 	}
-	for _, id := range e.heard {
+	for _, id := range e.Alive {
 		needed[id] = ""
 	}
 	at := map[ring.NodeID][]string{} // partitions by node, for nodes without records
-	for i := range f.table.Partitions {
-		p := &f.table.Partitions[i]
+	for i := range f.Table.Partitions {
+		p := &f.Table.Partitions[i]
 		for _, r := range slices.Concat(p.InSync, p.Joining) {
 			if m := newest.Member(r.Node); m != nil && m.Store != r.Store {
 				continue
@@ -326,10 +274,10 @@ func (e *evidence) miss(newest *ring.Table, f *finding) {
 			continue
 		}
 		if len(at[id]) > 0 {
-			f.unsure = append(f.unsure, fmt.Sprintf("%s may know newer configurations of partitions %s", id, some(at[id])))
+			f.Unsure = append(f.Unsure, fmt.Sprintf("%s may know newer configurations of partitions %s", id, some(at[id])))
 		}
-		if !e.without[id] {
-			f.missing, f.awaited = append(f.missing, string(id)+needed[id]), append(f.awaited, id)
+		if !e.Without[id] {
+			f.missing, f.Awaited = append(f.missing, string(id)+needed[id]), append(f.Awaited, id)
 		}
 	}
 }
@@ -343,26 +291,4 @@ func some(list []string) string {
 		return strings.Join(list, ", ")
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(list[:maxNamedUnsure], ", "), len(list)-maxNamedUnsure)
-}
-
-// command returns the command that adopts the finding. Every partition gets a new epoch. If all nodes answered, the
-// restore count of the epoch is higher than any before. atLeast is the restore count that the restore itself chose.
-//
-// An operator may have accepted a node as missing that alone knew of an earlier restore. Then the restore count may
-// repeat. Therefore the number of the epoch continues from the log index, which starts higher after each restore.
-func (f *finding) command(atLeast uint16, index uint64) (*kringv1.AdoptCommand, error) {
-	if f.restores == math.MaxUint16 {
-		return nil, fmt.Errorf("coordinator: the restore count of epochs is at its end, %d", f.restores)
-	}
-	restores := max(f.restores+1, atLeast)
-	cmd := &kringv1.AdoptCommand{Settings: ringpb.FromSettings(f.table.Settings), MemberOverrides: state.EncodeOverrides(f.overrides)}
-	for i := range f.table.Members {
-		cmd.Members = append(cmd.Members, ringpb.FromMember(&f.table.Members[i]))
-	}
-	for i := range f.table.Partitions {
-		p := f.table.Partitions[i].Clone()
-		p.Epoch = ring.NewEpoch(restores, max(p.Epoch.Number(), index)+1)
-		cmd.Partitions = append(cmd.Partitions, ringpb.FromPartition(&p))
-	}
-	return cmd, nil
 }

@@ -1,4 +1,4 @@
-package coordinator
+package consensus
 
 import (
 	"fmt"
@@ -72,3 +72,9 @@ func (p *peers) EncodePeer(id raft.ServerID, address raft.ServerAddress) []byte 
 func (p *peers) DecodePeer(encoded []byte) raft.ServerAddress {
 	return p.cluster.decode(p.NetworkTransport.DecodePeer(encoded))
 }
+
+// SetCluster makes raft's messages carry the ID of the cluster. From then on, messages of other clusters are refused.
+func (g *Group) SetCluster(id string) { g.votes.cluster.set(id) }
+
+// Cluster returns the ID that raft's messages carry, or an empty string.
+func (g *Group) Cluster() string { return g.votes.cluster.own() }

@@ -1,0 +1,76 @@
+package adopt
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// Ask requests the records of the nodes at the addresses, with their partition maps if table is set. It returns the
+// records of the nodes that answered, by address.
+type Ask func(addresses map[string]bool, table bool) map[string]*Records
+
+// Gather requests records from the seeds, from the members of the base, and from the members of every newer partition
+// map that it finds.
+func (e *Evidence) Gather(ask Ask, seeds map[string]bool) error {
+	e.records = map[ring.NodeID]*Records{}
+	asked := map[string]bool{}
+	next := maps.Clone(seeds)
+	for i := range e.Base.Members {
+		next[e.Base.Members[i].Address] = true
+	}
+	for len(next) > 0 {
+		answers := ask(next, false)
+		maps.Copy(asked, next)
+		next = map[string]bool{}
+		for address, r := range answers {
+			if e.Retired[r.member.Store] {
+				continue // the cluster no longer uses this disk
+			}
+			if old := e.records[r.member.Node]; old != nil && old.member.Store != r.member.Store {
+				return fmt.Errorf("two processes answer as node %s, one of them at %s: stop one of them", r.member.Node, address)
+			}
+			e.records[r.member.Node] = r
+		}
+		if err := e.fetchTable(ask, answers); err != nil {
+			return err
+		}
+		for _, m := range e.newestTable().Members {
+			if r := e.records[m.Node]; r == nil && !asked[m.Address] {
+				next[m.Address] = true
+			}
+		}
+	}
+	return nil
+}
+
+// fetchTable fetches the newest partition map that a node reports, if it is newer than the known ones. One map is
+// enough, because each contains all earlier decisions.
+func (e *Evidence) fetchTable(ask Ask, answers map[string]*Records) error {
+	newest := ""
+	for address, r := range answers {
+		if e.own(r) && r.version > e.newestTable().Version && (newest == "" || r.version > answers[newest].version) {
+			newest = address
+		}
+	}
+	if newest == "" {
+		return nil
+	}
+	r := ask(map[string]bool{newest: true}, true)[newest]
+	if r == nil || r.table == nil {
+		return fmt.Errorf("the node at %s told of a partition map and did not send it: it is asked again", newest)
+	}
+	e.records[r.member.Node] = r
+	return nil
+}
+
+// AssumeSettings uses the operator's settings for nodes that do not know the settings of their cluster.
+func (e *Evidence) AssumeSettings(s ring.Settings) {
+	for _, r := range e.records {
+		if r.settings.Partitions == 0 && r.clusterID != "" && s.Partitions > 0 {
+			r.settings = s
+			r.settings.ClusterID = r.clusterID
+		}
+	}
+}

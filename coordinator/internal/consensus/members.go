@@ -1,0 +1,75 @@
+package consensus
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// changeAgainAfter is the pause that a caller should make before it repeats a change with an unknown outcome.
+const changeAgainAfter = 100 * time.Millisecond
+
+// Servers returns the coordinators in raft's configuration. There are none before the bootstrap.
+func (g *Group) Servers() ([]raft.Server, error) {
+	f := g.raft.GetConfiguration()
+	if err := f.Error(); err != nil {
+		return nil, fmt.Errorf("coordinator: raft configuration: %w", err)
+	}
+	return f.Configuration().Servers, nil
+}
+
+// checkMember returns an error if this coordinator was removed. It compares only the id, because the address may have
+// changed: see peers and Readdress.
+func (g *Group) checkMember(id string) error {
+	servers, err := g.Servers()
+	if err != nil || len(servers) == 0 || slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(id) }) {
+		return err
+	}
+	return fmt.Errorf("coordinator: %s is no longer a coordinator of its cluster", id)
+}
+
+// Bootstrap writes the first entry of the log, which names the voters. It returns raft.ErrCantBootstrap if the disk
+// already has an entry or a term. After ErrDiskStuck, raft completes the bootstrap when the disk answers.
+func (g *Group) Bootstrap(voters []raft.Server) error {
+	return g.await(g.raft.BootstrapCluster(raft.Configuration{Servers: voters}))
+}
+
+// Add adds a coordinator that receives the log but has no vote.
+func (g *Group) Add(id raft.ServerID, address raft.ServerAddress) error {
+	return g.changed(g.raft.AddNonvoter(id, address, 0, proposeTimeout))
+}
+
+// Promote makes a coordinator a voter.
+func (g *Group) Promote(s raft.Server) error {
+	return g.changed(g.raft.AddVoter(s.ID, s.Address, 0, proposeTimeout))
+}
+
+// Remove removes a coordinator from raft's configuration.
+func (g *Group) Remove(id raft.ServerID) error {
+	return g.changed(g.raft.RemoveServer(id, 0, proposeTimeout))
+}
+
+// Readdress changes the address of a coordinator in raft's configuration to s.Address.
+func (g *Group) Readdress(s raft.Server) error {
+	g.votes.meet.Store(&g.meet)
+	if s.Suffrage == raft.Voter {
+		return g.Promote(s)
+	}
+	return g.Add(s.ID, s.Address)
+}
+
+// changed waits for a change of raft's configuration. It returns within a few raft timeouts, as Propose does.
+func (g *Group) changed(f raft.IndexFuture) error {
+	err := g.await(f)
+	if err == nil {
+		return nil
+	}
+	if pe := proposeError(err); kverr.CodeOf(pe) != kverr.OutcomeUnknown {
+		return pe
+	}
+	return kverr.Retry(kverr.Unavailable, changeAgainAfter, "the outcome is not known: "+err.Error()+"; to ask again does no harm")
+}
