@@ -6,14 +6,15 @@
 #   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date
-#   make proto    generate the protocol's Go code anew
+#   make proto    regenerate the protocol's Go code
 #   make soak     hours of faults under load: DURATION=1h SEED=7; reports go to reports/
-#   make figures  what bench/results/operations.md says of times, gaps and moves, measured: RUN=Kill for one of them
+#   make measure  all figures, into bench/results and the README: PARTS='compare redis' for some of them
+#   make figures  times, gaps and moves during faults, printed: RUN=Kill for one measurement
 #   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient NODES=200 on a busy machine,
 #                 SCALE=coordinators for the failover of coordinators alone
 #   make bench-peers    etcd, NATS and what measures them, into bin/peers, for `kring bench compare`; Redis is looked for in PATH
-#   make bench-compare  Kring beside them, into bench/results/compare.md: ROUNDS=3    make bench-peers-test  its tests with all servers
-#   make bench    the standard set, in about 5 minutes, into bench/results/standard.md: ROUNDS=3    make bench-micro  the micro-benchmarks (BENCH=)
+#   make bench-compare  Kring beside them, printed: ROUNDS=3    make bench-peers-test  its tests with all servers
+#   make bench    the standard set, in about 5 minutes, printed: ROUNDS=3    make bench-micro  the micro-benchmarks (BENCH=)
 #   make pictures the dashboard's pictures, and the README's animation (docs/demo.gif), into reports/
 #   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
 #   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
@@ -43,7 +44,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim race soak figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -93,6 +94,9 @@ soak:
 	KRING_E2E_SOAK=$(DURATION) KRING_E2E_SEED=$(SEED) KRING_E2E_REPORTS=$(REPORTS) \
 		$(GO) test -timeout 0 $(TEST_FLAGS) -count=1 -v -run '^TestSoak$$' ./cmd/e2e
 
+measure:
+	bench/measure $(PARTS)
+
 RUN ?= .
 
 figures:
@@ -115,7 +119,7 @@ scale:
 ROUNDS ?= 3
 
 bench: build
-	$(BIN)/kring bench standard --rounds $(ROUNDS) --json $(BIN)/standard.json --markdown bench/results/standard.md
+	$(BIN)/kring bench standard --rounds $(ROUNDS) --json $(BIN)/standard.json
 
 bench-micro:
 	$(GO) test -run '^$$' -bench '$(BENCH)' $(BENCH_FLAGS) -timeout 30m ./...
@@ -134,7 +138,7 @@ bench-peers-test: build bench-peers
 	cd $(PEERS) && KRINGTEST_BINARIES=$(BIN) $(GO) test -count=1 -timeout 20m $(TEST_FLAGS) ./...
 
 bench-compare: build bench-peers
-	$(BIN)/kring bench compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json --markdown bench/results/compare.md
+	$(BIN)/kring bench compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json
 
 # --- Packages -------------------------------------------------------------------------------------------------------
 
@@ -254,7 +258,7 @@ proto-check: $(GENERATORS)
 
 # --- Tools ----------------------------------------------------------------------------------------------------------
 
-# One tool: $(1) binary, $(2) package, $(3) version. The stamp's name holds the version, so that a new pin installs anew;
+# One tool: $(1) binary, $(2) package, $(3) version. The stamp's name holds the version, so that a new pin installs again;
 # a binary that is already of that version (it says so itself) is kept.
 define tool
 $(STAMPS)/$(1)@$(3):

@@ -66,13 +66,13 @@ func TestScale(t *testing.T) {
 		c.swarm.every.Store(int64(size.beat))
 	}
 	c.killNodes("one node dies", "n0003")
-	c.repair("its copies are made anew, OutAfter included")
+	c.repair("its copies are re-replicated, with the wait before")
 	c.join("one node joins")
 	c.killLeaders()
 	if size.full {
-		c.repair("after it, OutAfter included")
-		c.killNodes("some nodes of a zone die", c.ofZone(0, 10)...)
-		c.repair("their copies are made anew, OutAfter included")
+		c.repair("that node's copies are re-replicated, with the wait before")
+		c.killNodes("ten nodes of a zone die", c.ofZone(0, 10)...)
+		c.repair("their copies are re-replicated, with the wait before")
 		c.rest("at rest again")
 		c.killNodes("a zone dies", c.ofZone(1, size.nodes)...)
 	}
@@ -82,7 +82,7 @@ func (c *scaleCluster) killLeaders() {
 	c.killLeader("the leader dies")
 	if c.size.full {
 		c.killLeader("the next leader dies")
-		c.killLeader("and the next")
+		c.killLeader("the third leader dies")
 	}
 	c.killLeader("the leader dies and a node with it", "n0004")
 }
@@ -237,11 +237,16 @@ func (c *scaleCluster) during(what string, f func()) {
 	for _, p := range c.processes {
 		cmd := c.children[p.id]
 		if cmd == nil {
+			if p.id == leader {
+				c.log("result: | %s | %s | | | |", what, took.Round(time.Second/10))
+			}
 			continue
 		}
 		role, u := "follows", usageOf(c.t, cmd.Process.Pid)
 		if p.id == leader {
 			role = "leads"
+			c.log("result: | %s | %s | %.2f | %d | %.0f |", what, took.Round(time.Second/10), (u.cpu-before[p.id].cpu).Seconds()/seconds, u.resident>>20,
+				float64(s.watched.Load()-bytes)/seconds/1e3)
 		}
 		c.log("    %s (%s): %.2f s of CPU, %.2f cores; %d MiB at most so far", p.id, role, (u.cpu - before[p.id].cpu).Seconds(),
 			(u.cpu-before[p.id].cpu).Seconds()/seconds, u.resident>>20)
@@ -250,7 +255,7 @@ func (c *scaleCluster) during(what string, f func()) {
 
 // watchAll starts the streams of all nodes at once, so that each gets the whole partition map.
 func (c *scaleCluster) watchAll() {
-	c.during("all nodes ask for the table at once", func() {
+	c.during("all nodes request the partition map at once", func() {
 		for _, n := range c.swarm.nodes {
 			n.wg.Go(n.watch)
 		}
@@ -332,7 +337,7 @@ func getsAlong(t *ring.Table, ids []ring.NodeID) (leads, inSync int) {
 func (c *scaleCluster) killNodes(what string, ids ...ring.NodeID) {
 	leads, inSync := getsAlong(c.swarm.table.Load(), ids)
 	require.Positive(c.t, inSync)
-	c.during(fmt.Sprintf("%s, of whom %d partitions were led and %d copies were in sync", what, leads, inSync), func() {
+	c.during(fmt.Sprintf("%s, with %d primaries and %d in-sync copies", what, leads, inSync), func() {
 		started := time.Now()
 		c.swarm.kill(ids...)
 		c.failedOver(started, leads, ids)

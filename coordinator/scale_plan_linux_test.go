@@ -156,13 +156,13 @@ func TestScalePlans(t *testing.T) {
 	form := leastOf(s.runs, func() { _, err := ring.Initial(table.Settings, table.Members); require.NoError(t, err) })
 	t.Log(form.row("the first layout", ""))
 	preferred := leastOf(s.runs, func() { _, err := table.PreferredOwners(); require.NoError(t, err) })
-	t.Log(preferred.row("the hash ring (once a change of members)", ""))
+	t.Log(preferred.row("the hash ring, once for each change of members", ""))
 	for _, c := range []struct {
 		name        string
 		in          *plan.Input
 		least, most int // copies
 	}{
-		{"nothing", scaleInput(t, table), 0, 0},
+		{"no change", scaleInput(t, table), 0, 0},
 		{"one node joins", scaleInput(t, table.WithMember(2, s.node(s.nodes))), perNode * 8 / 10, perNode + 1},
 		{"one node is out", lose(t, table, func(m *ring.Member) bool { return m.Node == "n0003" }), perNode * 8 / 10, perNode * 12 / 10},
 		{"ten nodes are out", lose(t, table, tenth), perNode * 8, perNode * 12},
@@ -217,7 +217,7 @@ func TestScalePlanAfterMany(t *testing.T) {
 	}
 	require.Equal(t, 3*s.partitions, copies)
 	require.Positive(t, most, "nothing for those that came back")
-	t.Log(cost.row("300 nodes are back and 300 not heard of", ""))
+	t.Log(cost.row("300 nodes return empty, and 300 are unreachable", ""))
 	require.Less(t, cost.cpu, 5*scaleGoal*raceFactor)
 }
 
@@ -247,7 +247,8 @@ func leastOf(runs int, f func()) cost {
 	return least
 }
 
+// row returns a row of a table in bench/results/scale.md. bench/measure collects these rows.
 func (c cost) row(name, copies string) string {
-	return fmt.Sprintf("| %s | %.1f | %.1f | %d | %.1f | %s |", name, c.wall.Seconds()*1e3, c.cpu.Seconds()*1e3, c.mallocs,
+	return fmt.Sprintf("plan: | %s | %.1f | %.1f | %d | %.1f | %s |", name, c.wall.Seconds()*1e3, c.cpu.Seconds()*1e3, c.mallocs,
 		float64(c.bytes)/(1<<20), copies)
 }

@@ -31,7 +31,7 @@ func quick(start Start) StandardConfig {
 	}
 }
 
-// TestTheSet checks that the set is the one that bench/results/standard.md describes. Change both together.
+// TestTheSet checks that the set is the one that `kring bench standard --help` describes. Change both together.
 func TestTheSet(t *testing.T) {
 	var names []string
 	for _, s := range StandardSteps() {

@@ -19,7 +19,7 @@ import (
 	"github.com/kringdb/kring/coordinator"
 )
 
-// TestFigures takes the measurements for bench/results/operations.md, on 5 nodes with the default settings. Run it with
+// TestFigures takes the measurements for bench/results, most on 5 nodes with the default settings. Run it with
 // `make figures`, or a single measurement with RUN=Kill. It takes long and needs an otherwise idle machine.
 //
 // Environment variables change the measurements:
@@ -123,10 +123,11 @@ func logCounts(t *testing.T, c faults.Counts) {
 }
 
 // figureGaps stops or kills each node in turn and measures the gaps.
-func figureGaps(t *testing.T, what string, of probing, end func(b *breakable, id string) error) {
+func figureGaps(t *testing.T, what, goal string, of probing, end func(b *breakable, id string) error) {
 	b, p := startProbed(t, isolation{}, of)
 	times := setting(t, "KRING_FIGURES_TIMES", 20, strconv.Atoi)
 	var longest []time.Duration
+	first := p.Counts()
 	for i := range times {
 		id := b.control.Nodes()[i%len(b.control.Nodes())]
 		before := p.Counts()
@@ -144,8 +145,15 @@ func figureGaps(t *testing.T, what string, of probing, end func(b *breakable, id
 		b.waitHealthy(t)
 	}
 	slices.Sort(longest)
-	t.Logf("%s, %d times: longest gap without an acknowledged write on any of %d keys: median %v, worst %v", what, times, of.keys,
-		longest[len(longest)/2].Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond))
+	result(t, fmt.Sprintf("%s, %d times", what, times), fmt.Sprintf("longest gap of any of %d keys: median %v, worst %v; %d requests failed", of.keys,
+		longest[len(longest)/2].Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond), failedSince(first, p.Counts())), goal)
+}
+
+func failedSince(before, after faults.Counts) (failed uint64) {
+	for _, n := range errorsSince(before, after) {
+		failed += n
+	}
+	return failed
 }
 
 func errorsSince(before, after faults.Counts) map[string]uint64 {
@@ -159,15 +167,15 @@ func errorsSince(before, after faults.Counts) map[string]uint64 {
 }
 
 func figureKill(t *testing.T) {
-	figureGaps(t, "kill -9", many, func(b *breakable, id string) error { return b.Kill(id) })
+	figureGaps(t, "`kill -9` of a node", "median 1.5 s, worst 3 s", many, func(b *breakable, id string) error { return b.Kill(id) })
 }
 
 func figureStop(t *testing.T) {
-	figureGaps(t, "clean stop", often, func(b *breakable, id string) error { return b.Stop(id) })
+	figureGaps(t, "clean stop of a node", "median 100 ms", often, func(b *breakable, id string) error { return b.Stop(id) })
 }
 
 func figureFullLoad(t *testing.T) {
-	figureGaps(t, "clean stop", full, func(b *breakable, id string) error { return b.Stop(id) })
+	figureGaps(t, "clean stop of a node under full load", "", full, func(b *breakable, id string) error { return b.Stop(id) })
 }
 
 func figureNoCoordinators(t *testing.T) {
@@ -181,8 +189,8 @@ func figureNoCoordinators(t *testing.T) {
 	letPass(t, away)
 	after := p.Counts()
 	g := m.End()
-	t.Logf("no coordinator for %v: %d writes acknowledged, failed requests: %v; longest gap of a key %v", away,
-		after.Acknowledged()-before.Acknowledged(), errorsSince(before, after), g.Longest.Round(time.Millisecond))
+	result(t, fmt.Sprintf("no coordinators for %.0f s", away.Seconds()), fmt.Sprintf("%d writes acknowledged, longest gap %v; %d requests failed",
+		after.Acknowledged()-before.Acknowledged(), g.Longest.Round(time.Millisecond), failedSince(before, after)), "none fails")
 	for _, id := range b.control.Coordinators() {
 		require.NoError(t, b.Start(id))
 	}
@@ -254,9 +262,9 @@ func figureReturn(t *testing.T) {
 	b.waitHealthy(t)
 	took := time.Since(began)
 	sent := bytes() - before
-	t.Logf("%s back after %v under load: in sync again after %v; its link carried %d bytes to it in that time, of which about %d are those of "+
-		"any other time (%d a second); it holds %d bytes on disk", id, away, took.Round(time.Millisecond), sent,
-		uint64(float64(usual)*took.Seconds()), usual, held)
+	result(t, fmt.Sprintf("a node with %s returns after %.0f s", mib(float64(held)), away.Seconds()),
+		fmt.Sprintf("in sync after %v; it receives %s, of which %s are its usual traffic", rounded(took), mib(float64(sent)),
+			mib(float64(usual)*took.Seconds())), "no full copy")
 	logMetrics(t, b, id)
 }
 

@@ -74,12 +74,12 @@ func (r *rebalancing) limit(change func(l *api.Limits)) { r.fixture.limit(r.t, c
 func (o *outcome) pace() []measure {
 	in := o.sent.sum("in ")
 	return []measure{
-		measured("took, from the start of the process until all is even", "%v", rounded(o.took)),
-		measured("copies were on their way for", "%v", rounded(o.tally.took())),
+		measured("from the start of the node until the cluster is balanced", "%v", rounded(o.took)),
+		measured("copies were in transfer for", "%v", rounded(o.tally.took())),
 		measured("copies moved", "%d", o.tally.total()),
 		measured("bytes moved", "%s", mib(in)),
 		measured("bytes a second", "%s", mib(in/o.tally.took().Seconds())),
-		measured("joiners at a time, at most", "%d", o.tally.most),
+		measured("copies in transfer, at most", "%d", o.tally.most),
 	}
 }
 
@@ -98,6 +98,6 @@ func plainCopy(t *testing.T, out *figures) {
 		require.NoError(t, err)
 	}
 	require.Len(t, found, 3, "%s", text)
-	out.conditions = append(out.conditions, fmt.Sprintf("one node's move of 192 MiB in the node package's benchmark: %.1f MiB/s, a plain copy "+
-		"of as much in turns with it %.1f MiB/s, %.2f of it", found["move-MiB/s"], found["copy-MiB/s"], found["move/copy"]))
+	out.conditions = append(out.conditions, fmt.Sprintf("in the node package's benchmark, a move has %.0f MiB/s and a plain copy %.0f MiB/s, "+
+		"a ratio of %.2f", found["move-MiB/s"], found["copy-MiB/s"], found["move/copy"]))
 }

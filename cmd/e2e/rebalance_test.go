@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -82,7 +83,7 @@ func (r *rebalancing) halfLoad(grown float64) (rate float64, what string) {
 	t := r.t
 	t.Helper()
 	if asked := askedRate(t); asked > 0 {
-		return asked, fmt.Sprintf("half reads and half writes, %.0f a second as asked for", asked)
+		return asked, fmt.Sprintf("half reads and half writes, %.0f a second", asked)
 	}
 	now := r.tr.peak(t, peakFor)
 	half := min(now, grown) / 2
@@ -205,7 +206,7 @@ func (o *outcome) latencies() []measure {
 		measured("failed requests", "%d", o.failed),
 		measured("p50 before, during", "%v, %v", rounded10(o.calm.quantile(50)), rounded10(o.moves.quantile(50))),
 		measured("p99 before, during, after", "%v, %v, %s", rounded10(o.calm.quantile(99)), rounded10(moves), after),
-		measured("p99 during / without moves, with as many nodes", "%.2f", float64(moves)/float64(without)),
+		measured("p99 during the moves, relative to the same nodes without moves", "%.2f", float64(moves)/float64(without)),
 	}
 }
 
@@ -251,15 +252,15 @@ func (r *rebalancing) step(c change) {
 	total := float64(o.tally.total())
 	r.out.column(c.name, append(o.latencies(),
 		measured("took", "%v", rounded(o.took)),
-		measured("copies moved, × the least", "%.0f, %.3f", total, total/c.least),
-		measured("bytes moved, × the least", "%s, %.3f", mib(in), in/o.leastBytes),
-		measured("of it from logs, with what is written meanwhile", "%s", mib(in-snapshots)),
+		measured("copies moved; relative to the minimum", "%.0f; %.2f", total, total/c.least),
+		measured("bytes moved; relative to the minimum", "%s; %.2f", mib(in), in/o.leastBytes),
+		measured("of them from logs, including new writes", "%s", mib(in-snapshots)),
 		measured("copies in sync, at least", "%d", o.tally.least),
 		measured("copies that fell behind", "%d", o.tally.behind),
-		measured("copies gone too early", "%d", len(o.tally.early)),
-		measured("nodes taken for failed", "%.0f", o.failovers),
-		measured("copies max/mean", "%.3f", copies),
-		measured("primaries max/mean", "%.3f", primaries),
+		measured("copies deleted too early", "%d", len(o.tally.early)),
+		measured("nodes declared failed", "%.0f", o.failovers),
+		measured("copies, most loaded node relative to the mean", "%.3f", copies),
+		measured("primaries, the same", "%.3f", primaries),
 	)...)
 	t.Logf("%s: took %v, %d requests failed", c.name, rounded(o.took), o.failed)
 	require.Empty(t, o.tally.early, c.name)
@@ -321,6 +322,8 @@ func (r *rebalancing) conclude(result *bench.Result) {
 		g.Skipped, strings.Join(g.Notes, "; "))
 	r.tr.audit(t)
 	r.untilEqual(t)
-	r.out.conditions = append(r.out.conditions, "at the end every key and every acknowledged write was read back, nothing lost or "+
-		"stale, all copies equal")
+	const checked = "at the end, no acknowledged write was lost or stale, and all copies were equal"
+	if !slices.Contains(r.out.conditions, checked) {
+		r.out.conditions = append(r.out.conditions, checked)
+	}
 }

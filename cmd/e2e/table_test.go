@@ -26,7 +26,7 @@ type figures struct {
 func newFigures(name, title string) *figures {
 	return &figures{
 		name: name, title: title, began: time.Now(),
-		conditions: []string{fmt.Sprintf("%d cores, load at the beginning %s", runtime.NumCPU(), loadAverage())},
+		conditions: []string{fmt.Sprintf("load average at the beginning: %s, on %d cores", loadAverage(), runtime.NumCPU())},
 	}
 }
 
@@ -66,7 +66,7 @@ func (f *figures) table() table.Table {
 }
 
 func (f *figures) markdown() string {
-	return "## " + f.title + "\n\n" + f.began.UTC().Format(time.RFC3339) + ": " + strings.Join(f.conditions, "; ") + ".\n\n" + f.table().Markdown()
+	return "## " + f.began.UTC().Format(time.RFC3339) + "\n\n- " + strings.Join(append([]string{f.title}, f.conditions...), "\n- ") + "\n\n" + f.table().Markdown()
 }
 
 // show logs the figures and saves them as Markdown in the directory for reports. It also shows the measurements of a
@@ -85,6 +85,12 @@ func (f *figures) show(t *testing.T) {
 	path := filepath.Join(dir, fmt.Sprintf("%s-%s.md", f.name, f.began.UTC().Format("20060102T150405")))
 	require.NoError(t, os.WriteFile(path, []byte(f.markdown()), 0o600))
 	t.Logf("kept as %s", path)
+}
+
+// result logs a row of a table in bench/results. bench/measure collects these rows.
+func result(t *testing.T, cells ...string) {
+	t.Helper()
+	t.Log("result: | " + strings.Join(cells, " | ") + " |")
 }
 
 func mib(bytes float64) string { return fmt.Sprintf("%.1f MiB", bytes/(1<<20)) }

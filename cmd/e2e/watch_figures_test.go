@@ -114,7 +114,7 @@ func figureIdleWatchers(t *testing.T, f *fixture, c *client.Client) {
 		return err
 	})
 	all := make([]rawWatcher, n)
-	for _, what := range []string{"opened", "resumed without a reset"} {
+	for _, what := range []string{"opened", "resumed after a restart of the gateway, without a reset,"} {
 		began := time.Now()
 		all = openWatchers(t, f, n, func(i int) string { return fmt.Sprintf("prefix=idle/%d/&since=%s", i, all[i].position) })
 		took := time.Since(began)
@@ -122,7 +122,7 @@ func figureIdleWatchers(t *testing.T, f *fixture, c *client.Client) {
 		require.NoError(t, err)
 		memory, err := metric(ctx, f.bases[0], "process_resident_memory_bytes")
 		require.NoError(t, err)
-		t.Logf("%d watchers %s in %v; the gateway has %.0f MiB", n, what, took.Round(time.Second/10), memory/(1<<20))
+		result(t, fmt.Sprintf("%d idle ones", n), fmt.Sprintf("%s in %v; the gateway has %.0f MiB resident", what, rounded(took), memory/(1<<20)))
 		require.NoError(t, f.Stop("g1"))
 		for i := range all {
 			for lines := json.NewDecoder(all[i].lines); lines.More(); {
@@ -174,7 +174,8 @@ func figureWatchersOfOneKey(t *testing.T, f *fixture, c *client.Client) {
 	require.NoError(t, readers.Wait())
 	require.Equal(t, []int{writes}, slices.Compact(counts))
 	sorted := slices.Sorted(slices.Values(slices.Concat(delays...)))
-	t.Logf("%d writes in 15 s reached each of %d watchers: median %v, p99 %v", writes, len(all), sorted[len(sorted)/2], sorted[len(sorted)*99/100])
+	result(t, fmt.Sprintf("%d of one key, with %d writes in 15 s", len(all), writes),
+		fmt.Sprintf("delay: median %v, p99 %v", sorted[len(sorted)/2].Round(time.Millisecond), sorted[len(sorted)*99/100].Round(time.Millisecond)))
 }
 
 // figureDeafWatchers compares the peak rate of puts with and without 100 watchers of all keys that read nothing, in turns.
@@ -205,5 +206,6 @@ func figureDeafWatchers(t *testing.T, f *fixture, c *client.Client) {
 		ratios = append(ratios, puts(100)/puts(0), 1/(puts(0)/puts(100)))
 	}
 	slices.Sort(ratios)
-	t.Logf("puts with / without the watchers: median %.2f of %.2f", (ratios[4]+ratios[5])/2, ratios)
+	result(t, "100 that read nothing", fmt.Sprintf("PUT has %.2f of its rate without them (median of ten turns, %.2f to %.2f)",
+		(ratios[4]+ratios[5])/2, ratios[0], ratios[9]))
 }

@@ -19,8 +19,8 @@ import (
 
 const compareHelp = `Measure Kring beside etcd, Redis Cluster and NATS JetStream on this machine, in one run, and print the ratios.
 
-In every round each system is started in a directory of its own, loaded, measured and stopped; the next round goes through them in
-the reverse order. Kring is measured through its Go client (kring), with two copies of each key (kring-two-copies) and through
+Every round starts, loads, measures and stops each system, in a directory of its own. The next round has the reverse
+order. Kring is measured through its Go client (kring), with two copies of each key (kring-two-copies) and through
 a gateway (kring-rest); handler is a bare net/http and chi server. Redis is measured as it is safest (redis: appendfsync always,
 and WAIT 1 after each write) and as it comes with an append-only file (redis-defaults: appendfsync everysec, no WAIT).
 
@@ -66,11 +66,13 @@ type compareFlags struct {
 	peers, steps []string
 	binaries     string
 	baseline     string
+	summary      markdownPage
 	config       experiment.CompareConfig
 }
 
 func newCompare() *cobra.Command {
 	f := compareFlags{experimentFlags: experimentFlags{place: experiment.ComparePlace, command: compareGiven}}
+	f.summary.place = experiment.SummaryPlace
 	cmd := &cobra.Command{
 		Use: "compare", Short: "Measure Kring beside etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
 		Args: cli.Arguments(0, 0, "flags only"),
@@ -84,6 +86,8 @@ func newCompare() *cobra.Command {
 	config.MayBeEmpty(flags, "peers")
 	flags.StringVar(&f.binaries, "binaries", "", "directory of "+peerBinary+", etcd and nats-server (peers or bin/peers, beside kring or here)")
 	flags.StringVar(&f.baseline, "baseline", "", "another build of kring to compare with, such as the last release")
+	flags.StringVar(&f.summary.path, "summary", "", "also write the main figures into this page, between its lines "+
+		f.summary.place.Begin()+" and "+f.summary.place.End())
 	return cmd
 }
 
@@ -105,13 +109,16 @@ func (f *compareFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.config.Validate(); err != nil {
 		return exit.With(exit.Usage, err)
 	}
+	if err := f.summary.check("summary"); err != nil {
+		return err
+	}
 	return f.inScratch(cmd, "kring-compare-", func(ctx context.Context, dir string) (experimentReport, error) {
 		f.config.Dir, f.config.Progress = dir, f.progress(cmd.OutOrStdout())
 		r, err := experiment.RunCompare(ctx, f.config)
 		if err != nil {
 			return nil, err
 		}
-		return r, nil
+		return r, f.summary.update(r.Summary())
 	})
 }
 

@@ -29,6 +29,7 @@ func TestBenchCompareSaysWhatIsMissing(t *testing.T) {
 		"no such one": {[]string{"--peers", "oracle"}, `unknown peer "oracle"`},
 		"no rounds":   {[]string{"--peers", "", "--rounds", "0"}, "1 round or more"},
 		"no markers":  {[]string{"--peers", "", "--markdown", page}, "--markdown " + page + ": the page must have each of the lines once: " + experiment.ComparePlace.Begin()},
+		"no summary":  {[]string{"--peers", "", "--summary", page}, "--summary " + page + ": the page must have each of the lines once: " + experiment.SummaryPlace.Begin()},
 		"no disk":     {[]string{"--peers", "", "--dir", filepath.Join(empty, "absent")}, "no such file"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,12 +75,12 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 	assert.Contains(t, string(figures), `"rounds": 7`)
 }
 
-// TestResultsHaveTheMarkers checks that the pages in bench/results have the lines between which the tables go.
+// TestResultsHaveTheMarkers checks that the pages with figures have the lines between which the tables go.
 func TestResultsHaveTheMarkers(t *testing.T) {
 	for name, place := range map[string]experiment.Place{
-		"compare.md": experiment.ComparePlace, "watch.md": experiment.ComparePlace,
-		"standard.md": experiment.StandardPlace, "cost.md": experiment.CostPlace, "values.md": experiment.VolumePlace,
+		"bench/results/compare.md": experiment.ComparePlace, "bench/results/cost.md": experiment.CostPlace,
+		"bench/results/values.md": experiment.VolumePlace, "README.md": experiment.SummaryPlace,
 	} {
-		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", "bench", "results", name), place: place}.check())
+		require.NoError(t, markdownPage{path: filepath.Join("..", "..", "..", name), place: place}.check("markdown"))
 	}
 }

@@ -87,7 +87,7 @@ type experimentReport interface {
 // that the flags request. A report that measure returns with an error is incomplete: the files receive it, but the page
 // does not.
 func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) error {
-	if err := errors.Join(f.page().check(), checkWritable("json", f.json), checkWritable("html", f.html)); err != nil {
+	if err := errors.Join(f.page().check("markdown"), checkWritable("json", f.json), checkWritable("html", f.html)); err != nil {
 		return err
 	}
 	ctx, stop := service.UntilSignal(cmd.Context())

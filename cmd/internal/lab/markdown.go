@@ -8,7 +8,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// markdownPage is the place for a command's tables in the page that --markdown names. If path is empty, there is no page.
+// markdownPage is the place for a command's tables in the page that a flag names. If path is empty, there is no page.
 type markdownPage struct {
 	path  string
 	place experiment.Place
@@ -20,7 +20,7 @@ func (p markdownPage) usage() string {
 }
 
 // check returns an error if update could not write the page. It runs before the measurement.
-func (p markdownPage) check() error {
+func (p markdownPage) check(flag string) error {
 	if p.path == "" {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (p markdownPage) check() error {
 		_, err = p.place.Update(string(page), "")
 	}
 	if err != nil {
-		return exit.Usagef("--markdown %s: %w", p.path, err)
+		return exit.Usagef("--%s %s: %w", flag, p.path, err)
 	}
 	return nil
 }

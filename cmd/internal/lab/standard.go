@@ -24,7 +24,7 @@ keys and values. With the defaults it takes about 5 minutes.`
 
 const standardExamples = `  kring bench standard
   kring bench standard --rounds 5 --json standard.json
-  kring bench standard --markdown bench/results/standard.md`
+  kring bench standard --json standard.json`
 
 type standardFlags struct {
 	experimentFlags

@@ -1,0 +1,48 @@
+package experiment
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/kringdb/kring/bench/report"
+	"github.com/kringdb/kring/internal/table"
+)
+
+// SummaryPlace is the place for the summary of a comparison in a page.
+const SummaryPlace Place = "kring bench compare --summary"
+
+// summaryRows are the steps of the summary.
+var summaryRows = []struct{ title, step string }{
+	{"writes", Put64},
+	{"reads", Get64},
+	{"transfers between two keys", Transfer64},
+	{"writes of 16 KiB", Put16K},
+	{"reads of 256 KiB", Get256K},
+}
+
+// Summary returns a Markdown table with the main throughputs of Kring's two clients and of etcd, and the conditions of the
+// run. A step that was not measured, or in which an operation failed, has no figure.
+func (r *Compare) Summary() string {
+	t := table.Table{Header: []string{"64 callers", "Kring, Go client", "Kring, REST", "etcd, Go client"}}
+	for _, s := range summaryRows {
+		t.Rows = append(t.Rows, []string{s.title, r.headline(Kring, s.step), r.headline(KringREST, s.step), r.headline(Etcd, s.step)})
+	}
+	return fmt.Sprintf("%s\nMedians of %d rounds on %s, with %d cores (%s) for all servers and clients. Other values have %d bytes.\n", t.Markdown(),
+		r.Rounds, r.Started.Format("2006-01-02"), r.Machine.Cores, strings.TrimSpace(r.Machine.CPU), r.ValueSize)
+}
+
+// headline returns a median throughput with two significant digits. Runs differ by more than a third digit could show.
+func (r *Compare) headline(system, step string) string {
+	m := r.system(system)
+	if m == nil || m.step(step) == nil {
+		return "-"
+	}
+	rounds := m.step(step).Figures
+	median := spreadBy(rounds, func(f *TurnFigures) float64 { return f.Throughput }).Median
+	if failed := spreadBy(rounds, func(f *TurnFigures) float64 { return float64(f.Failed) }); failed.Highest > 0 || median <= 0 {
+		return "-"
+	}
+	unit := math.Pow(10, math.Floor(math.Log10(median))-1)
+	return report.PerSecond.Text(math.Round(median/unit) * unit)
+}
