@@ -4,20 +4,21 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// step is a command or a program of the tutorial, and what the page says that it prints.
+// step is a command or a program of a guide, and what the page says that it prints.
 type step struct {
 	language, code, prints string
 }
 
-func tutorialSteps(t *testing.T) (steps []step) {
+func stepsOf(t *testing.T, name string) (steps []step) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/tutorial.md")
+	page, err := os.ReadFile("../../docs/" + name)
 	require.NoError(t, err)
 	for _, block := range regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```").FindAllStringSubmatch(string(page), -1) {
 		switch language, text := block[1], block[2]; language {
@@ -35,8 +36,8 @@ func tutorialSteps(t *testing.T) (steps []step) {
 	return steps
 }
 
-// pattern returns an expression for what a step prints. "…" stands for any lines. In the output of kring, numbers, durations,
-// dates and the directory may differ.
+// pattern returns an expression for what a step prints. "…" stands for any lines. Versions may differ. In the output of
+// bin/kring, so may all numbers, durations, dates and the directory.
 func (s *step) pattern(address string) string {
 	words := strings.Fields(strings.ReplaceAll(s.prints, documented, address))
 	varies := regexp.MustCompile(`^(\d|/tmp/|Dec$)`)
@@ -44,7 +45,7 @@ func (s *step) pattern(address string) string {
 		switch {
 		case word == "…":
 			words[i] = `.*`
-		case strings.HasPrefix(s.code, "bin/kring") && varies.MatchString(word):
+		case strings.HasPrefix(s.code, "bin/kring") && varies.MatchString(word), i > 0 && words[i-1] == "version":
 			words[i] = `\S+`
 		default:
 			words[i] = regexp.QuoteMeta(word)
@@ -57,19 +58,35 @@ func (s *step) pattern(address string) string {
 func TestTutorial(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	interpreters := map[string][]string{"sh": {"sh", "-ec"}, "python": {"python3", "-c"}, "js": {"node", "--input-type=module", "-e"}}
 	for _, needed := range []string{"curl", "python3", "node"} {
 		if _, err := exec.LookPath(needed); err != nil {
 			t.Skipf("the tutorial needs %s", needed)
 		}
 	}
-	d := startDev(t, "--processes")
-	steps := tutorialSteps(t)
+	steps := stepsOf(t, "tutorial.md")
 	require.Greater(t, len(steps), 10)
+	follow(t, steps)
+}
+
+// TestGuides does the same for the examples of other guides that need only a new cluster.
+func TestGuides(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	steps := slices.Concat(stepsOf(t, "cli.md"), stepsOf(t, "guarantees.md"))
+	require.Greater(t, len(steps), 5)
+	follow(t, steps)
+}
+
+// follow runs the steps against a new cluster.
+func follow(t *testing.T, steps []step) {
+	t.Helper()
+	interpreters := map[string][]string{"sh": {"sh", "-ec"}, "python": {"python3", "-c"}, "js": {"node", "--input-type=module", "-e"}}
+	d := startDev(t, "--processes")
 	for _, s := range steps {
 		words := interpreters[s.language]
+		code := regexp.MustCompile(`^(bin/)?kring`).ReplaceAllLiteralString(strings.ReplaceAll(s.code, documented, d.addr), d.cmd.Path)
 		cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
-		cmd.Args, cmd.Env = append(cmd.Args, strings.NewReplacer("bin/kring", d.cmd.Path, documented, d.addr).Replace(s.code)), d.env
+		cmd.Args, cmd.Env = append(cmd.Args, code), d.env
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s\nprinted:\n%s", s.code, out)
 		require.Regexp(t, s.pattern(d.addr), string(out), s.code)

@@ -13,13 +13,8 @@ import (
 
 var updateSettings = flag.Bool("update-settings", false, "rewrite docs/settings.md")
 
-const settingsIntroduction = `# Settings
-
-These are the settings of the three roles. Each is a flag, a variable and a key of the settings file: ` + "`--min-insync`, " +
-	"`KRING_MIN_INSYNC` and `min-insync`" + `. [Command line](cli.md#settings) has the rules and the spellings.
-
-<!-- Generated from the commands: go test ./cmd/kring -run SettingsPage -update-settings -->
-`
+// generatedSettings is the line of the page after which everything is generated.
+const generatedSettings = "<!-- Generated from the commands: go test ./cmd/kring -run SettingsPage -update-settings -->\n"
 
 // TestSettingsPage keeps the reference of settings equal to the flags of the roles.
 func TestSettingsPage(t *testing.T) {
@@ -35,8 +30,13 @@ func TestSettingsPage(t *testing.T) {
 			}
 		})
 	}
+	const path = "../../docs/settings.md"
+	written, err := os.ReadFile(path)
+	require.NoError(t, err)
+	introduction, _, found := strings.Cut(string(written), generatedSettings)
+	require.True(t, found)
 	var page strings.Builder
-	page.WriteString(settingsIntroduction)
+	page.WriteString(introduction + generatedSettings)
 	section := func(title, role string, shared bool) {
 		fmt.Fprintf(&page, "\n## %s\n\n| flag | default | meaning |\n|---|---|---|\n", title)
 		for _, row := range rows[role] {
@@ -49,12 +49,10 @@ func TestSettingsPage(t *testing.T) {
 	for _, role := range roles {
 		section("kring "+role, role, false)
 	}
-	const path = "../../docs/settings.md"
 	if *updateSettings {
 		require.NoError(t, os.WriteFile(path, []byte(page.String()), 0o644))
+		return
 	}
-	written, err := os.ReadFile(path)
-	require.NoError(t, err)
 	require.Equal(t, page.String(), string(written), "run: go test ./cmd/kring -run SettingsPage -update-settings")
 }
 
