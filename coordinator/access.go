@@ -106,7 +106,7 @@ const firstTokenName = "root"
 // createFirstToken stores Config.BootstrapToken before the cluster forms. So a token that is revoked later stays revoked.
 func (c *Coordinator) createFirstToken(now time.Time) error {
 	list := c.machine.tokens().encoded
-	if c.cfg.BootstrapToken == "" || c.feed.table().Formed() || list == nil || len(list.GetTokens()) > 0 {
+	if c.cfg.BootstrapToken == "" || c.mapFeed.table().Formed() || list == nil || len(list.GetTokens()) > 0 {
 		return nil
 	}
 	hash, err := access.HashOf(c.cfg.BootstrapToken)

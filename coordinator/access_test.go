@@ -74,7 +74,7 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 			_, err = Restore(l.config(p), bytes.NewReader(backup))
 			require.NoError(t, err)
 			p.start()
-			await.Until(t, "the nodes' word is taken over", func() bool { return p.coordinator.feed.table().Formed() })
+			await.Until(t, "the nodes' word is taken over", func() bool { return p.coordinator.mapFeed.table().Formed() })
 			tokens := p.coordinator.machine.tokens()
 			require.True(t, tokens.known)
 			if c.want == nil {
@@ -144,7 +144,7 @@ func TestRebuildKeepsTokens(t *testing.T) {
 // TestTokensOfANewCoordinator: a coordinator that does not have the state of its cluster yet refuses all tokens. So does
 // one that was restored, until it has asked the nodes.
 func TestTokensOfANewCoordinator(t *testing.T) {
-	c := &Coordinator{machine: newMachine(newFeed())}
+	c := &Coordinator{machine: newMachine(newMapFeed())}
 	check := func() error {
 		_, err := c.checkToken(context.Background(), "", guard.AnyToken)
 		return err

@@ -43,11 +43,11 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 	s.Restored = &kringv1.CoordinatorSnapshot_Restored{Restores: 1}
 	b, err := state.Encode(s)
 	require.NoError(t, err)
-	m := newMachine(newFeed())
+	m := newMachine(newMapFeed())
 	require.NoError(t, m.Restore(io.NopCloser(bytes.NewReader(b))))
 	m = throughSnapshot(t, m)
-	require.False(t, m.feed.table().Formed())
-	require.Empty(t, m.feed.table().Settings.ClusterID)
+	require.False(t, m.mapFeed.table().Formed())
+	require.Empty(t, m.mapFeed.table().Settings.ClusterID)
 	require.Equal(t, "k", m.clusterID())
 
 	apply := func(index uint64, cmd *kringv1.CoordinatorCommand) error {
@@ -69,10 +69,10 @@ func TestARestoredStateIsNotPublished(t *testing.T) {
 		AcceptMissing: &kringv1.AcceptMissingCommand{NodeIds: []string{"n9", "n8", "n9"}}}}))
 	require.Equal(t, []string{"n8", "n9"}, m.restored().GetAcceptedMissing())
 	require.Equal(t, kverr.StaleEpoch, kverr.CodeOf(adoptAt(101, 0)), "epochs of before the restore")
-	require.False(t, m.feed.table().Formed())
+	require.False(t, m.mapFeed.table().Formed())
 	require.NoError(t, adoptAt(102, 1))
-	require.EqualValues(t, 102, m.feed.table().Version)
-	require.Equal(t, ring.NewEpoch(1, 6), m.feed.table().Partitions[0].Epoch)
+	require.EqualValues(t, 102, m.mapFeed.table().Version)
+	require.Equal(t, ring.NewEpoch(1, 6), m.mapFeed.table().Partitions[0].Epoch)
 	require.Nil(t, m.restored())
 	require.Equal(t, state.OpFailed, m.operations()[0].GetState())
 	require.Contains(t, m.operations()[0].GetMessage(), "start it again")

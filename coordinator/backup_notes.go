@@ -56,7 +56,7 @@ func (c *Coordinator) proposeForBackup(name string, cmd *kringv1.CoordinatorComm
 	if err := c.checkDeciding(); err != nil {
 		return err
 	}
-	if level := c.feed.table().Settings.Level; level < ring.BackupLevel {
+	if level := c.mapFeed.table().Settings.Level; level < ring.BackupLevel {
 		return kverr.Newf(kverr.UpgradeFirst, "backups need cluster level %d, and the level is %d", ring.BackupLevel, level)
 	}
 	state.DiscardUnknown(cmd.ProtoReflect())

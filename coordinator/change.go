@@ -45,7 +45,7 @@ func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePar
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	if err := checkChanges(t, req); err != nil {
 		return nil, err
 	}

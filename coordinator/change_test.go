@@ -31,7 +31,7 @@ func TestChangePartitionsThroughAFollower(t *testing.T) {
 	c := newCluster(t, 3, 3)
 	c.form(3)
 	follower := c.followers()[0]
-	table := follower.coordinator.feed.table()
+	table := follower.coordinator.mapFeed.table()
 	primary := table.Partitions[5].Primary
 	req := &kringv1.ChangePartitionsRequest{ClusterId: table.Settings.ClusterID, AskedBy: ringpb.FromReplica(primary)}
 	var led, others int
@@ -100,7 +100,7 @@ func TestManyChangesAreOneDecision(t *testing.T) {
 	}
 	c.form(3)
 	leader := c.leader()
-	table := leader.coordinator.feed.table()
+	table := leader.coordinator.mapFeed.table()
 	before := leader.coordinator.consensus.AppliedIndex()
 	started := time.Now()
 	decided := 0

@@ -407,7 +407,7 @@ func (c *cluster) formed() {
 	c.t.Helper()
 	await.Until(c.t, "a formed table everywhere", func() bool {
 		for _, p := range c.processes {
-			if p.running() && !p.coordinator.feed.table().Formed() {
+			if p.running() && !p.coordinator.mapFeed.table().Formed() {
 				return false
 			}
 		}

@@ -56,7 +56,7 @@ func TestNewClusterHasTheLevelOfItsFounders(t *testing.T) {
 			c.processes[0].also(func(cfg *Config) { cfg.BootstrapLevel = test.flag })
 			c.processes[0].start()
 			c.found(ring.NewestLevel, test.second)
-			require.Equal(t, test.want, c.leader().coordinator.feed.table().Settings.Level)
+			require.Equal(t, test.want, c.leader().coordinator.mapFeed.table().Settings.Level)
 			raisable := slices.ContainsFunc(c.concerns(), func(one *kringv1.Concern) bool { return one.GetKind() == string(concern.Level) })
 			require.Equal(t, test.flag < test.second, raisable)
 		})

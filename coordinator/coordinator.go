@@ -23,7 +23,7 @@ import (
 // Coordinator is one member of the raft group that manages the cluster. Create it with New, then call Run once.
 type Coordinator struct {
 	cfg         Config
-	feed        *feed
+	mapFeed     *mapFeed
 	loss        *leaderLoss
 	machine     *machine
 	events      *eventFeed
@@ -77,10 +77,10 @@ func New(cfg Config) (*Coordinator, error) {
 	if err := checkGossip(&cfg); err != nil {
 		return nil, err
 	}
-	f := newFeed()
+	f := newMapFeed()
 	m := newMachine(f)
 	c := &Coordinator{
-		cfg: cfg, feed: f, loss: newLeaderLoss(), machine: m, events: m.events,
+		cfg: cfg, mapFeed: f, loss: newLeaderLoss(), machine: m, events: m.events,
 		gossips: cfg.Gossip.Members, beats: newHeartbeats(cfg.SilentAfter, cfg.HungAfter, cfg.MinDiskFree), replacing: newReplacing(),
 		connections: newConnections(cfg.DialOptions), handovers: plan.NewHandovers(), moves: plan.NewMoves(),
 		look: make(chan struct{}, 1), calls: make(chan struct{}, maxCallsInFlight),
@@ -114,7 +114,7 @@ func (c *Coordinator) Ready() bool {
 		return false
 	default:
 	}
-	return c.started.Load() && c.consensus.Leader() != "" && c.feed.table().Settings.ClusterID != ""
+	return c.started.Load() && c.consensus.Leader() != "" && c.mapFeed.table().Settings.ClusterID != ""
 }
 
 // Voters returns the IDs of the coordinators that have a vote. It returns none while this coordinator knows none.

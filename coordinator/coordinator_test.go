@@ -27,7 +27,7 @@ func TestFormation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, n, 3)
 			c.form(3)
-			table := c.leader().coordinator.feed.table()
+			table := c.leader().coordinator.mapFeed.table()
 			require.Len(t, table.Partitions, 16)
 			require.Len(t, table.Members, 3)
 			for i := range table.Partitions {
@@ -73,7 +73,7 @@ func TestLeaderDies(t *testing.T) {
 	c := newCluster(t, 3, 2)
 	nodes := c.form(2)
 	old := c.leader()
-	id := old.coordinator.feed.table().Settings.ClusterID
+	id := old.coordinator.mapFeed.table().Settings.ClusterID
 	old.halt()
 	leader := c.leader()
 	require.NotEqual(t, old.id, leader.id)
@@ -89,14 +89,14 @@ func TestLeaderDies(t *testing.T) {
 	require.Len(t, info.GetNodes(), len(nodes)+1)
 	old.start()
 	await.Until(t, "the old leader caught up", func() bool {
-		return old.coordinator.feed.table().Version >= resp.GetTableVersion()
+		return old.coordinator.mapFeed.table().Version >= resp.GetTableVersion()
 	})
 }
 
 func TestAllRestarted(t *testing.T) {
 	c := newCluster(t, 3, 2)
 	c.form(2)
-	before := c.leader().coordinator.feed.table()
+	before := c.leader().coordinator.mapFeed.table()
 	for range 2 {
 		for _, p := range c.processes {
 			p.halt()
@@ -107,7 +107,7 @@ func TestAllRestarted(t *testing.T) {
 		c.allReady()
 		c.formed()
 	}
-	after := c.leader().coordinator.feed.table()
+	after := c.leader().coordinator.mapFeed.table()
 	require.Equal(t, before.Settings, after.Settings)
 	require.Equal(t, before.Partitions, after.Partitions)
 }
@@ -153,19 +153,19 @@ func TestRegistration(t *testing.T) {
 	statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err), "n1 lives, with another disk")
 	require.ErrorContains(t, err, "an id of its own")
 
-	before := c.leader().coordinator.feed.table()
+	before := c.leader().coordinator.mapFeed.table()
 	n.member.BootCount = 3
 	resp, err := n.register(t, follower)
 	require.NoError(t, err)
 	await.Until(t, "the restart is known everywhere", func() bool {
 		for _, p := range c.processes {
-			if p.coordinator.feed.table().Version < resp.GetTableVersion() {
+			if p.coordinator.mapFeed.table().Version < resp.GetTableVersion() {
 				return false
 			}
 		}
 		return true
 	})
-	after := follower.coordinator.feed.table()
+	after := follower.coordinator.mapFeed.table()
 	for i := range before.Partitions {
 		want := before.Partitions[i].Epoch
 		if before.Partitions[i].Primary.Node == "n1" {
@@ -287,7 +287,7 @@ func TestChangePartitionThroughAFollower(t *testing.T) {
 	c := newCluster(t, 3, 3)
 	c.form(3)
 	follower := c.followers()[0]
-	table := follower.coordinator.feed.table()
+	table := follower.coordinator.mapFeed.table()
 	p := table.Partitions[5]
 	desired := p.Clone()
 	for i, r := range desired.InSync {
@@ -339,7 +339,7 @@ func TestMembersGoDownAndUp(t *testing.T) {
 		stops = append(stops, n.beat(t, c))
 	}
 	c.formed()
-	state := func(id string) ring.MemberState { return p.coordinator.feed.table().Member(ring.NodeID(id)).State }
+	state := func(id string) ring.MemberState { return p.coordinator.mapFeed.table().Member(ring.NodeID(id)).State }
 	count := func() int {
 		info, err := p.client().GetCluster(timeout(t), &kringv1.GetClusterRequest{})
 		require.NoError(t, err)
@@ -376,7 +376,7 @@ func TestASilentNodeIsFailedOver(t *testing.T) {
 	stops[0]()
 	silent := time.Now()
 	led := func(id ring.NodeID) (primaries, inSync int) {
-		table := c.leader().coordinator.feed.table()
+		table := c.leader().coordinator.mapFeed.table()
 		for i := range table.Partitions {
 			if table.Partitions[i].Primary.Node == id {
 				primaries++
@@ -392,14 +392,14 @@ func TestASilentNodeIsFailedOver(t *testing.T) {
 		return primaries == 0 && inSync == 0
 	})
 	t.Logf("failed over after %v", time.Since(silent))
-	table := c.leader().coordinator.feed.table()
+	table := c.leader().coordinator.mapFeed.table()
 	for i := range table.Partitions {
 		require.True(t, state.NamesNode(table.Partitions[i].Joining, "n1"), "it returns by itself")
 		require.False(t, table.Partitions[i].Released)
 	}
-	await.Until(t, "n1 down", func() bool { return c.leader().coordinator.feed.table().Member("n1").State == ring.MemberDown })
+	await.Until(t, "n1 down", func() bool { return c.leader().coordinator.mapFeed.table().Member("n1").State == ring.MemberDown })
 	nodes[0].beat(t, c)
-	await.Until(t, "n1 up", func() bool { return c.leader().coordinator.feed.table().Member("n1").State == ring.MemberUp })
+	await.Until(t, "n1 up", func() bool { return c.leader().coordinator.mapFeed.table().Member("n1").State == ring.MemberUp })
 	primaries, _ := led("n1")
 	require.Zero(t, primaries, "its copies have not caught up")
 }
@@ -424,7 +424,7 @@ func TestANodeComesBackWithAnEmptyDisk(t *testing.T) {
 	require.NoError(t, err)
 	wiped.beat(t, c)
 	await.Until(t, "the new disk joins as many as a node may at once", func() bool {
-		table := c.leader().coordinator.feed.table()
+		table := c.leader().coordinator.mapFeed.table()
 		joins := 0
 		for i := range table.Partitions {
 			p := &table.Partitions[i]

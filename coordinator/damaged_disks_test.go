@@ -45,7 +45,7 @@ func TestDamagedTogether(t *testing.T) {
 		})
 	}
 	asking.Wait()
-	table := c.leader().coordinator.feed.table()
+	table := c.leader().coordinator.mapFeed.table()
 	for i := range table.Partitions {
 		for _, r := range table.Partitions[i].InSync {
 			require.True(t, table.Holds(r), "%s was replaced", r)

@@ -29,7 +29,7 @@ func (c *Coordinator) setDefaultTTL(ctx context.Context, req *kringv1.SetDefault
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	if level := c.feed.table().Settings.Level; level < ring.DefaultTTLLevel {
+	if level := c.mapFeed.table().Settings.Level; level < ring.DefaultTTLLevel {
 		return nil, kverr.Newf(kverr.UpgradeFirst, "default TTLs need cluster level %d, and the level is %d: once all members run this release, "+
 			"run 'kring level raise'", ring.DefaultTTLLevel, level)
 	}
@@ -38,7 +38,7 @@ func (c *Coordinator) setDefaultTTL(ctx context.Context, req *kringv1.SetDefault
 	if _, err := c.proposeRepeatable("set_default_ttl", cmd); err != nil {
 		return nil, err
 	}
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	lags := func(m ring.Member) bool {
 		b, ok := c.beats.node(&m)
 		return ok && m.State != ring.MemberDown && b.tableVersion < t.Version

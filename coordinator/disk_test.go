@@ -83,7 +83,7 @@ func TestLeaderWithAHangingDiskIsReplaced(t *testing.T) {
 	_, err := newNode(1).register(t, c.leader())
 	require.NoError(t, err)
 	end()
-	await.Until(t, "the first one follows", func() bool { return first.coordinator.feed.table().Member("n1") != nil })
+	await.Until(t, "the first one follows", func() bool { return first.coordinator.mapFeed.table().Member("n1") != nil })
 }
 
 func TestCoordinatorsOutlastFullDisks(t *testing.T) {

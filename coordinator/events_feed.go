@@ -16,7 +16,7 @@ import (
 
 const maxEventsSent = 256 // in one answer
 
-// eventFeed serves events to watchers. Like feed, it keeps no list of them: each watcher requests the events after the
+// eventFeed serves events to watchers. Like mapFeed, it keeps no list of them: each watcher requests the events after the
 // last id that it has sent. So a slow watcher does not affect the others, and learns if it missed events.
 type eventFeed struct {
 	mu      sync.Mutex

@@ -202,7 +202,7 @@ const setBackEvery = time.Minute // between two logged errors
 
 // failOver gives the roles of lost replicas to others.
 func (c *Coordinator) failOver(now time.Time) error {
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	v := c.beats.view(t, c.gossipsNow(), now)
 	if !t.Formed() || v == nil || t.Version == c.allWell && !v.AnyFailed() {
 		return nil
@@ -227,7 +227,7 @@ func (c *Coordinator) failOver(now time.Time) error {
 
 // markMembers decides which members are up or down, if that has changed. Reads and writes do not depend on it.
 func (c *Coordinator) markMembers(now time.Time) error {
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	v := c.beats.view(t, c.gossipsNow(), now)
 	changes := plan.StateChanges(t, v)
 	if len(changes) == 0 {
@@ -245,7 +245,7 @@ func (c *Coordinator) markMembers(now time.Time) error {
 
 // noticeSetBack logs an error, at most every setBackEvery, if nodes know decisions that these coordinators lack.
 func (c *Coordinator) noticeSetBack(now time.Time) error {
-	nodes, copies := c.beats.setBack(c.feed.table(), now)
+	nodes, copies := c.beats.setBack(c.mapFeed.table(), now)
 	c.metrics.ahead.Set(float64(copies))
 	if copies == 0 || now.Sub(c.setBackSaid) < setBackEvery {
 		return nil

@@ -28,7 +28,7 @@ func (c *Coordinator) publishCluster(d *consensus.Disk) error {
 // coordinator accepts only members of that cluster.
 func (c *Coordinator) keepCluster(ctx context.Context, d *consensus.Disk) error {
 	for {
-		_, changed := c.feed.wait()
+		_, changed := c.mapFeed.wait()
 		if id := c.machine.clusterID(); id != "" {
 			return c.joinCluster(ctx, d, id)
 		}

@@ -70,7 +70,7 @@ func TestCopyOfANodeIsRefused(t *testing.T) {
 	copied := newNode(1)
 	copied.clusterID = n.clusterID
 	copied.member.Address, copied.member.BootCount = "127.0.0.1:1", n.member.GetBootCount()+1
-	err = leader.checkCopy(leader.feed.table(), copied.member)
+	err = leader.checkCopy(leader.mapFeed.table(), copied.member)
 	statetest.Refused(t, kverr.Unavailable, err) // gossip knows nothing of the first one, but its heartbeats arrive
 	join(t, talk)
 	await.Until(t, "gossip knows the node", func() bool {
@@ -81,7 +81,7 @@ func TestCopyOfANodeIsRefused(t *testing.T) {
 	statetest.Refused(t, kverr.WrongStore, err)
 	stop()
 	require.NoError(t, errors.Join(talk.Close(), serving.Close()))
-	known := leader.feed.table().Member(ring.NodeID(n.member.GetNodeId()))
+	known := leader.mapFeed.table().Member(ring.NodeID(n.member.GetNodeId()))
 	later := time.Now().Add(leader.cfg.SilentAfter + time.Second)
 	require.NoError(t, leader.beats.checkMoved(known, later), "an ordinary restart with a new address")
 	_, runs := leader.cfg.Gossip.Elsewhere(gossip.RoleNode, n.member.GetNodeId(), copied.member.GetAddress())

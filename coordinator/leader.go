@@ -93,7 +93,7 @@ func (c *Coordinator) lead(ctx context.Context) {
 			c.consensus.ProbeDisk(now)
 		}
 		last = time.Now()
-		_, changed := c.feed.wait()
+		_, changed := c.mapFeed.wait()
 		select {
 		case <-ctx.Done():
 			return
@@ -176,7 +176,7 @@ func (c *Coordinator) complain(step string, err error) {
 
 // mint gives the cluster its permanent id.
 func (c *Coordinator) mint(time.Time) error {
-	if c.feed.table().Settings.ClusterID != "" {
+	if c.mapFeed.table().Settings.ClusterID != "" {
 		return nil
 	}
 	id := make([]byte, clusterIDBytes)
@@ -200,7 +200,7 @@ func (c *Coordinator) mint(time.Time) error {
 // form assigns the partitions to nodes once enough nodes are registered and alive. Nodes that register later are
 // members without copies.
 func (c *Coordinator) form(now time.Time) error {
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	if t.Formed() {
 		c.setWaiting("")
 		return nil
@@ -264,7 +264,7 @@ func (c *Coordinator) propose(name string, cmd *kringv1.CoordinatorCommand) (sta
 	// Remove fields that only a newer release knows. A member of that release may have sent them, and they would stop
 	// every coordinator.
 	state.DiscardUnknown(cmd.ProtoReflect())
-	cmd.UnixMillis = c.beats.wall(c.feed.table(), started).UnixMilli()
+	cmd.UnixMillis = c.beats.wall(c.mapFeed.table(), started).UnixMilli()
 	r, err := c.commit(cmd)
 	c.metrics.proposals.WithLabelValues(name, codeLabel(err)).Inc()
 	if err == nil {

@@ -21,7 +21,7 @@ func (c *Coordinator) raiseLevel(_ context.Context, req *kringv1.RaiseLevelReque
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	t, now := c.feed.table(), time.Now()
+	t, now := c.mapFeed.table(), time.Now()
 	to := req.GetLevel()
 	if to == 0 {
 		to = ring.NewestLevel
@@ -41,7 +41,7 @@ func (c *Coordinator) raiseLevel(_ context.Context, req *kringv1.RaiseLevelReque
 		}
 		c.cfg.Logger.Info("raised the cluster level", "from", t.Settings.Level, "to", to)
 	}
-	return &kringv1.RaiseLevelResponse{Level: c.level(c.feed.table(), time.Now())}, nil
+	return &kringv1.RaiseLevelResponse{Level: c.level(c.mapFeed.table(), time.Now())}, nil
 }
 
 // raiseToFounders gives a cluster that is about to form the highest level that all its members support.

@@ -40,7 +40,7 @@ func TestFieldsOfLaterReleasesStopACoordinator(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b, err := proto.Marshal(cmd)
 			require.NoError(t, err)
-			m := newMachine(newFeed())
+			m := newMachine(newMapFeed())
 			r, ok := m.Apply(&raft.Log{Index: 1, Type: raft.LogCommand, Data: b}).(state.Result)
 			require.True(t, ok)
 			require.ErrorContains(t, r.Err, "start a newer release")
@@ -77,7 +77,7 @@ func TestRaiseLevel(t *testing.T) {
 	statetest.Refused(t, kverr.Conflict, err)
 	require.ErrorContains(t, err, "node n1 runs an older release")
 	require.ErrorContains(t, err, "node n2 runs an older release")
-	require.Zero(t, c.leader().coordinator.feed.table().Settings.Level)
+	require.Zero(t, c.leader().coordinator.mapFeed.table().Settings.Level)
 
 	for i := range 2 {
 		n := newNode(i + 1)

@@ -19,8 +19,8 @@ import (
 // machine applies raft's log to the state. It stops permanently at an entry that it cannot apply. A coordinator that
 // skipped an entry would differ from the others, and would publish what was never decided.
 type machine struct {
-	feed   *feed
-	events *eventFeed
+	mapFeed *mapFeed
+	events  *eventFeed
 	// access is the list of tokens, for the checks of calls and for heartbeats.
 	access atomic.Pointer[accessState]
 
@@ -33,8 +33,8 @@ type machine struct {
 
 var _ raft.BatchingFSM = (*machine)(nil)
 
-func newMachine(f *feed) *machine {
-	return &machine{feed: f, events: newEventFeed(), state: state.New(), fatal: make(chan struct{})}
+func newMachine(f *mapFeed) *machine {
+	return &machine{mapFeed: f, events: newEventFeed(), state: state.New(), fatal: make(chan struct{})}
 }
 
 // Apply implements raft.FSM.
@@ -50,7 +50,7 @@ func (m *machine) ApplyBatch(entries []*raft.Log) []any {
 		results[i] = m.applyOne(entry)
 	}
 	if m.state.Table.Version != before && m.state.Restored == nil {
-		m.feed.publish(m.state.Published())
+		m.mapFeed.publish(m.state.Published())
 	}
 	m.shareAccess()
 	if n := len(entries); n > 0 && m.broken == nil {
@@ -118,7 +118,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.state = s
 	m.shareAccess()
 	if s.Restored == nil { // a restored partition map may be old, so it is not published
-		m.feed.publish(s.Published())
+		m.mapFeed.publish(s.Published())
 	}
 	m.events.publish(s.Events, s.Table.Version)
 	return nil

@@ -23,7 +23,7 @@ func TestReplicasAgree(t *testing.T) {
 	defer func() { require.Positive(t, operations); require.Positive(t, events) }()
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		single, batched, restored := newMachine(newFeed()), newMachine(newFeed()), newMachine(newFeed())
+		single, batched, restored := newMachine(newMapFeed()), newMachine(newMapFeed()), newMachine(newMapFeed())
 		var log []*raft.Log
 		for i := range 400 {
 			cmd := statetest.RandomCommand(r, single.state.Table)
@@ -55,9 +55,9 @@ func TestReplicasAgree(t *testing.T) {
 			got, err := state.Encode(m.state)
 			require.NoError(t, err)
 			require.True(t, bytes.Equal(want, got), "seed %d: %s differs", seed, name)
-			require.Equal(t, single.feed.table(), m.feed.table(), fmt.Sprintf("seed %d: %s published another table", seed, name))
+			require.Equal(t, single.mapFeed.table(), m.mapFeed.table(), fmt.Sprintf("seed %d: %s published another table", seed, name))
 		}
-		require.Greater(t, single.feed.table().Version, uint64(20), "seed %d did nothing", seed)
+		require.Greater(t, single.mapFeed.table().Version, uint64(20), "seed %d did nothing", seed)
 		operations += len(single.state.Operations.List)
 		events += len(single.state.Events)
 	}
@@ -76,13 +76,13 @@ func throughSnapshot(t *testing.T, m *machine) *machine {
 	var sink memorySink
 	require.NoError(t, s.Persist(&sink))
 	s.Release()
-	out := newMachine(newFeed())
+	out := newMachine(newMapFeed())
 	require.NoError(t, out.Restore(io.NopCloser(&sink.Buffer)))
 	return out
 }
 
 func TestUnknownCommandStopsTheMachine(t *testing.T) {
-	m := newMachine(newFeed())
+	m := newMachine(newMapFeed())
 	data, err := proto.Marshal(&kringv1.CoordinatorCommand{UnixMillis: 3})
 	require.NoError(t, err)
 	r := m.Apply(&raft.Log{Index: 2, Type: raft.LogCommand, Data: data}).(state.Result)
@@ -93,7 +93,7 @@ func TestUnknownCommandStopsTheMachine(t *testing.T) {
 	data, err = proto.Marshal(statetest.MintCommand(4, 1, 1))
 	require.NoError(t, err)
 	require.Error(t, m.Apply(&raft.Log{Index: 3, Type: raft.LogCommand, Data: data}).(state.Result).Err)
-	require.Empty(t, m.feed.table().Settings.ClusterID)
+	require.Empty(t, m.mapFeed.table().Settings.ClusterID)
 }
 
 func TestSnapshotsOfOtherFormatsAreRefused(t *testing.T) {
@@ -102,6 +102,6 @@ func TestSnapshotsOfOtherFormatsAreRefused(t *testing.T) {
 		require.NoError(t, err)
 		return b
 	}()} {
-		require.Error(t, newMachine(newFeed()).Restore(io.NopCloser(bytes.NewReader(b))))
+		require.Error(t, newMachine(newMapFeed()).Restore(io.NopCloser(bytes.NewReader(b))))
 	}
 }

@@ -14,13 +14,13 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	if c.feed.table().Settings.ClusterID == "" {
+	if c.mapFeed.table().Settings.ClusterID == "" {
 		return nil, kverr.Retry(kverr.Unavailable, leadEvery, "the cluster has no id yet: ask again")
 	}
-	if err := checkLevel(c.feed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
+	if err := checkLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}
-	if t := c.feed.table(); !c.machine.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
+	if t := c.mapFeed.table(); !c.machine.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
 		replaced := c.checkReplaced(t, req.GetMember(), time.Now())
 		if err := c.beats.checkTakeover(t, req.GetMember(), time.Now()); err != nil {
 			return nil, err
@@ -29,7 +29,7 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 			return nil, replaced
 		}
 	}
-	if err := c.checkCopy(c.feed.table(), req.GetMember()); err != nil {
+	if err := c.checkCopy(c.mapFeed.table(), req.GetMember()); err != nil {
 		return nil, err
 	}
 	r, err := c.propose("register", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Register{
@@ -48,7 +48,7 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	c.cfg.Logger.Info("node registered", "node", req.GetMember().GetNodeId(), "start", req.GetMember().GetBootCount(),
 		"address", req.GetMember().GetAddress(), "table_version", r.Version)
 	c.lookAgain()
-	return &kringv1.RegisterResponse{ClusterId: c.feed.table().Settings.ClusterID, TableVersion: r.Version}, nil
+	return &kringv1.RegisterResponse{ClusterId: c.mapFeed.table().Settings.ClusterID, TableVersion: r.Version}, nil
 }
 
 // heartbeat records a heartbeat and answers it. It runs only on the leader.
@@ -56,7 +56,7 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	if err := check(t, req); err != nil {
 		return nil, err
 	}

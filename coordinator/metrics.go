@@ -81,17 +81,17 @@ func newMetrics(c *Coordinator) *metrics {
 	gauge("raft_applied_index", "Log index applied.", func() float64 {
 		return c.sample(func() float64 { return float64(c.consensus.AppliedIndex()) })
 	})
-	gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.feed.table().Version) })
+	gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.mapFeed.table().Version) })
 	gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })
 	gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
-		func() float64 { return c.beats.oldest(c.feed.table(), time.Now()).Seconds() })
+		func() float64 { return c.beats.oldest(c.mapFeed.table(), time.Now()).Seconds() })
 	m.sampled = append(m.sampled, movesMetrics(c.moves)...)
 	m.sampled = append(m.sampled, backupMetrics(c)...)
 	m.sampled = append(m.sampled, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
 		o := opts("members", "Storage nodes by state.")
 		o.ConstLabels = prometheus.Labels{"state": s.String()}
-		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(o, func() float64 { return float64(countState(c.feed.table(), s)) }))
+		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(o, func() float64 { return float64(countState(c.mapFeed.table(), s)) }))
 	}
 	return m
 }

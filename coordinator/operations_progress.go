@@ -18,7 +18,7 @@ const maxPlannedMoves = 1000 // listed in a dry run
 // left returns what the current plan has left to do. It reads the operations before the partition map, so a plan for
 // this map takes them into account.
 func (c *Coordinator) left(now time.Time) *plan.Remaining {
-	l := &plan.Remaining{Control: c.machine.control(), Table: c.feed.table(), Under: map[ring.PartitionID]plan.Share{}, Pace: c.moves.Pace(), Now: now}
+	l := &plan.Remaining{Control: c.machine.control(), Table: c.mapFeed.table(), Under: map[ring.PartitionID]plan.Share{}, Pace: c.moves.Pace(), Now: now}
 	var report kringv1.GetRebalanceResponse
 	c.moves.Report(&report, now)
 	for _, t := range report.GetTransfers() {
@@ -144,7 +144,7 @@ func (c *Coordinator) notes(op *kringv1.Operation, in *plan.Input, whole *plan.O
 // node from the cluster.
 func (c *Coordinator) endOperations(now time.Time) error {
 	open := c.machine.control().Open
-	if len(open) == 0 || !c.feed.table().Formed() {
+	if len(open) == 0 || !c.mapFeed.table().Formed() {
 		return nil
 	}
 	l := c.left(now)

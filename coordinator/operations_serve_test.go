@@ -48,7 +48,7 @@ func (c *cluster) serveCopies() *sync.Mutex {
 }
 
 func (p *process) serveOnce(ctx context.Context) {
-	table := p.coordinator.feed.table()
+	table := p.coordinator.mapFeed.table()
 	asks := map[ring.Replica][]*kringv1.ChangePartitionsRequest_Change{}
 	for i := range table.Partitions {
 		q := table.Partitions[i].Clone()
@@ -154,7 +154,7 @@ func (c *cluster) joined(i int) *fakeNode {
 func (c *cluster) settled() (held map[ring.NodeID]int) {
 	c.t.Helper()
 	await.Until(c.t, "the replaced copies to be dropped", func() bool {
-		held = plan.CountCopies(c.leader().coordinator.feed.table())
+		held = plan.CountCopies(c.leader().coordinator.mapFeed.table())
 		return held["n1"]+held["n2"]+held["n3"]+held["n4"] == 16*3
 	})
 	return held
@@ -184,12 +184,12 @@ func TestOperations(t *testing.T) {
 
 	dry := drainOf("n1")
 	dry.DryRun = true
-	before := c.leader().coordinator.feed.table()
+	before := c.leader().coordinator.mapFeed.table()
 	dryRun, err := c.start(dry)
 	require.NoError(t, err)
 	require.Zero(t, dryRun.GetOperation().GetId())
 	require.EqualValues(t, held["n1"], dryRun.GetPlan().GetCopies(), "each of its copies goes to the one node that has none")
-	require.Same(t, before, c.leader().coordinator.feed.table(), "nothing was decided")
+	require.Same(t, before, c.leader().coordinator.mapFeed.table(), "nothing was decided")
 	for _, m := range dryRun.GetPlan().GetMoves() {
 		require.Equal(t, []string{"n1", "drain"}, []string{m.GetFrom(), m.GetReason()})
 	}
@@ -222,7 +222,7 @@ func TestOperations(t *testing.T) {
 	working.Unlock()
 	c.rebalance(nil)
 	c.done(id)
-	require.Zero(t, plan.CountCopies(c.leader().coordinator.feed.table())["n1"])
+	require.Zero(t, plan.CountCopies(c.leader().coordinator.mapFeed.table())["n1"])
 	_, err = c.change(id, state.OpCanceled)
 	statetest.Refused(t, kverr.Conflict, err)
 	_, err = c.change(id, state.OpFailed)
@@ -231,7 +231,7 @@ func TestOperations(t *testing.T) {
 	removal, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpRemove, NodeId: "n1"}, Token: "r"})
 	require.NoError(t, err)
 	c.done(removal.GetOperation().GetId())
-	require.Nil(t, c.leader().coordinator.feed.table().Member("n1"))
+	require.Nil(t, c.leader().coordinator.mapFeed.table().Member("n1"))
 	old := newNode(1)
 	old.member.BootCount = 2
 	_, err = old.register(t, c.leader())
@@ -252,7 +252,7 @@ func TestPauseAndCancel(t *testing.T) {
 		if len(list.GetOperations()) != 1 || list.GetOperations()[0].GetOperation().GetState() != state.OpDone {
 			return false
 		}
-		held := (&state.State{Table: c.leader().coordinator.feed.table()}).CopiesOf("n4")
+		held := (&state.State{Table: c.leader().coordinator.mapFeed.table()}).CopiesOf("n4")
 		require.Positive(t, held)
 		require.EqualValues(t, held, list.GetOperations()[0].GetOperation().GetCopiesTotal())
 		return true
@@ -264,12 +264,12 @@ func TestPauseAndCancel(t *testing.T) {
 	id := started.GetOperation().GetId()
 	_, err = c.change(id, state.OpPaused)
 	require.NoError(t, err)
-	held := plan.CountCopies(c.leader().coordinator.feed.table())["n2"]
+	held := plan.CountCopies(c.leader().coordinator.mapFeed.table())["n2"]
 	c.rebalance(nil)
 	weights, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpWeight, NodeId: "n3", Weight: 100}})
 	require.NoError(t, err)
 	c.done(weights.GetOperation().GetId()) // so the planner has run since then
-	require.Equal(t, held, plan.CountCopies(c.leader().coordinator.feed.table())["n2"], "paused")
+	require.Equal(t, held, plan.CountCopies(c.leader().coordinator.mapFeed.table())["n2"], "paused")
 	op, err := c.change(id, state.OpRunning)
 	require.NoError(t, err)
 	require.Equal(t, state.OpRunning, op.GetState())
@@ -277,7 +277,7 @@ func TestPauseAndCancel(t *testing.T) {
 	undrain, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpUndrain, NodeId: "n2"}})
 	require.NoError(t, err)
 	c.done(undrain.GetOperation().GetId())
-	require.InDelta(t, 12, plan.CountCopies(c.leader().coordinator.feed.table())["n2"], 1)
+	require.InDelta(t, 12, plan.CountCopies(c.leader().coordinator.mapFeed.table())["n2"], 1)
 }
 
 // TestCancelOfAJoin checks that a drain undoes a canceled join. Operators can see the drain and wait for it.
@@ -304,7 +304,7 @@ func TestCancelOfAJoin(t *testing.T) {
 	require.Equal(t, []any{state.OpDrain, "n4"}, []any{drain.GetKind(), drain.GetNodeId()})
 	c.rebalance(nil)
 	c.done(drain.GetId())
-	require.Zero(t, plan.CountCopies(c.leader().coordinator.feed.table())["n4"])
+	require.Zero(t, plan.CountCopies(c.leader().coordinator.mapFeed.table())["n4"])
 	_, err = c.change(drain.GetId(), state.OpCanceled)
 	statetest.Refused(t, kverr.Conflict, err)
 
@@ -354,7 +354,7 @@ func TestReplicationChanges(t *testing.T) {
 	c.form(3)
 	c.serveCopies()
 	all := func(copies int) bool {
-		return !slices.ContainsFunc(c.leader().coordinator.feed.table().Partitions, func(p ring.Partition) bool {
+		return !slices.ContainsFunc(c.leader().coordinator.mapFeed.table().Partitions, func(p ring.Partition) bool {
 			return len(p.InSync) != copies || len(p.Joining) > 0
 		})
 	}
@@ -386,10 +386,10 @@ func TestRemoveADeadNode(t *testing.T) {
 	require.NoError(t, err)
 	stop := fourth.beat(t, c)
 	c.joined(5)
-	await.Until(t, "all have their share", func() bool { return plan.CountCopies(c.leader().coordinator.feed.table())["n4"] >= 9 })
+	await.Until(t, "all have their share", func() bool { return plan.CountCopies(c.leader().coordinator.mapFeed.table())["n4"] >= 9 })
 	stop()
 	await.Until(t, "n4 is down", func() bool {
-		return c.leader().coordinator.feed.table().Member("n4").State == ring.MemberDown
+		return c.leader().coordinator.mapFeed.table().Member("n4").State == ring.MemberDown
 	})
 	dry, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpRemove, NodeId: "n4"}, DryRun: true})
 	require.NoError(t, err)
@@ -397,7 +397,7 @@ func TestRemoveADeadNode(t *testing.T) {
 	started, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpRemove, NodeId: "n4"}})
 	require.NoError(t, err)
 	c.done(started.GetOperation().GetId())
-	table := c.leader().coordinator.feed.table()
+	table := c.leader().coordinator.mapFeed.table()
 	require.Nil(t, table.Member("n4"))
 	for i := range table.Partitions {
 		require.Len(t, table.Partitions[i].InSync, 3)

@@ -9,7 +9,7 @@ import (
 
 // planMoves takes the next steps of the plan: it proposes changes and requests handovers.
 func (c *Coordinator) planMoves(now time.Time) error {
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	v := c.beats.view(t, c.gossipsNow(), now)
 	if !t.Formed() || v == nil {
 		return nil

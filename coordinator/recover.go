@@ -19,7 +19,7 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	if err := checkRecover(t, req); err != nil {
 		return nil, err
 	}

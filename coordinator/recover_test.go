@@ -17,7 +17,7 @@ func TestRecoverPartitionsRefusesWhatLives(t *testing.T) {
 	c := newCluster(t, 3, 3)
 	c.form(3)
 	follower := c.followers()[0]
-	table := follower.coordinator.feed.table()
+	table := follower.coordinator.mapFeed.table()
 	p := &table.Partitions[5]
 	req := &kringv1.RecoverPartitionsRequest{ClusterId: "another", Items: []*kringv1.RecoverPartitionsRequest_Item{{
 		Partition: 5, ExpectedEpoch: uint64(p.Epoch), Chosen: ringpb.FromReplica(p.Primary),

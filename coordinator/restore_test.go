@@ -118,7 +118,7 @@ func newLossy(t *testing.T) *lossy {
 		l.nodes, l.keepers = append(l.nodes, n), append(l.keepers, k)
 	}
 	l.formed()
-	feed := l.processes[0].coordinator.feed
+	feed := l.processes[0].coordinator.mapFeed
 	l.before, l.backup = feed.table(), l.takeBackup()
 	// Each of the first partitions loses a copy and gets another primary.
 	for i := range 4 {
@@ -215,8 +215,8 @@ func (l *lossy) waitingFor(p *process) string {
 // before the restore.
 func (l *lossy) adopted(p *process, restores uint16) {
 	l.t.Helper()
-	await.Until(l.t, "the nodes' word is taken over", func() bool { return p.coordinator.feed.table().Formed() })
-	t := p.coordinator.feed.table()
+	await.Until(l.t, "the nodes' word is taken over", func() bool { return p.coordinator.mapFeed.table().Formed() })
+	t := p.coordinator.mapFeed.table()
 	require.Equal(l.t, l.last.Settings, t.Settings)
 	require.Greater(l.t, t.Version, l.last.Version)
 	for i := range t.Partitions {
@@ -267,7 +267,7 @@ func TestRestoreOfAnOldBackup(t *testing.T) {
 	}
 
 	// Restore the same backup again: no epoch is used twice, because the nodes know the last ones.
-	l.last = p.coordinator.feed.table()
+	l.last = p.coordinator.mapFeed.table()
 	p.halt()
 	for i, k := range l.keepers {
 		k.stop()
@@ -308,7 +308,7 @@ func TestRestoreBesideOldCoordinators(t *testing.T) {
 	l.adopted(p, 1)
 	for _, k := range l.keepers {
 		require.Greater(t, k.told(), l.last.Version)
-		require.Less(t, k.told(), p.coordinator.feed.table().Version)
+		require.Less(t, k.told(), p.coordinator.mapFeed.table().Version)
 	}
 }
 
@@ -338,7 +338,7 @@ func TestRestoreBelowWhatNodesTake(t *testing.T) {
 	require.Zero(t, found.TableVersion, "no node holds a table")
 	p.start()
 	l.adopted(p, 1)
-	require.Greater(t, p.coordinator.feed.table().Version, uint64(above))
+	require.Greater(t, p.coordinator.mapFeed.table().Version, uint64(above))
 }
 
 // TestRestoreOfAnotherClustersBackup restores the backup of one cluster next to the nodes of another. The coordinator
@@ -384,7 +384,7 @@ func TestRestoreWithoutANode(t *testing.T) {
 	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
 	require.NoError(t, err)
 	l.adopted(p, 1)
-	require.Equal(t, ring.MemberDown, p.coordinator.feed.table().Member("n3").State)
+	require.Equal(t, ring.MemberDown, p.coordinator.mapFeed.table().Member("n3").State)
 	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
 	require.Equal(t, kverr.Conflict, kverr.CodeOf(kverr.FromGRPC(err)))
 }
@@ -424,7 +424,7 @@ func TestRebuildFromTheNodes(t *testing.T) {
 	})
 	require.NoError(t, err)
 	l.voters("c2", "c7")
-	await.Until(t, "c2 has the table", func() bool { return c2.coordinator.feed.table().Formed() })
+	await.Until(t, "c2 has the table", func() bool { return c2.coordinator.mapFeed.table().Formed() })
 }
 
 // TestRebuildFindsNodesByTables: the partition map of one node leads to the others.

@@ -55,7 +55,7 @@ func TestScaleCosts(t *testing.T) {
 		require.Less(t, cores, scaleCore)
 	}
 
-	table, preferred := c.feed.table(), c.preferredOf(c.feed.table())
+	table, preferred := c.mapFeed.table(), c.preferredOf(c.mapFeed.table())
 	v := viewOf(table, plan.Failed, "n0003")
 	var changes []*kringv1.ChangePartitionCommand
 	t.Logf("which partitions fail over: %s", each(func() { changes = plan.Failover(table, v, preferred) }))
@@ -67,11 +67,11 @@ func TestScaleCosts(t *testing.T) {
 	before := table.Version
 	applied := leastOf(1, func() { apply(t, c, index+1, command) })
 	t.Logf("applying and publishing it: %s", applied.cpu)
-	f, err := c.feed.frame(frameKey{from: before, resumed: true, leader: "c1"})
+	f, err := c.mapFeed.frame(frameKey{from: before, resumed: true, leader: "c1"})
 	require.NoError(t, err)
 	t.Logf("the change: %d bytes to each of %d watchers", f.encoded.Len(), s.nodes)
 	require.Equal(t, len(changes), len(decodeFrame(t, f).GetChange().GetPartitions()))
-	whole, err := c.feed.frame(frameKey{leader: "c1"})
+	whole, err := c.mapFeed.frame(frameKey{leader: "c1"})
 	require.NoError(t, err)
 	t.Logf("the whole table: %d bytes, %d of them members", whole.encoded.Len(), proto.Size(&kringv1.Table{Members: decodeFrame(t, whole).GetTable().GetMembers()}))
 
@@ -132,7 +132,7 @@ func apply(t *testing.T, c *Coordinator, index uint64, cmd *kringv1.CoordinatorC
 // hearAll processes one heartbeat of every node, like the gRPC handler.
 func hearAll(t *testing.T, c *Coordinator, s scaleSize, now time.Time) {
 	t.Helper()
-	table := c.feed.table()
+	table := c.mapFeed.table()
 	for i := range s.nodes {
 		m := s.node(i)
 		req := (&simNode{swarm: &swarm{size: s}, member: ringpb.FromMember(&m), clusterID: "k"}).pulse()

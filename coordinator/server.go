@@ -90,7 +90,7 @@ func (s server) Locate(_ context.Context, req *kringv1.LocateRequest) (*kringv1.
 }
 
 func (c *Coordinator) locate(req *kringv1.LocateRequest) (*kringv1.LocateResponse, error) {
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	if !t.Formed() {
 		return nil, kverr.Retry(kverr.Unavailable, retryNoLeader, "the cluster has not formed yet: "+c.waitingText())
 	}

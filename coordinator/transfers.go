@@ -6,7 +6,7 @@ import (
 
 // pace lets the guard check client latency, and updates the transfer limits of the nodes.
 func (c *Coordinator) pace(now time.Time) error {
-	t := c.feed.table()
+	t := c.mapFeed.table()
 	if !t.Formed() || !c.moves.Due(t, now) {
 		return nil
 	}

@@ -78,7 +78,7 @@ func TestCoordinatorsExchangeTheirAddresses(t *testing.T) {
 					})
 				})
 			})
-			require.NotNil(t, leader.coordinator.feed.table().Member("n1"), nodes[0].member)
+			require.NotNil(t, leader.coordinator.mapFeed.table().Member("n1"), nodes[0].member)
 		})
 	}
 }

@@ -285,7 +285,7 @@ func TestCoordinatorsAreAdded(t *testing.T) {
 	c.processes[0].start()
 	c2.start()
 	c.allReady()
-	require.NotNil(t, c.leader().coordinator.feed.table().Member("n3"))
+	require.NotNil(t, c.leader().coordinator.mapFeed.table().Member("n3"))
 }
 
 // TestCoordinatorsAreRemoved removes coordinators, including the leader. A removed one stops, and its directory is

@@ -55,7 +55,7 @@ func TestWipedCoordinatorDoesNotVote(t *testing.T) {
 	resp, err := newNode(3).register(t, leader)
 	require.NoError(t, err)
 	await.Until(t, "the other follower knows", func() bool {
-		return wiped.coordinator.feed.table().Version >= resp.GetTableVersion()
+		return wiped.coordinator.mapFeed.table().Version >= resp.GetTableVersion()
 	})
 	wiped.halt()
 	leader.halt()
@@ -71,8 +71,8 @@ func TestWipedCoordinatorDoesNotVote(t *testing.T) {
 
 	leader.start()
 	c.allReady()
-	require.NotNil(t, c.leader().coordinator.feed.table().Member("n3"), "nothing decided is lost")
+	require.NotNil(t, c.leader().coordinator.mapFeed.table().Member("n3"), "nothing decided is lost")
 	await.Until(t, "it has caught up and votes again", func() bool { return wiped.coordinator.consensus.HasVote() })
 	require.NoFileExists(t, filepath.Join(wiped.dir, "NEW"))
-	require.NotNil(t, wiped.coordinator.feed.table().Member("n3"))
+	require.NotNil(t, wiped.coordinator.mapFeed.table().Member("n3"))
 }

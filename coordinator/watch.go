@@ -45,7 +45,7 @@ type watcher struct {
 // step sends what is new, or waits until there is something.
 func (w *watcher) step(ctx context.Context, send func(any) error) error {
 	lost := w.c.loss.channel()
-	t, changed := w.c.feed.wait()
+	t, changed := w.c.mapFeed.wait()
 	own := t.Settings.ClusterID
 	switch {
 	case w.clusterID != "" && own == "":
@@ -84,7 +84,7 @@ func (w *watcher) due(newest uint64) bool {
 
 // send brings the caller from its version to the newest.
 func (w *watcher) send(send func(any) error) error {
-	f, err := w.c.feed.frame(frameKey{from: w.version, resumed: w.resumed, leader: w.c.consensus.Leader()})
+	f, err := w.c.mapFeed.frame(frameKey{from: w.version, resumed: w.resumed, leader: w.c.consensus.Leader()})
 	if err != nil {
 		return kverr.New(kverr.Internal, err.Error())
 	}

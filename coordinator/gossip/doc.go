@@ -5,7 +5,7 @@
 // member with another digest, and does not pass on what it hears of them. So two clusters with the same name stay apart,
 // even if one process has joined both. A process without a digest is new, or of an older release. All clusters accept it,
 // and it accepts all members. A new process gets its cluster from its data directory, from its registration, or from the
-// first partition map that it receives. It asks only the cluster that has the most addresses in Config.Join (majority.go).
+// first partition map that it receives. It asks only the cluster that has the most addresses in Config.Join (plurality.go).
 //
 // Several processes may run as the same member, with one role and ID. The address that was known first keeps the member
 // for as long as a process runs there (rivals.go).

@@ -29,7 +29,7 @@ type frameKey struct {
 
 // frame returns the answer that brings a watcher to the newest partition map: the changes since its version, or the
 // whole map.
-func (f *feed) frame(key frameKey) (frame, error) {
+func (f *mapFeed) frame(key frameKey) (frame, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if known, ok := f.frames[key]; ok {

@@ -16,10 +16,10 @@ const (
 	maxHistoryItems = 65536 // members and partitions in the changes
 )
 
-// feed serves the newest partition map to watchers. It keeps recent changes, but no list of watchers: each watcher
+// mapFeed serves the newest partition map to watchers. It keeps recent changes, but no list of watchers: each watcher
 // knows the version that it has sent and requests the changes since then. So a slow watcher skips to the newest version
 // and does not affect the others.
-type feed struct {
+type mapFeed struct {
 	current atomic.Pointer[ring.Table]
 
 	mu      sync.Mutex
@@ -29,24 +29,24 @@ type feed struct {
 	frames  map[frameKey]frame // answers that lead to current, encoded at the first request
 }
 
-func newFeed() *feed {
-	f := &feed{changed: make(chan struct{}), frames: map[frameKey]frame{}}
+func newMapFeed() *mapFeed {
+	f := &mapFeed{changed: make(chan struct{}), frames: map[frameKey]frame{}}
 	f.current.Store(&ring.Table{})
 	return f
 }
 
 // table returns the newest partition map. It must not be modified.
-func (f *feed) table() *ring.Table { return f.current.Load() }
+func (f *mapFeed) table() *ring.Table { return f.current.Load() }
 
 // wait returns the newest partition map, and a channel that is closed when there is a newer one.
-func (f *feed) wait() (*ring.Table, <-chan struct{}) {
+func (f *mapFeed) wait() (*ring.Table, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current.Load(), f.changed
 }
 
 // publish makes t the newest partition map. It never blocks on watchers.
-func (f *feed) publish(t *ring.Table) {
+func (f *mapFeed) publish(t *ring.Table) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if change, err := ring.Diff(f.current.Load(), t); err != nil {
@@ -72,13 +72,13 @@ func itemsOf(c *ring.TableChange) int {
 // since returns the changes from version from to the newest partition map. If the history does not reach back to from,
 // ok is false and the whole map must be sent. from may lie inside a stored change. This is safe: changes contain whole
 // members and partitions, so naming one too many does no harm.
-func (f *feed) since(from uint64) (change ring.TableChange, ok bool) {
+func (f *mapFeed) since(from uint64) (change ring.TableChange, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.sinceLocked(from)
 }
 
-func (f *feed) sinceLocked(from uint64) (change ring.TableChange, ok bool) {
+func (f *mapFeed) sinceLocked(from uint64) (change ring.TableChange, ok bool) {
 	if len(f.history) == 0 || from < f.history[0].From || from > f.history[len(f.history)-1].To {
 		return ring.TableChange{}, false
 	}

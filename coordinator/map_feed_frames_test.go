@@ -23,7 +23,7 @@ func decodeFrame(t *testing.T, f frame) *kringv1.WatchRingResponse {
 // TestFramesAreShared checks that frames bring a watcher to the newest partition map, from any version or from none.
 // Watchers with the same version get the same bytes.
 func TestFramesAreShared(t *testing.T) {
-	f := newFeed()
+	f := newMapFeed()
 	first := formedTable(16, 5)
 	second := first.WithMember(first.Version+1, ring.Member{Node: "n9", Store: 9, Boot: 1, Address: "x", State: ring.MemberUp})
 	f.publish(first)
@@ -98,7 +98,7 @@ func BenchmarkFrames(b *testing.B) {
 		next[i] = table.Partitions[i*300]
 		next[i].Epoch = ring.NewEpoch(0, 2)
 	}
-	f := newFeed()
+	f := newMapFeed()
 	f.publish(table)
 	f.publish(table.WithPartitions(2, next...))
 	for name, key := range map[string]frameKey{"change": {from: 1, resumed: true}, "whole": {}} {

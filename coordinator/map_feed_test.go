@@ -10,13 +10,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestFeedMergesWhatAWatcherMissed checks that one merged change brings a watcher to the newest partition map, however
+// TestMapFeedMergesWhatAWatcherMissed checks that one merged change brings a watcher to the newest partition map, however
 // many changes it has missed.
-func TestFeedMergesWhatAWatcherMissed(t *testing.T) {
+func TestMapFeedMergesWhatAWatcherMissed(t *testing.T) {
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		s := statetest.Formed(t)
-		f := newFeed()
+		f := newMapFeed()
 		f.publish(s.State.Published())
 		seen := []*ring.Table{s.State.Table}
 		for range 150 {
@@ -42,8 +42,8 @@ func TestFeedMergesWhatAWatcherMissed(t *testing.T) {
 	}
 }
 
-func TestFeedForgets(t *testing.T) {
-	f := newFeed()
+func TestMapFeedForgets(t *testing.T) {
+	f := newMapFeed()
 	table := &ring.Table{Version: 1, Settings: ring.Settings{ClusterID: "k", Partitions: 1}}
 	f.publish(table)
 	_, ok := f.since(0)
@@ -62,8 +62,8 @@ func TestFeedForgets(t *testing.T) {
 	require.False(t, ok)
 }
 
-func TestFeedBoundsItems(t *testing.T) {
-	f := newFeed()
+func TestMapFeedBoundsItems(t *testing.T) {
+	f := newMapFeed()
 	table := &ring.Table{Version: 1, Settings: ring.Settings{ClusterID: "k", Partitions: ring.MaxPartitions},
 		Partitions: make([]ring.Partition, ring.MaxPartitions)}
 	f.publish(table)

@@ -16,9 +16,9 @@ import (
 // over an address in Config.Join. So such a process gets only the coordinators of the cluster that answers at the most of
 // these addresses. Until one has answered, it gets none.
 
-// majorityWait is how long a process without a cluster waits, after the first answer, for addresses that neither answer nor
+// pluralityWait is how long a process without a cluster waits, after the first answer, for addresses that neither answer nor
 // refuse. It waits only while they could change the result.
-const majorityWait = 2 * time.Second
+const pluralityWait = 2 * time.Second
 
 // joinAnswers holds the answers from the addresses in Config.Join.
 type joinAnswers struct {
@@ -37,7 +37,7 @@ func (j *joinAnswers) set(address string, answers map[string]answer) {
 		j.answers[address] = answers
 	}
 	if len(answers) > 0 && j.until.IsZero() {
-		j.until = time.Now().Add(majorityWait)
+		j.until = time.Now().Add(pluralityWait)
 	}
 }
 

@@ -66,7 +66,7 @@ func TestSeedsFollowMostOfJoin(t *testing.T) {
 	reach(g, c1)
 	require.Empty(t, g.Seeds(), "neither cluster has more addresses")
 	require.NoError(t, g.SetCluster("other"))
-	require.Equal(t, []string{"127.0.0.1:3"}, g.Seeds(), "a member of a cluster needs no majority")
+	require.Equal(t, []string{"127.0.0.1:3"}, g.Seeds(), "a member of a cluster needs no plurality")
 }
 
 // forward passes TCP connections from a listener on to an address, as a load balancer does.
