@@ -79,7 +79,7 @@ func (s server) WatchEvents(req *kringv1.WatchEventsRequest, stream grpc.ServerS
 	case s.watchers <- struct{}{}:
 		defer func() { <-s.watchers }()
 	default:
-		return kverr.Retry(kverr.Busy, time.Second, "this coordinator has all the watchers it can serve: ask another")
+		return kverr.Retry(kverr.Busy, time.Second, "this coordinator has reached its limit of watchers: ask another")
 	}
 	s.metrics.watchers.Inc()
 	defer s.metrics.watchers.Dec()

@@ -153,7 +153,7 @@ func (c *Coordinator) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	case c.calls <- struct{}{}:
 		defer func() { <-c.calls }()
 	default:
-		return nil, kverr.Retry(kverr.Busy, retryNoLeader, "this coordinator has all the calls it can answer: ask again later")
+		return nil, kverr.Retry(kverr.Busy, retryNoLeader, "this coordinator has reached its limit of concurrent calls: ask again later")
 	}
 	c.metrics.inFlight.Inc()
 	defer c.metrics.inFlight.Dec()

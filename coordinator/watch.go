@@ -21,7 +21,7 @@ func (s server) WatchRing(req *kringv1.WatchRingRequest, stream grpc.ServerStrea
 	case s.watchers <- struct{}{}:
 		defer func() { <-s.watchers }()
 	default:
-		return kverr.Retry(kverr.Busy, time.Second, "this coordinator has all the watchers it can serve: ask another")
+		return kverr.Retry(kverr.Busy, time.Second, "this coordinator has reached its limit of watchers: ask another")
 	}
 	s.metrics.watchers.Inc()
 	defer s.metrics.watchers.Dec()

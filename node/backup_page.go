@@ -37,7 +37,7 @@ func (s backupServer) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest
 	paced := !req.GetLog() || !req.GetUrgent()
 	defer s.node.backups.pages.Add(-1)
 	if s.node.backups.pages.Add(1) > maxPages {
-		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node reads as many pages for backups as it can"))
+		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node has reached its limit of concurrent reads for backups"))
 	}
 	if paced && !s.reserve(ctx, pageCost) {
 		return &kringv1.ReadPageResponse{Postponed: true}, nil

@@ -132,7 +132,7 @@ func (n *Node) Feed(stream feedStream) error {
 		changed: make(chan struct{}, 1), followed: make(map[ring.PartitionID]*cursor),
 	}
 	if !n.engine.feeds.add(f) {
-		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "a node serves as many watching clients as it can: watch through fewer clients, such as gateways"))
+		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "a node has reached its limit of watching clients: watch through fewer clients, such as gateways"))
 	}
 	defer n.engine.feeds.remove(f)
 	if err := f.serve(); !errors.Is(err, io.EOF) {
@@ -382,7 +382,7 @@ func (f *feed) addFilter(filter keyfilter.Filter) {
 	f.filters.Set(filter, filter.Values)
 	f.filterBytes += len(filter.Key) + filterOverhead
 	if f.filterBytes > feedFilterBytes {
-		f.refuse(filter, kverr.New(kverr.Busy, "this client watches as many different keys as a node allows: watch prefixes instead"))
+		f.refuse(filter, kverr.New(kverr.Busy, "this client has reached its limit of watched keys at a node: watch prefixes instead"))
 	} else {
 		f.judge(filter)
 	}

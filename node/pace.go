@@ -176,7 +176,7 @@ func (p *pacer) place(ctx context.Context) (release func(), err error) {
 		case <-ctx.Done():
 			return nil, kverr.New(kverr.Canceled, "the joiner went away")
 		case <-timer.C:
-			return nil, kverr.Retry(kverr.Busy, transferBusyAfter, "this node sends as many snapshots as it may")
+			return nil, kverr.Retry(kverr.Busy, transferBusyAfter, "this node has reached its limit of snapshots in transfer")
 		case <-changed:
 		}
 	}

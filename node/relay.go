@@ -30,7 +30,7 @@ func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kri
 	}
 	defer n.relays.Add(-1)
 	if n.relays.Add(1) > maxRelays {
-		return kverr.ToGRPC(kverr.Retry(kverr.Busy, relayBusyWait, "this node relays as many connections as it may"))
+		return kverr.ToGRPC(kverr.Retry(kverr.Busy, relayBusyWait, "this node has reached its limit of relayed connections"))
 	}
 	first, err := stream.Recv()
 	if err != nil {

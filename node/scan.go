@@ -54,7 +54,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	}
 	if n.scans.Add(1) > maxScans {
 		n.scans.Add(-1)
-		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node is reading as many listings as it can"))
+		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node has reached its limit of concurrent listings"))
 	}
 	defer n.scans.Add(-1)
 

@@ -315,7 +315,7 @@ func (c *Client) takePlace(q *call, o *outcome, d time.Duration) error {
 		return nil
 	}
 	e := q.giveUpError(o.err, d)
-	e.Message += "; not tried again, since as many requests as may are waiting already"
+	e.Message += "; not tried again, because the client has reached its limit of waiting requests"
 	return e
 }
 
