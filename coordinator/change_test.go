@@ -36,7 +36,7 @@ func TestChangePartitionsThroughAFollower(t *testing.T) {
 	req := &kringv1.ChangePartitionsRequest{ClusterId: table.Settings.ClusterID, AskedBy: ringpb.FromReplica(primary)}
 	var led, others int
 	for i := range table.Partitions {
-		p := statetest.WithoutBackup(table.Partitions[i])
+		p := statetest.WithoutFollower(table.Partitions[i])
 		if p.Primary == primary {
 			led++
 		} else {
@@ -111,7 +111,7 @@ func TestManyChangesAreOneDecision(t *testing.T) {
 			if table.Partitions[j].Primary != self {
 				continue
 			}
-			p := statetest.WithoutBackup(table.Partitions[j])
+			p := statetest.WithoutFollower(table.Partitions[j])
 			req.Changes = append(req.Changes, &kringv1.ChangePartitionsRequest_Change{
 				ExpectedEpoch: uint64(p.Epoch), Desired: ringpb.FromPartition(&p), Reason: "silent",
 			})

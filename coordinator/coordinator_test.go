@@ -237,7 +237,7 @@ func TestWatchFromAFollower(t *testing.T) {
 	current := watch(t, c.leader(), &kringv1.WatchRingRequest{FromVersion: got.Version})
 	next, err = current.Recv()
 	require.NoError(t, err)
-	require.Nil(t, next.GetUpdate(), "it has the newest, and is told so")
+	require.Nil(t, next.GetUpdate(), "it has the newest, and the answer says so")
 
 	foreign := watch(t, follower, &kringv1.WatchRingRequest{ClusterId: "another"})
 	_, err = foreign.Recv()
@@ -394,7 +394,7 @@ func TestASilentNodeIsFailedOver(t *testing.T) {
 	t.Logf("failed over after %v", time.Since(silent))
 	table := c.leader().coordinator.mapFeed.table()
 	for i := range table.Partitions {
-		require.True(t, state.NamesNode(table.Partitions[i].Joining, "n1"), "it returns by itself")
+		require.True(t, state.NamesNode(table.Partitions[i].Joining, "n1"), "it returns automatically")
 		require.False(t, table.Partitions[i].Released)
 	}
 	await.Until(t, "n1 down", func() bool { return c.leader().coordinator.mapFeed.table().Member("n1").State == ring.MemberDown })

@@ -95,7 +95,7 @@ func TestCoordinatorsOutlastFullDisks(t *testing.T) {
 			}
 			_, err := c.leader().client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
 			require.Error(t, err)
-			await.Until(t, "nobody leads", func() bool {
+			await.Until(t, "no leader", func() bool {
 				return !slices.ContainsFunc(c.processes, func(p *process) bool { return p.coordinator.led.Load() })
 			})
 			for _, d := range disks {

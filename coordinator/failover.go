@@ -262,7 +262,7 @@ func (c *Coordinator) noticeSetBack(now time.Time) error {
 func (c *Coordinator) preferredOf(t *ring.Table) []ring.NodeID {
 	preferred, err := c.preferred.All(t)
 	if err != nil {
-		c.cfg.Logger.Debug("goes on without preferred nodes", "error", err)
+		c.cfg.Logger.Debug("continues without preferred nodes", "error", err)
 	}
 	return preferred
 }

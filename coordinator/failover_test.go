@@ -69,7 +69,7 @@ func TestHealth(t *testing.T) {
 			happens: func(t *testing.T, h *heartbeats) { beats(t, h, 0, 10000, nil, 1, 2, 3, 4) },
 			gossip:  gossipDead, at: 10000, failed: none, suspect: none,
 		},
-		"a new leader has heard nobody yet": {
+		"a new leader has heard no node yet": {
 			gossip: gossipDead, at: 0, failed: none, suspect: []string{"n1", "n2", "n3", "n4"},
 		},
 		"a new leader counts from its own beginning": {

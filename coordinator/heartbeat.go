@@ -185,15 +185,15 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.boot == b.boot {
 		b.began = before.began
 	}
-	h.goOn(&b, req)
+	h.keepConditions(&b, req)
 	h.nodes[ring.NodeID(req.GetId())] = b
 	return nil
 }
 
-// goOn copies lasting conditions from the previous heartbeat: since when the disk hangs, other nodes are silent, and
+// keepConditions copies lasting conditions from the previous heartbeat: since when the disk hangs, other nodes are silent, and
 // epochs are ahead. After a gap longer than silentAfter these times start again, because the node reported nothing in
 // between.
-func (h *heartbeats) goOn(b *beat, req *kringv1.HeartbeatRequest) {
+func (h *heartbeats) keepConditions(b *beat, req *kringv1.HeartbeatRequest) {
 	before, ok := h.nodes[ring.NodeID(req.GetId())]
 	if !ok || before.boot != b.boot || b.at.Sub(before.at) > h.silentAfter {
 		before = beat{at: b.at, diskProgress: b.diskProgress}

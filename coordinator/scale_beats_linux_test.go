@@ -118,7 +118,7 @@ func (w *wire) call(method string, req, resp proto.Message, limit time.Duration)
 		return err
 	}
 	if _, err := w.next(); !errors.Is(err, io.EOF) {
-		return errors.Join(errors.New("a call that goes on after its answer"), err)
+		return errors.Join(errors.New("a call that continues after its answer"), err)
 	}
 	return nil
 }

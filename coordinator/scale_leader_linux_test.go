@@ -90,7 +90,7 @@ func (c *scaleCluster) elected(started time.Time, dead string) time.Duration {
 		}
 		<-time.After(probeEvery) // the resolution of the measurement
 	}
-	c.t.Error("nobody was elected")
+	c.t.Error("no leader was elected")
 	return 0
 }
 

@@ -28,7 +28,7 @@ func TestLimitsInAnswersToNodes(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.Nil(t, resp.GetTransferLimits())
-	await.Until(t, "what clients wait", func() bool {
+	await.Until(t, "client latency", func() bool {
 		var r kringv1.GetRebalanceResponse
 		c.processes[0].coordinator.moves.Report(&r, time.Now())
 		return r.GetClients().GetP99Micros() >= 1000

@@ -313,7 +313,7 @@ func TestCoordinatorsAreRemoved(t *testing.T) {
 	left := c.followers()[0]
 	last := c.leader()
 	left.halt()
-	await.Until(t, "nobody leads", func() bool { return last.coordinator.consensus.Leader() == "" })
+	await.Until(t, "no leader", func() bool { return last.coordinator.consensus.Leader() == "" })
 	left.start()
 	c.allReady()
 	_, err = c.remove(last, left.id)

@@ -99,7 +99,7 @@ func TestStartTakesTheTimeOfTheOthers(t *testing.T) {
 
 	r = startClock(t, hours)
 	r.pass(time.Second, []time.Duration{0, 0, hours}, nil)
-	require.Less(t, r.off().Abs(), clockNear, "nobody keeps a time yet: that of most wall clocks")
+	require.Less(t, r.off().Abs(), clockNear, "no member keeps a time yet: that of most wall clocks")
 
 	r = startClock(t, hours)
 	r.pass(time.Second, []time.Duration{0, hours}, nil)

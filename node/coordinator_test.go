@@ -40,7 +40,7 @@ type coordinator struct {
 	access    *kringv1.AccessList
 }
 
-// coordinatorSilent is how long a primary's heartbeats must have stopped before a backup takes over.
+// coordinatorSilent is how long a primary's heartbeats must have stopped before a follower takes over.
 const coordinatorSilent = 750 * time.Millisecond
 
 func newCoordinator(t testing.TB, settings ring.Settings, expect int) *coordinator {
@@ -241,7 +241,7 @@ func (m *coordinator) decide(t testing.TB, id ring.PartitionID, f func(p *ring.P
 	m.update(func(t *ring.Table) *ring.Table { return t.WithPartition(t.Version+1, next) })
 }
 
-// detectFailures replaces primaries that are silent by one of their backups, until ctx ends.
+// detectFailures replaces primaries that are silent by one of their followers, until ctx ends.
 func (m *coordinator) detectFailures(ctx context.Context) {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()

@@ -86,7 +86,7 @@ func (l *load) stop() {
 func (l *load) more(n int64) {
 	l.t.Helper()
 	target := l.count.Load() + n
-	await.Until(l.t, "writes go on", func() bool { return l.count.Load() >= target })
+	await.Until(l.t, "writes continue", func() bool { return l.count.Load() >= target })
 }
 
 // audit checks that all acknowledged writes can be read, and that all copies are equal.
@@ -118,7 +118,7 @@ func TestKilledNode(t *testing.T) {
 	killed := c.members[0]
 	self := killed.node.self()
 	c.kill(killed)
-	await.Until(t, "nobody counts on it", func() bool {
+	await.Until(t, "no primary counts on it", func() bool {
 		for _, p := range c.coordinator.current().Partitions {
 			if p.IsInSync(self) || p.Primary == self || !p.IsJoining(self) {
 				return false
@@ -319,5 +319,5 @@ func TestSilentPeersAreNamed(t *testing.T) {
 	}
 	await.Until(t, "n3 is named by both", named("n3"))
 	c.start(c.members[2])
-	await.Until(t, "nobody is named", named())
+	await.Until(t, "no node is named", named())
 }

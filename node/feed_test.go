@@ -164,7 +164,7 @@ func TestWatchAtTheEdgeOfTheHistory(t *testing.T) {
 			}
 		}
 	}
-	require.Less(t, edges[1]+1, edges[0], "the backup reaches further back")
+	require.Less(t, edges[1]+1, edges[0], "the follower reaches further back")
 	startWatch(t, cl, r, client.WatchOptions{Since: positions[edges[1]-1]}).expect("reset", events[last], "synced")
 	for _, seq := range []uint64{edges[1], edges[1] + 1, edges[0] - 1, edges[0], edges[0] + 1, last} {
 		w := startWatch(t, cl, r, client.WatchOptions{Since: positions[seq]})

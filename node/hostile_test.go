@@ -125,7 +125,7 @@ func TestStrangersAreNotGreeted(t *testing.T) {
 		{"another cluster", hello("other", known.Replica(), 1), kverr.WrongCluster},
 		{"an unknown node", hello("test", ring.Replica{Node: "n9", Store: 1}, 1), kverr.Unavailable},
 		{"another disk", hello("test", ring.Replica{Node: known.Node, Store: known.Store + 1}, 1), kverr.Unavailable},
-		{"a start that nobody decided", hello("test", known.Replica(), known.Boot+1), kverr.Unavailable},
+		{"a start that the coordinators did not decide", hello("test", known.Replica(), known.Boot+1), kverr.Unavailable},
 		{"itself", hello("test", n.self(), 1), kverr.WrongStore},
 		{"other leases", changed(hello("test", known.Replica(), 1), func(h *kringv1.Hello) { h.LeaseNanos++ }), kverr.Conflict},
 		{"another drift", changed(hello("test", known.Replica(), 1), func(h *kringv1.Hello) { h.Drift = 0.1 }), kverr.Conflict},

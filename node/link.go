@@ -210,7 +210,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 			return ctx.Err()
 		case err := <-broken:
 			if err == nil {
-				err = errors.New("the peer sent what nobody expects")
+				err = errors.New("the peer sent an unexpected message")
 			}
 			return err
 		case <-l.due:

@@ -87,7 +87,7 @@ func TestDecisionsOfBeforeARestoreAreRefused(t *testing.T) {
 	records(t, n, &kringv1.GetRecordsRequest{})
 	records(t, n, &kringv1.GetRecordsRequest{TablesAbove: v + 100, ClusterId: "another"})
 	records(t, n, &kringv1.GetRecordsRequest{TablesAbove: v + 100})
-	require.True(t, take(v+2), "nobody of this cluster has asked who is going to decide")
+	require.True(t, take(v+2), "no coordinator of this cluster that will decide has asked")
 	records(t, n, &kringv1.GetRecordsRequest{TablesAbove: v + 100, ClusterId: "test"})
 	records(t, n, &kringv1.GetRecordsRequest{TablesAbove: v + 50, ClusterId: "test"})
 	require.False(t, take(v+3))

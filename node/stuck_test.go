@@ -68,7 +68,7 @@ func TestDiskHangs(t *testing.T) {
 	self := hung.node.self()
 	syncs.shut()
 	begun := time.Now()
-	await.Until(t, "nobody counts on the node whose disk hangs", func() bool {
+	await.Until(t, "no primary counts on the node whose disk hangs", func() bool {
 		for _, p := range c.coordinator.current().Partitions {
 			if p.IsInSync(self) {
 				return false
@@ -77,7 +77,7 @@ func TestDiskHangs(t *testing.T) {
 		return true
 	})
 	l.more(500)
-	t.Logf("writes go on after %v", time.Since(begun))
+	t.Logf("writes continue after %v", time.Since(begun))
 	syncs.free()
 	c.healthy()
 	l.more(100)

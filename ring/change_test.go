@@ -102,7 +102,7 @@ func TestChangeRules(t *testing.T) {
 			current: func(p *Partition) { p.InSync = set(replicaA) },
 			desired: func(p *Partition) { p.Joining = nil },
 		},
-		"nobody in sync": {
+		"no replica in sync": {
 			desired: func(p *Partition) { p.InSync = nil }, want: ErrPrimaryNotInSync,
 		},
 		"nothing": {desired: func(*Partition) {}, want: ErrNoChange},
@@ -212,7 +212,7 @@ func TestReopen(t *testing.T) {
 	released.Released = true
 	got, err = Reopen(released)
 	require.NoError(t, err)
-	require.Equal(t, want, got, "nobody has released the new epoch")
+	require.Equal(t, want, got, "no primary has released the new epoch")
 
 	spent := abc()
 	spent.Epoch = NewEpoch(0, 1<<epochNumberBits-1)

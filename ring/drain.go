@@ -27,11 +27,11 @@ func (p *placer) drainHigh() {
 
 // The rounds in which drainHigh drains a node.
 const (
-	drainAdded   = 0 // copies that the plan has added
-	drainBackups = 1 // copies of which the node is not the primary
-	drainToHigh  = 2 // the same, to nodes above their share
-	drainLed     = 3 // copies of which the node is the primary
-	drainRounds  = 4
+	drainAdded     = 0 // copies that the plan has added
+	drainFollowers = 1 // copies of which the node is not the primary
+	drainToHigh    = 2 // the same, to nodes above their share
+	drainLed       = 3 // copies of which the node is the primary
+	drainRounds    = 4
 )
 
 func (p *placer) drainCopy(part *placedPartition, node int32, round int) {

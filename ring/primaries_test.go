@@ -85,7 +85,7 @@ func TestLeadersAreUp(t *testing.T) {
 		table = table.WithMember(table.Version+1, m)
 	}
 	_, moved = handOver(t, table, PlanOptions{})
-	require.Zero(t, moved, "nobody could lead better")
+	require.Zero(t, moved, "no other primary would be better")
 	_, err := Leaders(&Table{Settings: table.Settings}, PlanOptions{})
 	require.ErrorIs(t, err, ErrNotFormed)
 }

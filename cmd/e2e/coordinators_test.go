@@ -143,7 +143,7 @@ func (c *changing) ends(t *testing.T, id string) {
 	select {
 	case <-h.Done():
 	case <-time.After(healthyWithin):
-		require.Fail(t, "it must end by itself", id)
+		require.Fail(t, "it must end automatically", id)
 	}
 	require.ErrorContains(t, h.Err(), id+" was removed from the cluster's coordinators")
 }
@@ -179,7 +179,7 @@ func (c *changing) testRestore(t *testing.T, n int) {
 	w := c.startWorking(t, "restore")
 	w.until(t, "writes before the loss", func(since outcomes) bool { return since.acknowledged > 200 })
 	c.loseCoordinators(t)
-	w.until(t, "writes go on without coordinators", func(since outcomes) bool { return since.acknowledged > 200 })
+	w.until(t, "writes continue without coordinators", func(since outcomes) bool { return since.acknowledged > 200 })
 	require.NoError(t, c.Kill("n3"))
 	require.NoError(t, c.Start("n3"))
 

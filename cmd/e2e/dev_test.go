@@ -291,7 +291,7 @@ func TestDevProcesses(t *testing.T) {
 	_, code = d.kring(t, nil, "dev", "kill", "n9", "--data", data)
 	require.Equal(t, exit.Failed, code)
 	for deadline := time.Now().Add(healthyWithin); strings.Contains(d.ok(t, "status"), "healthy"); {
-		require.True(t, time.Now().Before(deadline), "nobody notices that n2 is dead")
+		require.True(t, time.Now().Before(deadline), "n2 is not declared dead")
 	}
 	_, code = d.kring(t, nil, "wait", "--healthy", "--timeout", "200ms")
 	require.Equal(t, exit.Failed, code, "a node is away")
@@ -301,8 +301,8 @@ func TestDevProcesses(t *testing.T) {
 
 	d.ok(t, "dev", "kill", "c1", "--data", data)
 	_, code = d.kring(t, nil, "wait", "--healthy", "--timeout", "200ms")
-	require.Equal(t, exit.Failed, code, "nobody knows")
-	require.Equal(t, "hello", d.ok(t, "get", "greeting"), "reads go on")
+	require.Equal(t, exit.Failed, code, "the state is unknown")
+	require.Equal(t, "hello", d.ok(t, "get", "greeting"), "reads continue")
 	d.ok(t, "dev", "start", "c1", "--data", data)
 	d.ok(t, "wait", "--healthy")
 	d.stop(t)

@@ -27,7 +27,7 @@ const (
 )
 
 // TestKillsDuringMoves kills members while a fifth node receives copies, each in the middle of a transfer. It kills the
-// node itself, the primary that sends the copy, a backup of the partition, and the leader of the coordinators. The only
+// node itself, the primary that sends the copy, a follower of the partition, and the leader of the coordinators. The only
 // repair is to restart the killed member. In the end, copies must be even and no acknowledged write lost. No copy may
 // be removed before another one is complete.
 func TestKillsDuringMoves(t *testing.T) {
@@ -61,7 +61,7 @@ func TestKillsDuringMoves(t *testing.T) {
 	}{
 		{"the joining node", func(m move) string { return joiner }},
 		{"the primary, which sends it", func(m move) string { return m.source }},
-		{"another that has a copy", func(m move) string { return m.backup }},
+		{"another that has a copy", func(m move) string { return m.follower }},
 		{"the leader of the coordinators", func(move) string { return b.leader(t) }},
 	} {
 		b.killAmidMove(t, watch, kill.what, kill.whom)
@@ -118,7 +118,7 @@ func (f *fixture) joinIsDone(t *testing.T) {
 type move struct {
 	partition uint32
 	source    string // the node that sends the copy
-	backup    string // another node with a copy
+	follower  string // another node with a copy
 }
 
 // killAmidMove kills the member that whom returns while a copy is in transfer. It restarts the member, and tries again
@@ -150,7 +150,7 @@ func (f *fixture) waitReady(t *testing.T, id string) {
 	require.NoError(t, local.AwaitReady(ctx, m.Endpoint()+"/readyz"))
 }
 
-// awaitMove waits until the joiner has received a part of a copy whose partition has a backup.
+// awaitMove waits until the joiner has received a part of a copy whose partition has a follower.
 func (b *breakable) awaitMove(t *testing.T, watch *moveWatch) (m move) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healthyWithin)
@@ -167,11 +167,11 @@ func (b *breakable) awaitMove(t *testing.T, watch *moveWatch) (m move) {
 			}
 			for _, r := range table.Partitions[tr.Partition].InSync {
 				if string(r.Node) != tr.From {
-					m = move{partition: tr.Partition, source: tr.From, backup: string(r.Node)}
+					m = move{partition: tr.Partition, source: tr.From, follower: string(r.Node)}
 				}
 			}
 		}
-		return m.backup != "", fmt.Sprintf("a copy on its way: %s has %d copies; under way are %+v; %d moves left", joiner,
+		return m.follower != "", fmt.Sprintf("a copy on its way: %s has %d copies; under way are %+v; %d moves left", joiner,
 			copiesOf(table, joiner), now.Transfers, now.MovesLeft), nil
 	}))
 	return m

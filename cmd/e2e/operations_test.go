@@ -119,7 +119,7 @@ func (f *fixture) removedIsRefused(t *testing.T, id string) {
 	select {
 	case <-h.Done():
 	case <-time.After(healthyWithin):
-		require.Fail(t, "it must end by itself")
+		require.Fail(t, "it must end automatically")
 	}
 	require.ErrorContains(t, h.Err(), id+" was removed from the cluster")
 	require.ErrorContains(t, h.Err(), "delete the data directory")

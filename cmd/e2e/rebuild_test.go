@@ -134,7 +134,7 @@ func TestAbsence(t *testing.T) {
 			return ""
 		}
 		a.waitEven(t, a.control.Nodes())
-		return fmt.Sprintf("the restart took %v, and copies are made anew after %v", rounded(short.away), rebuildOutAfter)
+		return fmt.Sprintf("the restart took %v, and copies are re-replicated after %v", rounded(short.away), rebuildOutAfter)
 	})
 	require.Zero(t, short.moved)
 	require.Zero(t, short.snapshots)
@@ -142,7 +142,7 @@ func TestAbsence(t *testing.T) {
 	require.Less(t, short.log, 2*float64(writtenAway*(a.valueBytes+len(keyOf(0)))), "what was written meanwhile, and little else")
 
 	long := a.lose(t)
-	t.Logf("%d copies made anew in %v, sent by %v, taken in by %v, up to %d at a time", long.copies, rounded(long.took), long.senders,
+	t.Logf("%d copies re-replicated in %v, sent by %v, taken in by %v, up to %d at a time", long.copies, rounded(long.took), long.senders,
 		long.takers, long.atOnce)
 	require.Len(t, long.senders, 4)
 	require.Len(t, long.takers, 4)
@@ -151,10 +151,10 @@ func TestAbsence(t *testing.T) {
 
 // figureAbsence is TestAbsence with more data.
 func figureAbsence(t *testing.T) {
-	out := newFigures("absence", "a node of five away for a moment, and for good")
+	out := newFigures("absence", "a node of five unreachable for a moment, and permanently")
 	defer func() { out.show(t) }()
 	a := startAbsence(t, figureKeys(t), trafficValueBytes, 0)
-	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB, %d partitions, copies made anew after %v, no load", figureKeys(t),
+	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB, %d partitions, copies re-replicated after %v, no load", figureKeys(t),
 		a.Topology().Partitions, rebuildOutAfter))
 	short := a.restart(t)
 	require.True(t, short.withinOutDelay, "a restart took %v: the machine is too busy", short.away)
@@ -174,7 +174,7 @@ func (a *absence) measures(back, took time.Duration, copies int, bytes float64, 
 	return []measure{
 		measured("from the kill until all is in sync", "%v", rounded(back)),
 		measured("copies were on their way for", "%v", rounded(took)),
-		measured("copies made anew", "%d", copies),
+		measured("copies re-replicated", "%d", copies),
 		measured("bytes sent", "%s", mib(bytes)),
 		measured("bytes a second", "%s", rate),
 		measured("nodes that sent", "%d: %s", len(senders), strings.Join(senders, ", ")),

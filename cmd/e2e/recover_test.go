@@ -49,7 +49,7 @@ func TestRecover(t *testing.T) {
 		return c.Partitions.Offline != nil && *c.Partitions.Offline == len(r.Partitions) && c.Nodes.Up == 1
 	})
 	_, err := f.get(t.Context(), 0, keyOf(n-1))
-	require.Error(t, err, "nobody serves what may be old")
+	require.Error(t, err, "no node serves a copy that may be old")
 
 	code, out := f.kring(t, "recover", "--dry-run")
 	require.Equal(t, exit.OK, code, out)

@@ -47,7 +47,7 @@ func TestReplace(t *testing.T) {
 	select {
 	case <-b.Handle(old).Done():
 	case <-time.After(healthyWithin):
-		require.Fail(t, "the replaced node must end by itself")
+		require.Fail(t, "the replaced node must end automatically")
 	}
 	require.ErrorContains(t, b.Handle(old).Err(), old+" was removed from the cluster")
 	b.waitEven(t, []string{"n1", "n2", "n4", by})

@@ -49,7 +49,7 @@ type keysBackupFlags struct {
 	every     time.Duration
 	newTarget bool
 
-	scheduled bool // nobody reads the messages, probably
+	scheduled bool // probably no operator reads the messages
 	memory    *targetMemory
 	gateways  *rest.Client // with the credentials that were read last
 }

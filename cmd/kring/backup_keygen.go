@@ -10,7 +10,7 @@ import (
 )
 
 const keygenHelp = `Write a new secret key to FILE, and print its public key. Give the public key to 'kring backup --encrypt-to'. Keep FILE
-away from the cluster, and keep a copy: without it, nobody can restore these backups. Keys from age-keygen work too.`
+away from the cluster, and keep a copy: without it, you cannot restore these backups. Keys from age-keygen work too.`
 
 func newBackupKeygen() *cobra.Command {
 	return &cobra.Command{

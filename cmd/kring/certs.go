@@ -30,8 +30,8 @@ const certsNewHelp = `Create the identities of the cluster NAME, in the folder N
   admin.pem        for 'kring token' and other commands of operators
   ca.pem           for clients, in KRING_CA; it is no secret
 
-The files name no addresses, so new machines need no new files. Whoever has node.pem can act as a node: keep the files
-secret. The key that signed them is not stored anywhere.`
+The files name no addresses, so new machines need no new files. Keep the files secret: any process with node.pem can
+act as a node. The key that signed them is not stored anywhere.`
 
 func newCerts() *cobra.Command {
 	cmd := &cobra.Command{
@@ -94,7 +94,7 @@ copy the files to all members; they read them within 10 seconds, without a resta
   2. members show the new identities
   3. members refuse the old ones
 
-The command asks the coordinators whether every member uses the files of the last step, and does not go on before.`
+The command starts a step only if the coordinators report that every member uses the files of the previous step.`
 
 func newCertsRotate() *cobra.Command {
 	var flags coordinatorClientFlags

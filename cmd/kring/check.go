@@ -19,7 +19,7 @@ import (
 )
 
 const checkHelp = `Start a check of all data now. Each node reads everything that it stores, verifies the checksums, and compares its
-copies with other replicas. Clients may write meanwhile. Nodes also do this by themselves, by default once a week.
+copies with other replicas. Clients may write meanwhile. Nodes also do this automatically, by default once a week.
 
 A node that finds damage replaces its data from the other replicas. If copies differ, 'kring status' shows it.
 

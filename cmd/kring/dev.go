@@ -365,7 +365,7 @@ func (d *dev) watch(ctx context.Context, publish func()) error {
 	}
 }
 
-// ended prints that a member has ended. failure is nil if it was killed. A node that the cluster has removed ends by itself.
+// ended prints that a member has ended. failure is nil if it was killed. A node that the cluster has removed ends automatically.
 func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 	switch {
 	case failure == nil:

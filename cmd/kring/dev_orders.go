@@ -148,7 +148,7 @@ func (d *dev) Traffic(on bool) error {
 	return nil
 }
 
-// endTraffic ends the sample traffic for good, and prints its counts.
+// endTraffic ends the sample traffic permanently, and prints its counts.
 func (d *dev) endTraffic() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -104,7 +104,7 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 		if err := printPlan(to, r, plan); err != nil || f.dryRun {
 			return err
 		}
-		if err := confirm(cmd, "Go on?"); err != nil {
+		if err := confirm(cmd, "Continue?"); err != nil {
 			return err
 		}
 	}

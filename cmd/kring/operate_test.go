@@ -184,7 +184,7 @@ func TestItAsksBeforeWhatCannotBeUndone(t *testing.T) {
 	for input, goes := range map[string]bool{"y\n": true, "yes\n": true, "n\n": false, "\n": false, "": false} {
 		f, addr := fakeGateway(t)
 		code, _, errs := answering(input, "remove", "n3", "--addr", addr)
-		require.Contains(t, errs, "Go on? [y/N]")
+		require.Contains(t, errs, "Continue? [y/N]")
 		require.Contains(t, errs, "10 copies to move", "what it is about")
 		require.Equal(t, goes, code == exit.OK, "%q: %s", input, errs)
 		require.Len(t, f.asked, map[bool]int{true: 2, false: 1}[goes])

@@ -26,7 +26,7 @@ result. After exit code 5, run the command again with the same key.`
 
 const putExamples = `  kring put greeting hello
   kring put photos/1 - < photo.jpg
-  kring put lock mine --if-version 0           only if nobody has it
+  kring put lock mine --if-version 0           only if the key is absent
   kring put session/9 x7Zq --ttl 30m           for half an hour
   kring put order/7 paid --idempotency-key "$(uuidgen)"
   kring put --key-base64 AP8= value            a key of the bytes 0x00 0xFF`

@@ -23,7 +23,7 @@ returns, and then nothing is lost. So start those nodes with their data director
 the case that you cannot: it permanently drops the in-sync copies and continues with the best copy on any reachable
 node.
 
-Acknowledged writes that are not in that copy are LOST. Nobody can tell how many. Make sure that the dropped nodes are
+Acknowledged writes that are not in that copy are LOST. Their number is unknown. Make sure that the dropped nodes are
 stopped: a node that is only cut off may still answer clients.
 
 A transaction over several partitions may be left HALF APPLIED, also in partitions that were healthy. Check the data

@@ -114,7 +114,7 @@ func TestRecoverShowsAndChangesNothing(t *testing.T) {
 			require.Equal(t, exit.OK, code, errs)
 			shown = out
 		} else {
-			require.Equal(t, exit.Usage, code, "nobody can be asked")
+			require.Equal(t, exit.Usage, code, "there is no terminal to ask at")
 			require.Contains(t, errs, "nothing was changed: standard input is not a terminal")
 			require.Empty(t, out)
 		}
@@ -141,7 +141,7 @@ func TestRecoverDecidesWithoutAsking(t *testing.T) {
 	}}, g.asked())
 	require.Contains(t, out, "partition 4: led by n3 in epoch 10, versions above 4294967317\n")
 	require.Contains(t, out, "2 partitions back; the copies that are missing are being made now: kring wait --healthy\n")
-	require.Contains(t, errs, "are LOST", "it is said even if nobody is asked")
+	require.Contains(t, errs, "are LOST", "the warning appears without a question too")
 }
 
 func TestRecoverBeginsAnewOnlyWhenTold(t *testing.T) {

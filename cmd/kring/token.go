@@ -22,7 +22,7 @@ const tokenHelp = `Decide what applications and people may do. A token has right
 'Authorization: Bearer TOKEN'; this program reads it from KRING_TOKEN.
 
 A cluster that began with identities allows nothing without a token. Create the first one with admin.pem, which also
-helps if nobody has a valid token any more:
+helps if you have no valid token left:
 
   kring token create root --admin --identity prod/admin.pem \
       --coordinator 10.0.0.1:7100

@@ -20,7 +20,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-const txnHelp = `Change several keys at once: either all of the operations happen, or none. Nobody sees a state in between.
+const txnHelp = `Change several keys at once: either all of the operations happen, or none. No client sees a state in between.
 
   put KEY VALUE        store VALUE
   delete KEY           delete KEY

@@ -132,7 +132,7 @@ func TestUpdatesReachEverybody(t *testing.T) {
 func TestJoinDeathAndSeeds(t *testing.T) {
 	t.Parallel()
 	a := start(t, named("c1"))
-	require.True(t, a.Joined(), "nobody to join")
+	require.True(t, a.Joined(), "no member to join")
 	b := start(t, func(c *Config) { c.ID, c.Join, c.GRPCAddress = "c2", []string{a.Addr()}, "127.0.0.1:6001" })
 	n := start(t, func(c *Config) {
 		c.ID, c.Role, c.Join, c.GRPCAddress, c.RaftAddress, c.Boot = "n1", RoleNode, []string{a.Addr(), b.Addr()}, "127.0.0.1:7001", "", 4
@@ -166,7 +166,7 @@ func TestLeaveIsAnnounced(t *testing.T) {
 	require.NoError(t, b.Leave(2*time.Second))
 	until(t, a.Gossip, "c2 has left", func(m map[string]Member) bool { return !m["c2"].Alive && m["c2"].Leaving })
 	require.NoError(t, b.Leave(time.Second), "twice is once")
-	require.NoError(t, b.SetDisk(DiskUsed), "there is nobody to tell")
+	require.NoError(t, b.SetDisk(DiskUsed), "there is no member to notify")
 }
 
 func TestMetadataTravels(t *testing.T) {
@@ -245,7 +245,7 @@ func TestRolesMayShareAnID(t *testing.T) {
 	n.kill()
 	until(t, a.Gossip, "the node's death", known(a, RoleNode, false))
 	until(t, g.Gossip, "the node's death", known(g, RoleNode, false))
-	until(t, g.Gossip, "the coordinator: nobody else died with it", known(g, RoleCoordinator, true))
+	until(t, g.Gossip, "the coordinator: no other member died with it", known(g, RoleCoordinator, true))
 	require.Equal(t, []string{"127.0.0.1:5001"}, g.Seeds())
 }
 

@@ -85,7 +85,7 @@ func TestClashes(t *testing.T) {
 			require.Equal(t, test.want, clash.Others)
 			if found {
 				require.Equal(t, "a:1", clash.Address)
-				require.Len(t, changes.C, 1, "operators are told")
+				require.Len(t, changes.C, 1, "subscribers are notified")
 			}
 		})
 	}

@@ -66,19 +66,19 @@ func TestFailover(t *testing.T) {
 		owner   ring.NodeID
 		want    ring.Partition // zero: no change
 	}{
-		"nobody failed": {p: abc},
-		"suspects stay": {p: abc, suspect: []ring.NodeID{"a", "b"}},
-		"others failed": {p: abc, failed: []ring.NodeID{"d", "e"}},
-		"the primary":   {p: abc, failed: []ring.NodeID{"a"}, want: ring.Partition{Primary: rB, InSync: reps(rB, rC), Joining: reps(rA)}},
+		"no node failed": {p: abc},
+		"suspects stay":  {p: abc, suspect: []ring.NodeID{"a", "b"}},
+		"others failed":  {p: abc, failed: []ring.NodeID{"d", "e"}},
+		"the primary":    {p: abc, failed: []ring.NodeID{"a"}, want: ring.Partition{Primary: rB, InSync: reps(rB, rC), Joining: reps(rA)}},
 		"the preferred owner beyond its share has no preference": {
 			p: abc, failed: []ring.NodeID{"a"}, owner: "c", want: ring.Partition{Primary: rB, InSync: reps(rB, rC), Joining: reps(rA)},
 		},
-		"a suspect leads only if nobody else can": {
+		"a suspect leads only if no other replica can": {
 			p: abc, failed: []ring.NodeID{"a"}, suspect: []ring.NodeID{"b"},
 			want: ring.Partition{Primary: rC, InSync: reps(rA, rB, rC)},
 		},
 		"all fail together, and one is noticed first": {p: abc, failed: []ring.NodeID{"c"}, suspect: []ring.NodeID{"a", "b"}},
-		"a suspect rather than nobody": {
+		"a suspect rather than no primary": {
 			p: abc, failed: []ring.NodeID{"a", "c"}, suspect: []ring.NodeID{"b"}, want: ring.Partition{Primary: rB, InSync: reps(rA, rB, rC)},
 		},
 		"a follower":                             {p: abc, failed: []ring.NodeID{"b"}, want: ring.Partition{Primary: rA, InSync: reps(rA, rC), Joining: reps(rB)}},
@@ -189,7 +189,7 @@ func drawTable(t *rapid.T) *ring.Table {
 		p := table.Partitions[rapid.IntRange(0, len(partitions)-1).Draw(t, "partition")].Clone()
 		switch m := &table.Members[rapid.IntRange(0, nodes-1).Draw(t, "node")]; rapid.IntRange(0, 2).Draw(t, "edit") {
 		case 0:
-			p = statetest.WithoutBackup(p)
+			p = statetest.WithoutFollower(p)
 		case 1:
 			p.Joining = append(p.Joining, m.Replica())
 		case 2:
@@ -240,7 +240,7 @@ func TestFailoverHoldsForAnyTable(t *testing.T) {
 			require.Equal(t, alive, living(table, v, now.InSync), "somebody living left, or somebody came")
 			require.GreaterOrEqual(t, len(now.InSync), min(len(old.InSync), int(table.Settings.MinInSync)))
 			if len(alive) == 0 {
-				require.True(t, old.Equal(now), "whoever returns first must find it as it was")
+				require.True(t, old.Equal(now), "the replica that returns first must find it as it was")
 				continue
 			}
 			require.Contains(t, alive, now.Primary)

@@ -136,7 +136,7 @@ func TestGuardBeginsAtWhatIsUsed(t *testing.T) {
 	p.run(30 * time.Second)
 	p.moving = true
 	shares := p.run(2 * time.Minute)
-	require.InDelta(t, 1, shares[len(shares)-1], 1e-9, "nobody waits for moves")
+	require.InDelta(t, 1, shares[len(shares)-1], 1e-9, "no client waits for moves")
 	slow = true
 	shares = p.run(3 * time.Second)
 	require.LessOrEqual(t, shares[len(shares)-1], 0.1*guardDown+1e-9)

@@ -77,8 +77,8 @@ func TestRepair(t *testing.T) {
 			p: ring.Partition{Primary: rA, InSync: reps(rA, oldB)}, unfit: []ring.NodeID{"c", "d", "e"},
 			want: ring.Partition{Primary: rA, InSync: reps(rA, oldB), Joining: reps(rB)},
 		},
-		"nobody has the data": {p: ab, failed: []ring.NodeID{"a", "b"}, out: []ring.NodeID{"a", "b"}},
-		"a joiner too many":   {p: ring.Partition{Primary: rA, InSync: reps(rA, rB, rC), Joining: reps(rD)}, want: abc},
+		"no node has the data": {p: ab, failed: []ring.NodeID{"a", "b"}, out: []ring.NodeID{"a", "b"}},
+		"a joiner too many":    {p: ring.Partition{Primary: rA, InSync: reps(rA, rB, rC), Joining: reps(rD)}, want: abc},
 		"a joiner too many, on a node that is down": {
 			p: ring.Partition{Primary: rA, InSync: reps(rA, rB, rC), Joining: reps(rD)}, failed: []ring.NodeID{"d"}, want: abc,
 		},

@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-func backupsOf(p *ring.Partition) (out []ring.NodeID) {
+func followersOf(p *ring.Partition) (out []ring.NodeID) {
 	for _, r := range p.InSync {
 		if r != p.Primary {
 			out = append(out, r.Node)
@@ -29,7 +29,7 @@ func TestProblems(t *testing.T) {
 		found := ProblemOf(s.State, nil, time.Time{}, &s.State.Table.Partitions[0])
 		return found.GetKind(), found.GetSinceUnixMillis()
 	}
-	followers := backupsOf(&p)
+	followers := followersOf(&p)
 	s.Mark(100, ring.MemberDown, followers[0])
 	kind, since := problem()
 	require.Equal(t, kringv1.PartitionProblem_KIND_UNDER_REPLICATED, kind)
@@ -51,7 +51,7 @@ func TestProblems(t *testing.T) {
 
 	// The replica leaves the in-sync set, and its node returns. The copy is missing from that change until it has
 	// caught up.
-	out := statetest.ChangesCommand(statetest.OneChange(statetest.WithoutBackup(p), ring.Replica{}))
+	out := statetest.ChangesCommand(statetest.OneChange(statetest.WithoutFollower(p), ring.Replica{}))
 	out.UnixMillis = 500
 	require.NoError(t, s.ApplyAll(out)[0].Err)
 	s.Mark(600, ring.MemberUp, followers[0])

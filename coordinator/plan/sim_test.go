@@ -307,10 +307,10 @@ func TestBrokenPlansAreNoticed(t *testing.T) {
 				in.Table = &hidden
 			}
 		},
-		"it is not planned anew": func(w *world) {
+		"it is not planned again": func(w *world) {
 			w.ruin = func(m *Plan) { m.stale, m.acted, w.planner.at = fresh, false, time.Time{} }
 		},
-		"nobody hands over": func(w *world) {
+		"no primary hands over": func(w *world) {
 			w.ruin = func(m *Plan) { m.wishes = nil }
 		},
 	} {

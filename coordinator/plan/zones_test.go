@@ -38,7 +38,7 @@ func (w *world) dieAndReturn(zone int) {
 	for range outAfterLooks {
 		w.lookAround()
 	}
-	w.restWithin("dead for good: " + string(dead))
+	w.restWithin("permanently dead: " + string(dead))
 	require.Zero(w.t, CountCopies(w.table)[dead])
 	w.view[dead] = Condition{}
 	w.restWithin("back")

@@ -43,6 +43,6 @@ func TestTokens(t *testing.T) {
 	require.NoError(t, s.Apply(state.SetToken("nobody", nil)))
 	require.Same(t, last, s.State.Access, "there was none")
 	require.NoError(t, s.Apply(state.SetToken("shop", nil)))
-	require.NotNil(t, s.State.Access, "without any token, nobody may do anything")
+	require.NotNil(t, s.State.Access, "without any token, every call is refused")
 	require.Empty(t, names(s.State.Access))
 }

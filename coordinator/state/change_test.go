@@ -27,15 +27,15 @@ func handedOver(p ring.Partition) ring.Partition {
 func TestChangesOfOneCommandAreDecidedOneByOne(t *testing.T) {
 	s := statetest.Formed(t)
 	at := func(i int) ring.Partition { return s.State.Table.Partitions[i] }
-	stale, foreign := statetest.WithoutBackup(at(1)), statetest.WithoutBackup(at(2))
+	stale, foreign := statetest.WithoutFollower(at(1)), statetest.WithoutFollower(at(2))
 	stale.Epoch++
 	foreign.ID = 99
 	below := at(3)
 	below.InSync = []ring.Replica{below.Primary}
-	twice := statetest.WithoutBackup(at(0))
+	twice := statetest.WithoutFollower(at(0))
 	twice.Primary = twice.InSync[len(twice.InSync)-1]
-	out := s.ApplyAll(statetest.ChangesCommand(statetest.OneChange(statetest.WithoutBackup(at(0)), ring.Replica{}), statetest.OneChange(stale, ring.Replica{}),
-		statetest.OneChange(foreign, ring.Replica{}), statetest.OneChange(below, ring.Replica{}), statetest.OneChange(statetest.WithoutBackup(at(4)), ring.Replica{}),
+	out := s.ApplyAll(statetest.ChangesCommand(statetest.OneChange(statetest.WithoutFollower(at(0)), ring.Replica{}), statetest.OneChange(stale, ring.Replica{}),
+		statetest.OneChange(foreign, ring.Replica{}), statetest.OneChange(below, ring.Replica{}), statetest.OneChange(statetest.WithoutFollower(at(4)), ring.Replica{}),
 		statetest.OneChange(twice, ring.Replica{})))
 	require.NoError(t, out[0].Err)
 	statetest.Refused(t, kverr.StaleEpoch, out[1].Err)
@@ -81,7 +81,7 @@ func TestReleasedIsBelievedOfThePrimaryAlone(t *testing.T) {
 func TestSinceWhenAPartitionIsShort(t *testing.T) {
 	s := statetest.Formed(t)
 	p := s.State.Table.Partitions[0]
-	down := statetest.ChangesCommand(statetest.OneChange(statetest.WithoutBackup(p), ring.Replica{}))
+	down := statetest.ChangesCommand(statetest.OneChange(statetest.WithoutFollower(p), ring.Replica{}))
 	down.UnixMillis = 100
 	s.ApplyAll(down)
 	p = s.State.Table.Partitions[0].Clone()

@@ -21,7 +21,7 @@ func TestLeavingIsKept(t *testing.T) {
 	require.NoError(t, leave("c2", ""))
 	require.Equal(t, []string{"c2"}, s.State.Gone())
 	require.NoError(t, leave("c2", "c5"))
-	require.Equal(t, []string{"c2"}, s.State.Gone(), "for good")
+	require.Equal(t, []string{"c2"}, s.State.Gone(), "permanently")
 	require.NoError(t, leave("c4", ""))
 	require.Equal(t, []string{"c2", "c4"}, s.State.Gone())
 	require.NotContains(t, s.State.Leaving, "c1", "what it waited for never comes")

@@ -71,7 +71,7 @@ func TestOperationsRefused(t *testing.T) {
 		"undrain of a node that is up": {
 			op: &kringv1.Operation{Kind: state.OpUndrain, NodeId: "n1"}, code: kverr.Conflict, says: "does not drain",
 		},
-		"replace by nobody": {op: &kringv1.Operation{Kind: state.OpReplace, NodeId: "n1"}, code: kverr.BadRequest, says: "takes the place"},
+		"replace without a new node": {op: &kringv1.Operation{Kind: state.OpReplace, NodeId: "n1"}, code: kverr.BadRequest, says: "takes the place"},
 		"replace by a stranger": {
 			op: &kringv1.Operation{Kind: state.OpReplace, NodeId: "n1", OtherNodeId: "n8"}, code: kverr.NotFound, says: "kring node --id n8",
 		},
@@ -228,7 +228,7 @@ func TestReplication(t *testing.T) {
 func TestRemoveMember(t *testing.T) {
 	s := statetest.Formed(t)
 	n1 := *s.State.Table.Member("n1")
-	statetest.Refused(t, kverr.Conflict, s.Apply(statetest.RemoveCommand("n1", uint64(n1.Store), 0)), "nobody asked for it")
+	statetest.Refused(t, kverr.Conflict, s.Apply(statetest.RemoveCommand("n1", uint64(n1.Store), 0)), "no operator asked for it")
 	drain := s.Start(&kringv1.Operation{Kind: state.OpDrain, NodeId: "n1"})
 	statetest.Refused(t, kverr.Conflict, s.Apply(statetest.RemoveCommand("n1", uint64(n1.Store), drain.Id)))
 	removal := s.Start(&kringv1.Operation{Kind: state.OpRemove, NodeId: "n1"})

@@ -189,7 +189,7 @@ func commitAnyLock(l *link, f *Frame) {
 	}
 }
 
-// abortUnknown aborts a decided run when its client is told that the outcome is unknown.
+// abortUnknown aborts a decided run when its client learns that the outcome is unknown.
 func abortUnknown(l *brokenLog, token any, r txn.Result) {
 	for _, e := range l.appended {
 		if r.Outcome == txn.Unknown && e.Op == entry.OpDecide && requestNumber(e.Request) == token.(*attempt).op.number {

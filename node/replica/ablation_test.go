@@ -291,7 +291,7 @@ func newestLease(p *partition) (t Time) {
 }
 
 var ablations = []ablation{
-	{rule: "1", what: "a silent replica is left out at once", seeds: 4000, onAfter: func(n *simNode, _ Event) {
+	{rule: "1", what: "a silent replica is removed at once", seeds: 4000, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) { m.inSync = m.inSync && (p.role != rolePrimary || n.core.usable(m.peer)) })
 	}},
 	{rule: "2", what: "an addition counts once decided", seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
@@ -325,7 +325,7 @@ var ablations = []ablation{
 			p.promisePosition = 0
 		}
 	}},
-	{rule: "7", what: "an open primary goes on across a gap of epochs", seeds: 4000, profile: bouncing, onBefore: acrossGaps},
+	{rule: "7", what: "an open primary continues across a gap of epochs", seeds: 4000, profile: bouncing, onBefore: acrossGaps},
 	{rule: "7", what: "opens before the no-op is everywhere", seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {
 			if p.role == roleOpening {
@@ -389,14 +389,14 @@ var ablations = []ablation{
 			p.grantUntil = min(p.grantUntil, n.assumed)
 		}
 	}},
-	{rule: "12", what: "a primary serves on after its release", seeds: 4000, profile: parting, onAfter: func(n *simNode, _ Event) {
+	{rule: "12", what: "a primary still serves after its release", seeds: 4000, profile: parting, onAfter: func(n *simNode, _ Event) {
 		for i := range n.core.Out.Changes {
 			if c := &n.core.Out.Changes[i]; c.Desired.Released {
 				n.core.partitions[c.Desired.ID].closing = nil
 			}
 		}
 	}},
-	{rule: "12", what: "reads go on during a handover", seeds: 4000, profile: parting, onBefore: func(n *simNode, ev Event) func() {
+	{rule: "12", what: "reads continue during a handover", seeds: 4000, profile: parting, onBefore: func(n *simNode, ev Event) func() {
 		r, ok := ev.(*Read)
 		if !ok || n.core.partitions[r.Partition] == nil {
 			return nil
@@ -474,7 +474,7 @@ var ablations = []ablation{
 		clear(n.core.attempts)
 		return nil
 	}},
-	{rule: "19", what: "a key is told to be gone before that is committed", seeds: 4000, profile: expiring, onAfter: func(n *simNode, ev Event) {
+	{rule: "19", what: "a key is reported as expired before that is committed", seeds: 4000, profile: expiring, onAfter: func(n *simNode, ev Event) {
 		if ev, ok := ev.(*Read); ok && n.core.partitions[ev.Partition] != nil {
 			p := n.core.partitions[ev.Partition]
 			for i := range p.waits {
@@ -513,7 +513,7 @@ var ablations = []ablation{
 		}
 	}},
 	{rule: "23", what: "restored coordinators believe their backup", seeds: 4000, profile: restoring, adoptsNothing: true},
-	{rule: "26", what: "an overridden partition goes on right above the copy that was chosen", seeds: 4000, profile: overriding, noGap: true},
+	{rule: "26", what: "an overridden partition continues right above the copy that was chosen", seeds: 4000, profile: overriding, noGap: true},
 	{rule: "26", what: "an overridden partition takes every repeat for new", seeds: 4000, profile: repeatingOver, onAfter: forgetsNothing},
 	{rule: "26", what: "an overridden partition's primary does not wait", seeds: 4000, profile: abandoning, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {

@@ -69,7 +69,7 @@ func TestSilentFollowerIsLeftOutOnceThatIsDecided(t *testing.T) {
 	r.settle()
 	require.Equal(t, "w: ok version 2; v: ok version 3", r.told(0))
 	r.roles("primary follower follower")
-	require.Equal(t, "1@1 2@1 3@1", r.log(0), "the primary goes on: no no-op, nobody is turned away")
+	require.Equal(t, "1@1 2@1 3@1", r.log(0), "the primary continues: no no-op, and no request is refused")
 	require.Equal(t, "allowed", r.get(0, "g", 2))
 	require.True(t, r.nodes[0].core.NeedsLog())
 
@@ -94,7 +94,7 @@ func TestNothingIsCommittedInAnEpochThatMayBeForgotten(t *testing.T) {
 	r.configure(r.of(2, []int{0, 1}, []int{2}), 0)
 	r.settle()
 	require.Empty(t, r.told(0))
-	require.EqualValues(t, 1, r.nodes[1].core.partitions[0].config.Epoch, "nobody hears of it either (rule 6)")
+	require.EqualValues(t, 1, r.nodes[1].core.partitions[0].config.Epoch, "no replica hears of it either (rule 6)")
 	r.nodes[0].unsynced = false
 	r.settle()
 	require.Equal(t, "w: ok version 2", r.told(0))
@@ -220,7 +220,7 @@ func TestReplacedDiskTakesThePlaceOfTheOldOne(t *testing.T) {
 	d := asked[len(asked)-1].Desired
 	require.True(t, d.IsInSync(old))
 	require.Len(t, d.InSync, 3)
-	require.Empty(t, d.Joining, "the old one is gone for good")
+	require.Empty(t, d.Joining, "the old one is permanently gone")
 }
 
 // lagging returns a rig in which n3 is a joiner and n1 has trimmed the next entry that n3 needs.

@@ -59,7 +59,7 @@ func TestIdempotencyKeyTakenBack(t *testing.T) {
 	r.pass(2 * time.Second)
 	r.roles("primary follower follower")
 	r.told(0)
-	r.once(0, "anew", "a", "hash one", 3)
+	r.once(0, "again", "a", "hash one", 3)
 	r.settle()
-	require.Equal(t, "anew: ok version 4", r.told(0))
+	require.Equal(t, "again: ok version 4", r.told(0))
 }

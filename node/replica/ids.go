@@ -146,7 +146,7 @@ func (c *Core) once(p *partition, ev *Propose) bool {
 			Reason: "an earlier attempt may be in a part of the log that is no longer remembered",
 		})
 	default:
-		// Its retries could not be told from new requests. The client has to start again, with a current commit point.
+		// Its retries could not be distinguished from new requests. The client has to start again, with a current commit point.
 		c.answerFor(p, Answer{
 			Token: ev.Token, Verdict: RequestTooOld, Reason: "the sender's commit point is older than what is remembered",
 		})

@@ -65,7 +65,7 @@ func TestHungJoinerIsNotFedForEver(t *testing.T) {
 		r.nodes[0].core.Step(r.now, &Propose{Token: "w", Partition: 0, Epoch: 2, Entry: e, Deadline: r.now.add(time.Hour)})
 		r.settle()
 	}
-	require.Equal(t, p.last, p.committed, "nobody waits for it")
+	require.Equal(t, p.last, p.committed, "the primary does not wait for it")
 	require.LessOrEqual(t, n3.ahead, joinerWindow+DefaultConfig().MaxFrameBytes+16<<10)
 	require.Less(t, n3.next, p.last)
 
@@ -121,12 +121,12 @@ func testPaceOfJoiners(t *testing.T, missed int) {
 	r.pass(5 * time.Second)
 	behind := p.last - there.last
 	require.GreaterOrEqual(t, behind, uint64(missed), "held back")
-	require.True(t, n3.knows, "it is told of the epoch all the same")
+	require.True(t, n3.knows, "it still learns of the epoch")
 	require.Zero(t, pace.sent)
 	require.False(t, n3.peer.stuck, "what it has not been sent says nothing of its disk")
 
 	write(500)
-	require.Equal(t, p.last, p.committed, "nobody waits for it")
+	require.Equal(t, p.last, p.committed, "the primary does not wait for it")
 	r.pass(5 * time.Second)
 	require.Equal(t, behind, p.last-there.last, "it falls behind no further")
 	require.Zero(t, pace.sent)

@@ -56,7 +56,7 @@ func TestSetBackPrimaryWaits(t *testing.T) {
 	r.configure(r.partition(2, 0), 0)
 	r.pass(time.Minute)
 	require.Equal(t, "1@1 2@1", r.log(0))
-	require.Empty(t, r.asked(0), "the set stays: whoever returns first has everything")
+	require.Empty(t, r.asked(0), "the set stays: the replica that returns first has everything")
 	require.Contains(t, r.nodes[0].core.Status()[0].Waiting, "does not answer")
 }
 

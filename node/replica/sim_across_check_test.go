@@ -169,11 +169,11 @@ func (l *committedLogs) add(o *op, e *entry.Entry) {
 	l.changes[o], l.seqs[c.key] = append(l.changes[o], c), append(l.seqs[c.key], e.Seq)
 }
 
-// atomic checks that each transaction has written all its keys once, or none, and that its client was told the truth.
+// atomic checks that each transaction has written all its keys once, or none, and that its client got the true outcome.
 func (l *committedLogs) atomic() error {
 	for _, o := range l.w.ops {
 		if o.entry != nil && (o.state == opDropped || o.state == opDone && o.out.failed) {
-			return fmt.Errorf("%v was told %+v in state %d, and yet is committed as entry %d", o, o.out, o.state, o.entry.Seq)
+			return fmt.Errorf("%v got %+v in state %d, and yet is committed as entry %d", o, o.out, o.state, o.entry.Seq)
 		}
 		if o.entry == nil {
 			continue

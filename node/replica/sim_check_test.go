@@ -398,7 +398,7 @@ func (w *world) linearizable() error {
 		for _, era := range w.ghost.eras[o.partition] {
 			e := era.logged[o.number]
 			if e != nil && (o.state == opDropped || o.state == opDone && (o.out.failed || o.out.version != e.Seq)) {
-				return fmt.Errorf("%v was told %+v in state %d, and yet is committed as entry %d", o, o.out, o.state, e.Seq)
+				return fmt.Errorf("%v got %+v in state %d, and yet is committed as entry %d", o, o.out, o.state, e.Seq)
 			}
 		}
 	}

@@ -156,8 +156,8 @@ func (c *client) answered(at *attempt, a *Answer, then func()) {
 		}
 		o.end(opDropped)
 		w.saw(sawTooOld)
-		anew := &op{kind: o.kind, key: o.key, partition: o.partition, condition: o.condition, existed: o.existed, delta: o.delta, ttl: o.ttl, parts: o.parts}
-		c.begin(anew, then)
+		repeat := &op{kind: o.kind, key: o.key, partition: o.partition, condition: o.condition, existed: o.existed, delta: o.delta, ttl: o.ttl, parts: o.parts}
+		c.begin(repeat, then)
 	case OutcomeUnknown:
 		o.uncertain = true
 		if a.Forgotten {

@@ -39,7 +39,7 @@ const (
 	sawWatched
 	sawReset
 	sawRaise
-	sawRetired // a node was told that an in-sync disk is lost
+	sawRetired // a node learned that an in-sync disk is lost
 	sawDecided
 	sawRestart
 	sawWholeRead

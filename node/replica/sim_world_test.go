@@ -95,7 +95,7 @@ type profile struct {
 	nodes, copies, partitions, keys, clients int
 	chaos                                    time.Duration // how long faults happen
 	think                                    time.Duration // pause of a client between operations, on average
-	delay, late                              time.Duration // longest delay of most frames, and of late ones
+	delay, late                              time.Duration // longest delay of most frames, and of delayed ones
 	lateChance, loss, duplicate              float64
 	sync                                     time.Duration // longest duration of a sync
 	configure                                time.Duration // longest delay from a decision to a node
@@ -333,7 +333,7 @@ func (w *world) heal() {
 	w.profile.loss, w.profile.duplicate, w.profile.lateChance = 0, 0, 0
 	w.profile.configure = min(w.profile.configure, 300*time.Millisecond)
 	if mourned := pick(w, w.nodes...); w.profile.mourns && w.table.spares(mourned) {
-		w.logf(mourned, "is gone for good")
+		w.logf(mourned, "is permanently gone")
 		mourned.crash()
 		mourned.dead = true
 	}

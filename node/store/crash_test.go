@@ -22,7 +22,7 @@ import (
 
 var (
 	crashSeed = flag.Uint64("crash.seed", 1, "the first seed of TestCrash; 0 takes a random one (also KRING_CRASH_SEED)")
-	crashFor  = flag.Duration("crash.for", 8*time.Second, "how long TestCrash goes on")
+	crashFor  = flag.Duration("crash.for", 8*time.Second, "how long TestCrash runs")
 )
 
 // TestCrash runs random workloads and simulates a power cut at every write, sync, rename and removal. Each cut keeps

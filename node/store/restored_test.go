@@ -44,7 +44,7 @@ func TestTablesAbove(t *testing.T) {
 	require.NoError(t, store.Quarantine(fs, "node", errBroken))
 	s, _, err = orReplaced(fs)
 	require.NoError(t, err)
-	require.Zero(t, s.TablesAbove(), "another store, which has told nobody anything")
+	require.Zero(t, s.TablesAbove(), "another store, which has sent no records")
 	require.NoError(t, s.Close())
 	readFile(t, fs, fs.PathJoin("node", "quarantine-1", "RESTORED"))
 }

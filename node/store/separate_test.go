@@ -232,7 +232,7 @@ func TestOnlyReadsOfValuesReadValueFiles(t *testing.T) {
 	require.Equal(t, 50, walked)
 }
 
-// TestCollectorFreesSpace lets the collector run by itself. The partition's size must follow, also over a restart.
+// TestCollectorFreesSpace lets the collector run automatically. The partition's size must follow, also over a restart.
 func TestCollectorFreesSpace(t *testing.T) {
 	const keys = 300
 	for name, c := range map[string]struct {

@@ -97,7 +97,7 @@ func TestLargeInstall(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 344, len(due))
 	}
-	require.Empty(t, complaints.String(), "nobody waits for it")
+	require.Empty(t, complaints.String(), "no caller waits for it")
 	check()
 	require.NoError(t, h.Close())
 	h = open()

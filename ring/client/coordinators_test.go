@@ -59,7 +59,7 @@ func TestHeartbeatsGoToTheLeader(t *testing.T) {
 	leads.refuse(kverr.New(kverr.NotLeader, "elected a moment ago"))
 	require.Equal(t, leads.address, next(), "it answers: that it does not lead yet may be over by the next")
 	leads.refuse(kverr.New(kverr.Unavailable, "cut off"))
-	require.Equal(t, follows.address, next(), "who reaches it goes on handing heartbeats on")
+	require.Equal(t, follows.address, next(), "a coordinator that reaches it continues to forward heartbeats")
 	leads.refuse(nil)
 	require.Equal(t, follows.address, next(), "not tried with every heartbeat")
 	c.mu.Lock()

@@ -105,7 +105,7 @@ func TestTableStreamEndsTheWaitForANewPrimary(t *testing.T) {
 	v, err := c.Get(ctx, []byte("k"))
 	require.NoError(t, err)
 	require.Equal(t, n2.id, v.Node)
-	require.Less(t, time.Since(start), 30*time.Second, "it did not wait the minute that it was told to")
+	require.Less(t, time.Since(start), 30*time.Second, "it did not wait the minute that the node asked for")
 }
 
 func TestUnknownMemberWaitsForTheTable(t *testing.T) {

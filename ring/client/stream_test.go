@@ -312,7 +312,7 @@ func TestLeavingCallers(t *testing.T) {
 	one.answer(append(first.GetRequests(), second.GetRequests()...)...)
 	stays.requireAnswered(t)
 	require.Zero(t, s.known())
-	require.Empty(t, onWire.w.done, "nobody wakes a waiter that may be in use again")
+	require.Empty(t, onWire.w.done, "a waiter that may be in use again is not woken")
 }
 
 func TestLeavingAfterTheAnswerTakesTheAnswer(t *testing.T) {

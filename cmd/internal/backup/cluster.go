@@ -51,7 +51,7 @@ func askStarts(ctx context.Context, c Cluster, o Common) starts {
 	return s
 }
 
-// survive reports whether a process has run from then until later. If so, nobody has set all disks back in between.
+// survive reports whether a process has run from then until later. If so, the disks were not all set back in between.
 func (s starts) survive(later starts) bool {
 	return slices.ContainsFunc(s, func(start string) bool { return slices.Contains(later, start) })
 }

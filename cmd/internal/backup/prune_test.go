@@ -112,7 +112,7 @@ func TestLastIntactBackupStays(t *testing.T) {
 			c.churn(5)
 			intact, last = last, take(t, c, to)
 		}
-		corrupt(to, last.m.newFiles()[0].Name) // and nobody knows
+		corrupt(to, last.m.newFiles()[0].Name) // unnoticed
 		_, err := Prune(t.Context(), c, to, quiet, Retention{Last: 1}, false)
 		require.NoError(t, err)
 		_, err = Delete(t.Context(), c, to, quiet, intact.Moment, false)

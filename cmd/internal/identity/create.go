@@ -28,8 +28,8 @@ type Authority struct {
 	identities map[Role]*Identity
 }
 
-// NewAuthority creates the identities of all roles of a cluster. The authority's own key is never written, so nobody can
-// issue further ones.
+// NewAuthority creates the identities of all roles of a cluster. The authority's own key is never written, so no further
+// identities can be issued.
 func NewAuthority(cluster string, valid time.Duration) (*Authority, error) {
 	a := &Authority{Cluster: cluster, Valid: valid, gossip: make([]byte, gossipBytes), identities: make(map[Role]*Identity)}
 	if _, err := rand.Read(a.gossip); err != nil {

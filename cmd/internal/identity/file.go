@@ -158,7 +158,7 @@ func (f *File) Refresh(use func(*Identity) error) error {
 		call(id)
 	}
 	if ended := f.open.endInvalid(id); ended > 0 {
-		f.logger.Info("ended the connections whose certificates are not valid any more", "connections", ended)
+		f.logger.Info("ended the connections whose certificates are no longer valid", "connections", ended)
 	}
 	return nil
 }

@@ -293,7 +293,7 @@ func TestPlainRequestToHTTPS(t *testing.T) {
 	require.ErrorIs(t, <-ended, http.ErrServerClosed)
 }
 
-// TestRaftConnections: coordinators accept each other, and nobody else.
+// TestRaftConnections: coordinators accept only each other.
 func TestRaftConnections(t *testing.T) {
 	dir := written(t, "prod", year)
 	talk := func(to, from Security) error {

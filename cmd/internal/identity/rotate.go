@@ -67,7 +67,7 @@ func Files(identities map[Role]*Identity, clients []*x509.Certificate) (map[stri
 	return files, nil
 }
 
-// replace writes a file under another name first, so that nobody reads half of it.
+// replace writes a file under another name first, so that no member reads half of it.
 func replace(path string, text []byte, mode fs.FileMode) error {
 	temporary := path + ".new"
 	err := os.WriteFile(temporary, text, mode)

@@ -13,7 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const auditHelp = `Write keys that nobody else writes, once each, and keep in a file which of them were acknowledged. 'kring bench audit
+const auditHelp = `Write new keys, once each, and record in a file which of them were acknowledged. 'kring bench audit
 verify' reads the file, then every key, through this or another gateway, now or after any fault, and fails if one that was
 acknowledged is missing, has other bytes or is at an older version.`
 

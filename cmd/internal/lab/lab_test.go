@@ -103,7 +103,7 @@ func TestOutOfPlace(t *testing.T) {
 	c, moves := healthy()
 	assert.Empty(t, outOfPlace(c, moves))
 	c.NodeProblems = []api.NodeProblem{{Node: "n4", Kind: "down"}}
-	assert.Empty(t, outOfPlace(c, moves), "it has no copy: they were made anew elsewhere")
+	assert.Empty(t, outOfPlace(c, moves), "it has no copy: they were re-replicated elsewhere")
 	c.NodeProblems[0].Copies = 3
 	assert.Contains(t, outOfPlace(c, moves), "n4 is down")
 	c, moves = healthy()

@@ -29,7 +29,7 @@ func (f *benchKeys) register(cmd *cobra.Command) {
 
 const loadHelp = `Write each key once, for 'kring bench run' to work on, and return when all are acknowledged. A refused write is tried again
 (--attempts); a load that ends without an error has written every key. The same --keys, --key-prefix, --value-size and --seed
-make the same keys and values. --first goes on where another load ended, or shares one among machines; --rate spares a
+make the same keys and values. --first continues where another load ended, or shares one among machines; --rate spares a
 cluster that has other users.
 
 A load overwrites its keys, whatever they hold. 'kring bench clean' removes them.`

@@ -240,7 +240,7 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 	return verdict, errors.Join(missed...)
 }
 
-// runOnce returns the result if the run took place, even with an error.
+// runOnce returns the result if the run has started, even with an error.
 func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (*bench.Result, error) {
 	out.attach(&c)
 	runner, err := bench.NewRunner(c)

@@ -29,7 +29,7 @@ func TestEndsByItself(t *testing.T) {
 	p := shell(t, "echo $WORD from below; exit 3")
 	<-p.Done()
 	require.ErrorContains(t, p.Err(), "exit status 3")
-	require.ErrorContains(t, p.Err(), "hello from below", "the last output is told")
+	require.ErrorContains(t, p.Err(), "hello from below", "the error has the last output")
 	require.False(t, p.Running())
 }
 

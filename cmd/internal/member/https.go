@@ -118,7 +118,7 @@ func (b *both) accept(l net.Listener) {
 		case b.accepted <- connection{conn, err}:
 		case <-b.closed:
 			if err == nil {
-				_ = conn.Close() // nobody will use it
+				_ = conn.Close() // the listener has closed
 			}
 			return
 		}

@@ -26,9 +26,9 @@ const (
 	linkPrefix = "kr"
 	// mount is the directory in which iproute2 keeps namespaces.
 	mount = "/run/netns/"
-	// nobody is a hardware address that no member has. It is locally administered and fixed, while the kernel's are
+	// unassigned is a hardware address that no member has. It is locally administered and fixed, while the kernel's are
 	// random.
-	nobody = "02:00:00:00:00:99"
+	unassigned = "02:00:00:00:00:99"
 	// inside is the name of a member's link in its namespace.
 	inside = "eth0"
 )
@@ -152,7 +152,7 @@ func (n *Network) Received(id string) (uint64, error) {
 
 // Cut drops all packets from the member from to the member to.
 func (n *Network) Cut(from, to string) error {
-	return ip("-n", n.hosts[from].namespace, "neigh", "replace", n.hosts[to].address.String(), "lladdr", nobody, "nud", "permanent", "dev", inside)
+	return ip("-n", n.hosts[from].namespace, "neigh", "replace", n.hosts[to].address.String(), "lladdr", unassigned, "nud", "permanent", "dev", inside)
 }
 
 // Mend ends a Cut. It returns nil if the link is not cut.

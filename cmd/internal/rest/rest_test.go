@@ -221,7 +221,7 @@ func TestAnIdempotentMutationIsTriedAtTheNextGateway(t *testing.T) {
 	require.Positive(t, first.Load())
 
 	_, _, err = clientOf(t, one.URL).Incr(t.Context(), []byte("k"), -3, 0, Mutation{IdempotencyKey: "k1"})
-	require.ErrorIs(t, err, ErrOutcomeUnknown, "nobody was left to say")
+	require.ErrorIs(t, err, ErrOutcomeUnknown, "no gateway was left to answer")
 	_, _, err = clientOf(t, closedAddress(t)).Incr(t.Context(), []byte("k"), -3, 0, Mutation{IdempotencyKey: "k1"})
 	require.ErrorIs(t, err, ErrUnreachable, "nothing was sent")
 }

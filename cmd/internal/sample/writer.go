@@ -50,7 +50,7 @@ func (t *Traffic) value(i int, number uint64) []byte {
 	return value
 }
 
-// await waits for tick, and reports whether the writer may go on.
+// await waits for tick, and reports whether the writer may continue.
 func (w *writer) await(tick <-chan time.Time) bool {
 	select {
 	case <-w.until:

@@ -11,7 +11,7 @@ import (
 // ErrAddress means that an address is not written as IP:PORT.
 var ErrAddress = errors.New("not an IP:PORT")
 
-// ErrExposed means an address can be reached from other machines and nobody said that it may.
+// ErrExposed means that other machines can reach an address, and the operator has not allowed that.
 var ErrExposed = errors.New("is reachable from other machines and nothing is encrypted or authenticated yet; " +
 	"bind a loopback address such as 127.0.0.1, or give --insecure if the network is trusted")
 

@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-var update = flag.Bool("update", false, "write the pictures anew")
+var update = flag.Bool("update", false, "rewrite the pictures")
 
 var fixtures = map[string]func(testing.TB) *Snapshot{
 	"healthy": healthy, "join": joining, "drain": draining, "failure": failing, "starting": starting, "none": without, "lost": lost,
@@ -32,7 +32,7 @@ func golden(t *testing.T, name, text string) {
 	}
 	want, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Equal(t, string(want), text, "%s; go test ./cmd/internal/top -update writes it anew", path)
+	require.Equal(t, string(want), text, "%s; go test ./cmd/internal/top -update rewrites it", path)
 }
 
 func requireFits(t require.TestingT, text string, width, height int) {

@@ -250,7 +250,7 @@ func TestTheNextGatewayIsAsked(t *testing.T) {
 	require.Equal(t, "connection refused", s.Gateways[0].Error)
 	require.Empty(t, s.Gateways[1].Error)
 	c.tell(512)
-	s = until(t, w, "events go on", func(s *Snapshot) bool { return len(s.Events) > 1 })
+	s = until(t, w, "events continue", func(s *Snapshot) bool { return len(s.Events) > 1 })
 	require.Equal(t, []uint64{256, 512}, eventIDs(s), "without loss or repeat")
 
 	back := startTwin(t, c, "a again", address)
@@ -289,7 +289,7 @@ func TestASlowAnswerHoldsNothingUp(t *testing.T) {
 	g.mute = make(chan struct{})
 	w := watch(t, 300*time.Millisecond, g.server.URL)
 	await.Until(t, "gateways are asked again", func() bool { return g.asked.Load() > 3 })
-	s := until(t, w, "it is told", func(s *Snapshot) bool { return s.Rebalance.Error != "" })
+	s := until(t, w, "the error is shown", func(s *Snapshot) bool { return s.Rebalance.Error != "" })
 	require.Contains(t, s.Rebalance.Error, "no answer within")
 	require.Nil(t, s.Rebalance.Value)
 	require.Empty(t, s.Gateways[0].Error, "the gateway serves")

@@ -69,7 +69,7 @@ func TestTheNewestThatNodesKnowIsFound(t *testing.T) {
 	cmd, err := f.Command(1, 0)
 	require.NoError(t, err)
 	require.EqualValues(t, ring.NewEpoch(3, 9), cmd.GetPartitions()[0].GetEpoch())
-	require.EqualValues(t, ring.NewEpoch(3, 7), cmd.GetPartitions()[1].GetEpoch(), "of all, also of those that nobody changed")
+	require.EqualValues(t, ring.NewEpoch(3, 7), cmd.GetPartitions()[1].GetEpoch(), "of all, also of those that did not change")
 	cmd, err = f.Command(7, 0)
 	require.NoError(t, err)
 	require.EqualValues(t, ring.NewEpoch(7, 9), cmd.GetPartitions()[0].GetEpoch())

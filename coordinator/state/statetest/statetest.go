@@ -171,8 +171,8 @@ func OneChange(p ring.Partition, asker ring.Replica) *kringv1.ChangePartitionCom
 	}
 }
 
-// WithoutBackup returns p with one backup moved from the in-sync set to the joiners.
-func WithoutBackup(p ring.Partition) ring.Partition {
+// WithoutFollower returns p with one follower moved from the in-sync set to the joiners.
+func WithoutFollower(p ring.Partition) ring.Partition {
 	p = p.Clone()
 	for i, r := range p.InSync {
 		if r != p.Primary {

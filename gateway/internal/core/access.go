@@ -19,7 +19,7 @@ const (
 	ForKeys Use = 0
 	// ForState only reads the state of the cluster. Without identities, everyone may read what the cluster waits for.
 	ForState Use = 1
-	// ForCoordinators goes on to the coordinators. In a secure cluster, they check the token themselves. Without a
+	// ForCoordinators is forwarded to the coordinators. In a secure cluster, they check the token themselves. Without a
 	// partition map, the tokens of any cluster are therefore enough. So operators can watch a secure cluster form.
 	ForCoordinators Use = 2
 )

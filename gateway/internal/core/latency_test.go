@@ -47,7 +47,7 @@ func TestLatenciesSinceTheLastAnswer(t *testing.T) {
 	require.Zero(t, total(third))
 
 	l.record(0, time.Millisecond)
-	require.Nil(t, l.take(begun.Add(time.Minute)), "nobody wants to know how it was a minute ago")
+	require.Nil(t, l.take(begun.Add(time.Minute)), "the latency of a minute ago is outdated")
 	l.record(0, time.Millisecond)
 	again := l.take(begun.Add(time.Minute + time.Second))
 	require.EqualValues(t, 1000, again.GetOverMillis())

@@ -50,7 +50,7 @@ func newStatsCollector(client *Client) *statsCollector {
 		requests:       desc("requests_total", "Requests for keys that the client finished."),
 		lookups:        desc("master_requests_total", "Requests for keys that had to wait for a coordinator before they could be answered."),
 		attempts:       desc("attempts_total", "Requests sent to nodes, repeats included."),
-		withdrawn:      desc("attempts_withdrawn_total", "Of the attempts: given up because another node became primary meanwhile."),
+		withdrawn:      desc("attempts_withdrawn_total", "Attempts that were withdrawn because another node became primary."),
 		frames:         desc("frames_total", "Batch frames sent to nodes."),
 		updates:        desc("table_updates_total", "Changes of the partition map received."),
 		tableVersion:   desc("table_version", "Version of the partition map held; 0: none."),

@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-var update = flag.Bool("update", false, "write the answers in docs/api.md anew")
+var update = flag.Bool("update", false, "rewrite the answers in docs/api.md")
 
 const (
 	docsPath    = "../../../docs/api.md"

@@ -59,7 +59,7 @@ func TestEventsFromNowOn(t *testing.T) {
 	require.Equal(t, 200, e.head.StatusCode)
 	require.Equal(t, "text/event-stream", e.head.Header.Get("Content-Type"))
 	require.Equal(t, "no-store", e.head.Header.Get("Cache-Control"))
-	require.Equal(t, "retry: 1000\nid: 10752", e.block(), "where to go on, before anything happens")
+	require.Equal(t, "retry: 1000\nid: 10752", e.block(), "where to resume, before anything happens")
 	h.control.tell(&kringv1.Event{Id: 11008, UnixMillis: twinStarted, Type: kringv1.Event_TYPE_OPERATION, OperationId: 812, Text: "drain\nof n3"})
 	block := strings.Split(e.block(), "\n")
 	require.Equal(t, []string{"id: 11008", "event: operation"}, block[:2])

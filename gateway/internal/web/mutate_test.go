@@ -36,7 +36,7 @@ func TestTTL(t *testing.T) {
 	}
 	require.Equal(t, "v", string(h.twin.values["k"].Value))
 	h.do(http.MethodPut, keyPrefix+"k", []byte("v"))
-	require.Empty(t, h.do(http.MethodGet, keyPrefix+"k", nil).Header.Get("Kring-TTL"), "a PUT without it stores for good")
+	require.Empty(t, h.do(http.MethodGet, keyPrefix+"k", nil).Header.Get("Kring-TTL"), "a PUT without it stores permanently")
 }
 
 func TestIncr(t *testing.T) {
@@ -188,7 +188,7 @@ func TestIdempotencyKeyKnowsItsRequest(t *testing.T) {
 		return h.do(http.MethodPut, keyPrefix+target, []byte(body), append(headers, "Idempotency-Key: k")...)
 	}
 	require.Equal(t, 201, put("a?ttl=30s", "value", "Content-Type: x/y", "Kring-Meta-A: bc").StatusCode)
-	require.Equal(t, 201, put("a?ttl=0.5m&timeout=2s", "value", "Content-Type: x/y", "Kring-Meta-A: bc").StatusCode, "the same, spelt anew")
+	require.Equal(t, 201, put("a?ttl=0.5m&timeout=2s", "value", "Content-Type: x/y", "Kring-Meta-A: bc").StatusCode, "the same, spelt differently")
 	for what, a := range map[string]*answer{
 		"body":       put("a?ttl=30s", "valuE", "Content-Type: x/y", "Kring-Meta-A: bc"),
 		"ttl":        put("a?ttl=31s", "value", "Content-Type: x/y", "Kring-Meta-A: bc"),

@@ -90,7 +90,7 @@ func TestRecoverDecides(t *testing.T) {
 	require.Nil(t, v.Partitions[1].Decided)
 	require.Contains(t, v.Partitions[1].Error, "an in-sync copy is not lost")
 	require.Contains(t, v.Partitions[2].Error, "node n3 does not say what it has: connection refused")
-	require.Len(t, h.twin.recover.GetItems(), 2, "what nobody could count is not asked for")
+	require.Len(t, h.twin.recover.GetItems(), 2, "a copy that could not be counted is not requested")
 	require.Equal(t, "k-test", h.twin.recover.GetClusterId())
 	require.EqualValues(t, ring.NewEpoch(0, 3), h.twin.recover.GetItems()[1].GetExpectedEpoch())
 

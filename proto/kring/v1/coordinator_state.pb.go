@@ -1170,7 +1170,7 @@ type ChangeCoordinatorCommand struct {
 	state         protoimpl.MessageState        `protogen:"open.v1"`
 	Id            string                        `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Kind          ChangeCoordinatorCommand_Kind `protobuf:"varint,2,opt,name=kind,proto3,enum=kring.v1.ChangeCoordinatorCommand_Kind" json:"kind,omitempty"`
-	After         string                        `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"` // LEAVES: once this one votes; empty: now, for good
+	After         string                        `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"` // LEAVES: once this one votes; empty: now, permanently
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1756,7 +1756,7 @@ func (x *CoordinatorSnapshot_Restored) GetAcceptedMissing() []string {
 type CoordinatorSnapshot_LeavingCoordinator struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	After         string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"` // once this one votes; empty: it was decided for good
+	After         string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"` // once this one votes; empty: the removal is final
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -545,7 +545,7 @@ type GetCoordinatorStateResponse struct {
 	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: not known yet
 	AppliedIndex  uint64                 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Members       []string               `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`                       // coordinators by its newest configuration
-	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                       // that were decided to leave for good
+	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                       // coordinators whose removal is final
 	Concerns      []*Concern             `protobuf:"bytes,6,rep,name=concerns,proto3" json:"concerns,omitempty"`                     // that it sees in itself, without member and time
 	UnixNanos     int64                  `protobuf:"varint,7,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"` // its wall clock; 0: an older release
 	unknownFields protoimpl.UnknownFields

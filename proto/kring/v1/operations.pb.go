@@ -25,9 +25,9 @@ type OperationKind int32
 
 const (
 	OperationKind_OPERATION_KIND_UNSPECIFIED     OperationKind = 0
-	OperationKind_OPERATION_KIND_JOIN            OperationKind = 1 // a node that registered after the cluster had formed gets its share; started by itself
+	OperationKind_OPERATION_KIND_JOIN            OperationKind = 1 // a node that registered after the cluster had formed gets its share; starts automatically
 	OperationKind_OPERATION_KIND_DRAIN           OperationKind = 2 // a node gives all its copies away and stays a member
-	OperationKind_OPERATION_KIND_REMOVE          OperationKind = 3 // a node gives all its copies away, or is dead and they are made anew; then it is no member any more
+	OperationKind_OPERATION_KIND_REMOVE          OperationKind = 3 // a node gives all its copies away, or is dead and they are re-replicated; then it is removed
 	OperationKind_OPERATION_KIND_REPLACE         OperationKind = 4 // other_node_id takes what node_id has, which is then no member any more
 	OperationKind_OPERATION_KIND_SET_WEIGHT      OperationKind = 5 // of a node; ends when the copies are where that asks for
 	OperationKind_OPERATION_KIND_SET_ZONE        OperationKind = 6 // likewise
@@ -93,7 +93,7 @@ type OperationState int32
 const (
 	OperationState_OPERATION_STATE_UNSPECIFIED OperationState = 0
 	OperationState_OPERATION_STATE_RUNNING     OperationState = 1
-	OperationState_OPERATION_STATE_PAUSED      OperationState = 2 // starts no new moves; those under way go on to their end
+	OperationState_OPERATION_STATE_PAUSED      OperationState = 2 // starts no new moves; moves in progress finish
 	OperationState_OPERATION_STATE_DONE        OperationState = 3
 	OperationState_OPERATION_STATE_CANCELED    OperationState = 4 // what has moved stays where it is
 	OperationState_OPERATION_STATE_FAILED      OperationState = 5 // message says why
@@ -874,7 +874,7 @@ func (x *NodeBalance) GetShare() float64 {
 type PlannedMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // empty: a copy is made anew
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // empty: a copy is re-replicated
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`     // empty: a copy is dropped
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // estimated
@@ -1134,7 +1134,7 @@ func (x *ListOperationsResponse) GetOperations() []*OperationProgress {
 // Rebalance says how fast copies may move. A field of zero means the default, which the coordinators' answer contains.
 type Rebalance struct {
 	state                     protoimpl.MessageState `protogen:"open.v1"`
-	Paused                    bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`                                                                              // no new moves for drains and balance; repair goes on
+	Paused                    bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`                                                                              // no new moves for drains and balance; repair continues
 	TransfersPerNode          uint32                 `protobuf:"varint,2,opt,name=transfers_per_node,json=transfersPerNode,proto3" json:"transfers_per_node,omitempty"`                                // moves that a node may be the new home of at once, and as many that it may be the source of
 	Transfers                 uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                                        // moves in the cluster at once
 	NodeBytesPerSecond        uint64                 `protobuf:"varint,4,opt,name=node_bytes_per_second,json=nodeBytesPerSecond,proto3" json:"node_bytes_per_second,omitempty"`                        // that a node may send
@@ -1746,7 +1746,7 @@ type WatchEventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`                      // in order; at most 256
 	Lost          bool                   `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`                         // events between after_id and these are no longer remembered
-	NewestId      uint64                 `protobuf:"varint,3,opt,name=newest_id,json=newestId,proto3" json:"newest_id,omitempty"` // to go on from: nothing up to here is still to come. The first answer comes at once, to say it
+	NewestId      uint64                 `protobuf:"varint,3,opt,name=newest_id,json=newestId,proto3" json:"newest_id,omitempty"` // resume after this id: all events up to it were sent. The first answer comes at once and carries it
 	More          bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                         // the next answer follows at once: these are not all that is remembered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -369,7 +369,7 @@ type Append struct {
 	Configuration *Partition             `protobuf:"bytes,7,opt,name=configuration,proto3" json:"configuration,omitempty"`                       // in the first messages of an epoch, until the receiver has acked one
 	Barrier       uint64                 `protobuf:"varint,8,opt,name=barrier,proto3" json:"barrier,omitempty"`                                  // highest read barrier asked for; echoed
 	FetchSnapshot bool                   `protobuf:"varint,9,opt,name=fetch_snapshot,json=fetchSnapshot,proto3" json:"fetch_snapshot,omitempty"` // to a joiner: the log no longer holds the entry after prev_seq, so fetch a snapshot
-	AskEnd        bool                   `protobuf:"varint,10,opt,name=ask_end,json=askEnd,proto3" json:"ask_end,omitempty"`                     // the ack is to tell where the backup's log ends; a version that does not know this acks as usual
+	AskEnd        bool                   `protobuf:"varint,10,opt,name=ask_end,json=askEnd,proto3" json:"ask_end,omitempty"`                     // the ack must say where the follower's log ends; a version that does not know this acks as usual
 	Open          bool                   `protobuf:"varint,11,opt,name=open,proto3" json:"open,omitempty"`                                       // the primary has opened, so nothing above committed is committed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -482,22 +482,22 @@ func (x *Append) GetOpen() bool {
 	return false
 }
 
-// Ack says which part of a partition's log a backup has on disk in an epoch. It grants the primary a lease from
+// Ack says which part of a partition's log a follower has on disk in an epoch. It grants the primary a lease from
 // sent_at.
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`                                    // what the backup promised; above the Append's: a refusal
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`                                    // what the follower promised; above the Append's: a refusal
 	Match         uint64                 `protobuf:"varint,3,opt,name=match,proto3" json:"match,omitempty"`                                    // durable and equal to the primary's log up to here
 	Mismatch      bool                   `protobuf:"varint,4,opt,name=mismatch,proto3" json:"mismatch,omitempty"`                              // prev_seq did not match: send from hint+1
-	Hint          uint64                 `protobuf:"varint,5,opt,name=hint,proto3" json:"hint,omitempty"`                                      // the backup's last seq that may match
+	Hint          uint64                 `protobuf:"varint,5,opt,name=hint,proto3" json:"hint,omitempty"`                                      // the follower's last seq that may match
 	SentAt        int64                  `protobuf:"varint,6,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`                    // PeerFrame.sent_at of the message acked
 	Barrier       uint64                 `protobuf:"varint,7,opt,name=barrier,proto3" json:"barrier,omitempty"`                                // highest Append.barrier received
-	BootCount     uint64                 `protobuf:"varint,8,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"`           // of the backup: an ack from before its restart grants nothing
-	TellsEnd      bool                   `protobuf:"varint,9,opt,name=tells_end,json=tellsEnd,proto3" json:"tells_end,omitempty"`              // the next three are told: because of Append.ask_end, or of a mismatch
+	BootCount     uint64                 `protobuf:"varint,8,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"`           // of the follower: an ack from before its restart grants nothing
+	TellsEnd      bool                   `protobuf:"varint,9,opt,name=tells_end,json=tellsEnd,proto3" json:"tells_end,omitempty"`              // the next three fields are set, because of Append.ask_end or a mismatch
 	EndEpoch      uint64                 `protobuf:"varint,10,opt,name=end_epoch,json=endEpoch,proto3" json:"end_epoch,omitempty"`             // in which end_seq was born
-	EndSeq        uint64                 `protobuf:"varint,11,opt,name=end_seq,json=endSeq,proto3" json:"end_seq,omitempty"`                   // the last entry of the backup's log
-	EndCommitted  uint64                 `protobuf:"varint,12,opt,name=end_committed,json=endCommitted,proto3" json:"end_committed,omitempty"` // what the backup knows to be committed
+	EndSeq        uint64                 `protobuf:"varint,11,opt,name=end_seq,json=endSeq,proto3" json:"end_seq,omitempty"`                   // the last entry of the follower's log
+	EndCommitted  uint64                 `protobuf:"varint,12,opt,name=end_committed,json=endCommitted,proto3" json:"end_committed,omitempty"` // what the follower knows to be committed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -617,7 +617,7 @@ func (x *Ack) GetEndCommitted() uint64 {
 }
 
 // Beacon keeps the leases between two nodes alive. It lists every partition of which the sender is the primary and the
-// receiver a backup. The lists have the same length, and equal positions belong together. Such columns are compact: a
+// receiver a follower. The lists have the same length, and equal positions belong together. Such columns are compact: a
 // beacon of a thousand partitions goes to every peer four times in each lease.
 type Beacon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

@@ -30,7 +30,7 @@ const (
 // PeerService is what nodes offer to each other.
 type PeerServiceClient interface {
 	// Exchange carries everything that the caller has for the called node: entries and beacons as primary, acks as
-	// backup. Each node opens one stream to each other node. The caller's first frame is a Hello. The called node answers
+	// follower. Each node opens one stream to each other node. The caller's first frame is a Hello. The called node answers
 	// with one frame that contains its own Hello, and sends nothing after that. Messages may be lost when a stream
 	// breaks; the protocol expects that.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PeerFrame, PeerFrame], error)
@@ -88,7 +88,7 @@ type PeerService_SnapshotClient = grpc.ServerStreamingClient[SnapshotChunk]
 // PeerService is what nodes offer to each other.
 type PeerServiceServer interface {
 	// Exchange carries everything that the caller has for the called node: entries and beacons as primary, acks as
-	// backup. Each node opens one stream to each other node. The caller's first frame is a Hello. The called node answers
+	// follower. Each node opens one stream to each other node. The caller's first frame is a Hello. The called node answers
 	// with one frame that contains its own Hello, and sends nothing after that. Messages may be lost when a stream
 	// breaks; the protocol expects that.
 	Exchange(grpc.BidiStreamingServer[PeerFrame, PeerFrame]) error

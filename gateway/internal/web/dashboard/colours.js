@@ -1,4 +1,4 @@
-// The colours of nodes and of the theme. A name stands beside each colour, so nobody needs to tell colours apart.
+// The colours of nodes and of the theme. A name stands beside each colour, so a reader need not tell colours apart.
 
 const SEATS = 8
 const seats = new Map() // node → one of the eight colours, for as long as the page is open

@@ -10,7 +10,7 @@ const NONE = []
 
 export const state = {
   table: null,      // {version, replicas, size, nodes, primary, copies, joining, held}: see take.table
-  cluster: null, members: null, rebalance: null, operations: null, // as in the REST calls of those names; null: nobody knows
+  cluster: null, members: null, rebalance: null, operations: null, // as in the REST calls of those names; null: unknown
   events: [],       // newest last; consecutive single steps are one entry
   history: [],      // of each second: {at, known, requests, errors, p99, moving}
   hour: [],         // of each 10 s in the last hour: {at, requests, errors, p99, moving}

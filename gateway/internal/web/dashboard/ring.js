@@ -48,12 +48,12 @@ export class Ring {
   // show takes a model: {table, members: Map of node → {state, share}, focus, changing: Set of names, hub: {title, lines, part}}.
   show(model, { table = false, flights = [] } = {}) {
     const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state])])
-    const anew = table || key !== this.key
+    const outdated = table || key !== this.key
     this.key = key
     this.model = model
     if (table) this.seat(model.table.nodes)
     if (flights.length && !still.matches) this.launch(flights)
-    if (anew) this.refresh()
+    if (outdated) this.refresh()
     else this.frame()
   }
 
