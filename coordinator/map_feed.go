@@ -71,14 +71,8 @@ func itemsOf(c *ring.TableChange) int {
 
 // since returns the changes from version from to the newest partition map. If the history does not reach back to from,
 // ok is false and the whole map must be sent. from may lie inside a stored change. This is safe: changes contain whole
-// members and partitions, so naming one too many does no harm.
+// members and partitions, so naming one too many does no harm. mu must be held.
 func (f *mapFeed) since(from uint64) (change ring.TableChange, ok bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.sinceLocked(from)
-}
-
-func (f *mapFeed) sinceLocked(from uint64) (change ring.TableChange, ok bool) {
 	if len(f.history) == 0 || from < f.history[0].From || from > f.history[len(f.history)-1].To {
 		return ring.TableChange{}, false
 	}

@@ -37,7 +37,7 @@ func (f *mapFeed) frame(key frameKey) (frame, error) {
 	}
 	t := f.current.Load()
 	resp := &kringv1.WatchRingResponse{LeaderId: key.leader}
-	change, ok := f.sinceLocked(key.from)
+	change, ok := f.since(key.from)
 	switch {
 	case key.resumed && key.from == t.Version: // nothing is new
 	case key.resumed && ok:

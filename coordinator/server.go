@@ -109,36 +109,18 @@ func (c *Coordinator) locate(req *kringv1.LocateRequest) (*kringv1.LocateRespons
 	default:
 		return nil, kverr.New(kverr.BadRequest, "name a key or a partition")
 	}
-	p := t.Partition(id)
-	if p == nil {
+	if t.Partition(id) == nil {
 		return nil, kverr.Newf(kverr.BadRequest, "partition %d: there are 0 to %d", id, len(t.Partitions)-1)
 	}
 	owners, err := c.preferred.All(t)
 	if err != nil {
 		return nil, kverr.Newf(kverr.Internal, "preferred node: %v", err)
 	}
-	preferred := owners[id]
-	return &kringv1.LocateResponse{
-		Partition: ringpb.FromPartition(p), PreferredNode: string(preferred), TableVersion: t.Version,
-		Members: membersNamed(t, p, preferred),
-	}, nil
-}
-
-// membersNamed returns the preferred node and the nodes with a copy of p. They are sorted, and each appears once.
-func membersNamed(t *ring.Table, p *ring.Partition, preferred ring.NodeID) []*kringv1.Member {
-	named := map[ring.NodeID]bool{preferred: true}
-	for _, set := range [][]ring.Replica{p.InSync, p.Joining} {
-		for _, r := range set {
-			named[r.Node] = true
-		}
+	l, err := t.LocatePartition(id, owners)
+	if err != nil {
+		return nil, kverr.Newf(kverr.Internal, "%v", err)
 	}
-	var out []*kringv1.Member
-	for i := range t.Members {
-		if named[t.Members[i].Node] {
-			out = append(out, ringpb.FromMember(&t.Members[i]))
-		}
-	}
-	return out
+	return ringpb.FromLocation(&l), nil
 }
 
 // unary handles every unary call. It limits the number and the duration of calls, counts them, survives panics, and

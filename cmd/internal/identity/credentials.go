@@ -227,20 +227,3 @@ func (c *accepted) open() error {
 	c.inner = tls.Server(conn, config)
 	return nil
 }
-
-// RoleOf returns the role of the caller in the context of a gRPC call. all is true for a plain connection: such callers
-// may do everything. Without a certificate, the role is empty.
-func RoleOf(info credentials.AuthInfo) (role Role, all bool) {
-	secured, ok := info.(credentials.TLSInfo)
-	if !ok {
-		return "", true
-	}
-	if len(secured.State.PeerCertificates) == 0 {
-		return "", false
-	}
-	role, _, err := nameOf(secured.State.PeerCertificates[0]) // verified in the handshake
-	if err != nil {
-		return "", false
-	}
-	return role, false
-}

@@ -50,10 +50,10 @@ func FuzzCommands(f *testing.F) {
 		}
 		for line := range strings.Lines(commands) {
 			args := strings.Fields(line)
-			if len(args) == 0 || Lookup(args[0]) == nil || !Fits(Lookup(args[0]).Arity, len(args)) {
+			if len(args) == 0 || specs[args[0]] == nil || !Fits(specs[args[0]].Arity, len(args)) {
 				continue
 			}
-			spec, keys, before := Lookup(args[0]), strictKeys{t, entries, map[string]Access{}}, state()
+			spec, keys, before := specs[args[0]], strictKeys{t, entries, map[string]Access{}}, state()
 			for key, access := range spec.Keys(args) {
 				keys.declared[key] |= access
 			}

@@ -50,9 +50,6 @@ func (s *Spec) upTo(last int) *Spec {
 	return s
 }
 
-// Lookup returns the command with this name in lower case, or nil.
-func Lookup(name string) *Spec { return specs[name] }
-
 // All returns all commands, sorted by name.
 func All() []*Spec {
 	return slices.SortedFunc(maps.Values(specs), func(a, b *Spec) int { return strings.Compare(a.Name, b.Name) })
