@@ -143,7 +143,7 @@ func (c *Coordinator) backup() ([]byte, error) {
 		return nil, err
 	}
 	if err := c.consensus.Barrier(); err != nil {
-		return nil, kverr.Retry(kverr.NotLeader, retryNoLeader, "this coordinator lost the lead: ask again")
+		return nil, kverr.Retry(kverr.NotLeader, retryNoLeader, "this coordinator lost the leadership: ask again")
 	}
 	header := &kringv1.BackupHeader{
 		CoordinatorId: c.cfg.ID, Release: c.cfg.Release, UnixMillis: time.Now().UnixMilli(), AppliedIndex: c.consensus.AppliedIndex(),

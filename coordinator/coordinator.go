@@ -221,7 +221,7 @@ func (c *Coordinator) handOver() {
 		return
 	}
 	if err := c.consensus.TransferLeadership(); err != nil {
-		c.cfg.Logger.Info("the lead was not taken over before the stop", "error", err)
+		c.cfg.Logger.Info("no coordinator took over the leadership before the stop", "error", err)
 	}
 }
 

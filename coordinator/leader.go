@@ -134,7 +134,7 @@ func (c *Coordinator) catchUp(ctx context.Context) bool {
 			return true
 		}
 		if !c.consensus.Leading() {
-			c.cfg.Logger.Info("lost the lead again before it began", "error", err)
+			c.cfg.Logger.Info("lost the leadership again before it began", "error", err)
 			return false
 		}
 		c.cfg.Logger.Warn("is the leader and has not caught up yet", "error", err)
@@ -294,7 +294,7 @@ func (c *Coordinator) commit(cmd *kringv1.CoordinatorCommand) (state.Result, err
 // checkLeading returns an error if this coordinator does not lead or has not applied all earlier decisions yet.
 func (c *Coordinator) checkLeading() error {
 	if !c.led.Load() || !c.consensus.Leading() {
-		return kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator was elected a moment ago, or has just lost the lead: ask again")
+		return kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator was elected a moment ago, or has just lost the leadership: ask again")
 	}
 	return nil
 }

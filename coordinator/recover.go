@@ -25,7 +25,7 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 	}
 	v := c.beats.view(t, c.gossipsNow(), time.Now())
 	if v == nil {
-		return nil, kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator has just lost the lead: ask again")
+		return nil, kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator has just lost the leadership: ask again")
 	}
 	resp := &kringv1.RecoverPartitionsResponse{TableVersion: t.Version}
 	cmd := &kringv1.RecoverPartitionsCommand{}

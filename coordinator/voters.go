@@ -125,9 +125,9 @@ func (c *Coordinator) confirmLeaving(s raft.Server) error {
 // takeOut removes a coordinator. If it is this one, takeOut hands over the leadership, and the next leader removes it.
 func (c *Coordinator) takeOut(s raft.Server) error {
 	if string(s.ID) == c.cfg.ID {
-		c.cfg.Logger.Info("this coordinator is to be removed: it hands its lead over first")
+		c.cfg.Logger.Info("this coordinator will be removed: it hands over the leadership first")
 		if err := c.consensus.TransferLeadership(); err != nil {
-			return fmt.Errorf("hand the lead over before leaving: %w", err)
+			return fmt.Errorf("hand over the leadership before leaving: %w", err)
 		}
 		return nil
 	}

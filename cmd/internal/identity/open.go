@@ -12,7 +12,7 @@ import (
 )
 
 // open has the connections that were opened with an identity file. A certificate is checked only when a connection
-// opens. So when the file changes, open ends the connections that would not be accepted any more.
+// opens. So when the file changes, open ends the connections that would no longer be accepted.
 type open struct {
 	mu    sync.Mutex
 	conns map[*tracked]struct{}
@@ -28,7 +28,7 @@ type tracked struct {
 	peer *tls.ConnectionState // nil before the handshake
 }
 
-// track returns raw as a connection that ends once an identity is not valid any more.
+// track returns raw as a connection that ends once an identity is no longer valid.
 func (f *File) track(raw net.Conn) *tracked {
 	t := &tracked{Conn: raw, file: f, shown: f.Current().Leaf.Leaf}
 	f.open.mu.Lock()

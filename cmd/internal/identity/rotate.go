@@ -103,7 +103,7 @@ type Step int
 const (
 	Accept  Step = iota + 1 // members accept the new identities, and still show the old ones
 	Send                    // members show the new identities, and still accept the old ones
-	Require                 // the old identities are not valid any more
+	Require                 // the old identities are no longer valid
 )
 
 // Rotate writes the files for the next step of a rotation.

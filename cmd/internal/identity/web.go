@@ -209,7 +209,7 @@ func (f *File) Listener(l net.Listener) net.Listener {
 	return hidden{tls.NewListener(tracking{l, f}, config)}
 }
 
-// tracking is a listener whose connections end once the member's certificate is not valid any more.
+// tracking is a listener whose connections end once the member's certificate is no longer valid.
 type tracking struct {
 	net.Listener
 	file *File

@@ -165,7 +165,7 @@ func outOfPlace(info *api.Cluster, moves *api.Rebalance) string {
 	} {
 		switch {
 		case n == nil:
-			return "partitions are not told of"
+			return "the state of the partitions is unknown"
 		case *n > 0:
 			return fmt.Sprintf("%d partitions %s", *n, name)
 		}

@@ -59,7 +59,7 @@ func (e *Evidence) fetchTable(ask Ask, answers map[string]*Records) error {
 	}
 	r := ask(map[string]bool{newest: true}, true)[newest]
 	if r == nil || r.table == nil {
-		return fmt.Errorf("the node at %s told of a partition map and did not send it: it is asked again", newest)
+		return fmt.Errorf("the node at %s reported a partition map but did not send it: try again", newest)
 	}
 	e.records[r.member.Node] = r
 	return nil

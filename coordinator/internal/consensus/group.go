@@ -229,7 +229,7 @@ func proposeError(err error) error {
 	case errors.Is(err, raft.ErrRaftShutdown):
 		return kverr.New(kverr.OutcomeUnknown, "this coordinator stopped before it knew the outcome")
 	}
-	return kverr.Newf(kverr.OutcomeUnknown, "this coordinator lost the lead before it knew the outcome: %v", err)
+	return kverr.Newf(kverr.OutcomeUnknown, "this coordinator lost the leadership before it knew the outcome: %v", err)
 }
 
 // Close stops raft. It returns ErrDiskStuck if an operation on the disk does not end. Then the disk must stay open

@@ -28,7 +28,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AccessService manages tokens. A token says what an application or a person may do.
+// AccessService manages tokens. A token says what an application or an operator may do.
 type AccessServiceClient interface {
 	// PutToken adds a token, or replaces the one with the same name.
 	PutToken(ctx context.Context, in *PutTokenRequest, opts ...grpc.CallOption) (*PutTokenResponse, error)
@@ -80,7 +80,7 @@ func (c *accessServiceClient) ListTokens(ctx context.Context, in *ListTokensRequ
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
 //
-// AccessService manages tokens. A token says what an application or a person may do.
+// AccessService manages tokens. A token says what an application or an operator may do.
 type AccessServiceServer interface {
 	// PutToken adds a token, or replaces the one with the same name.
 	PutToken(context.Context, *PutTokenRequest) (*PutTokenResponse, error)

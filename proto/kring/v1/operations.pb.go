@@ -28,7 +28,7 @@ const (
 	OperationKind_OPERATION_KIND_JOIN            OperationKind = 1 // a node that registered after the cluster had formed gets its share; starts automatically
 	OperationKind_OPERATION_KIND_DRAIN           OperationKind = 2 // a node gives all its copies away and stays a member
 	OperationKind_OPERATION_KIND_REMOVE          OperationKind = 3 // a node gives all its copies away, or is dead and they are re-replicated; then it is removed
-	OperationKind_OPERATION_KIND_REPLACE         OperationKind = 4 // other_node_id takes what node_id has, which is then no member any more
+	OperationKind_OPERATION_KIND_REPLACE         OperationKind = 4 // other_node_id takes the copies of node_id, which is then removed
 	OperationKind_OPERATION_KIND_SET_WEIGHT      OperationKind = 5 // of a node; ends when the copies are where that asks for
 	OperationKind_OPERATION_KIND_SET_ZONE        OperationKind = 6 // likewise
 	OperationKind_OPERATION_KIND_SET_REPLICATION OperationKind = 7 // of the cluster: replicas and min_in_sync; likewise

@@ -7,7 +7,7 @@ import { button, dot } from './parts.js'
 // quote makes any name one word of a shell.
 export const quote = word => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)
 
-// freeName is the next one after those of all nodes that the page has heard of. The cluster refuses the directory of a removed node.
+// freeName is the next one after those of all nodes that the page has seen. The cluster refuses the directory of a removed node.
 export function freeName() {
   const known = [...(state.table?.nodes ?? []), ...(state.operations ?? []).map(o => o.node), ...state.events.map(e => e.node)]
   return 'n' + (1 + Math.max(0, ...known.map(name => Number(/^n(\d{1,6})$/.exec(name)?.[1] ?? 0))))

@@ -1,4 +1,4 @@
-// Coordinators and gateways: who leads, and which do not respond.
+// Coordinators and gateways: the leader, and the members that do not respond.
 
 import { inOrder } from './colours.js'
 import { h } from './dom.js'
