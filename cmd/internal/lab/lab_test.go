@@ -113,7 +113,7 @@ func TestOutOfPlace(t *testing.T) {
 	c.Partitions.Leaderless = &one
 	assert.Contains(t, outOfPlace(c, moves), "without a leader")
 	c.Partitions.Leaderless = nil
-	assert.Contains(t, outOfPlace(c, moves), "not told")
+	assert.Contains(t, outOfPlace(c, moves), "is unknown")
 	c, moves = healthy()
 	moves.MovesLeft = 5
 	assert.Contains(t, outOfPlace(c, moves), "5 copies are still to move")
