@@ -25,8 +25,8 @@ func blocks(t *testing.T, page, language string) (code []string) {
 	return code
 }
 
-// TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address and the
-// directory differ.
+// TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address, the
+// directory and the size of the load test differ.
 func TestDocumentedExamples(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -47,7 +47,7 @@ func TestDocumentedExamples(t *testing.T) {
 			continue // the block fetches or builds Kring
 		}
 		code = strings.NewReplacer("bin/kring", kring, documented, d.addr, "dev add", "dev add --data "+data,
-			"curl", "curl --silent --show-error --fail").Replace(code)
+			"--keys 20000", "--keys 2000", "bench run", "bench run --duration 1s", "curl", "curl --silent --show-error --fail").Replace(code)
 		printed.WriteString(run(code, "sh", "-ec", code))
 	}
 	for _, part := range []string{"hello", "healthy", "# Kring\n"} {

@@ -72,7 +72,10 @@ func TestTutorial(t *testing.T) {
 func TestGuides(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	steps := slices.Concat(stepsOf(t, "cli.md"), stepsOf(t, "guarantees.md"))
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("the guides need python3")
+	}
+	steps := slices.Concat(stepsOf(t, "cli.md"), stepsOf(t, "guarantees.md"), stepsOf(t, "python.md"))
 	require.Greater(t, len(steps), 5)
 	follow(t, steps)
 }
