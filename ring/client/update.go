@@ -18,6 +18,7 @@ import (
 // change returns an error or no operations, Update writes nothing and returns that error.
 //
 // Once applies to the whole update. A repeat must have the same keys. It calls change again, but writes nothing.
+// So an error of change in a repeat does not prove that the first call wrote nothing.
 // The limits and the other errors are those of Atomic.
 func (c *Client) Update(ctx context.Context, keys [][]byte, change func(read []OpResult) ([]Op, error), opts ...Option) error {
 	ctx, cancel := c.withTimeout(ctx)
