@@ -145,18 +145,22 @@ func (f *fixture) until(t *testing.T, what string, so func(ctx context.Context) 
 	require.NoError(t, f.rest[0].Wait(ctx, func(ctx context.Context) (bool, string, error) { return so(ctx), what, nil }))
 }
 
-// leader returns the leader of the coordinators.
-func (f *fixture) leader(t *testing.T) string {
+// leader waits until the coordinators have a leader, and returns it. On a busy machine, an election may begin at any time.
+func (f *fixture) leader(t *testing.T) (id string) {
 	t.Helper()
-	members, err := f.rest[0].Members(t.Context())
-	require.NoError(t, err)
-	for _, c := range members.Coordinators {
-		if c.Leader {
-			return c.ID
+	f.until(t, "the coordinators have a leader", func(ctx context.Context) bool {
+		members, err := f.rest[0].Members(ctx)
+		if err != nil {
+			return false
 		}
-	}
-	require.FailNow(t, "no coordinator leads")
-	return ""
+		for _, c := range members.Coordinators {
+			if c.Leader {
+				id = c.ID
+			}
+		}
+		return id != ""
+	})
+	return id
 }
 
 // lightLoad reads and writes at a low rate until stop. No request may fail.
