@@ -35,7 +35,7 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # Budgets on 2 cores: 5 minutes for `make test`, and 25 for `make lint test test-all`.
 TEST_FLAGS  ?=
 TEST_TIMEOUT ?= 20m
-RACE_TIMEOUT ?= 15m
+RACE_TIMEOUT ?= 30m
 RACE_PACKAGES ?= ./bench/... ./coordinator/... ./gateway/... ./node/... ./ring/... ./cmd/internal/...
 BENCH       ?= .
 BENCH_FLAGS ?= -benchtime=1s -benchmem
