@@ -23,6 +23,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/admin"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -62,7 +63,11 @@ func (c *testCluster) run(m *Member) *running {
 
 func (c *testCluster) start(id string) {
 	c.t.Helper()
-	m, err := NewNode(NodeConfig{Common: c.common(id), Data: filepath.Join(c.dir, id), Listen: loopback, FS: c.fs[id]})
+	// A node that replaces its directory listens again. Meanwhile, another connection could take a port that the system has chosen.
+	ports, err := freeport.Find(1)
+	require.NoError(c.t, err)
+	listen := fmt.Sprintf("127.0.0.1:%d", ports[0])
+	m, err := NewNode(NodeConfig{Common: c.common(id), Data: filepath.Join(c.dir, id), Listen: listen, FS: c.fs[id]})
 	require.NoError(c.t, err)
 	c.nodes[id] = c.run(m)
 }
