@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
@@ -66,6 +67,11 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 			err = errors.Join(err, c.Close())
 		}
 	}()
+	if s.System == experiment.BaselineServers {
+		if err := raiseLevel(ctx, c.Topology()); err != nil {
+			return nil, fmt.Errorf("raise the cluster level of the baseline: %w", err)
+		}
+	}
 	running = &experiment.Running{Close: c.Close, Info: experiment.Info{
 		Title: "Kring", Version: version, Servers: "3 nodes and 1 coordinator, with a gateway",
 		Guarantee: experiment.Guarantee{
@@ -83,6 +89,19 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	running.Processes = runningMembers(c)
 	running.Kill = func() error { return c.Kill(c.Topology().First(local.Node).ID) }
 	return running, err
+}
+
+// raiseLevel enables all features of a cluster. Clusters of 61aefd2 and before start at level 0, which has no transactions.
+func raiseLevel(ctx context.Context, t *local.Topology) error {
+	gateway, err := rest.New([]string{t.First(local.Gateway).Endpoint()})
+	if err != nil {
+		return err
+	}
+	defer gateway.Close()
+	ctx, cancel := context.WithTimeout(ctx, measuredTimeout)
+	defer cancel()
+	_, err = gateway.RaiseLevel(ctx, 0)
+	return err
 }
 
 // withoutGateway opens the Go client. Before that, it stops the gateway, which only had to report the cluster healthy.
