@@ -47,7 +47,7 @@ func figureBackupLive(t *testing.T) {
 		})
 	}
 	during("calm", calm)
-	during("restore of a tenth", func() { from.ok(t, "restore", dir, "--prefix", "users/000", "--to-prefix", "old/") })
+	during("restore of 100,000 keys", func() { from.ok(t, "restore", dir, "--prefix", "users/000", "--to-prefix", "old/") })
 	before := writers.lengths()
 	took := during("backup and kill", func() {
 		_, err := from.disturb(t, from.bases[0], nth(api.BackupPagePath, 500), func(*exec.Cmd) { require.NoError(t, from.Kill("n2")) },

@@ -3,10 +3,12 @@ package e2e
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -68,10 +70,13 @@ func openWatchers(t *testing.T, f *fixture, n int, query func(i int) string) []r
 			return err
 		}
 		t.Cleanup(func() { c.Close() })
-		all[i] = rawWatcher{Conn: c, lines: bufio.NewReaderSize(c, 8<<10)}
 		fmt.Fprintf(c, "GET /v1/watch?%s HTTP/1.1\r\nHost: localhost\r\nAccept: application/x-ndjson\r\n\r\n", query(i))
-		_, err = all[i].lines.Peek(1)
-		return err
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil) //nolint:bodyclose // it ends with the connection
+		if err != nil {
+			return err
+		}
+		all[i] = rawWatcher{Conn: c, lines: bufio.NewReaderSize(resp.Body, 8<<10)}
+		return nil
 	}))
 	require.NoError(t, each(t, n, func(_ context.Context, i int) error {
 		for change := (api.Change{}); change.Event != api.ChangeSynced; all[i].position = change.Position {
@@ -128,7 +133,7 @@ func figureIdleWatchers(t *testing.T, f *fixture, c *client.Client) {
 			for lines := json.NewDecoder(all[i].lines); lines.More(); {
 				var change api.Change
 				require.NoError(t, lines.Decode(&change))
-				all[i].position = change.Position
+				all[i].position = cmp.Or(change.Position, all[i].position)
 			}
 			all[i].Close()
 		}
