@@ -71,7 +71,7 @@ func openWatchers(t *testing.T, f *fixture, n int, query func(i int) string) []r
 		}
 		t.Cleanup(func() { c.Close() })
 		fmt.Fprintf(c, "GET /v1/watch?%s HTTP/1.1\r\nHost: localhost\r\nAccept: application/x-ndjson\r\n\r\n", query(i))
-		resp, err := http.ReadResponse(bufio.NewReader(c), nil) //nolint:bodyclose // it ends with the connection
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil) // the body ends with the connection
 		if err != nil {
 			return err
 		}
