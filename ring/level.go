@@ -42,3 +42,7 @@ const DefaultTTLLevel = 5
 // AnyKeysLevel is the cluster level from which a transaction may have keys with different hash tags. From this level on,
 // nodes also know reservations and the condition that a key has stayed absent.
 const AnyKeysLevel = 6
+
+// RepairLevel is the cluster level from which a snapshot may contain a key whose value is damaged on all replicas. Below
+// it, such a key stops the transfer of its partition. All other repairs need no level.
+const RepairLevel = 7

@@ -125,7 +125,7 @@ func (d *disk) sweepAnswers(b *pebble.Batch, batch []Applied) error {
 
 func (d *disk) sweepPartition(b *pebble.Batch, id ring.PartitionID, before uint64, limit int) error {
 	generation := d.generation(id)
-	iter, err := d.db.NewIter(&pebble.IterOptions{
+	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{
 		LowerBound: appendAnswerTime(nil, id, generation, 0, nil), UpperBound: appendAnswerTime(nil, id, generation, before, nil),
 	})
 	if err != nil {
@@ -159,7 +159,7 @@ func (d *disk) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, bool, 
 // answer is Answer for callers that have called enter.
 func (d *disk) answer(p ring.PartitionID, idempotencyKey []byte) (a Answer, ok bool, err error) {
 	key := appendAnswerKey(nil, p, d.generation(p), idempotencyKey)
-	b, closer, err := d.db.Get(key)
+	b, closer, err := d.excisions.get(d.db, key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return Answer{}, false, nil
 	}

@@ -25,8 +25,9 @@ const (
 // backgroundFS is Pebble's file system. Writers of its tables pause, unless urgent is set.
 type backgroundFS struct {
 	vfs.FS
-	urgent *atomic.Bool
-	fatal  func(error) // does not return
+	manifest *manifest
+	urgent   *atomic.Bool
+	fatal    func(error) // does not return
 }
 
 // Unwrap returns the underlying file system. Pebble looks for it.
@@ -34,11 +35,22 @@ func (f backgroundFS) Unwrap() vfs.FS { return f.FS }
 
 func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	file, err := f.FS.Create(name, category)
+	if base := f.PathBase(name); err == nil && strings.HasPrefix(base, manifestPrefix) {
+		return &manifestFile{File: file, of: f.manifest, name: base}, nil
+	}
 	if err != nil || !strings.HasSuffix(name, tableSuffix) {
 		// Pebble writes its other files while it holds a lock that requests wait for.
 		return file, err
 	}
 	return &backgroundFile{File: file, urgent: f.urgent, resumed: time.Now()}, nil
+}
+
+func (f backgroundFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	file, err := f.FS.Open(name, options...)
+	if err != nil || !strings.HasSuffix(name, tableSuffix) {
+		return file, err
+	}
+	return tableFile{file, name}, nil
 }
 
 // GetDiskUsage hides errors from Pebble. Pebble only wants to know whether there is room for large compactions, but it would

@@ -57,7 +57,9 @@ func (u *fileUse) add(at pointer) {
 func (d *disk) census(ctx context.Context) (_ []*fileUse, worked time.Duration, err error) {
 	uses := make(map[uint64]*fileUse)
 	for _, file := range d.files.inState(fileSealed) {
-		uses[file.number] = &fileUse{file: file}
+		if !d.damage.hasFile(file.number) { // no rewrite could copy all its values
+			uses[file.number] = &fileUse{file: file}
+		}
 	}
 	sizes := make(map[uint64]int64)
 	d.sizes.beginCensus()

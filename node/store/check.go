@@ -1,14 +1,10 @@
 package store
 
 import (
-	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
-	iofs "io/fs"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/ring"
@@ -16,8 +12,8 @@ import (
 
 // Checker is a Store whose data can be checked while it is in use. New and NewMemory return Checkers.
 //
-// If CheckTable or Sums find damage, the error says so (Damaged), but the store continues as far as it can. The caller
-// knows whether other copies can replace this one.
+// If CheckTable or Sums find damage, the error wraps ErrCorrupt, and the store continues. It notes a damaged value or table
+// for a repair. Sums continues after a damaged value, because the digest needs only the value's checksum.
 type Checker interface {
 	Historian
 	// Tables returns the numbers of Pebble's tables, ascending.
@@ -82,37 +78,25 @@ func (d *disk) Tables() (numbers []uint64, err error) {
 	return slices.Compact(numbers), nil
 }
 
-// CheckTable opens the file itself. Pebble would answer from its block cache, and would skip filters and old records.
 func (d *disk) CheckTable(number uint64, pace func(bytes int) error) error {
-	name := d.options.FS.PathJoin(d.dataDir(), fmt.Sprintf("%06d%s", number, tableSuffix))
-	file, err := d.options.FS.Open(name)
-	if errors.Is(err, iofs.ErrNotExist) {
-		present, err := d.Tables()
-		if err == nil && slices.Contains(present, number) {
-			err = fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, name, corruptAdvice)
-		}
+	c := tableCheck{disk: d, number: number, pace: pace}
+	failure := c.validate()
+	if !unreadable(failure) {
+		return dataError(failure)
+	}
+	if err := d.enter(); err != nil {
 		return err
 	}
-	if err == nil {
-		err = d.validateTable(pacedFile{File: file, pace: pace})
+	parts, excised, err := c.parts()
+	d.open.RUnlock()
+	if err == nil && excised { // the damaged blocks may be those that a repair has cut out
+		parts, err = c.badSpans(parts, excised)
 	}
-	if err != nil {
-		return Confirm(d.options.FS, dataError(fmt.Errorf("%s: %w", name, err)))
+	if err != nil || len(parts) == 0 {
+		return err
 	}
-	return nil
-}
-
-// validateTable closes file.
-func (d *disk) validateTable(file pacedFile) error {
-	readable, err := sstable.NewSimpleReadable(file)
-	if err != nil {
-		return errors.Join(err, file.Close())
-	}
-	reader, err := sstable.NewReader(context.Background(), readable, d.dataOptions.MakeReaderOptions())
-	if err != nil {
-		return firstError(err, readable.Close())
-	}
-	return firstError(reader.ValidateBlockChecksums(), reader.Close())
+	d.damage.noteTable(number)
+	return confined(fmt.Errorf("%s: %w", c.path(), failure))
 }
 
 type pacedFile struct {

@@ -96,7 +96,8 @@ func (d *disk) collectLoop(ctx context.Context) error {
 		}
 		var err error
 		if due && time.Since(ended) >= d.collectRest(worked, more) {
-			if worked, more, err = d.collect(ctx); err != nil {
+			worked, more, err = d.collect(ctx)
+			if err := d.unlessConfined(err); err != nil { // a repair wakes the collector again
 				return err
 			}
 			ended, due = time.Now(), more

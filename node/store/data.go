@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -24,9 +25,12 @@ const filterBitsPerKey = 10
 const dataFormat = pebble.FormatValueSeparation
 
 // openData opens Pebble without a WAL. After a crash, Pebble has the state of its last flush, and the log has the rest.
-// fail is called, perhaps more than once, when Pebble can no longer be trusted. For urgent, see backgroundFS. compact
+// fail is called, perhaps more than once, when Pebble finds damage or fails. For urgent, see backgroundFS. compact
 // is false for data that is only read. The returned options include Pebble's defaults.
-func openData(dir string, o Options, urgent *atomic.Bool, fail func(error), compact bool) (*pebble.DB, *pebble.Options, error) {
+func openData(m *manifest, o Options, urgent *atomic.Bool, fail func(error), compact bool) (*pebble.DB, *pebble.Options, error) {
+	if err := removeOptions(o.FS, m.dir); err != nil {
+		return nil, nil, err
+	}
 	// Pebble counts its memtables against the cache, and keeps two even when it is idle. Without room for them, it would
 	// cache no block at all, not even filters and indexes.
 	cache := pebble.NewCache(o.CacheBytes + 2*o.MemTableBytes)
@@ -34,12 +38,12 @@ func openData(dir string, o Options, urgent *atomic.Bool, fail func(error), comp
 	events := &pebble.EventListener{
 		BackgroundError: fail,
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			fail(fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, corruptAdvice))
+			fail(&tableError{info.Path, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, corruptAdvice)})
 		},
 	}
 	logger := pebbleLogger{log: o.Logger, fail: fail}
 	options := &pebble.Options{
-		FS:         &backgroundFS{FS: o.FS, urgent: urgent, fatal: func(err error) { logger.Fatalf("%v", err) }},
+		FS:         &backgroundFS{FS: o.FS, manifest: m, urgent: urgent, fatal: func(err error) { logger.Fatalf("%v", err) }},
 		Cache:      cache,
 		DisableWAL: true,
 		// The default is the oldest format, which has weaker checks.
@@ -48,6 +52,7 @@ func openData(dir string, o Options, urgent *atomic.Bool, fail func(error), comp
 		// Writes stall only when three memtables wait for a flush.
 		MemTableStopWritesThreshold: 4,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
+		MaxManifestFileSize:         manifestBytes,
 		MaxOpenFiles:                500,
 		EventListener:               events,
 		DisableAutomaticCompactions: !compact,
@@ -63,7 +68,11 @@ func openData(dir string, o Options, urgent *atomic.Bool, fail func(error), comp
 	options.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	full := options.Clone()
 	full.EnsureDefaults()
-	db, err := pebble.Open(dir, options)
+	db, err := pebble.Open(m.dir, options)
+	// Pebble does not mark a table that is missing or has the wrong size as corruption.
+	if err != nil && (isGone(err) || strings.Contains(err.Error(), "object size mismatch")) {
+		err = fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, corruptAdvice)
+	}
 	if err != nil {
 		return nil, nil, dataError(err)
 	}

@@ -29,12 +29,13 @@ import (
 //	log/       the segments of the log (log.go, segment.go, frame.go)
 //	data/      Pebble
 //	data/values/   large values (separate.go)
+//	data/CHECK, data/DAMAGE, data/SYNCED   progress of the check, files to repair, length of Pebble's MANIFEST
 //
 // A log record is durable once the log has been synced. Everything else is derived from the log. Applied entries stay
 // in memory (staged.go) until a flush (flush.go) makes them durable. The flush also writes the M and L records, which
 // replace older parts of the log, and drops the segments that are no longer needed.
 //
-// Lock order: open, flushing, staged.flushing, applying, mu, log.mu. staged.mu comes after applying.
+// Lock order: open, excisions.installs, flushing, staged.flushing, applying, mu, log.mu. staged.mu comes after applying.
 type disk struct {
 	options Options
 	dir     string
@@ -73,6 +74,10 @@ type disk struct {
 	sizes     valueSizes
 	space     space
 	ballast   ballast
+	manifest  manifest
+	damage    damage
+	repairer  repairer
+	excisions excisions
 	// applying is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
 	// both to agree holds it exclusively.
 	applying sync.RWMutex
@@ -152,6 +157,9 @@ func newDisk(dir string, options Options) *disk {
 	d.collector.due = make(chan struct{}, 1)
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.sizes.init()
+	d.damage.init()
+	d.files.onMissing, d.repairer.disk = d.damage.noteFile, d
+	d.manifest.fs, d.manifest.dir = d.options.FS, d.dataDir()
 	d.flushBytes = halfToWhole(d.options.FlushBytes)
 	d.values.init(d.options.ValueCacheBytes)
 	return d
@@ -207,10 +215,7 @@ func (d *disk) load() error {
 	d.log = newLog(d.options.FS, d.logDir(), d.options.SegmentBytes, id.Store)
 	d.log.onFail, d.log.onFile = d.onFail, d.space.ask
 	d.log.hasValues, d.log.onValues = d.files.has, d.keepValues
-	if err := d.removeTables(); err != nil {
-		return err
-	}
-	if d.db, d.dataOptions, err = openData(d.dataDir(), d.options, &d.urgent, d.failData, true); err != nil {
+	if err := d.openPebble(id.Boot == 0); err != nil {
 		return err
 	}
 	if id.Boot == 0 {
@@ -221,10 +226,10 @@ func (d *disk) load() error {
 	if err != nil {
 		return err
 	}
-	if d.starts, err = newStart(d.options.FS, d.dir); err != nil {
+	if d.settings, err = readSettings(d.options.FS, d.dir); err != nil {
 		return err
 	}
-	if d.settings, err = readSettings(d.options.FS, d.dir); err != nil {
+	if d.starts, err = newStart(d.options.FS, d.dir, d.settings.Level >= ring.ValueFilesLevel); err != nil {
 		return err
 	}
 	if err := d.followLevel(d.settings); err != nil {
@@ -239,6 +244,23 @@ func (d *disk) load() error {
 	id.Boot++
 	d.identity = id
 	return writeIdentity(d.options.FS, d.dir, id)
+}
+
+// openPebble opens the data. Unless the directory is new, it first verifies that Pebble will find all its tables.
+func (d *disk) openPebble(isNew bool) (err error) {
+	if err := d.removeTables(); err != nil {
+		return err
+	}
+	if !isNew {
+		if err := d.manifest.verify(); err != nil {
+			return err
+		}
+	}
+	if err := d.damage.load(d.options.FS, d.dataDir()); err != nil {
+		d.options.Logger.Warn("the list of damaged files is lost; the next check finds them again", "error", err)
+	}
+	d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.urgent, d.failData, true)
+	return err
 }
 
 // checkOwner returns ErrForeign if the directory has files of another role, or unknown files. They are no damaged data of
@@ -336,8 +358,11 @@ func (d *disk) onFail(err error) {
 	d.options.OnStop(err)
 }
 
-// failData stops the store because of an error in Pebble.
+// failData stops the store because of an error in Pebble, unless it is damage to one table.
 func (d *disk) failData(err error) {
+	if !errors.As(err, new(fatalError)) && isConfined(d.confine(err)) {
+		return
+	}
 	held := errors.As(err, new(fatalError)) && !d.held.Swap(true)
 	if !d.releasing.Load() {
 		d.log.fail(dataError(err))
@@ -348,10 +373,10 @@ func (d *disk) failData(err error) {
 	}
 }
 
-// distrust stops the store because of a read error. If one place of a copy cannot be read or is wrong, the rest of the
-// copy cannot be trusted either. It returns err as the error of a stopped store.
+// distrust handles a read error. It notes damage to one value or table for a repair (confine). Any other error stops the
+// store, and distrust returns it as the error of a stopped store.
 func (d *disk) distrust(err error) error {
-	if err == nil || errors.Is(err, ErrClosed) || d.salvaging {
+	if err = d.confine(err); err == nil || isConfined(err) || errors.Is(err, ErrClosed) || d.salvaging {
 		return err
 	}
 	d.log.fail(err)

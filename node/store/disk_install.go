@@ -39,6 +39,7 @@ type diskInstall struct {
 	values     valueWriter
 	valueBytes int64 // added to values
 	record     []byte
+	lostValues bool // an item lacks the bytes of its value
 }
 
 var _ Install = (*diskInstall)(nil)
@@ -86,6 +87,8 @@ func (n *diskInstall) Add(items []Item) error {
 		return err
 	}
 	defer n.disk.open.RUnlock()
+	n.disk.excisions.installs.RLock()
+	defer n.disk.excisions.installs.RUnlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ended != nil {
@@ -111,7 +114,7 @@ func (n *diskInstall) add(item *Item) error {
 	if err := n.addIndex(item, millis); err != nil {
 		return err
 	}
-	n.key = appendRecordKey(n.key[:0], n.partition, n.generation, item.Key)
+	n.key, n.lostValues = appendRecordKey(n.key[:0], n.partition, n.generation, item.Key), n.lostValues || isLostItem(item)
 	if len(value) < n.disk.options.SeparateBytes || !n.disk.separating.Load() {
 		return n.addRecord(item.Value)
 	}
@@ -220,14 +223,23 @@ func (n *diskInstall) Finish() error {
 		return err
 	}
 	defer n.disk.open.RUnlock()
+	n.disk.excisions.installs.RLock()
+	defer n.disk.excisions.installs.RUnlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ended != nil {
 		return n.ended
 	}
-	if err := n.flushRest(); err != nil {
+	err := n.flushRest()
+	if err == nil && n.order.last != nil {
+		err = n.disk.manifest.saveSynced() // the log will not have these records
+	}
+	if err != nil {
 		n.ended = err
 		return err
+	}
+	if n.lostValues {
+		n.disk.damage.noteFile(lostFile)
 	}
 	n.ended = errFinished
 	n.disk.mu.Lock()

@@ -87,7 +87,8 @@ func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
 	for s.space < len(itemSpaces) && len(dst) == before {
 		var done bool
 		var err error
-		if dst, done, err = s.readSpace(dst, maxBytes); err != nil {
+		dst, done, err = s.readSpace(dst, maxBytes)
+		if err = s.db.check(err); err != nil {
 			return dst[:before], s.disk.distrust(fmt.Errorf("partition %d: %w", s.partition, err))
 		}
 		if done {
@@ -191,8 +192,8 @@ func (d *disk) size(id ring.PartitionID, generation uint32) (uint64, error) {
 	for _, space := range generationSpaces {
 		prefix := appendPrefix(nil, space, id, generation)
 		n, err := d.db.EstimateDiskUsage(prefix, prefixEnd(prefix))
-		if err != nil {
-			return 0, dataError(err)
+		if err := d.unlessConfined(dataError(err)); err != nil {
+			return 0, err
 		}
 		all += n
 	}

@@ -45,7 +45,7 @@ func (d *disk) Expired(id ring.PartitionID, before uint64, limit int) (due []Exp
 // scanExpiries reads up to limit index records with times up to before. next is the time of the first record after
 // those; 0: there is none.
 func (d *disk) scanExpiries(prefix []byte, before uint64, limit int) (found []Expiry, next uint64, err error) {
-	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return nil, 0, dataError(err)
 	}

@@ -231,8 +231,9 @@ func (d *disk) neededFrom() uint64 {
 			from = min(from, p.run.at(p.applied+1).address())
 		}
 	}
-	// On a full disk, snapshots do not keep the log. Otherwise the store could run out of space and stop.
-	if !d.space.full.Load() {
+	// On a full disk, snapshots do not keep the log. Otherwise the store could run out of space and stop. They do not keep
+	// a damaged log either, because the next start would fail on it.
+	if !d.space.full.Load() && !d.log.hasDamage() {
 		for s := range d.snapshots {
 			from = min(from, s.pin)
 		}

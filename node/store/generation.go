@@ -77,7 +77,11 @@ func (d *disk) sweepGenerations() error {
 	}
 	b := d.db.NewBatch()
 	for _, space := range generationSpaces {
-		if err := d.sweepSpace(b, space); err != nil {
+		err := d.confine(d.sweepSpace(b, space))
+		if isConfined(err) {
+			err = d.sweepUnread(b, space)
+		}
+		if err != nil {
 			return firstError(err, b.Close())
 		}
 	}
@@ -113,6 +117,22 @@ func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 		valid = iter.SeekGE(end)
 	}
 	return firstError(dataError(iter.Error()), dataError(iter.Close()))
+}
+
+// sweepUnread is sweepSpace for a key space with a damaged table. It deletes everything between the current generations.
+func (d *disk) sweepUnread(b *pebble.Batch, space byte) error {
+	from := []byte{space}
+	for id, p := range d.partitions {
+		if p == nil {
+			continue
+		}
+		current := appendPrefix(nil, space, ring.PartitionID(id), p.generation)
+		if err := b.DeleteRange(from, current, nil); err != nil {
+			return dataError(err)
+		}
+		from = prefixEnd(current)
+	}
+	return dataError(b.DeleteRange(from, []byte{space + 1}, nil))
 }
 
 // mustFollow is record with additional rules for new records. An old log need not follow them.

@@ -49,7 +49,10 @@ func (d *disk) History(id ring.PartitionID, after, limit uint64, maxBytes int) (
 		return nil, err
 	}
 	out, err := d.log.load(readings)
-	return out, d.distrust(err)
+	if err != nil {
+		return nil, d.distrustApplied(err)
+	}
+	return out, nil
 }
 
 // historyAtOnce bounds the entries of one call of History, because writes wait while they are looked up.
@@ -150,7 +153,7 @@ func (l *log) firstKeptPast(keep retention) *segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	segments, bytes := l.segments, l.bytes
-	for segments[0].number < l.recentFrom && (bytes > keep.bytes || time.Since(segments[0].sealed) >= keep.age) {
+	for segments[0].number < l.recentFrom && (l.isDamaged(segments[0]) || bytes > keep.bytes || time.Since(segments[0].sealed) >= keep.age) {
 		segments, bytes = segments[1:], bytes-segments[0].size
 	}
 	return segments[0]

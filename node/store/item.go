@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/kringdb/kring/ring"
@@ -26,6 +27,9 @@ func appendRecordKey(dst []byte, p ring.PartitionID, generation uint32, itemKey 
 
 // toItem checks the checksum of a record from Pebble and converts the record to an item. The item shares no memory with
 // dataKey and value. at is the pointer in the record, if it has one.
+//
+// A damaged value must not keep its partition from getting more replicas. So once its repair has failed, its item has a
+// pointer to lostFile, and the receiver tries the repair, too. Older releases would refuse such an item.
 func (d *disk) toItem(dataKey, value []byte, at pointer) (item Item, err error) {
 	if err := checkRecord(dataKey, value); err != nil {
 		return Item{}, fmt.Errorf("%w; %s", err, corruptAdvice)
@@ -34,11 +38,17 @@ func (d *disk) toItem(dataKey, value []byte, at pointer) (item Item, err error) 
 	if !at.separated() {
 		item.Value = bytes.Clone(value)
 	} else if item.Value, err = d.appendInline(nil, value, at); err != nil {
-		return Item{}, err
+		if !d.damage.value(at).tried || d.Settings().Level < ring.RepairLevel {
+			return Item{}, err
+		}
+		item.Value = lostRecord(item.Key, value, at)
 	}
 	resum(item.Key, item.Value)
 	return item, nil
 }
+
+// isLostItem reports whether a checked item lacks the bytes of its value.
+func isLostItem(item *Item) bool { return item.Key[0] == spaceData && isSeparated(item.Value) }
 
 // checkRecord checks the checksum of a value that was found under key.
 func checkRecord(key, value []byte) error {
@@ -78,7 +88,11 @@ func checkItem(item *Item) (indexMillis uint64, value []byte, err error) {
 	switch item.Key[0] {
 	case spaceData:
 		var v Value
-		if err := decodeValue(item.Key, item.Value, &v); err != nil {
+		at, err := decodeRecord(item.Key, item.Value, &v)
+		if err == nil && at.separated() && at.file != lostFile {
+			err = errors.New("it points into a file of the sender")
+		}
+		if err != nil {
 			// Not wrapped: ErrCorrupt would mean that this disk is damaged.
 			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -55,6 +56,7 @@ type log struct {
 	hasValues func(number uint64) bool // asked for each file that a start finds: do pointers refer to it?
 	onValues  func(*segment) error     // takes over a dropped segment that holds values
 	latency   latencies
+	damaged   atomic.Uint64 // number of the newest segment that was found damaged (repair_log.go); 0: none
 
 	wake     chan struct{} // capacity 1: frames wait, or the log has failed or is closing
 	want     chan struct{} // capacity 1: prepare should make a segment ready
@@ -212,7 +214,7 @@ func (l *log) take() (frames []*frame, closing bool, err error) {
 func (l *log) write(frames []*frame) error {
 	for _, f := range frames {
 		seg := l.current()
-		if l.offset+int64(len(f.buf)) > seg.size {
+		if l.offset+int64(len(f.buf)) > seg.size || l.isDamaged(seg) {
 			if err := l.sync(seg); err != nil {
 				return err
 			}

@@ -27,6 +27,9 @@ func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, 
 		}
 	}
 	if err != nil {
+		if value := new(valueError); errors.As(err, &value) {
+			value.dataKey = appendDataKey(nil, p, d.generation(p), key)
+		}
 		return Value{}, 0, false, d.distrust(fmt.Errorf("partition %d: %w", p, err))
 	}
 	if !wantValue {
@@ -74,7 +77,7 @@ func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte
 
 // read reads a record from Pebble.
 func (d *disk) read(dataKey []byte, wantValue bool, f *found) error {
-	record, closer, err := d.db.Get(dataKey)
+	record, closer, err := d.excisions.get(d.db, dataKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
 	}

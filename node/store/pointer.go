@@ -13,7 +13,7 @@ import (
 
 // The record of a separated value (separate.go) is that of an applied value (encoding.go), with formatSeparated and
 // with a pointer in place of the value. A pointer, little endian: number of the file, 8 bytes; offset, stored length,
-// length and CRC-32C of the value, 4 each. Snapshots never contain such records.
+// length and CRC-32C of the value, 4 each. Snapshots contain such records only for lost values (toItem).
 const (
 	formatSeparated = 2
 	pointerBytes    = 8 + 4*4

@@ -1,7 +1,9 @@
 package store
 
 import (
+	"errors"
 	"fmt"
+	"io"
 
 	"github.com/kringdb/kring/node/entry"
 )
@@ -55,10 +57,15 @@ func (l *log) load(readings []reading) ([][]byte, error) {
 			continue
 		}
 		offset := r.segment.offsetOf(r.location.address())
-		if _, err := r.segment.file.ReadAt(r.bytes, offset); err != nil {
+		if n, err := r.segment.file.ReadAt(r.bytes, offset); n < len(r.bytes) && (err == nil || errors.Is(err, io.EOF)) {
+			failed = corruptLog(r.segment.name, offset, "the file ends within an entry")
+		} else if n < len(r.bytes) {
 			failed = fmt.Errorf("store: read %s at %d: %w", r.segment.name, offset, err)
 		} else if err := entry.Verify(r.bytes); err != nil {
 			failed = corruptLog(r.segment.name, offset, err.Error())
+		}
+		if failed != nil {
+			failed = &segmentError{r.segment.number, i, failed}
 		}
 	}
 	return out, l.unpin(readings, failed)

@@ -173,8 +173,7 @@ func (d *disk) reclaim(ctx context.Context, v void) (worked bool, err error) {
 		if ctx.Err() != nil {
 			return worked, ctx.Err()
 		}
-		if err != nil {
-			err = dataError(err)
+		if err := d.unlessConfined(dataError(err)); err != nil {
 			d.log.fail(err)
 			return worked, err
 		}

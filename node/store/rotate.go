@@ -42,7 +42,13 @@ func (l *log) makeReady() (*segment, error) {
 	number := l.number
 	l.mu.Unlock()
 	if old != nil {
-		return l.files.recycle(old, number)
+		seg, err := l.files.recycle(old, number)
+		if !isGone(err) {
+			return seg, err
+		}
+		if err := old.file.Close(); err != nil { // the spare file was deleted
+			return nil, err
+		}
 	}
 	return l.create(number, 0)
 }
@@ -121,7 +127,7 @@ func (l *log) firstKept(floor uint64, keep retention) *segment {
 	segments, bytes := l.recent()
 	for i, seg := range segments {
 		last := i == len(segments)-1
-		if last || seg.end > floor || (bytes <= keep.bytes && time.Since(seg.sealed) < keep.age) {
+		if last || seg.end > floor || (!l.isDamaged(seg) && bytes <= keep.bytes && time.Since(seg.sealed) < keep.age) {
 			return seg
 		}
 		bytes -= seg.size
@@ -141,7 +147,7 @@ func (l *log) drop(first *segment) error {
 		switch {
 		case seg.readers > 0:
 			seg.retired = true // the last reader removes it
-		case seg.holdsValues || l.keepSpare(seg):
+		case seg.holdsValues || l.isDamaged(seg) || l.keepSpare(seg):
 			remove = append(remove, seg)
 		}
 	}

@@ -185,7 +185,7 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 			d.failData(err)
 		}
 	}
-	if d.db, d.dataOptions, err = openData(d.dataDir(), d.options, &d.urgent, ignore, false); err != nil {
+	if d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.urgent, ignore, false); err != nil {
 		return nil, nil, err
 	}
 	damage, err = d.replayDamaged()

@@ -67,7 +67,7 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		share: scanAllBytes / max(len(partitions), 1),
 	}
 	out, err := s.run(prefixes)
-	if err = firstError(err, dataError(view.Close())); err != nil {
+	if err = firstError(view.check(err), dataError(view.Close())); err != nil {
 		return Scanned{}, d.distrust(fmt.Errorf("listing keys: %w", err))
 	}
 	return out, nil
@@ -101,11 +101,15 @@ type view struct {
 	*pebble.Snapshot
 	files  *valueFiles
 	number uint64
+
+	excisions *excisions
+	excised   uint64 // their count when the view began
 }
 
+// newView returns a view. applying must be held, so that no excision is in progress.
 func (d *disk) newView() *view {
 	number := d.files.beginView()
-	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number}
+	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number, excisions: &d.excisions, excised: d.excisions.count.Load()}
 }
 
 func (v *view) Close() error {

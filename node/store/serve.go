@@ -108,9 +108,12 @@ func (d *disk) Entries(id ring.PartitionID, from, to uint64, maxBytes int) ([][]
 		}
 		locations = append(locations, at)
 	}
-	readings := d.log.pin(locations)
+	readings, applied := d.log.pin(locations), p.applied
 	d.mu.Unlock()
 	out, err := d.log.load(readings)
+	if failed := new(segmentError); errors.As(err, &failed) && from+uint64(failed.index) <= applied {
+		return nil, d.distrustApplied(err)
+	}
 	return out, d.distrust(err)
 }
 
@@ -150,7 +153,7 @@ func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
 	b := d.db.NewBatch()
 	scratch := d.scratch.Get().(*[]byte)
 	defer d.scratch.Put(scratch)
-	if err := d.sweepAnswers(b, batch); err != nil {
+	if err := d.unlessConfined(d.sweepAnswers(b, batch)); err != nil {
 		return nil, firstError(err, b.Close())
 	}
 	for i := range batch {

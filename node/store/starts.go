@@ -59,12 +59,16 @@ func decodeStarts(b []byte) (s starts, err error) {
 	return s, nil
 }
 
-// newStart records a start. It is durable on return. The directory of an older release has no starts file.
-func newStart(fs vfs.FS, dir string) (starts, error) {
+// newStart records a start. It is durable on return. The directory of an older release has no starts file. If mustExist
+// is set, the directory is known to be newer.
+func newStart(fs vfs.FS, dir string, mustExist bool) (starts, error) {
 	var s starts
 	b, found, err := readText(fs, dir, startsFile)
 	if err != nil {
 		return starts{}, err
+	}
+	if !found && mustExist {
+		return starts{}, fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), corruptAdvice)
 	}
 	if found {
 		if s, err = decodeStarts(b); err != nil {

@@ -17,8 +17,9 @@ type Position uint64
 var (
 	// ErrTrimmed means that the log does not hold a requested entry: it was dropped, or is not appended yet.
 	ErrTrimmed = errors.New("store: entry is no longer in the log")
-	// ErrCorrupt means that synced data on disk is missing or does not match its checksum. It is final: the store stops
-	// (see Start), and the replica must be rebuilt from the other copies.
+	// ErrCorrupt means that synced data on disk is missing or does not match its checksum. If that concerns one value or
+	// table, only the reads of that piece fail, until the node has repaired it. Otherwise it is final (Damaged): the store
+	// stops (see Start), and the replica must be rebuilt from the other copies.
 	ErrCorrupt = errors.New("store: corrupt")
 	// ErrMalformed means that a snapshot item from another node is invalid. It does not mean that this disk is damaged.
 	ErrMalformed = errors.New("store: malformed")

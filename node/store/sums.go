@@ -89,8 +89,8 @@ func (d *disk) Sums(id ring.PartitionID, r SumRange) (*Sums, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(s.read(view, prefix, r), dataError(view.Close())); err != nil {
-		return nil, Confirm(d.options.FS, fmt.Errorf("partition %d: %w", id, err))
+	if err := errors.Join(view.check(s.read(view, prefix, r, d.unlessConfined)), dataError(view.Close())); err != nil {
+		return nil, Confirm(d.options.FS, d.confine(fmt.Errorf("partition %d: %w", id, err)))
 	}
 	return s, nil
 }
@@ -111,7 +111,8 @@ func (d *disk) beginSums(id ring.PartitionID, s *Sums) (*view, []byte, error) {
 	return d.newView(), appendPrefix(nil, spaceData, id, d.generation(id)), nil
 }
 
-func (s *Sums) read(view *view, prefix []byte, r SumRange) (err error) {
+// read passes the error of each separated value to tolerate, and ends if that returns one.
+func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) error) (err error) {
 	bounds := &pebble.IterOptions{LowerBound: slices.Concat(prefix, r.From), UpperBound: prefixEnd(prefix)}
 	if len(r.To) > 0 {
 		bounds.UpperBound = slices.Concat(prefix, r.To)
@@ -139,7 +140,8 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange) (err error) {
 		s.hashes[string(key)] = f.hash(key, record)
 		s.Bytes += len(key) + len(record)
 		if r.Values && f.at.separated() {
-			if value, err = view.files.appendValue(value[:0], f.at); err != nil {
+			value, err = view.files.appendValue(value[:0], f.at)
+			if err := tolerate(err); err != nil {
 				return err
 			}
 			s.Bytes += len(value)

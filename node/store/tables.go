@@ -59,7 +59,9 @@ func (w *tableWriter) add(key, value []byte) error {
 		w.space = key[0]
 	}
 	w.value = append(w.value[:0], value...)
-	resum(key, w.value)
+	if len(value) > 0 { // index records are empty
+		resum(key, w.value)
+	}
 	if err := w.writer.Set(key, w.value); err != nil {
 		return dataError(err)
 	}

@@ -21,8 +21,9 @@ import (
 // it. The file system's journal protects the names of files.
 
 // Damaged reports whether err proves that the directory is damaged. err comes from New, Close or the callback of Start.
-// A damaged directory must not be opened again as the same store.
-func Damaged(err error) bool { return errors.Is(err, ErrCorrupt) }
+// A damaged directory must not be opened again as the same store. Damaged is false for a damaged value or table that
+// has not stopped the store.
+func Damaged(err error) bool { return errors.Is(err, ErrCorrupt) && !isConfined(err) }
 
 // Remedy says what an operator can do about the error that stopped a store, as an imperative clause.
 func Remedy(err error) string {

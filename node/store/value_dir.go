@@ -67,14 +67,16 @@ func (f *valueFiles) adopt(seg *segment) error {
 	if err := f.fs.Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) { // left by an interrupted attempt
 		return err
 	}
-	if err := vfs.LinkOrCopy(f.fs, seg.name, name); err != nil {
+	if err := vfs.LinkOrCopy(f.fs, seg.name, name); isGone(err) && f.isMissing(seg.number) {
+		f.onMissing(seg.number)
+	} else if err != nil {
 		return err
 	}
 	return syncDir(f.fs, f.dir())
 }
 
 // sealFound seals the loaded files that are not in the log, and removes the files without a V record. Those were
-// being written or removed when the store stopped. It returns ErrCorrupt if a file is missing.
+// being written or removed when the store stopped. It notes missing files for a repair.
 func (f *valueFiles) sealFound(inLog []uint64) error {
 	for _, file := range f.inState(fileGrowing) {
 		if slices.Contains(inLog, file.number) {
@@ -82,7 +84,9 @@ func (f *valueFiles) sealFound(inLog []uint64) error {
 		}
 		info, err := f.fs.Stat(f.name(file.number))
 		if errors.Is(err, iofs.ErrNotExist) {
-			return f.missing(file.number)
+			f.seal(file.number, 0)
+			f.onMissing(file.number)
+			continue
 		}
 		if err != nil {
 			return fmt.Errorf("store: %w", err)
@@ -138,7 +142,10 @@ func (d *disk) keepValues(seg *segment) error {
 // small ones would leave no segment to recycle.
 func (d *disk) discardValueFile(file *valueFile) error {
 	seg := &segment{number: file.number, name: d.files.name(file.number), size: file.size}
-	if seg.size != d.options.SegmentBytes || d.scarce() || !d.log.wantsSpare() {
+	if d.files.isMissing(file.number) {
+		return nil
+	}
+	if seg.size != d.options.SegmentBytes || file.damaged.Load() || d.scarce() || !d.log.wantsSpare() {
 		return d.options.FS.Remove(seg.name)
 	}
 	var err error

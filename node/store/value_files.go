@@ -8,6 +8,7 @@ import (
 	iofs "io/fs"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -26,7 +27,8 @@ var errFileGone = errors.New("store: the value file was removed")
 type valueFiles struct {
 	fs              vfs.FS
 	logDir, dataDir string
-	anyNumber       bool // a salvage opens whatever a pointer names, because the V records may be damaged
+	onMissing       func(number uint64) // notes a file that was deleted from outside
+	anyNumber       bool                // a salvage opens whatever a pointer names, because the V records may be damaged
 
 	mu        sync.Mutex // no other lock is taken while it is held
 	all       map[uint64]*valueFile
@@ -50,7 +52,8 @@ type valueFile struct {
 	size      int64    // 0 while it grows
 	handle    vfs.File // nil: not open
 	readers   int
-	retiredAt uint64 // views up to this number may read it
+	damaged   atomic.Bool // a repair has searched it
+	retiredAt uint64      // views up to this number may read it
 	// shrinksTo is the share of its uncompressed bytes that would be left after compression; 0: not known yet. Only
 	// the collector uses it.
 	shrinksTo float64
@@ -139,7 +142,8 @@ func (f *valueFiles) verify(value []byte, at pointer) error {
 }
 
 func (f *valueFiles) damaged(at pointer) error {
-	return corruptLog(f.presentName(at.file), int64(at.offset), fmt.Sprintf("a value of %d bytes fails its checksum", at.length))
+	what := fmt.Sprintf("a value of %d bytes fails its checksum", at.length)
+	return &valueError{at: at, error: corruptLog(f.presentName(at.file), int64(at.offset), what)}
 }
 
 // extend makes b longer by n bytes of any content.
@@ -150,7 +154,14 @@ func extend(b []byte, n int) []byte {
 	return slices.Grow(b, n)[:len(b)+n]
 }
 
-func (f *valueFiles) readAt(b []byte, at pointer) (err error) {
+func (f *valueFiles) readAt(b []byte, at pointer) error {
+	if err := f.readStored(b, at); err != nil {
+		return &valueError{at: at, error: err}
+	}
+	return nil
+}
+
+func (f *valueFiles) readStored(b []byte, at pointer) (err error) {
 	file, handle := f.acquire(at.file)
 	if file == nil {
 		// The error proves damage, unless the reader has no view and finds another pointer when it looks again.

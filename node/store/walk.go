@@ -25,7 +25,7 @@ func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *V
 	if err != nil {
 		return err
 	}
-	if err := firstError(walkView(view, prefixes[0], from, visit), dataError(view.Close())); err != nil {
+	if err := firstError(view.check(walkView(view, prefixes[0], from, visit)), dataError(view.Close())); err != nil {
 		return d.distrust(fmt.Errorf("partition %d: %w", p, err))
 	}
 	return nil

@@ -1,0 +1,245 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	iofs "io/fs"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/internal/repair"
+)
+
+const (
+	// lostFile is the file in the pointer of a value that a snapshot has brought without its bytes. No file has this
+	// number, so the value counts as damaged.
+	lostFile = math.MaxUint64
+
+	retriesAtOnce = 1024    // values that one repair asks for again
+	valuesAtOnce  = 4 << 20 // bytes of repaired values that become readable together
+)
+
+// repairValues repairs the listed values, and searches their files for more. A client may wait for a listed value, so
+// new ones come first.
+func (r *repairer) repairValues(ctx context.Context, from repair.Source) error {
+	m := &r.disk.damage
+	again := m.pickValues(true, retriesAtOnce)
+	failure := r.restore(ctx, from, m.pickValues(false, maxBadValues))
+	if files := m.takeUnsearched(); len(files) > 0 {
+		failure = errors.Join(failure, r.search(ctx, from, files))
+	}
+	failure = firstError(failure, r.restore(ctx, from, again))
+	m.forgetRepairedFiles()
+	return failure
+}
+
+// pickValues returns up to limit listed values, at random.
+func (m *damage) pickValues(tried bool, limit int) (picked []swap) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for at, v := range m.values {
+		if v.tried == tried && len(picked) < limit {
+			picked = append(picked, swap{dataKey: v.dataKey, from: at})
+		}
+	}
+	return picked
+}
+
+// takeUnsearched returns the files to search. They count as pending until search has ended.
+func (m *damage) takeUnsearched() (files []uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for number, unsearched := range m.files {
+		if unsearched {
+			files = append(files, number)
+		}
+	}
+	return files
+}
+
+// forgetRepairedFiles leaves the files without damaged values to the collector again.
+func (m *damage) forgetRepairedFiles() {
+	m.change(func() {
+		needed := make(map[uint64]bool)
+		for at := range m.values {
+			needed[at.file] = true
+		}
+		maps.DeleteFunc(m.files, func(number uint64, unsearched bool) bool { return !unsearched && !needed[number] })
+	})
+}
+
+// search verifies all values in some files, and repairs the damaged ones. It reads all pointers, as a census does.
+func (r *repairer) search(ctx context.Context, from repair.Source, files []uint64) (failure error) {
+	d := r.disk
+	if err := d.flushStaged(true); err != nil {
+		return err
+	}
+	missing := make(map[uint64]bool, len(files))
+	for _, number := range files {
+		missing[number] = d.files.distrust(number)
+	}
+	complete, pause := true, d.newPauser(ctx)
+	for next := []byte{spaceData}; next != nil; {
+		var suspects []swap
+		var err error
+		next, err = d.readPointers(next, func(dataKey, _ []byte, at pointer) {
+			if _, ok := missing[at.file]; ok {
+				suspects = append(suspects, swap{dataKey: bytes.Clone(dataKey), from: at})
+			}
+		})
+		if err := firstError(d.confine(err), pause.pause()); err != nil {
+			return err
+		}
+		for _, s := range suspects {
+			if _, err := d.files.appendValue(nil, s.from); err != nil || missing[s.from.file] {
+				complete = d.damage.noteValue(s.dataKey, s.from) && complete
+			}
+		}
+		failure = firstError(r.restore(ctx, from, d.damage.pickValues(false, maxBadValues)), failure)
+	}
+	d.damage.change(func() {
+		for _, number := range files {
+			d.damage.files[number] = !complete
+		}
+	})
+	return failure
+}
+
+// distrust keeps a file from becoming a log segment again. It reports whether the file has lost its name.
+func (f *valueFiles) distrust(number uint64) (missing bool) {
+	f.mu.Lock()
+	if file := f.all[number]; file != nil {
+		file.damaged.Store(true)
+	}
+	f.mu.Unlock()
+	return f.isMissing(number)
+}
+
+// isMissing looks in the log first, because files move only from there to data/values.
+func (f *valueFiles) isMissing(number uint64) bool {
+	_, err := f.fs.Stat(f.logName(number))
+	if errors.Is(err, iofs.ErrNotExist) {
+		_, err = f.fs.Stat(f.name(number))
+	}
+	return errors.Is(err, iofs.ErrNotExist)
+}
+
+// restore writes intact copies of values into a new file, and lets their records point there. It returns the first
+// reason why a value stays damaged.
+func (r *repairer) restore(ctx context.Context, from repair.Source, values []swap) (failure error) {
+	if len(values) == 0 {
+		return nil
+	}
+	d := r.disk
+	if err := firstError(r.checkRoom(), d.flushStaged(true)); err != nil {
+		return err
+	}
+	w := rewriter{disk: d, pause: d.newPauser(ctx), writer: valueWriter{disk: d}}
+	defer func() { failure = firstError(w.writer.seal(), failure) }()
+	size := 0
+	for _, s := range values {
+		value, err := r.intactCopy(ctx, from, &s)
+		if err != nil || s.record == nil {
+			d.damage.noteAttempt(s.from, err)
+			failure = firstError(failure, err)
+			continue
+		}
+		if s.to, err = w.writer.add(value); err != nil {
+			return err
+		}
+		w.swaps, size = append(w.swaps, s), size+len(value)
+		if size < valuesAtOnce {
+			continue
+		}
+		size = 0
+		if err := firstError(r.commitValues(&w), r.checkRoom()); err != nil {
+			return err
+		}
+	}
+	return firstError(r.commitValues(&w), failure)
+}
+
+// intactCopy sets s.record and returns the value. If the key has another record by now, s.record stays nil.
+func (r *repairer) intactCopy(ctx context.Context, from repair.Source, s *swap) ([]byte, error) {
+	d, id := r.disk, partitionOf(s.dataKey)
+	if placeOf(s.dataKey) < place(id, d.generation(id)) {
+		return nil, nil
+	}
+	record, err := d.copyOfRecord(s.dataKey)
+	if err != nil || record == nil {
+		return nil, d.confine(err)
+	}
+	var v Value
+	if at, err := decodeRecord(s.dataKey, record, &v); err != nil || at != s.from {
+		return nil, err
+	}
+	s.record = record
+	if value, err := d.files.appendValue(nil, s.from); err == nil {
+		return value, nil // the file was deleted while it was open, or the error has passed
+	}
+	key := s.dataKey[dataKeyPrefixBytes:]
+	value, err := from.Value(ctx, repair.Value{Partition: id, Key: key, Version: v.Version, Matches: func(value []byte) bool {
+		return len(value) == int(s.from.length) && crc32.Checksum(value, castagnoli) == s.from.checksum
+	}})
+	if err != nil {
+		return nil, fmt.Errorf("the value of key %q is damaged in %s: %w", key, d.files.presentName(s.from.file), err)
+	}
+	d.damage.fetchedBytes.Add(uint64(len(value)))
+	return value, nil
+}
+
+// copyOfRecord returns a record of Pebble; nil: there is none.
+func (d *disk) copyOfRecord(key []byte) ([]byte, error) {
+	record, closer, err := d.excisions.get(d.db, key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, dataError(err)
+	}
+	record = cloneBytes(record)
+	return record, dataError(closer.Close())
+}
+
+// noteAttempt notes why a value was not repaired; nil: it needs no repair any more.
+func (m *damage) noteAttempt(at pointer, failure error) {
+	m.change(func() {
+		if v := m.values[at]; v != nil && failure != nil {
+			v.tried, v.lost = true, errors.Is(failure, repair.ErrLost)
+		} else {
+			delete(m.values, at)
+		}
+	})
+}
+
+// commitValues makes the values in w readable and durable.
+func (r *repairer) commitValues(w *rewriter) error {
+	swaps := slices.Clone(w.swaps)
+	if len(swaps) == 0 {
+		return nil
+	}
+	if err := w.commit(); err != nil {
+		return r.disk.confine(err)
+	}
+	if err := r.disk.flushData(); err != nil {
+		return err
+	}
+	r.disk.damage.repaired.Add(uint64(len(swaps)))
+	for _, s := range swaps {
+		r.disk.damage.noteAttempt(s.from, nil)
+	}
+	r.disk.collector.wake()
+	return nil
+}
+
+// lostRecord returns a separated record whose value is in no file. The offset tells such pointers apart.
+func lostRecord(key, record []byte, at pointer) []byte {
+	at.file, at.offset, at.stored = lostFile, crc32.Checksum(key, castagnoli), at.length
+	return appendPointer(bytes.Clone(headOf(record)), 0, key, at)
+}
