@@ -33,6 +33,8 @@ type heartbeats struct {
 	nodes    map[ring.NodeID]beat
 	gateways map[string]gatewayBeat
 	compared comparison
+
+	permits permits // has a lock of its own
 }
 
 // beat is the newest heartbeat of a node.
@@ -56,6 +58,8 @@ type beat struct {
 	aheadSince    time.Time                 // zero: there are none
 	stuck         time.Time                 // since when its disk has not synced waiting records; zero: it works
 	silent        map[ring.NodeID]time.Time // nodes that it cannot reach, and since when it reports that
+
+	wantsEmptyStore bool
 
 	concerns     []*kringv1.Concern
 	stalls       []*kringv1.Stall
@@ -182,6 +186,7 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	}
 	b.wall, b.kept = req.GetUnixNanos(), req.GetKeptUnixNanos()
 	b.ahead = req.GetPartitionsAhead()
+	b.wantsEmptyStore = req.GetWantsEmptyStore()
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.boot == b.boot {
 		b.began = before.began
 	}

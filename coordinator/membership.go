@@ -77,6 +77,10 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 		resp.TransferLimits = c.moves.Limits(ring.NodeID(req.GetId()))
 		resp.NobodyStays = req.GetLeaving() && c.beats.nobodyStays(t, time.Now())
 		resp.Clocks = c.beats.clocks(t, time.Now())
+		if req.GetWantsEmptyStore() {
+			judge := c.beats.judgeSoundness(t, c.beats.view(t, c.gossipsNow(), now))
+			resp.EmptyStorePermitted = c.beats.permits.ask(t, t.Member(ring.NodeID(req.GetId())).Replica(), judge, now)
+		}
 	}
 	return resp, nil
 }

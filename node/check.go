@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -36,12 +36,12 @@ const (
 // checker reads all data of the node in the background, so that damage is found while other copies can still repair it.
 // A check has two parts:
 //
-//  1. It verifies the checksums of all tables.
+//  1. It verifies the checksums of all tables, of the log and of the other files.
 //  2. It reads each in-sync copy in ranges, with all values, and compares each range with another replica
 //     (check_compare.go).
 //
-// Damage stops the node, as it does when a read finds it. The node then starts again with an empty directory. If that
-// would make partitions unavailable, the node only reports the damage, and tries again later.
+// The store notes the damage that a check finds, and the repairer repairs it (repair.go). After each part, the check waits
+// for that.
 type checker struct {
 	node    *Node
 	disk    store.Checker // nil: the store cannot be checked
@@ -87,24 +87,20 @@ func (c *checker) update(change func(r *kringv1.CheckRecord)) *kringv1.CheckReco
 
 func (c *checker) progress() *kringv1.CheckRecord { return c.update(func(*kringv1.CheckRecord) {}) }
 
-// run checks until ctx ends. It returns an error only for damage that other nodes can repair.
-func (c *checker) run(ctx context.Context) error {
-	if c.disk == nil {
-		return nil
-	}
-	for c.awaitTurn(ctx) {
+// run checks until ctx ends.
+func (c *checker) run(ctx context.Context) {
+	for c.disk != nil && c.awaitTurn(ctx) {
 		err := c.check(ctx)
 		switch {
 		case err == nil || ctx.Err() != nil || errors.Is(err, errRestart):
 			c.save()
-		case store.Damaged(err) && repairable(c.node.table.Load(), c.node.self()):
-			return fmt.Errorf("node: the background check has found damage, so this node stops: %w", err)
+		case errors.Is(err, repair.ErrConfined) && c.node.repairer.settle(ctx) == nil && c.node.repairer.stuck() == nil:
+			c.pause(ctx, repairRetryMin)
 		default:
 			c.noteFailure(err)
 			c.pause(ctx, checkRetryAfter)
 		}
 	}
-	return nil
 }
 
 func (c *checker) pause(ctx context.Context, d time.Duration) {
@@ -190,30 +186,41 @@ func (c *checker) check(ctx context.Context) error {
 	if err := c.checkPartitions(ctx); err != nil {
 		return err
 	}
+	if err := c.node.repairer.settle(ctx); err != nil {
+		return err
+	}
 	state := c.update(func(r *kringv1.CheckRecord) {
 		s := r.GetState()
-		s.Running, s.Damage, s.Completed, s.CompletedUnixMillis = false, "", s.GetCompleted()+1, time.Now().UnixMilli()
+		s.Running, s.Completed, s.CompletedUnixMillis = false, s.GetCompleted()+1, time.Now().UnixMilli()
 	}).GetState()
 	c.node.log.Info("checked all data", "partitions", state.GetPartitions(), "bytes", state.GetBytes(),
 		"not_compared", state.GetNotCompared(), "differing", len(c.state().GetDifferences()))
 	return nil
 }
 
-// checkTables checks the tables with numbers above after. Compactions verify what they read, so a table that one has
-// written meanwhile is left for the next check.
+// checkTables checks the tables with numbers above after, and all other files. Compactions verify what they read, so a
+// table that one has written meanwhile is left for the next check.
 func (c *checker) checkTables(ctx context.Context, after uint64) error {
+	pace := func(bytes int) error { return c.pace(ctx, bytes) }
 	numbers, err := c.disk.Tables()
 	if err != nil {
 		return err
 	}
 	for _, number := range slices.DeleteFunc(numbers, func(n uint64) bool { return n <= after }) {
-		if err := c.disk.CheckTable(number, func(bytes int) error { return c.pace(ctx, bytes) }); err != nil {
+		if err := c.disk.CheckTable(number, pace); errors.Is(err, repair.ErrConfined) {
+			c.node.log.Error("the background check has found damage", "error", err)
+		} else if err != nil {
 			return err
 		}
 		c.update(func(r *kringv1.CheckRecord) { r.Table = number })
 	}
+	if disk := c.node.repairer.disk; disk != nil {
+		if err := disk.CheckFiles(pace); err != nil {
+			return err
+		}
+	}
 	c.update(func(r *kringv1.CheckRecord) { r.TablesDone = true })
-	return nil
+	return c.node.repairer.settle(ctx)
 }
 
 // pace counts bytes that were read, waits until the limits allow more, and saves the progress from time to time.
@@ -257,8 +264,8 @@ func (c *checker) noteFailure(err error) {
 		c.node.log.Warn("the background check pauses", "error", err)
 		return
 	}
-	c.node.log.Error("the background check has found damage; this node continues, because too few other replicas are in sync", "error", err)
-	c.update(func(r *kringv1.CheckRecord) { r.State.Damage = damageText(err) })
+	c.node.log.Error("the background check has found damage that only an empty store repairs; this node asks the coordinators", "error", err)
+	c.node.repairer.noteFound(err)
 	c.save()
 }
 
@@ -267,15 +274,4 @@ func damageText(err error) string {
 	const most = 1 << 10
 	text := []rune(err.Error())
 	return string(text[:min(len(text), most)])
-}
-
-// repairable reports whether every partition of self continues to serve without it, as far as the settings allow.
-func repairable(t *ring.Table, self ring.Replica) bool {
-	needed := max(1, int(min(t.Settings.MinInSync, t.Settings.Replicas-1)))
-	for i := range t.Partitions {
-		if p := &t.Partitions[i]; p.IsInSync(self) && len(othersInSync(t, p, self)) < needed {
-			return false
-		}
-	}
-	return true
 }

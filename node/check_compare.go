@@ -54,6 +54,7 @@ func (c *checker) checkPartitions(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		c.node.repairer.noteFound(nil) // a check resumes at the range in which it has found damage
 		c.update(func(r *kringv1.CheckRecord) { c.noteRange(r, &result) })
 		if err := c.pace(ctx, result.bytes); err != nil {
 			return err
@@ -102,7 +103,7 @@ func moveTo(r *kringv1.CheckRecord, partition uint32) {
 // partition was compared again.
 func (c *checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 	s := r.GetState()
-	r.Key, r.Missed, s.Damage = result.next, r.GetMissed() || result.missed, ""
+	r.Key, r.Missed = result.next, r.GetMissed() || result.missed
 	for _, other := range result.differing {
 		if !slices.ContainsFunc(r.GetDiffering(), func(known *kringv1.Replica) bool { return ringpb.ToReplica(known) == other }) {
 			r.Differing = append(r.Differing, ringpb.FromReplica(other))

@@ -114,6 +114,7 @@ func (c *checker) state() *kringv1.CheckState {
 		s.Running, s.Requested, s.Bytes, s.Partitions, s.NotCompared, r.Partition = true, true, 0, 0, 0, 0
 	}
 	s.Replica = ringpb.FromReplica(self)
+	c.node.repairer.describe(s)
 	if s.GetRunning() {
 		s.PartitionsLeft = uint32(len(inSyncFrom(t, self, ring.PartitionID(r.GetPartition()))))
 	}
@@ -130,11 +131,12 @@ func (c *checker) state() *kringv1.CheckState {
 
 // report adds the state of the check to a heartbeat. While a check reads, the coordinators guard the clients' latency.
 func (c *checker) report(req *kringv1.HeartbeatRequest) {
+	paused := c.node.repairer.stuck() != nil
 	c.mu.Lock()
 	s := c.record.GetState()
 	req.Load.CheckedUnixMillis, req.Load.Checking = s.GetCompletedUnixMillis(), s.GetRunning()
-	req.BackingUp = req.GetBackingUp() || s.GetRunning() && s.GetDamage() == ""
-	findings := s.GetDamage() != "" || len(s.GetDifferences()) > 0
+	req.BackingUp = req.GetBackingUp() || s.GetRunning() && !paused
+	findings := len(s.GetDifferences()) > 0
 	c.mu.Unlock()
 	if findings {
 		req.Concerns = append(req.Concerns, checkConcerns(c.state())...)
@@ -142,10 +144,6 @@ func (c *checker) report(req *kringv1.HeartbeatRequest) {
 }
 
 func checkConcerns(s *kringv1.CheckState) (out []*kringv1.Concern) {
-	if s.GetDamage() != "" {
-		out = append(out, concern.New(concern.Damaged, "bring the other replicas in sync, and the node repairs itself; without any, restore a backup",
-			"has damaged data, and too few other replicas are in sync to replace it"))
-	}
 	if len(s.GetDifferences()) == 0 {
 		return out
 	}
@@ -175,8 +173,11 @@ func (c *checker) gauges() []prometheus.Collector {
 		gauge("kring_node_check_differing_partitions", "Partitions whose copy on this node differs from another in-sync copy.", func() float64 {
 			return float64(len(c.state().GetDifferences()))
 		}),
-		gauge("kring_node_check_damaged", "1 if the check has found damage that the node cannot repair yet.", func() float64 {
-			return float64(min(len(c.progress().GetState().GetDamage()), 1))
+		gauge("kring_node_check_damaged", "1 if the node has found damage that it cannot repair yet.", func() float64 {
+			s := c.state()
+			return float64(min(len(s.GetDamage())+int(s.GetLostValues()), 1))
 		}),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "kring_node_repairs_total", Help: "Damaged values and files that the node has repaired."},
+			func() float64 { return float64(c.node.repairer.damage().Repaired) }),
 	}
 }

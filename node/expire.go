@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
 )
@@ -81,6 +83,9 @@ func (e *engine) expire(p ring.PartitionID, before uint64) (found int, err error
 	mark, _ := e.core.AppliedMark(p)
 	e.mu.Unlock()
 	due, next, err := e.store.Expired(p, before, expireKeys)
+	if errors.Is(err, repair.ErrConfined) {
+		due, next, err = nil, before, nil // the partition stays due, and reads judge each key's expiry themselves
+	}
 	if err != nil {
 		return 0, fmt.Errorf("node: keys past their expiry cannot be found, so this node stops: %w", err)
 	}

@@ -82,6 +82,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	}
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	n.checker.report(req)
+	n.repairer.report(req, stats)
 	*last = next
 	return req
 }
@@ -106,6 +107,9 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	}
 	if n.pacer.tell(resp.GetTransferLimits()) {
 		wake(n.fetcher.due) // there may be more places for snapshots
+	}
+	if resp.GetEmptyStorePermitted() {
+		n.repairer.permitted()
 	}
 	n.handOver(resp.GetHandovers())
 }

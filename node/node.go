@@ -64,6 +64,7 @@ type Node struct {
 	fetcher   *fetcher
 	pacer     *pacer
 	checker   *checker
+	repairer  *repairer
 	arrivals  arrivals
 	catchUp   catchUp
 	pins      pins
@@ -116,7 +117,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log = n.log
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
-	n.checker = newChecker(n)
+	n.checker, n.repairer = newChecker(n), newRepairer(n)
 	var err error
 	if n.engine, err = newEngine(cfg.protocol(), cfg.Store, cfg.Clock); err != nil {
 		return nil, err
@@ -220,7 +221,8 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.keepAccess)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
-	run(n.checker.run)
+	forever(n.checker.run)
+	forever(n.repairer.run)
 	run(n.join)
 
 	var err error

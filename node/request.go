@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -519,8 +520,9 @@ func fillState(resp *kringv1.Response, s *replica.State, withoutValue bool) {
 
 func millis(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
 
-// fillError writes an error of the store. Nothing was logged. If the store has stopped or has found damaged data, this
-// node stops too. The client then gets Unavailable, because another node with the right data is about to take over.
+// fillError writes an error of the store. Nothing was logged. If the store has stopped or has found damaged data, the
+// client gets Unavailable: another node is about to take over, or this one repairs the data. Only a value without an intact
+// copy gives Corrupt.
 func fillError(resp *kringv1.Response, err error) {
 	resp.Code, resp.Message = kverr.Internal, err.Error()
 	if errors.Is(err, replica.ErrReadTooLarge) {
@@ -528,5 +530,8 @@ func fillError(resp *kringv1.Response, err error) {
 	}
 	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrClosed) {
 		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(closedRetryAfter)
+	}
+	if errors.Is(err, repair.ErrLost) {
+		resp.Code, resp.RetryAfterMillis = kverr.Corrupt, 0
 	}
 }

@@ -21,7 +21,8 @@ import (
 const checkHelp = `Start a check of all data now. Each node reads everything that it stores, verifies the checksums, and compares its
 copies with other replicas. Clients may write meanwhile. Nodes also do this automatically, by default once a week.
 
-A node that finds damage replaces its data from the other replicas. If copies differ, 'kring status' shows it.
+A node that finds damage fetches the damaged piece from other replicas, and continues to serve. If that fails, or if copies
+differ, 'kring status' shows it.
 
 The check reads at the rate of moves ('kring rebalance'), and slows down if client latency rises. It resumes after a
 restart. --wait shows the progress until the end; if you interrupt it, the check continues. With --wait, the exit code is
@@ -68,22 +69,25 @@ func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	if err != nil {
 		return err
 	}
-	begun := v
+	begun, refilled := v, false
+	var unfilled error
 	if f.wait {
 		if v, err = f.follow(ctx, cmd.ErrOrStderr(), c, begun); err != nil {
 			return err
 		}
+		unfilled = f.awaitRefill(ctx, cmd.ErrOrStderr(), c.Steady(time.Second), replacedNodes(begun, v))
+		refilled = unfilled == nil
 	}
 	if f.format == output.JSON {
 		err = output.Write(cmd.OutOrStdout(), v)
 	} else {
-		err = printCheck(cmd.OutOrStdout(), begun, v, time.Now())
+		err = printCheck(cmd.OutOrStdout(), begun, v, refilled, time.Now())
 	}
 	switch {
 	case err != nil:
 		return err
 	case f.wait:
-		return checkVerdict(begun, v)
+		return errors.Join(checkVerdict(begun, v), unfilled)
 	case !f.status && f.format != output.JSON:
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), "Follow it: kring check --status --wait")
 	}
@@ -127,6 +131,49 @@ func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Cli
 	}
 }
 
+// replacedNodes returns the nodes that have another store than in begun.
+func replacedNodes(begun, v *api.Check) (nodes []string) {
+	for i := range v.Nodes {
+		if was := nodeCheck(begun, v.Nodes[i].Node); was != nil && was.Store != v.Nodes[i].Store {
+			nodes = append(nodes, was.Node)
+		}
+	}
+	return nodes
+}
+
+// awaitRefill waits until the cluster is healthy, if nodes have replaced their stores. It returns an error if the health
+// has not changed for checkPatience.
+func (f *checkFlags) awaitRefill(ctx context.Context, progress io.Writer, healthy func(context.Context) (bool, string, error), nodes []string) error {
+	ticker := time.NewTicker(checkPollEvery)
+	defer ticker.Stop()
+	var last string
+	for changed, reported := time.Now(), time.Now(); len(nodes) > 0; {
+		asking, cancel := context.WithTimeout(ctx, f.timeout)
+		ok, missing, err := healthy(asking)
+		cancel()
+		switch {
+		case ok:
+			return nil
+		case err != nil:
+			last = err.Error()
+		case missing != last:
+			last, changed = missing, time.Now()
+		}
+		if ctx.Err() != nil || time.Since(changed) > checkPatience {
+			return fmt.Errorf("%s must still be refilled (%s): see 'kring status'", strings.Join(nodes, ", "), last)
+		}
+		if time.Since(reported) >= checkReportEvery {
+			reported = time.Now()
+			fmt.Fprintf(progress, "refilling %s: %s\n", strings.Join(nodes, ", "), last)
+		}
+		select {
+		case <-ctx.Done():
+		case <-ticker.C:
+		}
+	}
+	return nil
+}
+
 func nodeCheck(v *api.Check, node string) *api.NodeCheck {
 	if i := slices.IndexFunc(v.Nodes, func(n api.NodeCheck) bool { return n.Node == node }); i >= 0 {
 		return &v.Nodes[i]
@@ -158,12 +205,12 @@ func checkProgressText(v *api.Check) string {
 	return fmt.Sprintf("%d of %d copies checked, %s read", done, done+left, output.Size(bytes))
 }
 
-// checkVerdict returns an error unless all data was checked, and is intact or being repaired.
+// checkVerdict returns an error unless all data was checked, and is intact or repaired.
 func checkVerdict(begun, v *api.Check) error {
 	var findings []string
 	for i := range v.Nodes {
 		switch n, was := &v.Nodes[i], nodeCheck(begun, v.Nodes[i].Node); {
-		case n.Damage != "":
+		case n.Damage != "" || n.LostValues > 0:
 			findings = append(findings, n.Node+" has damaged data")
 		case len(n.Differences) > 0:
 			findings = append(findings, "copies on "+n.Node+" differ from others")
@@ -182,7 +229,8 @@ func checkVerdict(begun, v *api.Check) error {
 	return errors.New(strings.Join(findings, "; "))
 }
 
-func printCheck(w io.Writer, begun, v *api.Check, now time.Time) error {
+// printCheck prints the state v. refilled means that replaced stores have all their copies again.
+func printCheck(w io.Writer, begun, v *api.Check, refilled bool, now time.Time) error {
 	var rows [][]string
 	var notes []string
 	for i := range v.Nodes {
@@ -194,13 +242,11 @@ func printCheck(w io.Writer, begun, v *api.Check, now time.Time) error {
 		if n.Running {
 			copies = fmt.Sprintf("%d of %d", n.Partitions, n.Partitions+n.PartitionsLeft)
 		}
-		rows = append(rows, []string{n.Node, checkResult(nodeCheck(begun, n.Node), n), copies, output.Size(n.Bytes), last})
+		rows = append(rows, []string{n.Node, checkResult(nodeCheck(begun, n.Node), n, refilled), copies, output.Size(n.Bytes), last})
 		for _, d := range n.Differences {
 			notes = append(notes, fmt.Sprintf("partition %d: the copy on %s differs from %s", d.Partition, n.Node, strings.Join(d.From, ", ")))
 		}
-		if n.Damage != "" {
-			notes = append(notes, n.Node+": "+n.Damage)
-		}
+		notes = append(notes, damageNotes(n)...)
 	}
 	for _, s := range v.Silent {
 		notes = append(notes, "not known for "+s.Node+": "+s.Error)
@@ -216,13 +262,33 @@ func printCheck(w io.Writer, begun, v *api.Check, now time.Time) error {
 	return nil
 }
 
+// damageNotes describes what a node has repaired, and what it cannot repair.
+func damageNotes(n *api.NodeCheck) (notes []string) {
+	if n.Repaired > 0 {
+		notes = append(notes, fmt.Sprintf("%s: damaged values or files repaired since its start: %d, with %s from other nodes; check its disk",
+			n.Node, n.Repaired, output.Size(n.RepairBytes)))
+	}
+	if n.Damage != "" {
+		notes = append(notes, n.Node+": "+n.Damage)
+	}
+	for _, key := range n.LostKeys {
+		notes = append(notes, fmt.Sprintf("%s: no replica has an intact value of %s: overwrite or delete the key", n.Node, key))
+	}
+	if more := int(n.LostValues) - len(n.LostKeys); more > 0 {
+		notes = append(notes, fmt.Sprintf("%s: the same for %d more keys", n.Node, more))
+	}
+	return notes
+}
+
 // checkResult describes a node's check. was is its state when the command began; nil: not known.
-func checkResult(was, n *api.NodeCheck) string {
+func checkResult(was, n *api.NodeCheck, refilled bool) string {
 	switch {
-	case was != nil && was.Store != n.Store:
-		return "data directory replaced, refilled from other replicas"
-	case n.Damage != "":
+	case n.Damage != "" || n.LostValues > 0:
 		return "damaged"
+	case was != nil && was.Store != n.Store && refilled:
+		return "data directory replaced, refilled from other replicas"
+	case was != nil && was.Store != n.Store:
+		return "data directory replaced, not refilled yet"
 	case len(n.Differences) > 0:
 		return "copies differ"
 	case n.Running:
@@ -231,6 +297,8 @@ func checkResult(was, n *api.NodeCheck) string {
 		return "-"
 	case n.NotCompared > 0:
 		return fmt.Sprintf("intact, %d not compared", n.NotCompared)
+	case was != nil && n.Repaired > was.Repaired:
+		return "repaired"
 	}
 	return "intact"
 }

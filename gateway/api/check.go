@@ -31,6 +31,11 @@ type NodeCheck struct {
 	NotCompared    uint32       `json:"not_compared"` // partitions that were read while no other replica answered
 	Differences    []Difference `json:"differences"`
 	Damage         string       `json:"damage,omitempty"` // that the node cannot repair yet
+
+	Repaired    uint64   `json:"repaired,omitempty"`     // damaged values and files, since the node's start
+	RepairBytes uint64   `json:"repair_bytes,omitempty"` // fetched from other nodes for that
+	LostValues  uint32   `json:"lost_values,omitempty"`  // that are damaged on all in-sync replicas
+	LostKeys    []string `json:"lost_keys,omitempty"`    // of at most 100 of them, percent-encoded as in a URL
 }
 
 // Difference says that a node's copy of a partition differs from those on other nodes, at the same position.

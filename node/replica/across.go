@@ -13,8 +13,8 @@ import (
 // Package txn has the rules of transactions across partitions. This file connects it with the protocol: requests wait for
 // its locks, and it uses the logs of the open primaries. messages.go carries its messages.
 
-// openTable gives a partition that is about to open its locks and decisions. It returns false if the disk fails, which stops
-// the node elsewhere.
+// openTable gives a partition that is about to open its locks and decisions. It returns false if they cannot be read. The
+// node then stops, or repairs them before a later tick.
 func (c *Core) openTable(p *partition) bool {
 	pending, err := c.disk.Pending(p.id)
 	if err != nil {

@@ -44,7 +44,7 @@ func (sizelessFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestUnknownSpaceIsNoFailure(t *testing.T) {
 	var urgent atomic.Bool
 	o := Options{FS: sizelessFS{vfs.NewMem()}}.withDefaults()
-	db, _, err := openData("data", o, &urgent, func(err error) { t.Error(err) }, true)
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, func(err error) { t.Error(err) }, true)
 	require.NoError(t, err)
 	for round := range 3 {
 		for i := range 100 {

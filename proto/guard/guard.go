@@ -79,6 +79,8 @@ var rules = map[string]rule{
 	kringv1.CheckService_StartCheck_FullMethodName: {Gateway | Admin, AdminToken},
 	kringv1.CheckService_GetCheck_FullMethodName:   {Gateway | Admin, AdminToken}, // it may name a damaged key
 	kringv1.CheckService_GetDigest_FullMethodName:  {Node, NoToken},
+	kringv1.CheckService_GetValue_FullMethodName:   {Node, NoToken},
+	kringv1.CheckService_ReadRange_FullMethodName:  {Node, NoToken},
 
 	kringv1.FeedService_Feed_FullMethodName: {Node | Gateway, KeyToken},
 

@@ -26,7 +26,8 @@ const (
 	StaleMap           Kind = "stale_map"           // a node does not receive the partition map
 	CertificateInvalid Kind = "certificate_invalid" // it has expired, or its file would not load at a restart
 	NotServing         Kind = "not_serving"         // partitions do not serve
-	Damaged            Kind = "damaged"             // a node has found damage, and too few other replicas can replace its data
+	Damaged            Kind = "damaged"             // a node has found damage, and cannot repair it yet
+	ValuesLost         Kind = "values_lost"         // values are damaged on all replicas
 	CopiesDiffer       Kind = "copies_differ"       // in-sync copies differ at the same position
 	Locked             Kind = "locked"              // transactions keep keys locked, because the partition that decides them does not answer
 )
@@ -42,12 +43,13 @@ const (
 	SharedMachine      Kind = "shared_machine" // the failure of one machine would stop partitions
 	SharedZone         Kind = "shared_zone"    // the failure of one zone would stop partitions
 	ZoneUnknown        Kind = "zone_unknown"   // a node could not read its zone from Kubernetes
+	Quarantine         Kind = "quarantine"     // the files of a damaged data directory take space that a node needs
 	StopWaits          Kind = "stop_waits"     // a member delays its stop, because the cluster cannot spare it
 )
 
 var (
-	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer, Locked}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, StopWaits}
+	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits}
 )
 
 // Kinds returns all kinds of this release.

@@ -20,12 +20,15 @@ func (c *Common) identityConcerns() []*kringv1.Concern {
 	return c.Security.File.Concerns(time.Now())
 }
 
-// concerns returns the concerns of a node's identity, zone and stop.
+// concerns returns the concerns of a node's identity, zone, stop and replaced data directories.
 func (n *nodeRunner) concerns() []*kringv1.Concern {
 	out := append(n.config.identityConcerns(), n.member.stop.concerns()...)
 	if err := n.config.ZoneError; err != nil {
 		out = append(out, concern.New(concern.ZoneUnknown, "let it list EndpointSlices at the Kubernetes API, and restart it",
 			"does not know its zone: %v", err))
+	}
+	if usage, err := vfs.Default.GetDiskUsage(n.config.Data); err == nil && n.config.FS == nil {
+		out = append(out, quarantineConcerns(n.config.Data, usage.AvailBytes)...)
 	}
 	return out
 }

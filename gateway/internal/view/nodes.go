@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"math"
+	"net/url"
 	"slices"
 	"unicode/utf8"
 
@@ -66,6 +67,10 @@ func viewNodeCheck(node ring.NodeID, s *kringv1.CheckState) api.NodeCheck {
 		Node: string(node), Store: Hex64(s.GetReplica().GetStoreId()), Completed: s.GetCompleted(), Running: s.GetRunning(),
 		Bytes: s.GetBytes(), Partitions: s.GetPartitions(), PartitionsLeft: s.GetPartitionsLeft(), NotCompared: s.GetNotCompared(),
 		Differences: []api.Difference{}, Damage: s.GetDamage(), CompletedAt: timeOf(s.GetCompletedUnixMillis()),
+		Repaired: s.GetRepaired(), RepairBytes: s.GetRepairBytes(), LostValues: s.GetLostValues(),
+	}
+	for _, key := range s.GetLostKeys() {
+		v.LostKeys = append(v.LostKeys, (&url.URL{Path: string(key)}).EscapedPath())
 	}
 	for _, d := range s.GetDifferences() {
 		difference := api.Difference{Partition: d.GetPartition(), From: []string{}}

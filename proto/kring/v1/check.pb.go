@@ -106,7 +106,11 @@ type CheckState struct {
 	PartitionsLeft      uint32                   `protobuf:"varint,9,opt,name=partitions_left,json=partitionsLeft,proto3" json:"partitions_left,omitempty"`
 	NotCompared         uint32                   `protobuf:"varint,10,opt,name=not_compared,json=notCompared,proto3" json:"not_compared,omitempty"` // partitions that it has read, but could not wholly compare with another replica
 	Differences         []*CheckState_Difference `protobuf:"bytes,11,rep,name=differences,proto3" json:"differences,omitempty"`
-	Damage              string                   `protobuf:"bytes,12,opt,name=damage,proto3" json:"damage,omitempty"` // what the node has found and cannot repair yet; empty: nothing
+	Damage              string                   `protobuf:"bytes,12,opt,name=damage,proto3" json:"damage,omitempty"`                               // what the node has found and cannot repair yet; empty: nothing
+	Repaired            uint64                   `protobuf:"varint,40,opt,name=repaired,proto3" json:"repaired,omitempty"`                          // values and files, since the node's start
+	RepairBytes         uint64                   `protobuf:"varint,41,opt,name=repair_bytes,json=repairBytes,proto3" json:"repair_bytes,omitempty"` // fetched from other nodes for that
+	LostValues          uint32                   `protobuf:"varint,42,opt,name=lost_values,json=lostValues,proto3" json:"lost_values,omitempty"`    // that are damaged on all in-sync replicas
+	LostKeys            [][]byte                 `protobuf:"bytes,43,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`           // of at most 100 of them
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -223,6 +227,34 @@ func (x *CheckState) GetDamage() string {
 		return x.Damage
 	}
 	return ""
+}
+
+func (x *CheckState) GetRepaired() uint64 {
+	if x != nil {
+		return x.Repaired
+	}
+	return 0
+}
+
+func (x *CheckState) GetRepairBytes() uint64 {
+	if x != nil {
+		return x.RepairBytes
+	}
+	return 0
+}
+
+func (x *CheckState) GetLostValues() uint32 {
+	if x != nil {
+		return x.LostValues
+	}
+	return 0
+}
+
+func (x *CheckState) GetLostKeys() [][]byte {
+	if x != nil {
+		return x.LostKeys
+	}
+	return nil
 }
 
 // CheckRecord is what a node keeps on its disk, so that a check resumes after a restart.
@@ -462,6 +494,270 @@ func (x *GetDigestResponse) GetDigest() uint64 {
 	return 0
 }
 
+type GetValueRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Replica       *Replica               `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"` // the called one
+	Partition     uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	Key           []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetValueRequest) Reset() {
+	*x = GetValueRequest{}
+	mi := &file_kring_v1_check_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetValueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetValueRequest) ProtoMessage() {}
+
+func (x *GetValueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_check_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetValueRequest.ProtoReflect.Descriptor instead.
+func (*GetValueRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_check_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetValueRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *GetValueRequest) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *GetValueRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *GetValueRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *GetValueRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+type GetValueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetValueResponse) Reset() {
+	*x = GetValueResponse{}
+	mi := &file_kring_v1_check_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetValueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetValueResponse) ProtoMessage() {}
+
+func (x *GetValueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_check_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetValueResponse.ProtoReflect.Descriptor instead.
+func (*GetValueResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_check_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GetValueResponse) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+type ReadRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Replica       *Replica               `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"` // the called one
+	Partition     uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	From          []byte                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`                                      // the first key, as in SnapshotItem
+	To            []byte                 `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`                                          // the end in the same key space, not included; empty: the end of that key space
+	LeastApplied  uint64                 `protobuf:"varint,6,opt,name=least_applied,json=leastApplied,proto3" json:"least_applied,omitempty"` // the called node waits until it has applied this entry
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadRangeRequest) Reset() {
+	*x = ReadRangeRequest{}
+	mi := &file_kring_v1_check_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadRangeRequest) ProtoMessage() {}
+
+func (x *ReadRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_check_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadRangeRequest.ProtoReflect.Descriptor instead.
+func (*ReadRangeRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_check_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReadRangeRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ReadRangeRequest) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *ReadRangeRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ReadRangeRequest) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *ReadRangeRequest) GetTo() []byte {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *ReadRangeRequest) GetLeastApplied() uint64 {
+	if x != nil {
+		return x.LeastApplied
+	}
+	return 0
+}
+
+type ReadRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Applied       uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"` // the items include every entry up to this one and none after it
+	Items         []*SnapshotItem        `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`      // all from the start of the range up to next
+	Next          []byte                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`        // empty: the range is complete
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadRangeResponse) Reset() {
+	*x = ReadRangeResponse{}
+	mi := &file_kring_v1_check_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadRangeResponse) ProtoMessage() {}
+
+func (x *ReadRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_check_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadRangeResponse.ProtoReflect.Descriptor instead.
+func (*ReadRangeResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_check_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReadRangeResponse) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
+}
+
+func (x *ReadRangeResponse) GetItems() []*SnapshotItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ReadRangeResponse) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 // Difference says that this node's copy differs from others at the same position.
 type CheckState_Difference struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -473,7 +769,7 @@ type CheckState_Difference struct {
 
 func (x *CheckState_Difference) Reset() {
 	*x = CheckState_Difference{}
-	mi := &file_kring_v1_check_proto_msgTypes[6]
+	mi := &file_kring_v1_check_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +781,7 @@ func (x *CheckState_Difference) String() string {
 func (*CheckState_Difference) ProtoMessage() {}
 
 func (x *CheckState_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_check_proto_msgTypes[6]
+	mi := &file_kring_v1_check_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,9 +815,9 @@ var File_kring_v1_check_proto protoreflect.FileDescriptor
 
 const file_kring_v1_check_proto_rawDesc = "" +
 	"\n" +
-	"\x14kring/v1/check.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\"\x13\n" +
+	"\x14kring/v1/check.proto\x12\bkring.v1\x1a\x13kring/v1/peer.proto\x1a\x13kring/v1/ring.proto\"\x13\n" +
 	"\x11StartCheckRequest\"\x11\n" +
-	"\x0fGetCheckRequest\"\xa3\x04\n" +
+	"\x0fGetCheckRequest\"\xa0\x05\n" +
 	"\n" +
 	"CheckState\x12+\n" +
 	"\areplica\x18\x01 \x01(\v2\x11.kring.v1.ReplicaR\areplica\x12\x1c\n" +
@@ -538,7 +834,12 @@ const file_kring_v1_check_proto_rawDesc = "" +
 	"\fnot_compared\x18\n" +
 	" \x01(\rR\vnotCompared\x12A\n" +
 	"\vdifferences\x18\v \x03(\v2\x1f.kring.v1.CheckState.DifferenceR\vdifferences\x12\x16\n" +
-	"\x06damage\x18\f \x01(\tR\x06damage\x1aQ\n" +
+	"\x06damage\x18\f \x01(\tR\x06damage\x12\x1a\n" +
+	"\brepaired\x18( \x01(\x04R\brepaired\x12!\n" +
+	"\frepair_bytes\x18) \x01(\x04R\vrepairBytes\x12\x1f\n" +
+	"\vlost_values\x18* \x01(\rR\n" +
+	"lostValues\x12\x1b\n" +
+	"\tlost_keys\x18+ \x03(\fR\blostKeys\x1aQ\n" +
 	"\n" +
 	"Difference\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12%\n" +
@@ -563,12 +864,35 @@ const file_kring_v1_check_proto_rawDesc = "" +
 	"\rleast_applied\x18\x06 \x01(\x04R\fleastApplied\"E\n" +
 	"\x11GetDigestResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x04R\x06digest2\xd2\x01\n" +
+	"\x06digest\x18\x02 \x01(\x04R\x06digest\"\xa7\x01\n" +
+	"\x0fGetValueRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
+	"\areplica\x18\x02 \x01(\v2\x11.kring.v1.ReplicaR\areplica\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\rR\tpartition\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\"(\n" +
+	"\x10GetValueResponse\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\"\xc5\x01\n" +
+	"\x10ReadRangeRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
+	"\areplica\x18\x02 \x01(\v2\x11.kring.v1.ReplicaR\areplica\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\rR\tpartition\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\fR\x04from\x12\x0e\n" +
+	"\x02to\x18\x05 \x01(\fR\x02to\x12#\n" +
+	"\rleast_applied\x18\x06 \x01(\x04R\fleastApplied\"o\n" +
+	"\x11ReadRangeResponse\x12\x18\n" +
+	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12,\n" +
+	"\x05items\x18\x02 \x03(\v2\x16.kring.v1.SnapshotItemR\x05items\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\fR\x04next2\xdb\x02\n" +
 	"\fCheckService\x12?\n" +
 	"\n" +
 	"StartCheck\x12\x1b.kring.v1.StartCheckRequest\x1a\x14.kring.v1.CheckState\x12;\n" +
 	"\bGetCheck\x12\x19.kring.v1.GetCheckRequest\x1a\x14.kring.v1.CheckState\x12D\n" +
-	"\tGetDigest\x12\x1a.kring.v1.GetDigestRequest\x1a\x1b.kring.v1.GetDigestResponseB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
+	"\tGetDigest\x12\x1a.kring.v1.GetDigestRequest\x1a\x1b.kring.v1.GetDigestResponse\x12A\n" +
+	"\bGetValue\x12\x19.kring.v1.GetValueRequest\x1a\x1a.kring.v1.GetValueResponse\x12D\n" +
+	"\tReadRange\x12\x1a.kring.v1.ReadRangeRequest\x1a\x1b.kring.v1.ReadRangeResponseB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
 var (
 	file_kring_v1_check_proto_rawDescOnce sync.Once
@@ -582,7 +906,7 @@ func file_kring_v1_check_proto_rawDescGZIP() []byte {
 	return file_kring_v1_check_proto_rawDescData
 }
 
-var file_kring_v1_check_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_kring_v1_check_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_kring_v1_check_proto_goTypes = []any{
 	(*StartCheckRequest)(nil),     // 0: kring.v1.StartCheckRequest
 	(*GetCheckRequest)(nil),       // 1: kring.v1.GetCheckRequest
@@ -590,27 +914,39 @@ var file_kring_v1_check_proto_goTypes = []any{
 	(*CheckRecord)(nil),           // 3: kring.v1.CheckRecord
 	(*GetDigestRequest)(nil),      // 4: kring.v1.GetDigestRequest
 	(*GetDigestResponse)(nil),     // 5: kring.v1.GetDigestResponse
-	(*CheckState_Difference)(nil), // 6: kring.v1.CheckState.Difference
-	(*Replica)(nil),               // 7: kring.v1.Replica
+	(*GetValueRequest)(nil),       // 6: kring.v1.GetValueRequest
+	(*GetValueResponse)(nil),      // 7: kring.v1.GetValueResponse
+	(*ReadRangeRequest)(nil),      // 8: kring.v1.ReadRangeRequest
+	(*ReadRangeResponse)(nil),     // 9: kring.v1.ReadRangeResponse
+	(*CheckState_Difference)(nil), // 10: kring.v1.CheckState.Difference
+	(*Replica)(nil),               // 11: kring.v1.Replica
+	(*SnapshotItem)(nil),          // 12: kring.v1.SnapshotItem
 }
 var file_kring_v1_check_proto_depIdxs = []int32{
-	7, // 0: kring.v1.CheckState.replica:type_name -> kring.v1.Replica
-	6, // 1: kring.v1.CheckState.differences:type_name -> kring.v1.CheckState.Difference
-	2, // 2: kring.v1.CheckRecord.state:type_name -> kring.v1.CheckState
-	7, // 3: kring.v1.CheckRecord.differing:type_name -> kring.v1.Replica
-	7, // 4: kring.v1.GetDigestRequest.replica:type_name -> kring.v1.Replica
-	7, // 5: kring.v1.CheckState.Difference.from:type_name -> kring.v1.Replica
-	0, // 6: kring.v1.CheckService.StartCheck:input_type -> kring.v1.StartCheckRequest
-	1, // 7: kring.v1.CheckService.GetCheck:input_type -> kring.v1.GetCheckRequest
-	4, // 8: kring.v1.CheckService.GetDigest:input_type -> kring.v1.GetDigestRequest
-	2, // 9: kring.v1.CheckService.StartCheck:output_type -> kring.v1.CheckState
-	2, // 10: kring.v1.CheckService.GetCheck:output_type -> kring.v1.CheckState
-	5, // 11: kring.v1.CheckService.GetDigest:output_type -> kring.v1.GetDigestResponse
-	9, // [9:12] is the sub-list for method output_type
-	6, // [6:9] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	11, // 0: kring.v1.CheckState.replica:type_name -> kring.v1.Replica
+	10, // 1: kring.v1.CheckState.differences:type_name -> kring.v1.CheckState.Difference
+	2,  // 2: kring.v1.CheckRecord.state:type_name -> kring.v1.CheckState
+	11, // 3: kring.v1.CheckRecord.differing:type_name -> kring.v1.Replica
+	11, // 4: kring.v1.GetDigestRequest.replica:type_name -> kring.v1.Replica
+	11, // 5: kring.v1.GetValueRequest.replica:type_name -> kring.v1.Replica
+	11, // 6: kring.v1.ReadRangeRequest.replica:type_name -> kring.v1.Replica
+	12, // 7: kring.v1.ReadRangeResponse.items:type_name -> kring.v1.SnapshotItem
+	11, // 8: kring.v1.CheckState.Difference.from:type_name -> kring.v1.Replica
+	0,  // 9: kring.v1.CheckService.StartCheck:input_type -> kring.v1.StartCheckRequest
+	1,  // 10: kring.v1.CheckService.GetCheck:input_type -> kring.v1.GetCheckRequest
+	4,  // 11: kring.v1.CheckService.GetDigest:input_type -> kring.v1.GetDigestRequest
+	6,  // 12: kring.v1.CheckService.GetValue:input_type -> kring.v1.GetValueRequest
+	8,  // 13: kring.v1.CheckService.ReadRange:input_type -> kring.v1.ReadRangeRequest
+	2,  // 14: kring.v1.CheckService.StartCheck:output_type -> kring.v1.CheckState
+	2,  // 15: kring.v1.CheckService.GetCheck:output_type -> kring.v1.CheckState
+	5,  // 16: kring.v1.CheckService.GetDigest:output_type -> kring.v1.GetDigestResponse
+	7,  // 17: kring.v1.CheckService.GetValue:output_type -> kring.v1.GetValueResponse
+	9,  // 18: kring.v1.CheckService.ReadRange:output_type -> kring.v1.ReadRangeResponse
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_check_proto_init() }
@@ -618,6 +954,7 @@ func file_kring_v1_check_proto_init() {
 	if File_kring_v1_check_proto != nil {
 		return
 	}
+	file_kring_v1_peer_proto_init()
 	file_kring_v1_ring_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -625,7 +962,7 @@ func file_kring_v1_check_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_check_proto_rawDesc), len(file_kring_v1_check_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

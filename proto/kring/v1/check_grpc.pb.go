@@ -22,6 +22,8 @@ const (
 	CheckService_StartCheck_FullMethodName = "/kring.v1.CheckService/StartCheck"
 	CheckService_GetCheck_FullMethodName   = "/kring.v1.CheckService/GetCheck"
 	CheckService_GetDigest_FullMethodName  = "/kring.v1.CheckService/GetDigest"
+	CheckService_GetValue_FullMethodName   = "/kring.v1.CheckService/GetValue"
+	CheckService_ReadRange_FullMethodName  = "/kring.v1.CheckService/ReadRange"
 )
 
 // CheckServiceClient is the client API for CheckService service.
@@ -38,6 +40,12 @@ type CheckServiceClient interface {
 	// GetDigest returns the digest of a range of keys in an in-sync copy. The calling node brings its own digest to the
 	// same position.
 	GetDigest(ctx context.Context, in *GetDigestRequest, opts ...grpc.CallOption) (*GetDigestResponse, error)
+	// GetValue returns one version of a value to a node whose copy of it is damaged. NOT_FOUND: the called node has another
+	// version, or none. CORRUPT: its copy is damaged, too.
+	GetValue(ctx context.Context, in *GetValueRequest, opts ...grpc.CallOption) (*GetValueResponse, error)
+	// ReadRange returns records of an in-sync copy to a node that cannot read its own. The calling node advances them
+	// through its log.
+	ReadRange(ctx context.Context, in *ReadRangeRequest, opts ...grpc.CallOption) (*ReadRangeResponse, error)
 }
 
 type checkServiceClient struct {
@@ -78,6 +86,26 @@ func (c *checkServiceClient) GetDigest(ctx context.Context, in *GetDigestRequest
 	return out, nil
 }
 
+func (c *checkServiceClient) GetValue(ctx context.Context, in *GetValueRequest, opts ...grpc.CallOption) (*GetValueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetValueResponse)
+	err := c.cc.Invoke(ctx, CheckService_GetValue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *checkServiceClient) ReadRange(ctx context.Context, in *ReadRangeRequest, opts ...grpc.CallOption) (*ReadRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadRangeResponse)
+	err := c.cc.Invoke(ctx, CheckService_ReadRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // CheckServiceServer is the server API for CheckService service.
 // All implementations must embed UnimplementedCheckServiceServer
 // for forward compatibility.
@@ -92,6 +120,12 @@ type CheckServiceServer interface {
 	// GetDigest returns the digest of a range of keys in an in-sync copy. The calling node brings its own digest to the
 	// same position.
 	GetDigest(context.Context, *GetDigestRequest) (*GetDigestResponse, error)
+	// GetValue returns one version of a value to a node whose copy of it is damaged. NOT_FOUND: the called node has another
+	// version, or none. CORRUPT: its copy is damaged, too.
+	GetValue(context.Context, *GetValueRequest) (*GetValueResponse, error)
+	// ReadRange returns records of an in-sync copy to a node that cannot read its own. The calling node advances them
+	// through its log.
+	ReadRange(context.Context, *ReadRangeRequest) (*ReadRangeResponse, error)
 	mustEmbedUnimplementedCheckServiceServer()
 }
 
@@ -110,6 +144,12 @@ func (UnimplementedCheckServiceServer) GetCheck(context.Context, *GetCheckReques
 }
 func (UnimplementedCheckServiceServer) GetDigest(context.Context, *GetDigestRequest) (*GetDigestResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetDigest not implemented")
+}
+func (UnimplementedCheckServiceServer) GetValue(context.Context, *GetValueRequest) (*GetValueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetValue not implemented")
+}
+func (UnimplementedCheckServiceServer) ReadRange(context.Context, *ReadRangeRequest) (*ReadRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadRange not implemented")
 }
 func (UnimplementedCheckServiceServer) mustEmbedUnimplementedCheckServiceServer() {}
 func (UnimplementedCheckServiceServer) testEmbeddedByValue()                      {}
@@ -186,6 +226,42 @@ func _CheckService_GetDigest_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _CheckService_GetValue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetValueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CheckServiceServer).GetValue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CheckService_GetValue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CheckServiceServer).GetValue(ctx, req.(*GetValueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _CheckService_ReadRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CheckServiceServer).ReadRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CheckService_ReadRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CheckServiceServer).ReadRange(ctx, req.(*ReadRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // CheckService_ServiceDesc is the grpc.ServiceDesc for CheckService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +280,14 @@ var CheckService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetDigest",
 			Handler:    _CheckService_GetDigest_Handler,
+		},
+		{
+			MethodName: "GetValue",
+			Handler:    _CheckService_GetValue_Handler,
+		},
+		{
+			MethodName: "ReadRange",
+			Handler:    _CheckService_ReadRange_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -282,13 +282,14 @@ type HeartbeatRequest struct {
 	NewestLevel           uint32              `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
 	// Nodes: the time by which keys expire on this node, see Clocks. 0: no coordinator has sent this node the time since
 	// its start.
-	KeptUnixNanos int64      `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
-	AccessVersion uint64     `protobuf:"varint,50,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"` // version of the AccessList that the sender uses
-	BackingUp     bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup, a restore or a check since the last heartbeat
-	Concerns      []*Concern `protobuf:"bytes,70,rep,name=concerns,proto3" json:"concerns,omitempty"`                                 // that the sender sees in itself, without member and time
-	Stalls        []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                     // nodes
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeptUnixNanos   int64      `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
+	WantsEmptyStore bool       `protobuf:"varint,41,opt,name=wants_empty_store,json=wantsEmptyStore,proto3" json:"wants_empty_store,omitempty"` // nodes: have damage that they cannot repair in place, and the space for another store
+	AccessVersion   uint64     `protobuf:"varint,50,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"`         // version of the AccessList that the sender uses
+	BackingUp       bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`                     // nodes: have worked for a backup, a restore or a check since the last heartbeat
+	Concerns        []*Concern `protobuf:"bytes,70,rep,name=concerns,proto3" json:"concerns,omitempty"`                                         // that the sender sees in itself, without member and time
+	Stalls          []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                             // nodes
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -459,6 +460,13 @@ func (x *HeartbeatRequest) GetKeptUnixNanos() int64 {
 		return x.KeptUnixNanos
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetWantsEmptyStore() bool {
+	if x != nil {
+		return x.WantsEmptyStore
+	}
+	return false
 }
 
 func (x *HeartbeatRequest) GetAccessVersion() uint64 {
@@ -658,11 +666,12 @@ type HeartbeatResponse struct {
 	TransferLimits *TransferLimits        `protobuf:"bytes,20,opt,name=transfer_limits,json=transferLimits,proto3" json:"transfer_limits,omitempty"` // nodes: in force until the next answer; absent: as before
 	// gRPC address of leader_id. Nodes and gateways should send heartbeats there, because other coordinators only forward
 	// them. Empty: not known.
-	LeaderAddress string      `protobuf:"bytes,21,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
-	Clocks        *Clocks     `protobuf:"bytes,40,opt,name=clocks,proto3" json:"clocks,omitempty"` // nodes; absent: a version that does not compare clocks
-	Access        *AccessList `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"` // absent: access_version is current
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LeaderAddress       string      `protobuf:"bytes,21,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
+	Clocks              *Clocks     `protobuf:"bytes,40,opt,name=clocks,proto3" json:"clocks,omitempty"`                                                         // nodes; absent: a version that does not compare clocks
+	EmptyStorePermitted bool        `protobuf:"varint,41,opt,name=empty_store_permitted,json=emptyStorePermitted,proto3" json:"empty_store_permitted,omitempty"` // nodes with wants_empty_store: stop now, and register with an empty store
+	Access              *AccessList `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                         // absent: access_version is current
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
@@ -749,6 +758,13 @@ func (x *HeartbeatResponse) GetClocks() *Clocks {
 		return x.Clocks
 	}
 	return nil
+}
+
+func (x *HeartbeatResponse) GetEmptyStorePermitted() bool {
+	if x != nil {
+		return x.EmptyStorePermitted
+	}
+	return false
 }
 
 func (x *HeartbeatResponse) GetAccess() *AccessList {
@@ -2630,7 +2646,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\x98\a\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xc4\a\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2655,7 +2671,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x13transfer_bytes_sent\x18\x16 \x01(\x04R\x11transferBytesSent\x126\n" +
 	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12&\n" +
-	"\x0fkept_unix_nanos\x18( \x01(\x03R\rkeptUnixNanos\x12%\n" +
+	"\x0fkept_unix_nanos\x18( \x01(\x03R\rkeptUnixNanos\x12*\n" +
+	"\x11wants_empty_store\x18) \x01(\bR\x0fwantsEmptyStore\x12%\n" +
 	"\x0eaccess_version\x182 \x01(\x04R\raccessVersion\x12\x1d\n" +
 	"\n" +
 	"backing_up\x18< \x01(\bR\tbackingUp\x12-\n" +
@@ -2679,7 +2696,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
 	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
-	"\bchecking\x18\x15 \x01(\bR\bchecking\"\x8b\x03\n" +
+	"\bchecking\x18\x15 \x01(\bR\bchecking\"\xbf\x03\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +
@@ -2689,7 +2706,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\fnobody_stays\x18\x05 \x01(\bR\vnobodyStays\x12A\n" +
 	"\x0ftransfer_limits\x18\x14 \x01(\v2\x18.kring.v1.TransferLimitsR\x0etransferLimits\x12%\n" +
 	"\x0eleader_address\x18\x15 \x01(\tR\rleaderAddress\x12(\n" +
-	"\x06clocks\x18( \x01(\v2\x10.kring.v1.ClocksR\x06clocks\x12,\n" +
+	"\x06clocks\x18( \x01(\v2\x10.kring.v1.ClocksR\x06clocks\x122\n" +
+	"\x15empty_store_permitted\x18) \x01(\bR\x13emptyStorePermitted\x12,\n" +
 	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\"\x8a\x01\n" +
 	"\x06Clocks\x12\x1b\n" +
 	"\twall_from\x18\x01 \x01(\x03R\bwallFrom\x12\x17\n" +

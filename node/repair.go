@@ -1,0 +1,213 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+const (
+	repairApart     = 20 * time.Millisecond // the least time between two attempts
+	repairRetryMin  = 100 * time.Millisecond
+	repairRetryMax  = 10 * time.Second // far below strayFor: a returning node may have the only intact copy
+	repairPatience  = 10 * time.Second // damage is reported once its repair has failed for this long
+	replaceAfter    = 2 * time.Minute  // if the repair of a table has failed for this long, the node asks for an empty store
+	replaceHeadroom = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
+)
+
+// repairer repairs the damage that the store has found, with data from other replicas (docs/internals/damage.md). The node
+// serves meanwhile. If the store cannot be repaired in place, the node asks the coordinators to let it start empty.
+type repairer struct {
+	node *Node
+	disk repair.Store // nil: the store cannot be repaired
+
+	mu       sync.Mutex
+	failure  error     // of the last attempt; nil: it has left no damage
+	since    time.Time // when attempts began to leave pending damage; zero: the last one has not
+	hopeless error     // damage that only an empty store repairs; nil: none
+	found    error     // the same, if the check has found it outside of any value or table
+}
+
+func newRepairer(n *Node) *repairer {
+	r := &repairer{node: n}
+	if s, ok := n.cfg.Store.(interface{ Repairs() repair.Store }); ok {
+		r.disk = s.Repairs()
+	}
+	return r
+}
+
+func (r *repairer) damage() repair.Report {
+	if r.disk == nil {
+		return repair.Report{}
+	}
+	return r.disk.Damage()
+}
+
+// run repairs until ctx ends.
+func (r *repairer) run(ctx context.Context) {
+	if r.disk == nil {
+		return
+	}
+	retry := backoff.Backoff{Base: repairRetryMin, Max: repairRetryMax}
+	for again := (<-chan time.Time)(nil); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.disk.DamageFound():
+		case <-again:
+		}
+		progress, left := false, true
+		if r.node.formed() {
+			progress, left = r.attempt(ctx)
+		}
+		if progress || !left {
+			retry.Reset()
+		}
+		if again = nil; left {
+			again = time.After(retry.Next())
+		}
+		backoff.Pause(ctx, repairApart)
+	}
+}
+
+// attempt tries once to repair all damage. left reports whether there is some afterwards.
+func (r *repairer) attempt(ctx context.Context) (progress, left bool) {
+	source := newRepairSource(r.node)
+	defer source.peers.close()
+	before := r.disk.Damage()
+	err := r.disk.Repair(ctx, source)
+	after := r.disk.Damage()
+	progress = after.Repaired > before.Repaired
+	if progress {
+		r.node.log.Warn("damaged data was repaired: check the disk", "pieces", after.Repaired-before.Repaired,
+			"fetched_bytes", after.FetchedBytes-before.FetchedBytes)
+	}
+	if ctx.Err() == nil {
+		r.noteAttempt(&after, err, time.Now())
+	}
+	return progress, after.Pending+after.Lost > 0
+}
+
+func (r *repairer) noteAttempt(left *repair.Report, err error, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil && r.failure == nil {
+		r.node.log.Error("damaged data cannot be repaired now; the node continues, and tries again", "error", err)
+	}
+	r.failure, r.hopeless = err, nil
+	switch {
+	case err == nil || left.Pending == 0:
+		r.since = time.Time{}
+		return
+	case r.since.IsZero():
+		r.since = now
+	}
+	final := errors.Is(err, repair.ErrTooLarge) || errors.Is(err, repair.ErrOldRelease)
+	if left.Tables > 0 && (final || now.Sub(r.since) >= replaceAfter) {
+		r.hopeless = err
+	}
+}
+
+// noteFound sets the damage that the check has found and that the store cannot repair; nil: none.
+func (r *repairer) noteFound(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.found = err
+}
+
+// stuck returns why pending damage stays; nil: there is none, or its repair has only just begun.
+func (r *repairer) stuck() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.found != nil || r.since.IsZero() || time.Since(r.since) < repairPatience {
+		return r.found
+	}
+	return r.failure
+}
+
+// settle waits until no damage is pending, or its repair is stuck.
+func (r *repairer) settle(ctx context.Context) error {
+	for r.damage().Pending > 0 && r.stuck() == nil {
+		if !backoff.Pause(ctx, repairApart) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// needsEmptyStore returns the damage that only an empty store repairs; nil: none.
+func (r *repairer) needsEmptyStore() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return errors.Join(r.hopeless, r.found)
+}
+
+// missingRoom returns how many more bytes must be free for an empty store. The damaged files stay until it is filled.
+func missingRoom(s store.Stats) uint64 {
+	needed := s.DataBytes + s.LogBytes + replaceHeadroom
+	if s.FreeBytes == 0 || s.FreeBytes >= needed {
+		return 0
+	}
+	return needed - s.FreeBytes
+}
+
+// report adds the damage to a heartbeat.
+func (r *repairer) report(req *kringv1.HeartbeatRequest, stats store.Stats) {
+	remedy := "bring the other replicas in sync, and the node repairs itself; without any, restore a backup"
+	if r.needsEmptyStore() != nil {
+		missing := missingRoom(stats)
+		req.WantsEmptyStore = missing == 0
+		if missing > 0 {
+			remedy = fmt.Sprintf("free %d MiB on its disk, so that it can replace its data directory", missing>>20+1)
+		}
+	}
+	if r.stuck() != nil {
+		req.Concerns = append(req.Concerns, concern.New(concern.Damaged, remedy,
+			"has damaged data that it cannot repair yet; 'kring check --status' says why"))
+	}
+	if d := r.damage(); d.Lost > 0 {
+		req.Concerns = append(req.Concerns, concern.New(concern.ValuesLost, "overwrite or delete each key, or restore it from a backup",
+			"has keys whose value is damaged on all replicas: %s", r.lostText(&d)))
+	}
+}
+
+// lostText names some lost keys. Any token may read the status, so in a cluster with tokens it only counts them.
+func (r *repairer) lostText(d *repair.Report) string {
+	const mostKeys, mostBytes = 3, 100
+	if r.node.access.Load().Version() != 0 {
+		return fmt.Sprintf("%d, which 'kring check --status' lists", d.Lost)
+	}
+	text := fmt.Sprintf("%.*q", mostBytes, d.LostKeys[0])
+	for _, key := range d.LostKeys[1:min(len(d.LostKeys), mostKeys)] {
+		text += fmt.Sprintf(", %.*q", mostBytes, key)
+	}
+	if d.Lost > mostKeys {
+		text += fmt.Sprintf(" and %d more, which 'kring check --status' lists", d.Lost-mostKeys)
+	}
+	return text
+}
+
+// describe adds the damage to the state of the check.
+func (r *repairer) describe(s *kringv1.CheckState) {
+	d := r.damage()
+	s.Repaired, s.RepairBytes, s.LostValues, s.LostKeys = d.Repaired, d.FetchedBytes, uint32(d.Lost), d.LostKeys
+	s.Damage = ""
+	if err := r.stuck(); err != nil {
+		s.Damage = damageText(err)
+	}
+}
+
+// permitted stops the node, because the coordinators let it start with an empty store.
+func (r *repairer) permitted() {
+	if err := r.needsEmptyStore(); err != nil {
+		r.node.engine.fail(fmt.Errorf("node: the coordinators permit an empty store, so this node stops: %w: %s", store.ErrCorrupt, err.Error()))
+	}
+}

@@ -1,0 +1,204 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+const repairCallTimeout = 5 * time.Second
+
+// repairSource fetches data from other nodes during one attempt of a repair. It makes one call at a time.
+type repairSource struct {
+	node   *Node
+	peers  peerConnections
+	silent map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
+}
+
+var _ repair.Source = (*repairSource)(nil)
+
+func newRepairSource(n *Node) *repairSource {
+	return &repairSource{node: n, peers: peerConnections{node: n, open: make(map[string]*grpc.ClientConn)}, silent: make(map[ring.NodeID]error)}
+}
+
+// call runs f with a connection to m and a time limit.
+func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.Context, *grpc.ClientConn) error) error {
+	if err := s.silent[m.Node]; err != nil {
+		return err
+	}
+	conn, err := s.peers.to(m.Address)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, repairCallTimeout)
+	defer cancel()
+	if err = f(ctx, conn); status.Code(err) == codes.DeadlineExceeded {
+		s.silent[m.Node] = err
+	}
+	return err
+}
+
+func isOldRelease(err error) bool { return status.Code(err) == codes.Unimplemented }
+
+// Value asks the in-sync replicas first. Then it asks all other nodes, because a joiner or a stray copy may have the version.
+func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error) {
+	t, self := s.node.table.Load(), s.node.self()
+	p := t.Partition(v.Partition)
+	if p == nil {
+		return nil, fmt.Errorf("the partition map lacks partition %d", v.Partition)
+	}
+	members := othersInSync(t, p, self)
+	for i := range t.Members {
+		if m := &t.Members[i]; m.Node != self.Node && m.State != ring.MemberDown && !p.IsInSync(m.Replica()) {
+			members = append(members, m)
+		}
+	}
+	open := slices.DeleteFunc(slices.Clone(p.InSync), func(r ring.Replica) bool { return r == self || !t.Holds(r) })
+	var failures []error
+	for _, m := range members {
+		value, err := s.valueFrom(ctx, m, v)
+		if isOldRelease(err) && p.IsInSync(m.Replica()) {
+			value, err = s.valueFromOldRelease(ctx, m, v)
+		}
+		switch {
+		case err == nil && v.Matches(value):
+			return value, nil
+		case err == nil || kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Corrupt:
+			open = slices.DeleteFunc(open, func(r ring.Replica) bool { return r == m.Replica() })
+		case p.IsInSync(m.Replica()):
+			failures = append(failures, fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err)))
+		}
+	}
+	switch {
+	case len(open) == 0:
+		return nil, repair.ErrLost
+	case len(failures) == 0:
+		return nil, fmt.Errorf("in-sync replica %s is down", open[0].Node)
+	}
+	return nil, failures[0]
+}
+
+func (s *repairSource) valueFrom(ctx context.Context, m *ring.Member, v repair.Value) (value []byte, err error) {
+	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
+		resp, err := kringv1.NewCheckServiceClient(conn).GetValue(ctx, &kringv1.GetValueRequest{
+			ClusterId: s.node.clusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(v.Partition), Key: v.Key, Version: v.Version,
+		})
+		value = resp.GetValue()
+		return err
+	})
+	return value, err
+}
+
+// valueFromOldRelease reads a value as a backup would, which only a primary serves. If this node is the primary, it hands
+// the partition over to m first.
+func (s *repairSource) valueFromOldRelease(ctx context.Context, m *ring.Member, v repair.Value) (value []byte, err error) {
+	n := s.node
+	if p := n.table.Load().Partition(v.Partition); p.Primary == n.self() {
+		n.engine.step(&replica.Release{Partition: p.ID, Epoch: p.Epoch, To: m.Replica()})
+	} else if p.Primary != m.Replica() {
+		return nil, errors.New("it runs an older release, and is not the primary")
+	}
+	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
+		// A page has no versions, but omits the values up to a given one. Versions only rise. So if the first page has the
+		// value and the second omits it, the first had the right version.
+		with, err := s.firstRecord(ctx, conn, v, v.Version-1)
+		if err != nil {
+			return err
+		}
+		without, err := s.firstRecord(ctx, conn, v, v.Version)
+		if err != nil {
+			return err
+		}
+		if unchanged := kringv1.BackupRecord_KIND_UNCHANGED; with.GetKind() == unchanged || without.GetKind() != unchanged {
+			return errOtherVersion
+		}
+		value = with.GetValue()
+		return nil
+	})
+	return value, err
+}
+
+// firstRecord reads the record of v's key from a page for a backup. It waits for the called node to become the primary.
+func (s *repairSource) firstRecord(ctx context.Context, conn *grpc.ClientConn, v repair.Value, since uint64) (*kringv1.BackupRecord, error) {
+	req := &kringv1.ReadPageRequest{ClusterId: s.node.clusterID(), Partition: uint32(v.Partition), From: v.Key, Since: since}
+	for {
+		resp, err := kringv1.NewBackupServiceClient(conn).ReadPage(ctx, req)
+		if (resp.GetPostponed() || err != nil && kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Unavailable) && backoff.Pause(ctx, repairApart) {
+			continue
+		}
+		var page kringv1.BackupRecords
+		if err == nil {
+			err = page.UnmarshalVT(resp.GetRecords())
+		}
+		if err != nil {
+			return nil, err
+		}
+		if len(page.GetRecords()) == 0 || !bytes.Equal(page.GetRecords()[0].GetKey(), v.Key) {
+			return nil, errOtherVersion
+		}
+		return page.GetRecords()[0], nil
+	}
+}
+
+// Range takes the page from the first in-sync replica that can read its beginning.
+func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.Page, err error) {
+	t := s.node.table.Load()
+	p := t.Partition(r.Partition)
+	if p == nil || s.node.checker.disk == nil {
+		return page, fmt.Errorf("partition %d cannot be repaired here", r.Partition)
+	}
+	others := othersInSync(t, p, s.node.self())
+	failure, old := errors.New("no other replica is in sync"), 0
+	for _, m := range others {
+		page, err = s.rangeFrom(ctx, m, r)
+		switch {
+		case err == nil:
+			return page, nil
+		case isOldRelease(err):
+			old++
+		default:
+			failure = fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err))
+		}
+	}
+	if old > 0 && old == len(others) {
+		return page, repair.ErrOldRelease
+	}
+	return page, failure
+}
+
+func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.Range) (page repair.Page, err error) {
+	c := s.node.checker
+	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
+		resp, err := kringv1.NewCheckServiceClient(conn).ReadRange(ctx, &kringv1.ReadRangeRequest{
+			ClusterId: s.node.clusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(r.Partition),
+			From: r.From, To: r.To, LeastApplied: c.disk.LastApplied(r.Partition),
+		})
+		if err != nil {
+			return err
+		}
+		page = repair.Page{Next: resp.GetNext(), Applied: resp.GetApplied()}
+		for _, item := range resp.GetItems() {
+			page.Items = append(page.Items, repair.Item{Key: item.GetKey(), Value: item.GetValue()})
+		}
+		if err := c.awaitApplied(ctx, r.Partition, page.Applied); err != nil {
+			return fmt.Errorf("the copy here has not caught up with it: %w", err)
+		}
+		return nil
+	})
+	return page, err
+}
