@@ -175,10 +175,16 @@ func TestCheckResumes(t *testing.T) {
 	require.NotZero(t, beat.GetLoad().GetCheckedUnixMillis())
 }
 
-func TestCheckStopsADamagedNodeThatOthersCanReplace(t *testing.T) {
+// TestOnlyTheCoordinatorsStopADamagedNode: the check finds damage that lies in no single value or table.
+func TestOnlyTheCoordinatorsStopADamagedNode(t *testing.T) {
 	c, cl := checkedCluster(t, 2, checkedStore{sums: func(ring.PartitionID) error { return store.ErrCorrupt }}, nil)
 	cl.Check(t.Context(), true)
 	m := c.members[0]
+	await.Until(t, "the node asks", func() bool { return c.coordinator.beat(m.id).GetWantsEmptyStore() })
+	require.Empty(t, m.done)
+	c.coordinator.mu.Lock()
+	c.coordinator.permits = true
+	c.coordinator.mu.Unlock()
 	require.True(t, store.Damaged(<-m.done))
 	m.done <- nil // for the cleanup
 }

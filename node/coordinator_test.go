@@ -37,6 +37,7 @@ type coordinator struct {
 	limits    *kringv1.TransferLimits
 	asked     []*kringv1.ChangePartitionsRequest_Change
 	deaf      bool // decides nothing
+	permits   bool // lets nodes give up their stores
 	access    *kringv1.AccessList
 }
 
@@ -151,7 +152,7 @@ func (m *coordinator) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	m.beats[ring.NodeID(req.Id)], m.beatAt[ring.NodeID(req.Id)] = req, time.Now()
 	return &kringv1.HeartbeatResponse{
 		ClusterId: m.settings.ClusterID, TableVersion: m.table.Version, Handovers: m.handovers, TransferLimits: m.limits,
-		NobodyStays: req.Leaving && m.nobodyStays(), Access: m.access,
+		NobodyStays: req.Leaving && m.nobodyStays(), Access: m.access, EmptyStorePermitted: req.WantsEmptyStore && m.permits,
 	}, nil
 }
 

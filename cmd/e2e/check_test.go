@@ -45,8 +45,8 @@ func TestCheckRepairsColdData(t *testing.T) {
 	m, _ := b.Topology().Member(damaged)
 	dir := m.Data
 	flipInLog(t, dir, bulkValue(77, valueBytes))
-	require.Regexp(t, damaged+` +data directory replaced`, check())
-	require.DirExists(t, filepath.Join(dir, "quarantine-1"))
+	require.Regexp(t, damaged+` +repaired`, check())
+	require.NoDirExists(t, filepath.Join(dir, "quarantine-1"))
 	b.waitHealthy(t)
 	require.Regexp(t, damaged+` +intact +16 `, check())
 

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,7 +20,9 @@ func TestCheckResults(t *testing.T) {
 		printed, verdict string
 	}{
 		{api.NodeCheck{Store: "a", Completed: 4}, "intact", ""},
-		{api.NodeCheck{Store: "b"}, "data directory replaced", ""},
+		{api.NodeCheck{Store: "b"}, "data directory replaced, not refilled yet", ""},
+		{api.NodeCheck{Store: "a", Completed: 4, Repaired: 1}, "n1    repaired", ""},
+		{api.NodeCheck{Store: "a", Completed: 4, Repaired: 1, LostValues: 1, LostKeys: []string{"k"}}, "intact value of k", "n1 has damaged data"},
 		{api.NodeCheck{Store: "a", Completed: 3, Running: true, Damage: "a checksum"}, "n1: a checksum", "n1 has damaged data"},
 		{api.NodeCheck{Store: "a", Completed: 4, NotCompared: 2}, "2 not compared", "were not compared"},
 		{
@@ -30,7 +35,7 @@ func TestCheckResults(t *testing.T) {
 		running, silent := checkProgress(begun, now)
 		require.Zero(t, running+silent, c.printed)
 		var b strings.Builder
-		require.NoError(t, printCheck(&b, begun, now, time.Now()))
+		require.NoError(t, printCheck(&b, begun, now, false, time.Now()))
 		require.Contains(t, b.String(), c.printed)
 		if err := checkVerdict(begun, now); c.verdict == "" {
 			require.NoError(t, err)
@@ -44,4 +49,18 @@ func TestCheckResults(t *testing.T) {
 	_, silent := checkProgress(begun, gone)
 	require.Equal(t, 1, silent)
 	require.ErrorContains(t, checkVerdict(begun, gone), "n1 did not answer")
+}
+
+func TestCheckWaitsForARefill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f checkFlags
+		began := time.Now()
+		slow := func(context.Context) (bool, string, error) {
+			return time.Since(began) > time.Hour, time.Since(began).Truncate(time.Minute).String(), nil
+		}
+		require.NoError(t, f.awaitRefill(t.Context(), io.Discard, slow, []string{"n1"}))
+		require.Greater(t, time.Since(began), time.Hour)
+		stuck := func(context.Context) (bool, string, error) { return false, "16 partitions lack copies", nil }
+		require.ErrorContains(t, f.awaitRefill(t.Context(), io.Discard, stuck, []string{"n1"}), "n1 must still be refilled")
+	})
 }

@@ -46,7 +46,7 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			urgent := new(atomic.Bool)
 			urgent.Store(c.urgent)
-			file, err := backgroundFS{FS: slowFS{vfs.NewMem(), takes}, urgent: urgent}.Create(c.name, "pebble-compaction")
+			file, err := backgroundFS{FS: slowFS{vfs.NewMem(), takes}, manifest: new(manifest), urgent: urgent}.Create(c.name, "pebble-compaction")
 			require.NoError(t, err)
 			begun := time.Now()
 			for range writes {

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -102,12 +103,13 @@ func TestCheckTableIgnoresTheCache(t *testing.T) {
 	require.GreaterOrEqual(t, read, size)
 	for at := 0; at < size; at += 97 {
 		flipInPlace(t, fs, name, at)
-		require.True(t, store.Damaged(checker.CheckTable(newest, pace)), "byte %d of %d", at, size)
+		require.ErrorIs(t, checker.CheckTable(newest, pace), store.ErrCorrupt, "byte %d of %d", at, size)
 		flipInPlace(t, fs, name, at)
 	}
 	require.NoError(t, checker.CheckTable(1<<40, pace), "a table that was compacted away")
-	err = checker.CheckTable(newest, func(int) error { return errBroken })
-	require.ErrorIs(t, err, errBroken)
+	err = checker.CheckTable(newest, func(int) error { return context.Canceled })
+	require.ErrorIs(t, err, context.Canceled)
+	require.NotErrorIs(t, err, store.ErrCorrupt)
 }
 
 func TestSumsFindDamagedValuesAndTheStoreContinues(t *testing.T) {
@@ -115,7 +117,7 @@ func TestSumsFindDamagedValuesAndTheStoreContinues(t *testing.T) {
 	l.open(largeOptions(fs))
 	require.NoError(t, store.Collect(l.Store)) // it samples each file once
 	flipInPlace(t, fs, file, 10000)
-	_, err := l.Store.(store.Checker).Sums(5, allKeys)
-	require.True(t, store.Damaged(err), "%v", err)
+	require.Empty(t, sums(t, l.Store, allKeys).To, "it reads to the end")
+	require.Equal(t, 1, repairs(l.Store).Damage().Pending)
 	l.put("more", "value")
 }

@@ -148,8 +148,9 @@ func TestBitFlipUnderway(t *testing.T) {
 	_, err = f.WriteAt([]byte{whole[300] ^ 4}, 300)
 	require.NoError(t, errors.Join(err, f.Close()))
 	_, err = s.Entries(5, 1, 1, 1<<20)
-	require.ErrorIs(t, err, store.ErrCorrupt)
+	require.ErrorIs(t, err, store.ErrTrimmed, "the entry is applied, so the store does not need it")
 	require.ErrorContains(t, err, name)
+	require.Equal(t, 1, repairs(s).Damage().Pending)
 }
 
 // TestBitFlipInData flips bits throughout Pebble's tables. The store must report each flip when it opens or when the

@@ -15,7 +15,8 @@ import (
 // space and time there, and no read uses them.
 func TestLowestLevelHasNoFilter(t *testing.T) {
 	var urgent atomic.Bool
-	db, options, err := openData("data", Options{FS: vfs.NewMem()}.withDefaults(), &urgent, func(err error) { t.Error(err) }, true)
+	o := Options{FS: vfs.NewMem()}.withDefaults()
+	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, func(err error) { t.Error(err) }, true)
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
 	for level, o := range options.Levels {
@@ -27,7 +28,8 @@ func TestLowestLevelHasNoFilter(t *testing.T) {
 // must open the data.
 func TestFormatIsThatOfTheReleases(t *testing.T) {
 	var urgent atomic.Bool
-	db, _, err := openData("data", Options{FS: vfs.NewMem()}.withDefaults(), &urgent, func(err error) { t.Error(err) }, true)
+	o := Options{FS: vfs.NewMem()}.withDefaults()
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, func(err error) { t.Error(err) }, true)
 	require.NoError(t, err)
 	require.Equal(t, "024", db.FormatMajorVersion().String())
 	require.NoError(t, db.Close())

@@ -1,8 +1,8 @@
 package store_test
 
 import (
+	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"strings"
@@ -88,13 +88,12 @@ func TestCorruptionStops(t *testing.T) {
 		"head":  func(_ vfs.FS, s store.Store) error { _, _, _, err := s.Head(5, []byte("key-7")); return err },
 		"count": func(_ vfs.FS, s store.Store) error { _, err := s.Count(5); return err },
 		"log": func(fs vfs.FS, s store.Store) error {
-			name := list(t, fs, "node/log", ".log")[0]
-			whole := readFile(t, fs, name)
-			f, err := fs.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
-			require.NoError(t, err)
-			_, err = f.WriteAt([]byte{whole[300] ^ 4}, 300)
-			require.NoError(t, errors.Join(err, f.Close()))
-			_, err = s.Entries(5, 1, 1, 1)
+			for _, name := range list(t, fs, "node/log", ".log") {
+				if at := bytes.Index(readFile(t, fs, name), []byte("key-70")); at >= 0 {
+					flipInPlace(t, fs, name, at)
+				}
+			}
+			_, err := s.Entries(5, 70, 70, 1) // it is not applied
 			return err
 		},
 	} {

@@ -408,6 +408,7 @@ func damagedValues(t *testing.T) (*large, *vfs.MemFS, string) {
 func TestDamagedValueFile(t *testing.T) {
 	for name, damage := range map[string]func(vfs.FS, string){
 		"flipped":   func(fs vfs.FS, file string) { flip(t, fs, file, 10000) },
+		"missing":   func(fs vfs.FS, file string) { require.NoError(t, fs.Remove(file)) },
 		"cut short": func(fs vfs.FS, file string) { writeFile(t, fs, file, readFile(t, fs, file)[:10000]) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -415,7 +416,8 @@ func TestDamagedValueFile(t *testing.T) {
 			damage(fs, file)
 			l.open(largeOptions(fs))
 			_, err := l.Count(5)
-			require.True(t, store.Damaged(err), "%v", err)
+			require.ErrorIs(t, err, store.ErrCorrupt)
+			require.False(t, store.Damaged(err), "the store continues")
 			require.ErrorContains(t, err, file)
 			require.NoError(t, l.Close())
 			found, s, _ := salvaged(t, fs)
@@ -423,13 +425,6 @@ func TestDamagedValueFile(t *testing.T) {
 			require.NoError(t, s.Close())
 		})
 	}
-	t.Run("missing", func(t *testing.T) {
-		_, fs, file := damagedValues(t)
-		require.NoError(t, fs.Remove(file))
-		_, err := store.New("node", largeOptions(fs))
-		require.ErrorIs(t, err, store.ErrCorrupt)
-		require.ErrorContains(t, err, file)
-	})
 }
 
 func TestSalvageValueFiles(t *testing.T) {

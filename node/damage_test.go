@@ -1,0 +1,155 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+var threeCopies = ring.Settings{Replicas: 3, MinInSync: 2}
+
+// fillPartition writes keys of one partition, and returns them when their log is gone.
+func (f *fragile) fillPartition(count, valueBytes int) (keys []string) {
+	for i := range count {
+		keys = append(keys, fmt.Sprintf("{one}%03d", i))
+		f.put(keys[i], f.noise(valueBytes))
+	}
+	for range 20 { // more than a segment
+		f.put("filler", f.noise(fragileLarge))
+	}
+	f.age()
+	synctest.Wait()
+	return keys
+}
+
+// TestCopiesCompleteEachOther damages each copy of one partition, in other keys.
+func TestCopiesCompleteEachOther(t *testing.T) {
+	for suffix, valueBytes := range map[string]int{".val": fragileLarge, ".sst": 1000} {
+		t.Run(suffix, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				f := newFragile(t, 1, 3, threeCopies)
+				keys := f.fillPartition(60, valueBytes)
+				before := f.coordinator.current().Version
+				for i, m := range f.members {
+					f.flipValue(m, keys[10+20*i], suffix)
+				}
+				f.client.Check(t.Context(), true)
+				f.requireAnswers()
+				for _, m := range f.members {
+					state := f.requireIntact(m, func() {})
+					require.EqualValues(t, 1, state.GetRepaired())
+					require.Less(t, state.GetRepairBytes(), uint64(10_000))
+					f.requireStore(m)
+				}
+				require.Equal(t, before, f.coordinator.current().Version, "no copy has left an in-sync set")
+			})
+		})
+	}
+}
+
+func (f *fragile) concerns(m *member, kind concern.Kind) (found []*kringv1.Concern) {
+	for _, c := range m.node.pulse(&pulse{}).GetConcerns() {
+		if c.GetKind() == string(kind) {
+			found = append(found, c)
+		}
+	}
+	return found
+}
+
+// TestLostValue damages two values on all replicas. Only their keys may fail, also after a transfer.
+func TestLostValue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newFragile(t, 1, 3, threeCopies)
+		lost := f.fillPartition(20, fragileLarge)[3:5]
+		for _, m := range f.members {
+			f.flipValue(m, lost[0], ".val")
+			f.flipValue(m, lost[1], ".val")
+		}
+		f.wipe(f.members[2])
+		f.healthy()
+		for _, m := range f.members {
+			f.lead(m)
+			for key, want := range f.want {
+				got, err := f.client.Get(t.Context(), []byte(key))
+				if key == lost[0] || key == lost[1] {
+					require.Equal(t, kverr.Corrupt, kverr.CodeOf(err), "%v", err)
+					require.ErrorContains(t, err, key+`" is damaged, and no replica has an intact copy`)
+					continue
+				}
+				require.NoError(t, err)
+				require.Equal(t, want, got.Value)
+			}
+			require.Equal(t, [][]byte{[]byte(lost[0]), []byte(lost[1])}, f.check(m, func() {}).GetLostKeys())
+			require.Contains(t, f.concerns(m, concern.ValuesLost)[0].GetReason(), lost[1])
+		}
+
+		f.put(lost[0], []byte("new"))
+		_, err := f.client.Delete(t.Context(), []byte(lost[1]))
+		require.NoError(t, err)
+		f.want[lost[1]] = nil
+		f.requireAnswers()
+		for _, m := range f.members {
+			await.Until(t, "the node forgets the keys", func() bool { return len(f.concerns(m, concern.ValuesLost)) == 0 })
+			f.requireIntact(m, func() {})
+		}
+	})
+}
+
+// TestTheOnlyIntactValueIsOnANodeThatIsDown: the key is unavailable, not lost.
+func TestTheOnlyIntactValueIsOnANodeThatIsDown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newFragile(t, 1, 2, ring.Settings{Replicas: 2, MinInSync: 2})
+		key, m := f.fillPartition(20, fragileLarge)[3], f.members[0]
+		f.flipValue(m, key, ".val")
+		f.kill(f.members[1])
+		state := f.check(m, func() {})
+		require.Contains(t, state.GetDamage(), key)
+		require.Zero(t, state.GetLostValues())
+		require.Len(t, f.concerns(m, concern.Damaged), 1)
+
+		f.start(f.members[1])
+		await.Until(t, "the value is repaired", func() bool { return len(f.concerns(m, concern.Damaged)) == 0 })
+		f.requireStore(m)
+	})
+}
+
+func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
+	began, down := time.Now(), errors.New("n2 is down")
+	for _, c := range []struct {
+		name  string
+		left  repair.Report
+		err   error
+		after time.Duration
+		asks  bool
+	}{
+		{"a table, for a moment", repair.Report{Pending: 1, Tables: 1}, down, time.Second, false},
+		{"a table, for long", repair.Report{Pending: 1, Tables: 1}, down, replaceAfter, true},
+		{"a table beside older releases", repair.Report{Pending: 1, Tables: 1}, repair.ErrOldRelease, 0, true},
+		{"a value, for long", repair.Report{Pending: 1}, down, time.Hour, false},
+		{"a lost value", repair.Report{Lost: 1}, repair.ErrLost, time.Hour, false},
+	} {
+		r := &repairer{failure: c.err}
+		r.noteAttempt(&c.left, c.err, began)
+		r.noteAttempt(&c.left, c.err, began.Add(c.after))
+		require.Equal(t, c.asks, r.needsEmptyStore() != nil, c.name)
+	}
+
+	r, beat := &repairer{found: store.ErrCorrupt}, new(kringv1.HeartbeatRequest)
+	r.report(beat, store.Stats{DataBytes: 1 << 30, FreeBytes: 1 << 30})
+	require.False(t, beat.GetWantsEmptyStore(), "the refill would not fit")
+	require.Contains(t, beat.GetConcerns()[0].GetRemedy(), "free 513 MiB")
+	r.report(beat, store.Stats{DataBytes: 1 << 30, FreeBytes: 2 << 30})
+	require.True(t, beat.GetWantsEmptyStore())
+}
