@@ -88,6 +88,8 @@ func (r *runner) possible(k Kind) error {
 		return need(r.config.Disks != nil && len(r.config.Disks.Small()) > 0, "no node has a disk small enough")
 	case FlipLog, FlipTable, EmptyDisk, SwapDirectories, CopiedDirectory:
 		return need(r.config.Disks != nil, "the nodes' disks are out of reach")
+	case FlipEverywhere:
+		return need(r.config.Disks != nil && r.config.Repairs != nil, "the nodes' disks are out of reach")
 	case DiskError, CoordinatorDiskError, LeaderDiskError, LeaderDiskHang:
 		return need(r.config.Errors != nil, "the members were not built with faults")
 	case ClockJump:

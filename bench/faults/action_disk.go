@@ -46,6 +46,7 @@ var diskActions = map[Kind]action{
 	FlipTable: flipped(func(s *strike, id string) (string, error) {
 		return s.config.Disks.FlipTable(id, s.random.IntN)
 	}),
+	FlipEverywhere: {begin: flipEverywhere, must: true},
 	EmptyDisk: {
 		begin: func(_ context.Context, s *strike) ([]string, error) {
 			targets, err := s.kill(s.plan.Nodes[0])
@@ -85,7 +86,7 @@ var diskActions = map[Kind]action{
 const fullBelow = 64 << 10
 
 // flipped kills a node, flips one bit of its data on disk and restarts it. The fault is effective once the node has
-// detected the damage and rejoined with a new store. Meanwhile the load checks that no client reads wrong bytes.
+// repaired the damage, or rejoined with a new store. Meanwhile the load checks that no client reads wrong bytes.
 func flipped(flip func(s *strike, id string) (string, error)) action {
 	return action{
 		begin: func(_ context.Context, s *strike) ([]string, error) {
@@ -107,7 +108,7 @@ func flipped(flip func(s *strike, id string) (string, error)) action {
 			if _, _, err := s.config.Cluster.Unequal(ctx); err != nil {
 				return false, "", err
 			}
-			return storeChanged(ctx, s)
+			return repairedOrReplaced(ctx, s)
 		},
 	}
 }

@@ -12,31 +12,32 @@ type Kind string
 
 // The kinds of faults.
 const (
-	KillNode         Kind = "kill-node"          // kill -9 of a node
-	KillPrimary      Kind = "kill-primary"       // kill -9 of the primary of a hot key
-	KillAll          Kind = "kill-all"           // kill -9 of all nodes and coordinators at once
-	KillStaggered    Kind = "kill-staggered"     // kill -9 of each node in turn, before the previous one has recovered
-	KillLeader       Kind = "kill-leader"        // kill -9 of the leader
-	NoCoordinators   Kind = "no-coordinators"    // kill -9 of enough coordinators to break the quorum
-	PauseShort       Kind = "pause-half-lease"   // SIGSTOP of the primary of a hot key, for half the lease
-	PauseLease       Kind = "pause-two-leases"   // the same for twice the lease
-	PauseLong        Kind = "pause-ten-leases"   // the same for ten times the lease
-	CutBoth          Kind = "cut-both-ways"      // two nodes cannot reach each other
-	CutOneWay        Kind = "cut-one-way"        // one node cannot reach another; the other direction works
-	CutOff           Kind = "cut-off"            // a hot key's primary and all other members cannot reach each other
-	CutCoordinators  Kind = "cut-coordinators"   // a node and the coordinators cannot reach each other
-	CutGateway       Kind = "cut-gateway"        // a gateway and a hot key's primary cannot reach each other
-	DiskFull         Kind = "disk-full"          // a node has no disk space left
-	SyncError        Kind = "sync-error"         // a node's syncs fail
-	SyncHang         Kind = "sync-hang"          // a node's syncs hang
-	FlipLog          Kind = "flip-bit-in-log"    // one bit in the log of a killed node is flipped
-	FlipTable        Kind = "flip-bit-in-table"  // one bit in the tables of a killed node is flipped
-	EmptyDisk        Kind = "empty-disk"         // a node restarts without data
-	SwapDirectories  Kind = "swap-directories"   // two nodes restart with each other's data, which must be refused
-	CopiedDirectory  Kind = "copied-directory"   // a node restarts with an old copy of its data, which must be refused
-	RollingRestart   Kind = "rolling-restart"    // SIGTERM and restart of each node; the cluster heals in between
-	KillGateway      Kind = "kill-gateway"       // kill -9 of a gateway
-	KillDuringRepair Kind = "kill-during-repair" // kill -9 of a node, and of another soon after the first restarts
+	KillNode         Kind = "kill-node"              // kill -9 of a node
+	KillPrimary      Kind = "kill-primary"           // kill -9 of the primary of a hot key
+	KillAll          Kind = "kill-all"               // kill -9 of all nodes and coordinators at once
+	KillStaggered    Kind = "kill-staggered"         // kill -9 of each node in turn, before the previous one has recovered
+	KillLeader       Kind = "kill-leader"            // kill -9 of the leader
+	NoCoordinators   Kind = "no-coordinators"        // kill -9 of enough coordinators to break the quorum
+	PauseShort       Kind = "pause-half-lease"       // SIGSTOP of the primary of a hot key, for half the lease
+	PauseLease       Kind = "pause-two-leases"       // the same for twice the lease
+	PauseLong        Kind = "pause-ten-leases"       // the same for ten times the lease
+	CutBoth          Kind = "cut-both-ways"          // two nodes cannot reach each other
+	CutOneWay        Kind = "cut-one-way"            // one node cannot reach another; the other direction works
+	CutOff           Kind = "cut-off"                // a hot key's primary and all other members cannot reach each other
+	CutCoordinators  Kind = "cut-coordinators"       // a node and the coordinators cannot reach each other
+	CutGateway       Kind = "cut-gateway"            // a gateway and a hot key's primary cannot reach each other
+	DiskFull         Kind = "disk-full"              // a node has no disk space left
+	SyncError        Kind = "sync-error"             // a node's syncs fail
+	SyncHang         Kind = "sync-hang"              // a node's syncs hang
+	FlipLog          Kind = "flip-bit-in-log"        // one bit in the log of a killed node is flipped
+	FlipTable        Kind = "flip-bit-in-table"      // one bit in the tables of a killed node is flipped
+	FlipEverywhere   Kind = "flip-bits-on-all-nodes" // bits flip on all running nodes at once, in different keys
+	EmptyDisk        Kind = "empty-disk"             // a node restarts without data
+	SwapDirectories  Kind = "swap-directories"       // two nodes restart with each other's data, which must be refused
+	CopiedDirectory  Kind = "copied-directory"       // a node restarts with an old copy of its data, which must be refused
+	RollingRestart   Kind = "rolling-restart"        // SIGTERM and restart of each node; the cluster heals in between
+	KillGateway      Kind = "kill-gateway"           // kill -9 of a gateway
+	KillDuringRepair Kind = "kill-during-repair"     // kill -9 of a node, and of another soon after the first restarts
 
 	DiskError            Kind = "disk-error"             // one operation on a node's disk fails with one error
 	CoordinatorDiskError Kind = "coordinator-disk-error" // one operation on a coordinator's disk fails with one error
@@ -62,7 +63,7 @@ func Kinds() []Kind {
 		CutBoth, CutOneWay, CutOff, CutCoordinators, CutGateway, DiskFull, SyncError, SyncHang, FlipLog, FlipTable, EmptyDisk,
 		SwapDirectories, CopiedDirectory, RollingRestart, KillGateway, KillDuringRepair,
 		DiskError, CoordinatorDiskError, LeaderDiskError, LeaderDiskHang, ClockJump, RestoredDirectory, StuckLog, NewAddresses,
-		CopiedMember, RepeatedID, SecondCluster, RaisedVersions, MovedCopies,
+		CopiedMember, RepeatedID, SecondCluster, RaisedVersions, MovedCopies, FlipEverywhere,
 	}
 }
 

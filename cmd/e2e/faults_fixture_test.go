@@ -187,7 +187,8 @@ func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
 		Strangers: b.strangers, Versions: b.control, Weights: b.control, Locks: b.control,
-		Load: faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2, Bank: 3, Appends: 6, Backups: b.backups},
+		Repairs: chaos.Repairs{Cluster: b.control, Disks: b.disks},
+		Load:    faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2, Bank: 3, Appends: 6, Backups: b.backups},
 	}
 	if b.syncs != nil {
 		c.Syncs, c.Errors, c.Clocks = b.syncs, b.syncs, b.syncs

@@ -1,0 +1,99 @@
+package faults
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+)
+
+// Repairs damages values on running nodes, and watches their repair. It is optional.
+type Repairs interface {
+	// FlipValue flips one bit of a value in the node's files. If none has the value, the error is ErrNothingThere.
+	FlipValue(id string, value []byte, random func(n int) int) (where string, err error)
+	// Check runs a check on all nodes to its end. It returns an error if damage or a difference is left.
+	Check(ctx context.Context) error
+	// Repaired returns how many values and files the node has repaired since its start.
+	Repaired(ctx context.Context, id string) (uint64, error)
+}
+
+const (
+	flippedBytes = 4 << 10 // large enough to be stored apart from its key
+	flipAttempts = 64      // keys that are written until the node has a copy of one
+)
+
+// flipEverywhere flips a bit in a value on every running node, each in another key, and one in a table of the first node.
+// Clients must read the right values, and every node must repair itself with the store that it has.
+func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
+	nodes, repairs := s.config.Cluster.Nodes(), s.config.Repairs
+	written, before := make(map[string][]byte), make(map[string]uint64)
+	for _, id := range nodes {
+		var err error
+		if before[id], err = repairs.Repaired(ctx, id); err == nil {
+			err = s.flipNewValue(ctx, id, written)
+		}
+		if err != nil {
+			return nodes, err
+		}
+	}
+	if where, err := s.config.Disks.FlipTable(s.plan.Nodes[0], s.random.IntN); err == nil {
+		s.where = append(s.where, where)
+	} else if !errors.Is(err, ErrNothingThere) {
+		return nodes, err
+	}
+	checking, cancel := context.WithTimeout(ctx, s.config.RecoverWithin)
+	defer cancel()
+	if err := errors.Join(s.readFlipped(ctx, written), repairs.Check(checking)); err != nil {
+		return nodes, err
+	}
+	for _, id := range nodes {
+		if after, err := repairs.Repaired(ctx, id); err != nil || after <= before[id] {
+			return nodes, errors.Join(fmt.Errorf("%s has repaired nothing", id), err)
+		}
+	}
+	s.proven("all %d nodes have repaired themselves", len(nodes))
+	return nodes, nil
+}
+
+// flipNewValue writes new keys until the node has a copy of one, and damages that copy.
+func (s *strike) flipNewValue(ctx context.Context, id string, written map[string][]byte) error {
+	for range flipAttempts {
+		key, value := fmt.Sprintf("flipped/%016x", rand.Uint64()), make([]byte, flippedBytes)
+		for i := range value {
+			value[i] = byte(rand.Uint32())
+		}
+		if _, err := s.config.Store.Put(ctx, key, value, PutOptions{}); err != nil {
+			return err
+		}
+		written[key] = value
+		if where, err := s.config.Repairs.FlipValue(id, value, s.random.IntN); !errors.Is(err, ErrNothingThere) {
+			s.where = append(s.where, where)
+			return err
+		}
+	}
+	return fmt.Errorf("%s has a copy of none of %d new keys", id, flipAttempts)
+}
+
+func (s *strike) readFlipped(ctx context.Context, written map[string][]byte) error {
+	for key, value := range written {
+		got, err := s.config.Store.Get(ctx, key)
+		if err != nil {
+			return fmt.Errorf("read %s: %w", key, err)
+		}
+		if !bytes.Equal(got.Value, value) {
+			return fmt.Errorf("%s has other bytes than were written", key)
+		}
+	}
+	return nil
+}
+
+// repairedOrReplaced proves that the target has repaired damage since its start, or has returned with a new store.
+func repairedOrReplaced(ctx context.Context, s *strike) (bool, string, error) {
+	if s.config.Repairs != nil {
+		if count, err := s.config.Repairs.Repaired(ctx, s.targets[0]); err == nil && count > 0 {
+			return true, s.targets[0] + " has repaired the damage", nil
+		}
+	}
+	return storeChanged(ctx, s)
+}
