@@ -66,15 +66,19 @@ func (p *permits) ask(t *ring.Table, asker ring.Replica, judge func(ring.NodeID)
 	return true
 }
 
+// isDamaged reports whether the node has damage that it cannot repair now. Lost values do not count: all replicas lack them.
+func (b *beat) isDamaged() bool {
+	return b.wantsEmptyStore || slices.ContainsFunc(b.concerns, func(c *kringv1.Concern) bool { return concern.Kind(c.GetKind()) == concern.Damaged })
+}
+
 // judgeSoundness returns the soundness of each member, from the heartbeats.
 func (h *heartbeats) judgeSoundness(t *ring.Table, v plan.View) func(ring.NodeID) soundness {
 	all := make(map[ring.NodeID]soundness, len(t.Members))
-	isDamage := func(c *kringv1.Concern) bool { return concern.Kind(c.GetKind()) == concern.Damaged }
 	for i := range t.Members {
 		m := &t.Members[i]
 		switch b, heard := h.node(m); {
 		case !heard || b.load == nil || b.leaving || v[m.Node].Health != plan.Healthy:
-		case b.wantsEmptyStore || slices.ContainsFunc(b.concerns, isDamage):
+		case v[m.Node].Damaged:
 			all[m.Node] = damaged
 		default:
 			all[m.Node] = sound

@@ -7,7 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // copiesOn returns a partition map with one partition, which is in sync on all of its nodes.
@@ -51,4 +53,20 @@ func TestPermitsAreGivenInTurn(t *testing.T) {
 	require.False(t, ask(1, 0))
 	require.True(t, ask(0, time.Second), "the answer may have been lost")
 	require.True(t, ask(1, 2*permitLasts), "n1 has not used its permit")
+}
+
+func TestADamagedNodeIsNoPrimary(t *testing.T) {
+	table, now := copiesOn(3, 2), time.Now()
+	h := newHeartbeats(time.Second, time.Minute, 0)
+	h.listen(now)
+	for i, kind := range []concern.Kind{concern.Damaged, concern.ValuesLost, concern.DiskLow} {
+		require.NoError(t, h.heard(&kringv1.HeartbeatRequest{
+			Id: string(table.Members[i].Node), Load: new(kringv1.Load), Concerns: []*kringv1.Concern{concern.New(kind, "", "")},
+		}, now))
+	}
+	v := h.view(table, func(ring.NodeID) bool { return true }, now)
+	for i, want := range []soundness{damaged, sound, sound} {
+		require.Equal(t, want, h.judgeSoundness(table, v)(table.Members[i].Node))
+		require.Equal(t, want == sound, v.MayBePrimary(&table.Members[i]))
+	}
 }

@@ -45,6 +45,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		c.Health, c.Why = h.judge(t, m, &b, c.Silence, gossipAlive(m.Node), reporters[m.Node], now)
 		c.Unheard = c.Health == plan.Suspect && c.Silence <= h.silentAfter/2
 		c.Skewed = h.skewed(&b, usual)
+		c.Damaged = b.isDamaged()
 		v[m.Node] = c
 	}
 	return v

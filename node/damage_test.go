@@ -59,6 +59,23 @@ func TestCopiesCompleteEachOther(t *testing.T) {
 	}
 }
 
+// TestAReadRepairsTheLog: a new value is in the log, which the next start reads.
+func TestAReadRepairsTheLog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newFragile(t, 1, 3, threeCopies)
+		m := f.members[0]
+		f.lead(m)
+		f.put("new", f.noise(fragileLarge))
+		f.flipValue(m, "new", ".log")
+		f.requireAnswers()
+		await.Until(t, "the value and its segment are repaired", func() bool { return m.node.repairer.damage().Repaired == 2 })
+		before := m.node.self()
+		f.powerCut(m, f.rng)
+		f.start(m)
+		require.Equal(t, before, m.node.self())
+	})
+}
+
 func (f *fragile) concerns(m *member, kind concern.Kind) (found []*kringv1.Concern) {
 	for _, c := range m.node.pulse(&pulse{}).GetConcerns() {
 		if c.GetKind() == string(kind) {

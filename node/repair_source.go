@@ -70,17 +70,20 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 	}
 	open := slices.DeleteFunc(slices.Clone(p.InSync), func(r ring.Replica) bool { return r == self || !t.Holds(r) })
 	var failures []error
-	for _, m := range members {
-		value, err := s.valueFrom(ctx, m, v)
-		if isOldRelease(err) && p.IsInSync(m.Replica()) {
-			value, err = s.valueFromOldRelease(ctx, m, v)
+	for i, first := 0, len(members); i < len(members); i++ {
+		m, ask := members[i], s.valueFrom
+		if i >= first {
+			ask = s.valueFromOldRelease
 		}
-		switch {
+		switch value, err := ask(ctx, m, v); {
 		case err == nil && v.Matches(value):
 			return value, nil
 		case err == nil || kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Corrupt:
 			open = slices.DeleteFunc(open, func(r ring.Replica) bool { return r == m.Replica() })
-		case p.IsInSync(m.Replica()):
+		case !p.IsInSync(m.Replica()):
+		case isOldRelease(err) && i < first:
+			members = append(members, m) // it comes last, because that may cost a handover
+		default:
 			failures = append(failures, fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err)))
 		}
 	}

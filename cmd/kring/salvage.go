@@ -89,7 +89,7 @@ func salvage(w io.Writer, from, to string, id ring.NodeID) error {
 		return err
 	}
 	if damage != nil {
-		fmt.Fprintf(w, "The log is damaged, and the newest entries may be missing: %s\n", output.Printable(damage.Error()))
+		fmt.Fprintf(w, "The log or the list of tables is damaged, and data may be missing: %s\n", output.Printable(damage.Error()))
 	}
 	if copied == 0 {
 		return errors.New("no partition can be read")

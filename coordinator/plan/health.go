@@ -25,6 +25,8 @@ type Condition struct {
 	Unheard bool          // suspect only because this leader started to listen recently
 	Leaving bool          // it is stopping cleanly
 	Full    bool          // its disk is nearly full
+	// Damaged: it cannot read some of its data. As a primary it would fail requests that other replicas can serve.
+	Damaged bool
 	// Skewed: its clock is off. As a primary it would expire keys at the wrong time, which cannot be undone.
 	Skewed bool
 }
@@ -62,6 +64,9 @@ func (v View) AnyFailed() bool {
 
 // MayBePrimary reports whether m is healthy enough to be a primary. An unfit replica becomes one only if no fit one exists.
 func (v View) MayBePrimary(m *ring.Member) bool {
+	if v[m.Node].Damaged {
+		return false
+	}
 	c := v[m.Node]
 	return c.Health == Healthy && !c.Leaving && !c.Skewed && !c.Full && m.State != ring.MemberDraining
 }

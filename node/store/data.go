@@ -66,6 +66,10 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, fail func(error), com
 	// Ingested tables are durable at once. By default, they may become durable only with the next flush of the
 	// memtables.
 	options.Experimental.DisableIngestAsFlushable = func() bool { return true }
+	if !compact {
+		// If the MANIFEST is damaged, the tables that Pebble takes for unused may have the last copy of some data.
+		options.Cleaner, options.ErrorIfNotExists = pebble.ArchiveCleaner{}, true
+	}
 	full := options.Clone()
 	full.EnsureDefaults()
 	db, err := pebble.Open(m.dir, options)

@@ -99,17 +99,23 @@ func (r *repairer) checkLog(pace func(bytes int) error) error {
 		if err := pace(int(length)); err != nil {
 			return err
 		}
-		intact, err := l.verify(number, length)
-		if err != nil {
+		if err := r.checkSegment(number, length); err != nil {
 			return err
-		}
-		// The log may have dropped the segment meanwhile, and used its file again.
-		if present, _ := l.durableAfter(number - 1); !intact && present == number {
-			l.noteDamage(number)
-			r.disk.damage.signal()
 		}
 		after = number
 	}
+}
+
+// checkSegment verifies the first bytes of a segment, and notes damage.
+func (r *repairer) checkSegment(number uint64, length int64) error {
+	l := r.disk.log
+	intact, err := l.verify(number, length)
+	// The log may have dropped the segment meanwhile, and used its file again.
+	if present, _ := l.durableAfter(number - 1); err == nil && !intact && present == number {
+		l.noteDamage(number)
+		r.disk.damage.signal()
+	}
+	return err
 }
 
 // durableAfter returns the first segment with a higher number, and how many of its bytes are durable. number is 0 if there

@@ -260,4 +260,7 @@ func TestDamagedManifest(t *testing.T) {
 	flip(t, crashed, name, len(whole)/2)
 	_, err = reopen(crashed)
 	require.True(t, store.Damaged(err), "%v", err)
+	_, s, damage := salvaged(t, crashed)
+	require.ErrorContains(t, damage, name)
+	require.NoError(t, s.Close())
 }

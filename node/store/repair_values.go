@@ -83,6 +83,10 @@ func (r *repairer) search(ctx context.Context, from repair.Source, files []uint6
 	missing := make(map[uint64]bool, len(files))
 	for _, number := range files {
 		missing[number] = d.files.distrust(number)
+		// The file may still be a part of the log. A start would then fail on it.
+		if present, length := d.log.durableAfter(number - 1); present == number {
+			failure = firstError(failure, r.checkSegment(number, length))
+		}
 	}
 	complete, pause := true, d.newPauser(ctx)
 	for next := []byte{spaceData}; next != nil; {

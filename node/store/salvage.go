@@ -25,7 +25,7 @@ type Salvaged struct {
 
 // Salvage copies what can be read of the damaged store in from into a new store in to. The new store belongs to
 // options.Node. That must be the name of a new member, because the cluster may wait for the old member's directory.
-// damage is the first damage found in the log; nil: there is none.
+// damage is the first damage found in the MANIFEST or the log; nil: there is none.
 func Salvage(from, to string, options Options) (found []Salvaged, damage error, err error) {
 	options = options.withDefaults()
 	if names, err := options.FS.List(to); err == nil && len(names) > 0 {
@@ -163,7 +163,7 @@ func (s *salvage) nextEntries() [][]byte {
 }
 
 // openDamaged opens the store in dir for reading only, as far as it can be read. damage is the first damage found in
-// the log.
+// the MANIFEST or the log.
 func openDamaged(dir string, options Options) (_ *disk, damage error, err error) {
 	d := newDisk(dir, options)
 	d.salvaging = true
@@ -180,6 +180,7 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 	}
 	d.log = newLog(d.options.FS, d.logDir(), d.options.SegmentBytes, d.identity.Store)
 	d.log.onFail, d.log.onFile = func(error) {}, func() {}
+	manifestDamage := d.manifest.verify()
 	ignore := func(err error) {
 		if errors.As(err, new(fatalError)) {
 			d.failData(err)
@@ -189,7 +190,7 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 		return nil, nil, err
 	}
 	damage, err = d.replayDamaged()
-	return d, damage, err
+	return d, firstError(manifestDamage, damage), err
 }
 
 // identityOfDamaged returns the identity in the directory. If that cannot be read, it returns the one in the marker;
