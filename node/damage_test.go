@@ -158,8 +158,8 @@ func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
 		{"a lost value", repair.Report{Lost: 1}, repair.ErrLost, time.Hour, false},
 	} {
 		r := &repairer{failure: c.err}
-		r.noteAttempt(&c.left, c.err, began)
-		r.noteAttempt(&c.left, c.err, began.Add(c.after))
+		r.noteAttempt(&c.left, c.err, began.Add(-c.after))
+		r.noteTables(&c.left, began.Add(-c.after))
 		require.Equal(t, c.asks, r.needsEmptyStore() != nil, c.name)
 	}
 

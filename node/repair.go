@@ -19,7 +19,7 @@ const (
 	repairRetryMin  = 100 * time.Millisecond
 	repairRetryMax  = 10 * time.Second // far below strayFor: a returning node may have the only intact copy
 	repairPatience  = 10 * time.Second // damage is reported once its repair has failed for this long
-	replaceAfter    = 2 * time.Minute  // if the repair of a table has failed for this long, the node asks for an empty store
+	replaceAfter    = 5 * time.Minute  // if a table stays damaged for this long, the node asks for an empty store
 	replaceHeadroom = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
 )
 
@@ -29,11 +29,11 @@ type repairer struct {
 	node *Node
 	disk repair.Store // nil: the store cannot be repaired
 
-	mu       sync.Mutex
-	failure  error     // of the last attempt; nil: it has left no damage
-	since    time.Time // when attempts began to leave pending damage; zero: the last one has not
-	hopeless error     // damage that only an empty store repairs; nil: none
-	found    error     // the same, if the check has found it outside of any value or table
+	mu          sync.Mutex
+	failure     error     // of the last attempt; nil: it has left no damage
+	since       time.Time // when attempts began to leave pending damage; zero: the last one has not
+	tablesSince time.Time // since when tables have been damaged; zero: none is
+	found       error     // damage that the check has found outside of any value or table; nil: none
 }
 
 func newRepairer(n *Node) *repairer {
@@ -83,6 +83,7 @@ func (r *repairer) attempt(ctx context.Context) (progress, left bool) {
 	source := newRepairSource(r.node)
 	defer source.peers.close()
 	before := r.disk.Damage()
+	r.noteTables(&before, time.Now())
 	err := r.disk.Repair(ctx, source)
 	after := r.disk.Damage()
 	progress = after.Repaired > before.Repaired
@@ -92,6 +93,7 @@ func (r *repairer) attempt(ctx context.Context) (progress, left bool) {
 	}
 	if ctx.Err() == nil {
 		r.noteAttempt(&after, err, time.Now())
+		r.noteTables(&after, time.Now())
 	}
 	return progress, after.Pending+after.Lost > 0
 }
@@ -102,17 +104,22 @@ func (r *repairer) noteAttempt(left *repair.Report, err error, now time.Time) {
 	if err != nil && r.failure == nil {
 		r.node.log.Error("damaged data cannot be repaired now; the node continues, and tries again", "error", err)
 	}
-	r.failure, r.hopeless = err, nil
+	r.failure = err
 	switch {
 	case err == nil || left.Pending == 0:
 		r.since = time.Time{}
-		return
 	case r.since.IsZero():
 		r.since = now
 	}
-	final := errors.Is(err, repair.ErrTooLarge) || errors.Is(err, repair.ErrOldRelease)
-	if left.Tables > 0 && (final || now.Sub(r.since) >= replaceAfter) {
-		r.hopeless = err
+}
+
+func (r *repairer) noteTables(d *repair.Report, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if d.Tables == 0 {
+		r.tablesSince = time.Time{}
+	} else if r.tablesSince.IsZero() {
+		r.tablesSince = now
 	}
 }
 
@@ -127,10 +134,19 @@ func (r *repairer) noteFound(err error) {
 func (r *repairer) stuck() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.found != nil || r.since.IsZero() || time.Since(r.since) < repairPatience {
-		return r.found
+	if !r.since.IsZero() && time.Since(r.since) >= repairPatience {
+		return r.failure
 	}
-	return r.failure
+	return r.overdue()
+}
+
+// overdue returns damage that no attempt is about to repair. An attempt may never end: while Pebble cannot compact a
+// damaged table, it may block all writes. mu must be held.
+func (r *repairer) overdue() error {
+	if r.found == nil && !r.tablesSince.IsZero() && time.Since(r.tablesSince) >= replaceAfter {
+		return errors.Join(fmt.Errorf("a table has been damaged for over %v", replaceAfter), r.failure)
+	}
+	return r.found
 }
 
 // settle waits until no damage is pending, or its repair is stuck.
@@ -147,7 +163,10 @@ func (r *repairer) settle(ctx context.Context) error {
 func (r *repairer) needsEmptyStore() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return errors.Join(r.hopeless, r.found)
+	if !r.tablesSince.IsZero() && (errors.Is(r.failure, repair.ErrTooLarge) || errors.Is(r.failure, repair.ErrOldRelease)) {
+		return r.failure
+	}
+	return r.overdue()
 }
 
 // missingRoom returns how many more bytes must be free for an empty store. The damaged files stay until it is filled.

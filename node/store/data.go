@@ -35,8 +35,10 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, fail func(error), com
 	// cache no block at all, not even filters and indexes.
 	cache := pebble.NewCache(o.CacheBytes + 2*o.MemTableBytes)
 	defer cache.Unref() // the database holds its own reference
+	scheduler := newScheduler()
 	events := &pebble.EventListener{
-		BackgroundError: fail,
+		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
+		CompactionEnd:   scheduler.compactionEnded,
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			fail(&tableError{info.Path, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, corruptAdvice)})
 		},
@@ -72,15 +74,21 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, fail func(error), com
 	}
 	full := options.Clone()
 	full.EnsureDefaults()
+	options.Experimental.CompactionScheduler = scheduler
 	db, err := pebble.Open(m.dir, options)
-	// Pebble does not mark a table that is missing or has the wrong size as corruption.
-	if err != nil && (isGone(err) || strings.Contains(err.Error(), "object size mismatch")) {
-		err = fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, corruptAdvice)
-	}
 	if err != nil {
-		return nil, nil, dataError(err)
+		scheduler.Unregister()
+		return nil, nil, openError(err)
 	}
 	return db, full, nil
+}
+
+// openError is dataError for pebble.Open, which does not mark a table that is missing or has the wrong size as corruption.
+func openError(err error) error {
+	if isGone(err) || strings.Contains(err.Error(), "object size mismatch") {
+		return fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, corruptAdvice)
+	}
+	return dataError(err)
 }
 
 // dataError adds context to an error from Pebble. A corruption error becomes an ErrCorrupt.

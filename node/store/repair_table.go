@@ -139,28 +139,18 @@ func (r *repairer) replaceSpan(ctx context.Context, from repair.Source, s span) 
 
 // gapIn returns the part of s between the first and the last record that Pebble cannot read; empty: it can read all.
 func (r *repairer) gapIn(s span) (gap span, err error) {
-	gap = s
-	for _, forward := range []bool{true, false} {
-		iter, err := r.disk.db.NewIter(&pebble.IterOptions{LowerBound: gap.from, UpperBound: s.to})
+	return findGap(s, func(forward bool, visit func(key []byte)) error {
+		iter, err := r.disk.db.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
 		if err != nil {
-			return span{}, dataError(err)
+			return dataError(err)
 		}
-		if forward {
-			var last []byte
-			for valid := iter.First(); valid; valid = iter.Next() {
-				last = append(last[:0], iter.Key()...)
-			}
-			if last != nil {
-				gap.from = last // it is fetched, too: an iterator that ends after it may read the damaged block
-			}
-		} else {
-			for valid := iter.Last(); valid; valid = iter.Prev() {
-				gap.to = successor(iter.Key())
-			}
+		first, next := iter.First, iter.Next
+		if !forward {
+			first, next = iter.Last, iter.Prev
 		}
-		if err := firstError(iter.Error(), iter.Close()); !unreadable(err) {
-			return span{}, dataError(err)
+		for valid := first(); valid; valid = next() {
+			visit(iter.Key())
 		}
-	}
-	return gap, nil
+		return dataError(firstError(iter.Error(), iter.Close()))
+	})
 }

@@ -147,7 +147,7 @@ func (c tableCheck) validate() error { return c.read((*sstable.Reader).ValidateB
 // badSpans returns the key ranges that Pebble must stop using the file for. The file must have failed validate.
 //
 // If only blocks of records are damaged, a range reaches from the last readable key before them to the first one after
-// them. It includes both keys, so that no read of the remaining parts steps into a damaged block.
+// them.
 func (c tableCheck) badSpans(parts []span, excised bool) (bad []span, err error) {
 	err = c.read(func(reader *sstable.Reader) error {
 		if err := readCommonBlocks(reader); err != nil {
@@ -196,25 +196,38 @@ func readCommonBlocks(reader *sstable.Reader) error {
 }
 
 // badRecords returns the range of badSpans in one part of a table; empty: all its records can be read.
-func badRecords(reader *sstable.Reader, part span) (bad span, err error) {
-	bad = part
-	for _, forward := range []bool{true, false} {
+func badRecords(reader *sstable.Reader, part span) (span, error) {
+	return findGap(part, func(forward bool, visit func(key []byte)) error {
 		iter, err := reader.NewIter(sstable.NoTransforms, part.from, part.to, sstable.AssertNoBlobHandles)
 		if err != nil {
-			return span{}, err
+			return err
 		}
 		if forward {
 			for kv := iter.SeekGE(part.from, 0); kv != nil; kv = iter.Next() {
-				bad.from = bytes.Clone(kv.K.UserKey)
+				visit(kv.K.UserKey)
 			}
 		} else {
 			for kv := iter.SeekLT(part.to, 0); kv != nil; kv = iter.Prev() {
-				bad.to = successor(kv.K.UserKey)
+				visit(kv.K.UserKey)
 			}
 		}
-		if err := firstError(iter.Error(), iter.Close()); !unreadable(err) {
-			return span{}, err
-		}
+		return firstError(iter.Error(), iter.Close())
+	})
+}
+
+// findGap walks through s from both ends, as far as it is readable. The gap includes the last key of each walk, because an
+// iterator that ends behind that key may read the damaged block. The gap is empty if all of s is readable.
+func findGap(s span, walk func(forward bool, visit func(key []byte)) error) (gap span, err error) {
+	gap = span{bytes.Clone(s.from), bytes.Clone(s.to)}
+	if err := walk(true, func(key []byte) { gap.from = append(gap.from[:0], key...) }); !unreadable(err) {
+		return span{}, err
 	}
-	return bad, nil
+	err = walk(false, func(key []byte) { gap.to = append(append(gap.to[:0], key...), 0) })
+	if err != nil && !unreadable(err) {
+		return span{}, err
+	}
+	if err == nil || gap.empty() { // the damaged block lies at the end of s, where only a forward walk reads it
+		gap.to = s.to
+	}
+	return gap, nil
 }

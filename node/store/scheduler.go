@@ -1,0 +1,140 @@
+package store
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	compactionRetryAfter = time.Second
+	statsRetryAfter      = 100 * time.Millisecond
+)
+
+// scheduler starts Pebble's compactions, as many at a time as Pebble allows. Unlike Pebble's own scheduler, it pauses after
+// one has failed in a damaged table. Pebble would repeat that one at once, and take a whole processor until the repair.
+type scheduler struct {
+	db       pebble.DBForCompaction
+	due      chan struct{} // capacity 1: a waiting compaction may be able to start
+	stop     chan struct{}
+	stopOnce sync.Once
+	done     sync.WaitGroup
+
+	mu       sync.Mutex // taken after Pebble's locks
+	running  int
+	failure  error // of the last compaction that has failed in a table; nil: none
+	failedAt time.Time
+}
+
+var _ pebble.CompactionScheduler = (*scheduler)(nil)
+
+func newScheduler() *scheduler {
+	return &scheduler{due: make(chan struct{}, 1), stop: make(chan struct{})}
+}
+
+func (s *scheduler) Register(_ int, db pebble.DBForCompaction) {
+	s.db = db
+	s.done.Go(s.run)
+}
+
+func (s *scheduler) Unregister() {
+	s.stopOnce.Do(func() { close(s.stop) })
+	s.done.Wait()
+}
+
+func (s *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+	if ok, _ := s.take(); ok {
+		return true, s
+	}
+	s.UpdateGetAllowedWithoutPermission() // run must look again if it holds the last place itself
+	return false, nil
+}
+
+func (s *scheduler) UpdateGetAllowedWithoutPermission() {
+	select {
+	case s.due <- struct{}{}:
+	default:
+	}
+}
+
+func (s *scheduler) Started()                                          {}
+func (s *scheduler) MeasureCPU(pebble.CompactionGoroutineKind)         {}
+func (s *scheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+
+// Done ends a compaction.
+func (s *scheduler) Done() {
+	s.give()
+	s.UpdateGetAllowedWithoutPermission()
+}
+
+// take takes a place for a compaction. If there is none, pause is how long the pause after a failure still lasts.
+func (s *scheduler) take() (ok bool, pause time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failure != nil {
+		pause = compactionRetryAfter - time.Since(s.failedAt)
+	}
+	select {
+	case <-s.stop:
+		return false, 0
+	default:
+	}
+	if pause > 0 || s.running >= s.db.GetAllowedWithoutPermission() {
+		return false, pause
+	}
+	s.running++
+	return true, 0
+}
+
+func (s *scheduler) give() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running--
+}
+
+// run starts the compactions that TrySchedule has refused.
+func (s *scheduler) run() {
+	for again := (<-chan time.Time)(nil); ; {
+		select {
+		case <-s.stop:
+			return
+		case <-s.due:
+		case <-again:
+		}
+		ok, pause := s.take()
+		for ok && s.db.Schedule(s) {
+			ok, pause = s.take()
+		}
+		if ok {
+			s.give()
+		}
+		if again = nil; pause > 0 {
+			again = time.After(pause)
+		}
+	}
+}
+
+func (s *scheduler) compactionEnded(info pebble.CompactionInfo) {
+	if _, inTable := tableOf(info.Err); inTable {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.failure, s.failedAt = info.Err, time.Now()
+	}
+}
+
+// afterError delays the goroutine that reads the statistics of tables, which Pebble also repeats at once. It must not delay
+// a compaction, which reports its error while it holds Pebble's lock.
+func (s *scheduler) afterError(err error) {
+	s.mu.Lock()
+	compaction := errors.Is(err, s.failure)
+	s.mu.Unlock()
+	if _, inTable := tableOf(err); !inTable || compaction {
+		return
+	}
+	select {
+	case <-s.stop:
+	case <-time.After(statsRetryAfter):
+	}
+}

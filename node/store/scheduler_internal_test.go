@@ -1,0 +1,42 @@
+package store
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/stretchr/testify/require"
+)
+
+// waitingDB allows one compaction at a time, and always has one waiting.
+type waitingDB struct {
+	pebble.DBForCompaction
+	started atomic.Int32
+}
+
+func (*waitingDB) GetAllowedWithoutPermission() int { return 1 }
+
+func (db *waitingDB) Schedule(pebble.CompactionGrantHandle) bool { return db.started.Add(1) > 0 }
+
+func TestCompactionsPauseAfterDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, db := newScheduler(), new(waitingDB)
+		s.Register(2, db)
+		defer s.Unregister()
+		started := func() int32 { synctest.Wait(); return db.started.Load() }
+		first, _ := s.TrySchedule()
+		second, _ := s.TrySchedule()
+		require.True(t, first && !second)
+		require.Zero(t, started())
+		s.Done()
+		require.EqualValues(t, 1, started())
+
+		s.compactionEnded(pebble.CompactionInfo{Err: &tableError{"000007.sst", ErrCorrupt}})
+		s.Done()
+		require.EqualValues(t, 1, started())
+		<-time.After(compactionRetryAfter)
+		require.EqualValues(t, 2, started())
+	})
+}
