@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -124,4 +125,33 @@ func TestListingsHaveNoGaps(t *testing.T) {
 	}
 	cancel()
 	require.NoError(t, <-ended)
+}
+
+// TestListingsBesideTransactions: locks end all the time in the listed partitions, on keys outside the range.
+func TestListingsBesideTransactions(t *testing.T) {
+	c := newCluster(t, 3, anyKeys)
+	cl := c.client()
+	_, err := cl.Put(t.Context(), []byte("listed/a"), []byte("v"))
+	require.NoError(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop()
+	var committed atomic.Int64
+	for i := range 4 {
+		name := fmt.Sprint("locked", i)
+		ops := puts("v", keyIn(0, name), keyIn(1, name), keyIn(2, name), keyIn(3, name))
+		writers.Go(func() {
+			for ctx.Err() == nil {
+				if _, err := cl.Atomic(ctx, ops); err == nil {
+					committed.Add(1)
+				}
+			}
+		})
+	}
+	for listings := 0; listings < 200 || committed.Load() < 400; listings++ {
+		keys, err := list(ctx, cl, client.Range{Prefix: []byte("listed/")})
+		require.NoError(t, err)
+		require.Equal(t, []string{"listed/a"}, keys)
+	}
 }

@@ -112,8 +112,8 @@ type Read struct {
 	Partition ring.PartitionID
 	Epoch     ring.Epoch
 	Deadline  Time
-	ReadAt    Time // taken before the caller read the value
-	Key       []byte
+	ReadAt    Time   // taken before the caller read the value
+	Key       []byte // empty: a listing, which ignores locks
 	// ExpiresMillis is the expiry of the key as it was read; 0: it does not expire.
 	ExpiresMillis uint64
 

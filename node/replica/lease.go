@@ -37,7 +37,7 @@ func (c *Core) read(ev *Read) {
 		ev.Result = ReadRefused
 		return
 	}
-	if c.readAtLock(p, ev) {
+	if len(ev.Key) > 0 && c.readAtLock(p, ev) {
 		return
 	}
 	if ev.ExpiresMillis != 0 && c.millis() >= ev.ExpiresMillis {
