@@ -49,7 +49,7 @@ func (p *Planner) Tell(l *Remaining) {
 	if p.plan != nil {
 		l.Moves, l.targets, l.Bytes, l.View = p.plan.List(p.in), p.plan.nodes, p.in.Bytes, p.in.View
 		l.settled = p.in.Table == l.Table && p.plan.stale == fresh
-		l.planned = p.plan.version
+		l.planned, l.out, l.busy = p.plan.version, p.in.Out, !p.plan.rests()
 	}
 }
 

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -17,8 +18,10 @@ type Remaining struct {
 	Control state.Control
 	Moves   []Move
 	targets []ring.NodeTarget
+	out     map[ring.NodeID]bool // as in Input
 	// settled: the plan is up to date with Table, so a step that it does not contain is done.
 	settled  bool
+	busy     bool   // the plan has steps left, after which another plan may follow
 	planned  uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
 	Bytes    func(ring.PartitionID) uint64
 	Under    map[ring.PartitionID]Share // transfers in progress; Bytes counts the received bytes
@@ -57,7 +60,7 @@ func (l *Remaining) Of(op *kringv1.Operation) Share {
 	case state.OpDrain, state.OpRemove, state.OpReplace:
 		for i := range l.Table.Partitions {
 			if p := &l.Table.Partitions[i]; l.isFrom(p, node) {
-				count(p.ID, len(p.Joining) > 0 && !state.NamesNode(p.Joining, node))
+				count(p.ID, l.inTransfer(p) && !state.NamesNode(p.Joining, node))
 			}
 		}
 		// If the node has failed, its copies are re-replicated.
@@ -70,7 +73,7 @@ func (l *Remaining) Of(op *kringv1.Operation) Share {
 	case state.OpReplication:
 		for i := range l.Table.Partitions {
 			if p := &l.Table.Partitions[i]; len(p.InSync) != int(l.Table.Settings.Replicas) || len(p.Joining) > 0 {
-				count(p.ID, len(p.Joining) > 0)
+				count(p.ID, l.inTransfer(p))
 			}
 		}
 	default:
@@ -86,6 +89,11 @@ func (l *Remaining) Of(op *kringv1.Operation) Share {
 // isFrom reports whether p has a copy on the node.
 func (l *Remaining) isFrom(p *ring.Partition, node ring.NodeID) bool {
 	return state.NamesNode(p.InSync, node) || state.NamesNode(p.Joining, node)
+}
+
+// inTransfer reports whether p has a joiner that receives its copy.
+func (l *Remaining) inTransfer(p *ring.Partition) bool {
+	return slices.ContainsFunc(p.Joining, func(r ring.Replica) bool { return !l.isDead(r.Node) })
 }
 
 // isDead reports whether the node has failed in the leader's view.
@@ -106,7 +114,7 @@ func (l *Remaining) belongs(m *Move, op *kringv1.Operation, node ring.NodeID) bo
 
 // Done reports whether op is certainly complete.
 func (l *Remaining) Done(op *kringv1.Operation) bool {
-	if l.Of(op).Copies > 0 {
+	if l.Of(op).Copies > 0 || l.unplanned(op) != "" {
 		return false
 	}
 	switch op.GetKind() {
@@ -115,7 +123,7 @@ func (l *Remaining) Done(op *kringv1.Operation) bool {
 	case state.OpReplication:
 		return true
 	}
-	return l.settled && l.away(op.GetNodeId()) == ""
+	return l.settled
 }
 
 // away returns why a node cannot receive copies, from the partition map and the leader's view, or "".
@@ -145,10 +153,13 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	total := s
 	if op.GetKind() == state.OpJoin {
 		s, total = l.ofJoin(op, s)
+	} else if s.Copies == 0 && l.unplanned(op) != "" {
+		s.Copies = l.offShare(ring.NodeID(op.GetNodeId()))
+		total = s
 	}
 	s.PerSecond = l.rateOf(op, s)
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
-	if op.GetKind() != state.OpJoin || l.away(op.GetNodeId()) == "" {
+	if l.unplanned(op) == "" {
 		p.EtaMillis = l.millisOf(op, s)
 	}
 	shown := proto.CloneOf(op)
@@ -201,12 +212,15 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 		return ""
 	case l.Control.Rebalance.GetPaused() && s.Copies > 0:
 		return "waits: moves are paused (kring rebalance resume)"
-	case !state.Removes(op) && op.GetKind() != state.OpDrain && l.away(op.GetNodeId()) != "":
-		return "waits: " + l.away(op.GetNodeId())
-	case state.Removes(op) && op.GetKind() == state.OpReplace && l.away(op.GetOtherNodeId()) != "":
-		return "waits: " + l.away(op.GetOtherNodeId())
 	}
-	return ""
+	why := l.unplanned(op)
+	if why == "" && s.Copies > 0 {
+		why = l.awayMember()
+	}
+	if why == "" {
+		return ""
+	}
+	return "waits: " + why
 }
 
 // Balance returns the copies and primaries of every node, now and after the current plan.

@@ -11,19 +11,19 @@ import (
 
 // ofJoin returns the remaining work of a join, and its total. planned is its part of the plan.
 //
-// A join stores no total: that is the node's copies plus the planned ones. But the plan has no moves to a node that cannot
-// receive. Then the total is the last one that this leader has told, or else the node's fair share.
+// A join stores no total: that is the node's copies plus the planned ones. But a plan that is hindered lacks moves
+// (hindrance.go). Then the total is the last one that this leader has told, or else the node's fair share.
 func (l *Remaining) ofJoin(op *kringv1.Operation, planned Share) (left, total Share) {
 	node := ring.NodeID(op.GetNodeId())
 	held := l.heldBy(node)
 	total = Share{Copies: held.Copies + planned.Copies, Bytes: held.Bytes + planned.Bytes}
-	away := l.away(op.GetNodeId()) != ""
-	if !away && (planned.Copies > 0 || l.settled) {
+	hindered := l.unplanned(op) != ""
+	if !hindered && (planned.Copies > 0 || l.settled) {
 		l.Pace.keepJoin(op.GetId(), total, l.Control.Open)
 		return planned, total
 	}
 	known := l.Pace.join(op.GetId())
-	if known.Copies == 0 && away {
+	if known.Copies == 0 && hindered {
 		known = l.fairShare(node)
 	}
 	total = Share{Copies: max(total.Copies, known.Copies), Bytes: max(total.Bytes, known.Bytes)}
