@@ -84,7 +84,7 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 		return exit.Usagef("%q is no command: there are 'kring backup list', verify, prune, delete and keygen, and 'kring restore'; "+
 			"for a directory, write ./%[1]s", args[0])
 	}
-	if err := checkRetention(f.take.Keep); err != nil {
+	if err := checkRetention(cmd.ErrOrStderr(), f.take.Keep, f.every); err != nil {
 		return err
 	}
 	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)

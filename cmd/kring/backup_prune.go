@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -37,9 +38,19 @@ func registerRetention(cmd *cobra.Command, r *backup.Retention) {
 	flags.IntVar(&r.Monthly, "keep-monthly", 0, "keep the newest backup of this many months")
 }
 
-func checkRetention(r backup.Retention) error {
+// checkRetention also warns of a period that is probably a mistake. every is the interval of the schedule; 0: unknown.
+func checkRetention(warnings io.Writer, r backup.Retention, every time.Duration) error {
 	if min(r.Last, r.Daily, r.Weekly, r.Monthly) < 0 || r.Within < 0 {
 		return exit.Usagef("the --keep flags must not be negative")
+	}
+	const units = "In a duration, m means minutes: for six months, write 180d"
+	switch {
+	case r.Within == 0:
+	case r.Within < every:
+		fmt.Fprintf(warnings, "warning: --keep-within %s is shorter than --every %s, so it keeps only the newest backup. %s\n",
+			output.Span(r.Within), output.Span(every), units)
+	case r.Within < time.Hour:
+		fmt.Fprintf(warnings, "warning: --keep-within %s keeps less than an hour of backups. %s\n", output.Span(r.Within), units)
 	}
 	return nil
 }
@@ -68,7 +79,7 @@ func newBackupPrune() *cobra.Command {
 			if keep.KeepsAll() {
 				return exit.Usagef("say which backups stay: give --keep, --keep-within, --keep-daily, --keep-weekly or --keep-monthly")
 			}
-			if err := checkRetention(keep); err != nil {
+			if err := checkRetention(cmd.ErrOrStderr(), keep, 0); err != nil {
 				return err
 			}
 			return f.run(cmd, args, func(ctx context.Context, c backup.Cluster, t target.Target, o backup.Common) (*backup.Pruned, error) {

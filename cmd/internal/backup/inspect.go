@@ -115,15 +115,17 @@ func (c *catalog) readFiles(ctx context.Context, o Common, files []file) (map[fi
 	var done atomic.Int64
 	err := each(ctx, o.Parallel, len(files), func(ctx context.Context, i int) error {
 		f := files[i]
-		b, err := c.target.Get(ctx, f.Name, 0, f.Bytes)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			err = damaged(f.Name, "it is missing")
-		case err == nil && checksum(b) != f.SHA256:
-			err = damaged(f.Name, "its checksum is wrong")
-			if knownDamage(c.sizes, f.Name) == nil {
-				markDamage(ctx, c.target, o, err)
+		err := secondLook(func() error {
+			b, err := c.target.Get(ctx, f.Name, 0, f.Bytes)
+			if err == nil && checksum(b) != f.SHA256 {
+				return damaged(f.Name, "its checksum is wrong")
 			}
+			return err
+		})
+		if errors.Is(err, fs.ErrNotExist) {
+			err = damaged(f.Name, "it is missing")
+		} else if knownDamage(c.sizes, f.Name) == nil {
+			markDamage(ctx, c.target, o, err)
 		}
 		found[i] = err
 		o.Progress("reading files", done.Add(1), int64(len(files)))
@@ -153,11 +155,14 @@ func (i *Info) countKeys(ctx context.Context, t target.Target, o Common) error {
 		o.Say("all checksums are checked. To also decrypt the newest backup and count its keys, give --decrypt-with")
 		return nil
 	}
-	r, err := newReader(ctx, t, i.m, nil, o)
 	var counts []int64
-	if err == nil {
-		counts, err = r.count(ctx, o, func(*record) error { return nil })
-	}
+	err := secondLook(func() error {
+		r, err := newReader(ctx, t, i.m, nil, o)
+		if err == nil {
+			counts, err = r.count(ctx, o, func(*record) error { return nil })
+		}
+		return err
+	})
 	if err == nil && i.m.Settings != nil {
 		_, err = i.m.settings(o.SecretKeys)
 	}

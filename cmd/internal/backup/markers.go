@@ -38,6 +38,15 @@ func knownDamage(sizes map[string]int64, name string) error {
 	return nil
 }
 
+// secondLook repeats a check that has found damage. A file counts as damaged only if two reads agree on that, because the
+// first may have been changed on its way.
+func secondLook(check func() error) error {
+	if err := check(); !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	return check()
+}
+
 // markDamage keeps later backups from building on the file that err names. It does nothing if err is no damage.
 func markDamage(ctx context.Context, t target.Target, o Common, err error) {
 	var d *damage

@@ -135,7 +135,7 @@ func (p *pruner) plan(ctx context.Context, choose func([]*Info) ([]*Info, error)
 		if err != nil {
 			return nil, err
 		}
-		if doomed, err = p.spareUsed(doomed); err != nil {
+		if doomed, err = p.spareUsed(p.spareLastCopies(doomed)); err != nil {
 			return nil, err
 		}
 		files, err := p.filesToCheck(doomed)
@@ -152,6 +152,19 @@ func (p *pruner) plan(ctx context.Context, choose func([]*Info) ([]*Info, error)
 		}
 		p.catalog.judge(problems)
 	}
+}
+
+// spareLastCopies removes the backups with the newest tokens and settings from doomed. An operator who names such a backup
+// may delete it.
+func (p *pruner) spareLastCopies(doomed []*Info) []*Info {
+	last := lastCopies(p.catalog.backups)
+	return slices.DeleteFunc(doomed, func(info *Info) bool {
+		what, spared := last[info]
+		if spared && !p.strict {
+			p.Say(fmt.Sprintf("the backup of %s stays: no later one has the cluster's %s", Stamp(info.Moment), what))
+		}
+		return spared && !p.strict
+	})
 }
 
 // spareUsed removes the backups of unfinished restores from doomed. Newer backups may lack the keys that such a restore has

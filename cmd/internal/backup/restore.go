@@ -174,9 +174,12 @@ func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
 	if err := r.m.checkListing(sizes); err != nil {
 		return nil, err
 	}
-	if r.reader, err = newReader(ctx, r.target, r.m, r.Prefix, r.Common); err == nil {
-		counts, err = r.reader.count(ctx, r.Common, r.checkKey)
-	}
+	err = secondLook(func() (err error) {
+		if r.reader, err = newReader(ctx, r.target, r.m, r.Prefix, r.Common); err == nil {
+			counts, err = r.reader.count(ctx, r.Common, r.checkKey)
+		}
+		return err
+	})
 	if r.m.checkListing(r.catalog.sizes) == nil {
 		markDamage(ctx, r.target, r.Common, err)
 	}

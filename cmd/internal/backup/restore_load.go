@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/ownkeys"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -170,10 +172,14 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 	return nil
 }
 
-// adapt gives a record its new key and expiry. It returns false if the key has expired.
+// adapt gives a record its new key and expiry. It returns false if the key has expired. Redis's messages end
+// with their delivery, so they count as expired.
 func (l *loader) adapt(rec *record) bool {
 	if !slices.Equal(l.Prefix, l.ToPrefix) {
 		rec.Key = slices.Concat(l.ToPrefix, rec.Key[len(l.Prefix):])
+	}
+	if bytes.HasPrefix(rec.Key, []byte(ownkeys.Messages)) {
+		return false
 	}
 	a := rec.Attributes
 	if a.GetExpiresUnixMillis() == 0 {

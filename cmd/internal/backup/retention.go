@@ -27,6 +27,26 @@ func (r Retention) doomed(backups []*Info) ([]*Info, error) {
 	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return kept[i] }), nil
 }
 
+// lastCopies returns the backups that have the newest tokens and the newest settings, with the name of what they have.
+// A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
+// manifest alone, so damaged data files do not matter.
+func lastCopies(backups []*Info) map[*Info]string {
+	var tokens, settings *Info
+	for _, info := range backups {
+		if info.m == nil || info.m.Settings == nil {
+			continue
+		}
+		settings = info
+		if info.Tokens {
+			tokens = info
+		}
+	}
+	last := map[*Info]string{settings: "settings"}
+	last[tokens] = "tokens"
+	delete(last, nil)
+	return last
+}
+
 // keep adds to kept. backups are in the order in which they were taken, and the last one always stays.
 func (r Retention) keep(backups []*Info, kept map[*Info]bool) {
 	if len(backups) == 0 {

@@ -88,3 +88,34 @@ func TestSettingsAndTokens(t *testing.T) {
 	require.ErrorContains(t, err, "no administrator took it")
 	require.Empty(t, into.values(), "both are refused before the first key")
 }
+
+func TestPruningSparesTheLastTokensAndSettings(t *testing.T) {
+	c, to := backedUp(t)
+	old, o := newControl("shop"), taking()
+	o.Keep.Last = 1
+	take := func(control Control) *Taken {
+		o.Control = control
+		c.churn(5)
+		taken, err := Take(t.Context(), c, to, o)
+		require.NoError(t, err)
+		return taken
+	}
+	withTokens := take(old)
+	old.narrow = true
+	take(old)
+	take(old)
+	require.Equal(t, 2, requireMoments(t, c, to))
+	take(nil)
+	take(nil)
+	require.Equal(t, 3, requireMoments(t, c, to), "the newest backup has no settings")
+
+	fresh, r := newControl(), restoringAll()
+	r.Control, r.Tokens, r.NoKeys, r.At = fresh, true, true, withTokens.Moment
+	restored, err := Restore(t.Context(), c, to, r)
+	require.NoError(t, err)
+	require.Equal(t, []string{"shop"}, restored.Tokens)
+
+	old.narrow = false
+	take(old)
+	require.Equal(t, 1, requireMoments(t, c, to))
+}

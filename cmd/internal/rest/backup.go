@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -77,15 +78,31 @@ func (b *Backups) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsR
 	return b.post(ctx, api.RestoreVersionsPath, req, new(kringv1.RaiseVersionsResponse))
 }
 
-// HasKeys reports whether a key begins with prefix.
+// HasKeys reports whether a key of a user begins with prefix. The gateways' own keys do not count.
 func (b *Backups) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
+	first, err := b.firstKey(ctx, prefix, "")
+	if err == nil && first >= ownkeys.First && first < ownkeys.End {
+		first, err = b.firstKey(ctx, prefix, ownkeys.End)
+	}
+	return first != "", err
+}
+
+// firstKey returns the first key with prefix from start on, or "".
+func (b *Backups) firstKey(ctx context.Context, prefix []byte, start string) (string, error) {
 	query := url.Values{"limit": {"1"}}
 	if len(prefix) > 0 {
 		query.Set("prefix_base64", Base64(prefix))
 	}
+	if start != "" {
+		query.Set("start", start)
+	}
 	var keys api.Keys
 	err := b.retry(ctx, func(ctx context.Context, c *Client) error { return c.JSON(ctx, api.KeysPath, query, &keys) })
-	return len(keys.Keys) > 0, err
+	if err != nil || len(keys.Keys) == 0 {
+		return "", err
+	}
+	key, _, err := BytesOf(&keys.Keys[0])
+	return string(key), err
 }
 
 // Starts identifies the processes of the nodes that are up. It returns nothing if no coordinator answers.

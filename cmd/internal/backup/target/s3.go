@@ -8,9 +8,8 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"io"
 	"io/fs"
-	"net/http"
+	"maps"
 	"path"
 	"strings"
 	"sync/atomic"
@@ -31,7 +30,8 @@ type bucket struct {
 	prefix         atomic.Pointer[string] // one of them; nil: not chosen yet
 
 	client     atomic.Pointer[regionalClient]
-	onlyCreate atomic.Bool // the bucket's policy demands If-None-Match
+	onlyCreate atomic.Bool                      // the bucket's policy demands If-None-Match
+	listed     atomic.Pointer[map[string]int64] // the sizes in the last listing; nil: there was none
 }
 
 type regionalClient struct {
@@ -151,38 +151,16 @@ func (b *bucket) put(ctx context.Context, key string, data []byte, onlyCreate bo
 	})
 }
 
-func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (data []byte, _ error) {
-	key, err := b.key(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	var o minio.GetObjectOptions
-	if err := o.SetRange(offset, offset+length-1); err != nil {
-		return nil, err
-	}
-	err = b.call(func(c *minio.Core) error {
-		body, info, _, err := c.GetObject(ctx, b.name, key, o)
-		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		defer body.Close()
-		buffer := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), length)+bytes.MinRead))
-		_, err = buffer.ReadFrom(io.LimitReader(body, length))
-		data = buffer.Bytes()
-		return err
-	})
-	return data, err
-}
-
 func (b *bucket) List(ctx context.Context) (map[string]int64, error) {
 	prefix, err := b.key(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	return b.list(ctx, prefix)
+	sizes, err := b.list(ctx, prefix)
+	if err == nil {
+		b.listed.Store(new(maps.Clone(sizes)))
+	}
+	return sizes, err
 }
 
 func (b *bucket) list(ctx context.Context, prefix string) (sizes map[string]int64, _ error) {

@@ -1,0 +1,13 @@
+// Package ownkeys names the keys that gateways store for their own work. They are no data of users.
+package ownkeys
+
+// Redis's port keeps the numbered databases, which are data of users, below ".redis/" too. Their names begin with a
+// digit. So the gateways' own keys are those from First up to, and not including, End.
+const (
+	First = ".redis/:"
+	End   = ".redis0"
+)
+
+// Messages is the prefix of the keys that carry Redis's messages, and that count subscribers. They describe running
+// gateways, and a write of one delivers a message. So a restore leaves them out.
+const Messages = ".redis/{pubsub}/"
