@@ -11,6 +11,8 @@ import (
 // A store cannot be opened on a disk with no free space at all: a start must write a little before it can delete. So
 // while there is space, the store keeps a file that reserves this little. A start that finds less free space deletes
 // the file.
+//
+// The collector must also write before it can delete. So a store with value files reserves room for one more of them.
 const (
 	ballastFile  = "RESERVE"
 	ballastBytes = 2 << 20 // more than a start writes: a small log file and Pebble's bookkeeping
@@ -24,6 +26,7 @@ type ballast struct {
 
 	mu   sync.Mutex
 	kept bool
+	more int64 // reserved after ballastBytes, since this start
 }
 
 func (b *ballast) name() string { return b.fs.PathJoin(b.dir, ballastFile) }
@@ -47,27 +50,45 @@ func (b *ballast) spend() {
 	}
 }
 
-// keep creates the file if there is none and free is several times its size. If that fails, it leaves no file, and the
-// store works without one.
-func (b *ballast) keep(free uint64) {
+// release deletes the file for the collector, and reports whether there was one.
+func (b *ballast) release() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.kept || free < 4*ballastBytes {
+	if !b.kept {
+		return false
+	}
+	b.kept, b.more = false, 0
+	err := b.fs.Remove(b.name())
+	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
+		b.warn("the reserved space could not be released", "file", b.name(), "error", err)
+	}
+	return err == nil
+}
+
+// keep creates the file if there is none and free is several times its size. It reserves more bytes after ballastBytes. If
+// that fails, the store works without the reserve.
+func (b *ballast) keep(free uint64, more int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.kept && more <= b.more || free < 4*ballastBytes+uint64(more) {
 		return
 	}
-	b.kept = true // even if write fails: it is not tried again
-	if err := b.write(); err != nil {
+	b.kept, b.more = true, more // even if write fails: it is not tried again
+	if err := b.write(more); err != nil {
 		b.warn("nothing could be set aside for a start on a full disk", "file", b.name(), "error", err)
 	}
 }
 
-func (b *ballast) write() error {
+func (b *ballast) write(more int64) error {
 	f, err := b.fs.Create(b.name(), categoryLog)
 	if err != nil {
 		return err
 	}
-	zeros := make([]byte, 256<<10)
-	for left := ballastBytes; left > 0 && err == nil; left -= len(zeros) {
+	left := int64(ballastBytes)
+	if more > 0 && f.Preallocate(ballastBytes, more) != nil { // the file system cannot reserve space
+		left += more
+	}
+	for zeros := make([]byte, 256<<10); left > 0 && err == nil; left -= int64(len(zeros)) {
 		_, err = f.Write(zeros)
 	}
 	if err == nil {

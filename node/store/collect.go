@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -26,6 +27,7 @@ import (
 type collector struct {
 	running sync.Mutex    // held during a round; taken before all other locks
 	due     chan struct{} // capacity 1: pointers may have changed
+	sawFull atomic.Bool   // the disk was full at the last look
 	stop    context.CancelFunc
 	done    sync.WaitGroup
 }
@@ -36,11 +38,15 @@ const (
 	spaceTarget = 1.35
 	// A file is rewritten in any case if no more than this share of it is needed, because that is cheap.
 	sparseShare = 1.0 / 8
+	// On a full disk, a file is rewritten if no more than this share of it is needed. So few deletes free space too.
+	fullShare = 0.95
 	// If a round rewrites anything, it also merges the files below this share of a segment.
 	smallShare = 1.0 / 16
 	// rewriteSegments limits a round, because its files are freed only at its end. In a large store, the limit is an
 	// eighth of all value files.
 	rewriteSegments = 64
+	// rewriteMargin is the part of a segment that a round leaves free for Pebble's flush of the new pointers.
+	rewriteMargin = 8
 
 	// The rest after a round, as a multiple of the census's work. It is short if space is scarce, if the round has left
 	// files to rewrite, or if the values have grown by an eighth.
@@ -138,8 +144,15 @@ func (d *disk) collect(ctx context.Context) (worked time.Duration, more bool, er
 	if err := d.retire(dead); err != nil {
 		return 0, false, err
 	}
-	victims, more := pickVictims(uses, d.options.SegmentBytes, d.rewriteBudget())
+	victims, more := pickVictims(uses, d.options.SegmentBytes, d.rewriteBudget(), d.Full())
+	if len(victims) == 0 && more && d.Full() && d.ballast.release() {
+		victims, more = pickVictims(uses, d.options.SegmentBytes, d.rewriteBudget(), true)
+	}
 	if len(victims) == 0 {
+		if more {
+			d.options.Logger.Warn("deleted values keep their space, because the disk has no room to rewrite a value file: free some space",
+				"needed_bytes", uses[0].needed()+d.options.SegmentBytes/rewriteMargin, "free_bytes", d.space.free.Load())
+		}
 		return worked, false, nil
 	}
 	err = d.rewrite(ctx, victims)
@@ -153,27 +166,28 @@ func (d *disk) collect(ctx context.Context) (worked time.Duration, more bool, er
 	return worked, more, d.retire(victims)
 }
 
-// rewriteBudget returns how many bytes a round may write.
+// rewriteBudget returns how many bytes a round may write: a quarter of the free space, or as much as one file needs.
 func (d *disk) rewriteBudget() int64 {
 	_, bytes := d.files.usage()
 	budget := max(rewriteSegments*d.options.SegmentBytes, bytes/8)
 	d.space.ask()
 	if free := d.space.free.Load(); free > 0 || d.space.full.Load() {
-		budget = min(budget, int64(free/4))
+		segment := d.options.SegmentBytes
+		budget = min(budget, max(int64(free/4), min(segment, int64(free)-segment/rewriteMargin)))
 	}
 	return budget
 }
 
 // pickVictims returns the files to rewrite, which need at most budget bytes. more means that the budget has left some
 // out.
-func pickVictims(uses []*fileUse, segmentBytes, budget int64) (victims []*valueFile, more bool) {
+func pickVictims(uses []*fileUse, segmentBytes, budget int64, full bool) (victims []*valueFile, more bool) {
 	slices.SortFunc(uses, func(a, b *fileUse) int { return cmp.Compare(a.share(), b.share()) })
 	var size, needed int64
 	for _, u := range uses {
 		size, needed = size+u.file.size, needed+u.needed()
 	}
 	for _, u := range uses {
-		wanted := float64(size) > spaceTarget*float64(needed) || u.share() <= sparseShare
+		wanted := float64(size) > spaceTarget*float64(needed) || u.share() <= sparseShare || full && u.share() <= fullShare
 		small := len(victims) > 0 && float64(u.file.size) < smallShare*float64(segmentBytes)
 		switch {
 		case !wanted && !small:

@@ -25,7 +25,7 @@ import (
 //	STARTS     random ids of the starts since the last one that the cluster accepted (starts.go)
 //	QUARANTINED, quarantine-N/   marker of a damaged store, and files of earlier ones (quarantine.go)
 //	LOCK       locked while a process has the directory open
-//	RESERVE    disk space reserved for a start on a full disk (ballast.go)
+//	RESERVE    disk space reserved for a start and for the collector on a full disk (ballast.go)
 //	log/       the segments of the log (log.go, segment.go, frame.go)
 //	data/      Pebble
 //	data/values/   large values (separate.go)
@@ -69,6 +69,7 @@ type disk struct {
 	flusher   flusher
 	reclaimer reclaimer
 	collector collector
+	sweeper   sweeper
 	files     valueFiles
 	sizes     valueSizes
 	space     space
@@ -129,7 +130,7 @@ func New(dir string, options Options) (_ Store, err error) {
 			err = errors.Join(err, d.release())
 		}
 	}()
-	d.space.fs, d.space.dir, d.space.reserve = fs, dir, uint64(d.options.ReserveBytes)
+	d.space.fs, d.space.dir, d.space.dataDir, d.space.reserve = fs, dir, d.dataDir(), uint64(d.options.ReserveBytes)
 	d.space.onFull, d.space.opened = d.flusher.wake, time.Now()
 	d.ballast = ballast{fs: fs, dir: dir, warn: d.options.Logger.Warn}
 	d.ballast.spend()
@@ -150,6 +151,7 @@ func newDisk(dir string, options Options) *disk {
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher.init()
 	d.collector.due = make(chan struct{}, 1)
+	d.sweeper.due = make(chan struct{}, 1)
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.sizes.init()
 	d.flushBytes = halfToWhole(d.options.FlushBytes)
@@ -320,6 +322,7 @@ func (d *disk) start() {
 	go d.flushLoop()
 	d.startReclaim()
 	d.startCollector()
+	d.sweeper.start(d.db, &d.space, d.options, d.log.fail)
 }
 
 func (d *disk) reportSynced(position Position, err error) {
@@ -372,6 +375,7 @@ func (d *disk) Close() (err error) {
 	}
 	d.urgent.Store(true)
 	d.collector.close()
+	d.sweeper.close()
 	d.flusher.close()
 	d.reclaimer.close()
 	d.open.Lock()

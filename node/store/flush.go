@@ -24,7 +24,7 @@ import (
 //  5. The old segments become the past, and are dropped once the history no longer needs them (history.go).
 //
 // One timer starts the flushes. It is set by the first change after a flush, by generations to delete, and while the
-// disk is full. So an idle store does nothing. Every flush leaves files that are compacted with all data that they
+// disk is full. So an idle store does nothing once its log is short (tidy.go). Every flush leaves files that are compacted with all data that they
 // overlap. If keys are written at random, that is all the data, so flushes are rare. Their times are random, so that
 // nodes with the same start time and load do not flush together.
 type flusher struct {
@@ -67,8 +67,22 @@ func (d *disk) flushLoop() {
 	defer timer.Stop()
 	indexing := time.NewTimer(indexPastEvery)
 	defer indexing.Stop()
+	var tidying <-chan time.Time // nil: the timer is not armed
 	for {
+		if tidying == nil {
+			if after := d.log.tidyAfter(d.options.RetainFor, d.options.HistoryFor); after > 0 {
+				tidying = time.After(after)
+			}
+		}
 		select {
+		case <-tidying:
+			tidying = nil
+			if err := d.tidy(); err != nil {
+				d.log.fail(err)
+				return
+			}
+			d.askSpace()
+			continue
 		case <-indexing.C:
 			if d.indexPast() {
 				indexing.Reset(indexPastEvery)
@@ -88,7 +102,7 @@ func (d *disk) flushLoop() {
 		case <-timer.C:
 		}
 		timer.Stop()
-		due = time.Time{}
+		due, tidying = time.Time{}, nil
 		if err := d.flush(false); err != nil {
 			d.log.fail(err)
 			return
@@ -115,14 +129,22 @@ func (d *disk) flushAfter() time.Duration {
 // halfToWhole returns a random value between half of most and most.
 func halfToWhole[T ~int64](most T) T { return most - T(rand.Int64N(int64(most)/2+1)) }
 
-// askSpace checks how much of the disk is free. If there is enough, it reserves some for a later start (ballast.go).
+// askSpace checks how much of the disk is free. If there is enough, it reserves some (ballast.go).
 func (d *disk) askSpace() {
 	d.space.ask()
 	if !d.space.full.Load() {
-		d.ballast.keep(d.space.free.Load())
+		var forRewrite int64
+		if files, _ := d.files.usage(); files > 0 {
+			forRewrite = d.options.SegmentBytes
+		}
+		d.ballast.keep(d.space.free.Load(), forRewrite)
 	}
 	if d.scarce() {
 		d.reclaimer.wake() // compact deleted data without a wait
+	}
+	if full := d.space.full.Load(); d.collector.sawFull.Swap(full) != full {
+		d.collector.wake() // on a full disk, less garbage is worth a rewrite
+		d.sweeper.wake()
 	}
 }
 
@@ -184,6 +206,7 @@ func (d *disk) flush(always bool) error {
 	d.judgeUrgency()
 	d.reclaimDeleted()
 	d.collector.wake()
+	d.sweeper.wake()
 	d.log.beginRecent(keep)
 	return d.dropPast()
 }

@@ -102,6 +102,9 @@ func (d *disk) dropPast() error {
 	if free := d.space.free.Load(); d.space.full.Load() || free > 0 && d.scarce() {
 		keep.bytes = 0
 	} else if free > 0 {
+		if usage, err := d.options.FS.GetDiskUsage(d.logDir()); err == nil { // the log may have a disk of its own
+			free = min(free, usage.AvailBytes)
+		}
 		keep.bytes = min(keep.bytes, (int64(free)+d.log.size())/historyDiskShare)
 	}
 	first := d.log.firstKeptPast(keep)

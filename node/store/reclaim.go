@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +20,8 @@ import (
 // is random, up to twice as long, so that nodes do not compact together. If six nodes rewrite all their data at the
 // same time, client latency rises to seconds.
 //
-// The store does not compact data that an open snapshot still shows, because a compaction cannot remove it. It does not
-// compact on a full disk either, because a compaction needs space before it frees any. If the store is closed before
+// The store does not compact data that an open snapshot still shows, because a compaction cannot remove it. A compaction
+// needs space before it frees any. So on a full disk, the store compacts only if all data that stays fits. If the store is closed before
 // all is compacted, New finds the rest: the generations below the current one of a partition.
 const (
 	reclaimLeast = 64 << 10               // bytes in one key space; less is left to Pebble
@@ -32,6 +33,7 @@ const (
 
 type reclaimer struct {
 	due  chan struct{} // capacity 1: something was deleted, or a snapshot was closed
+	fits bool          // the full disk has room for compactions; only reclaimLoop uses it
 	stop context.CancelFunc
 	done sync.WaitGroup
 }
@@ -92,6 +94,9 @@ func (d *disk) reclaimLoop(ctx context.Context) {
 		case <-d.reclaimer.due:
 		case <-timer.C:
 		}
+		if err := d.judgeRoom(); err != nil {
+			return // the store is closed, or stopped
+		}
 		v, ok, again := d.nextVoid(time.Now())
 		if again > 0 {
 			timer.Reset(again)
@@ -110,6 +115,38 @@ func (d *disk) reclaimLoop(ctx context.Context) {
 			d.reclaimer.wake()
 		}
 	}
+}
+
+// judgeRoom notes whether a full disk has room for twice the data that stays, as after a drain.
+func (d *disk) judgeRoom() error {
+	d.mu.Lock()
+	voids := slices.Concat(d.ripe, d.voids)
+	d.mu.Unlock()
+	if len(voids) == 0 || !d.space.full.Load() {
+		d.reclaimer.fits = false
+		return nil
+	}
+	if d.reclaimer.fits {
+		return nil
+	}
+	if err := d.enter(); err != nil {
+		return err
+	}
+	defer d.open.RUnlock()
+	total := d.db.Metrics().Total()
+	stays := total.TablesSize
+	for _, v := range voids {
+		for _, space := range generationSpaces {
+			bytes, err := d.db.EstimateDiskUsage(appendPrefix(nil, space, v.partition, v.from), appendPrefix(nil, space, v.partition, v.to))
+			if err != nil {
+				d.log.fail(dataError(err))
+				return err
+			}
+			stays -= int64(bytes)
+		}
+	}
+	d.reclaimer.fits = 2*max(stays, 0)+d.options.SegmentBytes/rewriteMargin < int64(d.space.free.Load())
+	return nil
 }
 
 // nextVoid returns a range that can be compacted now, if there is one. again is when to look for others; 0: there are
@@ -132,7 +169,7 @@ func (d *disk) nextVoid(now time.Time) (next void, ok bool, again time.Duration)
 		again = reclaimAgain
 	}
 	for i, v := range d.ripe {
-		if v.after < oldest && !d.space.full.Load() {
+		if v.after < oldest && (!d.space.full.Load() || d.reclaimer.fits) {
 			d.ripe = append(d.ripe[:i], d.ripe[i+1:]...)
 			return v, true, again
 		}

@@ -15,6 +15,7 @@ const spaceEvery = time.Second
 type space struct {
 	fs      vfs.FS
 	dir     string
+	dataDir string // may be on another disk than dir
 	reserve uint64
 	onFull  func() // called each time the disk is found to be full
 	opened  time.Time
@@ -28,6 +29,9 @@ type space struct {
 func (s *space) ask() {
 	s.asked.Store(int64(time.Since(s.opened)))
 	usage, err := s.fs.GetDiskUsage(s.dir)
+	if data, err := s.fs.GetDiskUsage(s.dataDir); err == nil { // a new store has no such directory yet
+		usage.AvailBytes = min(usage.AvailBytes, data.AvailBytes)
+	}
 	if err != nil {
 		usage.AvailBytes = 0 // unknown, which does not count as full
 	}

@@ -67,8 +67,11 @@ func (f *valueFiles) adopt(seg *segment) error {
 	if err := f.fs.Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) { // left by an interrupted attempt
 		return err
 	}
-	if err := vfs.LinkOrCopy(f.fs, seg.name, name); err != nil {
-		return err
+	// The log may have a disk of its own, and some file systems have no links. Their errors for that differ.
+	if f.fs.Link(seg.name, name) != nil {
+		if err := vfs.Copy(f.fs, seg.name, name); err != nil {
+			return err
+		}
 	}
 	return syncDir(f.fs, f.dir())
 }
@@ -126,7 +129,7 @@ func (d *disk) keepValues(seg *segment) error {
 	} else {
 		err = errors.Join(err, seg.file.Close())
 	}
-	if err != nil {
+	if err = errors.Join(err, d.files.reopen(seg.number)); err != nil {
 		return fmt.Errorf("store: make a value file of %s: %w", seg.name, err)
 	}
 	d.files.seal(seg.number, seg.size)
@@ -146,6 +149,9 @@ func (d *disk) discardValueFile(file *valueFile) error {
 		return err
 	}
 	spare, err := d.log.files.recycle(seg, d.log.nextNumber())
+	if spare == nil { // the rename has failed, as it does if the log has a disk of its own
+		return d.log.files.remove(seg)
+	}
 	if err != nil {
 		return errors.Join(err, seg.file.Close())
 	}

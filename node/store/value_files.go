@@ -49,6 +49,7 @@ type valueFile struct {
 	state     fileState
 	size      int64    // 0 while it grows
 	handle    vfs.File // nil: not open
+	moved     bool     // handle may be of the removed segment
 	readers   int
 	retiredAt uint64 // views up to this number may read it
 	// shrinksTo is the share of its uncompressed bytes that would be left after compression; 0: not known yet. Only
@@ -195,7 +196,9 @@ func (f *valueFiles) release(file *valueFile) error {
 	var idle vfs.File
 	f.mu.Lock()
 	file.readers--
-	if len(f.open) > maxOpenValueFiles {
+	if file.moved && file.readers == 0 {
+		idle, file.moved = f.takeHandle(file), false
+	} else if len(f.open) > maxOpenValueFiles {
 		for other := range f.open {
 			if other.readers == 0 {
 				idle = f.takeHandle(other)
@@ -205,6 +208,16 @@ func (f *valueFiles) release(file *valueFile) error {
 	}
 	f.mu.Unlock()
 	return closeIfOpen(idle)
+}
+
+// reopen closes a file that has left the log, once it is not being read. If it was copied, the open segment would keep
+// its space.
+func (f *valueFiles) reopen(number uint64) error {
+	file, _ := f.acquire(number)
+	f.mu.Lock()
+	file.moved = true
+	f.mu.Unlock()
+	return f.release(file)
 }
 
 // takeHandle returns the handle of a file, which then counts as closed. mu must be held.
