@@ -10,6 +10,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
@@ -121,6 +122,7 @@ func (srv *Server) putToken(x *exchange, r *http.Request) error {
 	if _, err := tokens.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
 		return err
 	}
+	awaitKnown(ctx, tokens)
 	v := viewToken(t)
 	v.Secret = secret
 	return x.sendJSON(v)
@@ -143,6 +145,22 @@ func (srv *Server) deleteToken(x *exchange, r *http.Request) error {
 	case !resp.GetExisted():
 		return refusedControl(kverr.Newf(kverr.NotFound, "there is no token %s", name))
 	}
+	awaitKnown(ctx, tokens)
 	x.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+const knownWithin, knownEvery = 2 * time.Second, 25 * time.Millisecond
+
+// awaitKnown waits until all gateways and nodes use the newest list of tokens, because the caller's next request may reach
+// any of them. The change is made in any case, so a member that stays behind only ends the wait.
+func awaitKnown(ctx context.Context, tokens Tokens) {
+	ctx, cancel := context.WithTimeout(ctx, knownWithin)
+	defer cancel()
+	for {
+		list, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
+		if err == nil && len(list.GetBehind()) == 0 || !backoff.Pause(ctx, knownEvery) {
+			return
+		}
+	}
 }
