@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -90,7 +91,7 @@ func TestSoak(t *testing.T) {
 	duration, err := time.ParseDuration(text)
 	require.NoError(t, err, "KRING_E2E_SOAK")
 	chosen := kinds(faults.Kinds()...)
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, possible(t, chosen))
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Redis: true}, possible(t, chosen))
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = duration
@@ -100,7 +101,26 @@ func TestSoak(t *testing.T) {
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	t.Logf("seed %d", c.Seed)
+	calls := newAllCalls(t, b.fixture)
+	var calling sync.WaitGroup
+	calling.Go(func() { // it ends early, because the audit needs a cluster at rest
+		calls.run(t.Context(), scenes, duration*9/10, soakRoundEvery, func(finding) bool { return false })
+	})
 	reports, err := faults.RunValid(t.Context(), c)
+	calling.Wait()
 	require.NoError(t, err)
+	calls.conclude(t, scenes, func(f finding) bool { return duringFault(reports, f.from, f.to) })
 	conclude(t, "soak", reports)
+}
+
+// soakRoundEvery leaves most of the machine to the soak's own load.
+const soakRoundEvery = 5 * time.Second
+
+// duringFault reports whether the cluster was not whole at some time from from to to. A gateway learns a little later that it is.
+func duringFault(reports []*faults.Report, from, to time.Time) bool {
+	return slices.ContainsFunc(reports, func(r *faults.Report) bool {
+		return slices.ContainsFunc(r.Faults, func(f faults.Fault) bool {
+			return to.After(r.Began.Add(f.Begin)) && from.Before(r.Began.Add(f.Whole+time.Second))
+		})
+	})
 }

@@ -1,0 +1,253 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// The test of all calls runs every feature beside every other. A scene uses some calls, and checks each result. All scenes
+// run at the same time, again and again. Each round of a scene has keys of its own. The scenes of the bank share their keys.
+//
+// To add a call, use it in a scene. TestAllCalls fails if a route, a command or a method of the Go client is in no scene and
+// not in leftOut.
+
+// scenes need only a cluster that serves. The soak runs them too.
+var scenes = map[string]func(*round){
+	"rest/values": (*round).restValues, "rest/batches": (*round).restBatches, "rest/listings": (*round).restListings,
+	"rest/watches": (*round).restWatches, "rest/expiry": (*round).restExpiry, "rest/cluster": (*round).restCluster,
+	"go/keys": (*round).goKeys, "go/watches": (*round).goWatches,
+	"redis/commands": (*round).redisCommands, "redis/databases": (*round).redisDatabases, "redis/messages": (*round).redisMessages,
+	"cli/keys": (*round).cliKeys, "cli/backups": (*round).cliBackups,
+	"bank/rest": (*round).bankREST, "bank/go": (*round).bankGo, "bank/redis": (*round).bankRedis,
+}
+
+// operatorScenes change the cluster, or need all of it.
+var operatorScenes = map[string]func(*round){
+	"operator/nodes": (*round).changeNodes, "operator/looks": (*round).lookAtCluster, "operator/settings": (*round).changeSettings,
+}
+
+// leftOut has the calls that no scene makes, by the beginning of their names.
+var leftOut = map[string]string{
+	"POST /v1/backup/": "kring backup makes these calls", "POST /v1/restore/": "kring restore makes these calls",
+	"Client.Backups": "the gateways call it for kring backup", "Client.Close": "it ends the run",
+	"POST /v1/cluster/recover": "a healthy cluster has nothing to recover", "Client.RecoverPartitions": "likewise",
+	"kring recover salvage": "likewise",
+	"FLUSHALL":              "it would delete the keys of all scenes",
+	"kring node":            "it starts a member", "kring gateway": "likewise", "kring dev": "likewise",
+	"kring coordinator add": "it changes the coordinators", "kring coordinator re": "likewise", "kring coordinator accept": "likewise",
+	"kring certs": "it calls no cluster", "kring completion": "likewise", "kring kubernetes": "it calls Kubernetes",
+	"kring bench": "it measures with calls that the scenes make",
+}
+
+// finding is a round that has failed.
+type finding struct {
+	scene, text string
+	from, to    time.Time // of the round
+	// excusable: the manual allows this error while a part of the cluster has failed.
+	excusable bool
+}
+
+// allCalls is one run.
+type allCalls struct {
+	*fixture
+	kring, dir string
+	client     *client.Client
+	bank       bank
+
+	mu       sync.Mutex
+	used     map[string]bool // names of the calls that were made
+	rounds   map[string]int  // that have passed, by scene
+	findings []finding
+}
+
+// maxExcusable bounds the findings of a soak. maxFindings bounds those that a test shows.
+const maxExcusable, maxFindings = 1 << 20, 20
+
+func newAllCalls(t *testing.T, f *fixture) *allCalls {
+	t.Helper()
+	kring, err := binary()
+	require.NoError(t, err)
+	a := &allCalls{fixture: f, kring: kring, dir: t.TempDir(), used: map[string]bool{}, rounds: map[string]int{}}
+	a.client, err = client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.bases...), Timeout: callWithin})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, a.client.Close()) })
+	require.NoError(t, a.bank.open(t.Context(), a.client))
+	return a
+}
+
+func (a *allCalls) use(call string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.used[call] = true
+}
+
+// run plays the scenes until the time is over and each has had a round. A scene begins a round at most once in every. The
+// first finding for which ends returns true ends the run.
+func (a *allCalls) run(ctx context.Context, played map[string]func(*round), duration, every time.Duration, ends func(finding) bool) {
+	end := time.Now().Add(duration)
+	var running sync.WaitGroup
+	var unplayed atomic.Int64
+	var failed atomic.Bool
+	unplayed.Store(int64(len(played)))
+	for name, scene := range played {
+		running.Go(func() {
+			pace := time.NewTicker(every)
+			defer pace.Stop()
+			for n := 0; n == 0 || ctx.Err() == nil && !failed.Load() && (unplayed.Load() > 0 || time.Now().Before(end)); n++ {
+				if f := a.play(ctx, name, n, scene); f != nil && ends(*f) {
+					failed.Store(true)
+				}
+				if n == 0 {
+					unplayed.Add(-1)
+				}
+				<-pace.C
+			}
+		})
+	}
+	running.Wait()
+}
+
+// play runs one round, and then deletes its keys.
+func (a *allCalls) play(ctx context.Context, name string, number int, scene func(*round)) (found *finding) {
+	ctx, cancel := context.WithTimeout(ctx, roundWithin)
+	defer cancel()
+	r := &round{allCalls: a, ctx: ctx, number: number, prefix: fmt.Sprintf("calls/%s/%d/", name, number)}
+	began := time.Now()
+	defer func() {
+		ended := recover()
+		f, failed := ended.(finding)
+		if ended != nil && !failed {
+			panic(ended)
+		}
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if !failed {
+			a.rounds[name]++
+			return
+		}
+		f.scene, f.from, f.to, found = r.prefix, began, time.Now(), &f
+		if len(a.findings) < maxExcusable {
+			a.findings = append(a.findings, f)
+		}
+	}()
+	scene(r)
+	_, err := a.client.DeletePrefix(ctx, []byte(r.prefix), nil)
+	r.ok(err)
+	return nil
+}
+
+// conclude fails the test for each finding that is not excused.
+func (a *allCalls) conclude(t *testing.T, played map[string]func(*round), excused func(finding) bool) {
+	t.Helper()
+	left := slices.DeleteFunc(slices.Clone(a.findings), func(f finding) bool { return f.excusable && excused(f) })
+	t.Logf("all calls: rounds that passed: %v; rounds that a fault ended: %d", a.rounds, len(a.findings)-len(left))
+	for _, f := range left[:min(len(left), maxFindings)] {
+		t.Errorf("%s %s: %s", f.to.Format(time.TimeOnly), f.scene, f.text)
+	}
+	for name := range played {
+		if a.rounds[name] == 0 {
+			t.Errorf("no round of %s has passed", name)
+		}
+	}
+}
+
+// TestAllCalls runs all scenes on a healthy cluster. KRING_E2E_LOAD=15m gives a long run.
+func TestAllCalls(t *testing.T) {
+	skipIfShort(t)
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
+	a, played := newAllCalls(t, f), maps.Clone(scenes)
+	maps.Copy(played, operatorScenes)
+	a.run(t.Context(), played, loadTime(t), 200*time.Millisecond, func(finding) bool { return true })
+	a.conclude(t, played, func(finding) bool { return false })
+	if t.Failed() {
+		return
+	}
+	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) {
+		for _, call := range slices.Concat(r.routes(), r.commands(), r.redisNames()) {
+			if !a.used[call] && !isLeftOut(call) {
+				t.Errorf("no scene uses %s: add it to one, or to leftOut with a reason", call)
+			}
+		}
+	}))
+}
+
+func isLeftOut(call string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(leftOut)), func(start string) bool { return strings.HasPrefix(call, start) })
+}
+
+// TestAllCallsUseTheGoClient reads the scenes' source, because the client cannot tell which of its methods were called.
+func TestAllCallsUseTheGoClient(t *testing.T) {
+	files, err := filepath.Glob("allcalls_*_test.go")
+	require.NoError(t, err)
+	var source []byte
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		source = append(source, text...)
+	}
+	for method := range reflect.TypeFor[*client.Client]().Methods() {
+		if !bytes.Contains(source, []byte("client."+method.Name+"(")) && !isLeftOut("Client."+method.Name) {
+			t.Errorf("no scene uses Client.%s: add it to one, or to leftOut with a reason", method.Name)
+		}
+	}
+}
+
+// routes returns the calls in /openapi.json. A test of the gateway compares that file with the router.
+func (r *round) routes() (names []string) {
+	var description struct{ Paths map[string]map[string]any }
+	r.get("/openapi.json", &description)
+	for path, methods := range description.Paths {
+		for method := range methods {
+			if method != "parameters" {
+				names = append(names, routeName(strings.ToUpper(method), path))
+			}
+		}
+	}
+	return names
+}
+
+var routeVariable = regexp.MustCompile(`^(/v1/kv/|/v1/kv-base64/|/v1/tokens/|/dashboard/).+|^(/v1/operations/)[^/]+`)
+
+func routeName(method, path string) string {
+	path, _, _ = strings.Cut(path, "?")
+	return method + " " + routeVariable.ReplaceAllString(path, "$1$2*")
+}
+
+var manualTitle = regexp.MustCompile(`(?m)^\\fB(kring [a-z -]+?)( [A-Z\[].*| bash.*)?\\fP$`)
+
+// commands returns the commands that have a manual page, without those that only group others.
+func (r *round) commands() (names []string) {
+	dir := filepath.Join(r.dir, "manual")
+	r.ok(os.Mkdir(dir, 0o755))
+	r.offline("manual", dir)
+	pages, err := filepath.Glob(filepath.Join(dir, "kring-*.1"))
+	r.ok(err)
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		r.ok(err)
+		title := manualTitle.FindSubmatch(text)
+		r.true(title != nil, "%s has no synopsis", page)
+		if name := string(title[1]); !slices.Contains([]string{"kring token", "kring operation", "kring coordinator"}, name) {
+			names = append(names, name)
+		}
+	}
+	r.true(len(names) > 50, "only %d commands have a manual page", len(names))
+	return names
+}
