@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -9,12 +11,13 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// commit writes the view's changes, on the condition that the keys that it has used and the watched keys are unchanged.
+// commit writes the view's changes and messages, on the condition that the keys that it has used and the watched
+// keys are unchanged.
 //
 // A view without changes also confirms its keys, unless one request has read them all. Its answers could otherwise come
 // from different moments. That includes errors, because a script can fail on a state that never existed.
 func (v *view) commit(watched map[string]client.Condition) error {
-	ops, writes := make([]client.Op, 0, len(v.slots)), false
+	ops, writes := make([]client.Op, 0, v.operations()), len(v.messages) > 0
 	for key, s := range v.slots {
 		op := s.operation(key)
 		condition, isWatched := watched[key]
@@ -32,22 +35,36 @@ func (v *view) commit(watched map[string]client.Condition) error {
 		}
 		ops, writes = append(ops, op), writes || op.Kind != client.OpCheck
 	}
-	if len(ops) == 0 || !writes && v.reads <= 1 && len(watched) == 0 && v.reservation == 0 {
-		return nil
-	}
-	results, err := v.write(ops)
+	var err error
 	switch {
-	case kverr.CodeOf(err) == kverr.PreconditionFailed:
-		for i := range results {
-			if _, isWatched := watched[resp.Text(ops[i].Key)]; isWatched && results[i].Err != nil {
-				return errWatchFailed
-			}
-		}
-		return errConflict
-	case !writes:
+	case len(v.messages) > 0 && len(ops) == 0:
+		v.first, err = v.publisher.publish(v.messages, v.bytes)
+	case len(v.messages) > 0:
+		v.first = newParcel().add(v.messages)
+		// The first key's partition decides the transaction, and locks none of its keys. So publishers do not wait for each other.
+		err = v.hub.send(v.first.parcel, func(op client.Op) error { return v.writeIf(slices.Insert(ops, 0, op), watched) })
+	case len(ops) == 0 || !writes && v.reads <= 1 && len(watched) == 0 && v.reservation == 0:
+	default:
+		err = v.writeIf(ops, watched)
+	}
+	if !writes && !errors.Is(err, errWatchFailed) {
 		return ofRead(err)
 	}
 	return err
+}
+
+// writeIf is write, and tells a changed key of WATCH from other conflicts.
+func (v *view) writeIf(ops []client.Op, watched map[string]client.Condition) error {
+	results, err := v.write(ops)
+	if kverr.CodeOf(err) != kverr.PreconditionFailed {
+		return err
+	}
+	for i := range results {
+		if _, isWatched := watched[resp.Text(ops[i].Key)]; isWatched && results[i].Err != nil {
+			return errWatchFailed
+		}
+	}
+	return errConflict
 }
 
 // versionOf returns the version that a condition of WATCH requires; 0: the key must be absent.

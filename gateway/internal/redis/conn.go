@@ -42,6 +42,7 @@ type conn struct {
 	watch      watch
 	subscriber *subscriber // nil: no subscription
 	subscribed int         // the memory of its subscriptions
+	caughtUp   bool        // it has the messages that were published before its current commands arrived
 	pipeline   pipeline
 	closing    bool
 }
@@ -178,6 +179,7 @@ func (c *conn) admit(count, size int) error {
 
 // run runs commands, and answers them in order.
 func (c *conn) run(requests []request) {
+	c.caughtUp = false
 	for i := range requests {
 		if c.closing {
 			break

@@ -115,6 +115,9 @@ func (c *conn) dispatch(r *request) {
 		return
 	}
 	call, refusal := c.check(r)
+	if c.subscriber != nil && !refusal.Failed() && call.local == nil {
+		c.deliverEarlierMessages()
+	}
 	switch {
 	case c.closing:
 	case refusal.Failed():

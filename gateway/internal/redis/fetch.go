@@ -49,7 +49,7 @@ func (v *view) fetch(uses []use, headOnly bool) error {
 		}
 	}
 	var err error = errTooManyKeys
-	if len(v.slots) <= client.MaxAtomicOps {
+	if v.operations() <= client.MaxAtomicOps {
 		err = v.load(missing, headOnly)
 	}
 	if err != nil { // a script can catch a limit, and continue

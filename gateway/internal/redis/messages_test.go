@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -22,7 +23,7 @@ func TestMessagesCrossGateways(t *testing.T) {
 	await.Until(t, "NUMSUB to count both gateways", func() bool { return publisher.do("pubsub", "numsub", "news") == "*[$news :2]" })
 
 	// The script loses its first commit, and still publishes once.
-	store.once(func(ops []client.Op) bool { return anyWrite(ops) && string(ops[0].Key) == "n" }, func() { store.set(t, "n", "41") })
+	store.once(func(ops []client.Op) bool { return anyWrite(ops) && string(ops[len(ops)-1].Key) == "n" }, func() { store.set(t, "n", "41") })
 	require.Equal(t, ":1", publisher.do("eval", "return redis.call('publish', 'news', redis.call('incr', 'n'))", "0"))
 	publisher.expect("publish news last => :1")
 	for _, text := range []string{"42", "last"} {
@@ -60,4 +61,51 @@ func TestLimitOfChannels(t *testing.T) {
 	p := open(t, newMemory()).dial()
 	p.requireAnswer("-ERR this gateway has reached its limit of 50000 subscribed channels…", p.do(numbered("subscribe", maxTopics+1, "c#")...))
 	p.expect("get k => $nil")
+}
+
+func TestMessagesCommitWithTheirWrites(t *testing.T) {
+	d := open(t, newMemory())
+	p, other := d.dial(), d.dial()
+	stored := func() []string {
+		texts, _ := resp.ParseStrings(string(d.store.items(client.OneKey([]byte(messagesKey)))[0].Value))
+		return texts[1:]
+	}
+	p.expect("publish c 1 => :0", "set k 1 => +OK", "multi => +OK", "publish c 2 => +QUEUED", "incr k => +QUEUED", "exec => *[:0 :2]")
+	require.Equal(t, 1, d.store.writeCount())
+	require.Equal(t, []string{"c", "1", "c", "2"}, stored())
+
+	p.expect("watch k => +OK")
+	d.store.once(anyWrite, func() { d.store.set(t, "k", "3") })
+	p.expect("multi => +OK", "publish c lost => +QUEUED", "exec => *nil")
+	require.Equal(t, []string{"c", "1", "c", "2"}, stored())
+
+	// A message depends on what its script has read, also without a write.
+	d.store.once(anyWrite, func() { d.store.set(t, "k", "4") })
+	require.Equal(t, ":0", p.do("eval", "return redis.call('publish', 'c', redis.call('get', 'k'))", "0"))
+	require.Equal(t, []string{"c", "4"}, stored())
+
+	// Messages that exceed one value together are still one write.
+	large, writes := strings.Repeat("x", 600_000), d.store.writeCount()
+	other.expect("multi => +OK", "publish c "+large+" => +QUEUED", "publish c "+large+" => +QUEUED", "exec => *[:0 :0]")
+	require.Equal(t, writes+1, d.store.writeCount())
+
+	other.expect("multi => +OK", "set k 5 => +QUEUED", "publish c "+large+large+" => +QUEUED", "exec => -ERR the message has…", "get k => $4")
+}
+
+func TestAnswerFollowsEarlierMessages(t *testing.T) {
+	d := open(t, newMemory())
+	p := d.dial()
+	p.expect("subscribe c => *[$subscribe $c :1]")
+	// The message is stored, and reaches the gateway only when the gateway asks for it.
+	late := &client.Change{Kind: client.ChangePut, Item: client.Item{Version: 100, Value: resp.AppendStrings(nil, []string{"id", "c", "m"})}}
+	d.store.mu.Lock()
+	d.store.values[messagesKey] = client.Value{Result: client.Result{Version: late.Version}}
+	d.store.mu.Unlock()
+	d.store.once(func(ops []client.Op) bool { return string(ops[0].Key) == messagesKey }, func() {
+		d.store.mu.Lock()
+		defer d.store.mu.Unlock()
+		d.store.announce(late)
+	})
+	require.Equal(t, "*[$message $c $m]", p.do("ping"))
+	require.Equal(t, "*[$pong $]", p.read().String())
 }

@@ -134,7 +134,7 @@ func (c *conn) finish(t *task, took time.Duration) {
 	if len(t.uses) == 0 {
 		took = core.NoLatency
 	}
-	t.awaitMessages()
+	t.countReceivers()
 	c.runAfterExec(t)
 	held := t.held
 	t.held = 0

@@ -14,6 +14,9 @@ import (
 
 // Messages travel as versions of messagesKey. Each version is a RESP array: an ID, then channels and messages in turns.
 // Every gateway with subscribers watches that key. So all subscribers see one order, also through failovers.
+//
+// A view that uses keys writes its messages in its own transaction. So they have the order of the writes, and exist only
+// if the writes do. All other views give their messages to the publisher, which joins them.
 const (
 	messagesTTL         = 10 * time.Second
 	maxUnpublishedBytes = 16 << 20
@@ -26,15 +29,23 @@ func (m message) bytes() int { return resp.BulkSize(len(m.channel)) + resp.BulkS
 
 // parcel is one version of messagesKey.
 type parcel struct {
-	texts    []string // as stored
-	bytes    int
-	deadline time.Time
+	texts []string // as stored
+	bytes int
 
-	written chan struct{}
-	err     error // valid once written is closed
 	// counted is closed when counts has the number of this gateway's receivers for each message. It is nil if none had any.
 	counted chan struct{}
 	counts  []int
+}
+
+func newParcel() *parcel { return &parcel{texts: []string{rand.Text()}, bytes: parcelBytes} }
+
+// add appends messages, and returns the receipt of the first.
+func (p *parcel) add(messages []message) receipt {
+	first := receipt{p, len(p.texts) / 2}
+	for _, m := range messages {
+		p.texts, p.bytes = append(p.texts, m.channel, m.text), p.bytes+m.bytes()
+	}
+	return first
 }
 
 // receipt names a message in its parcel.
@@ -43,63 +54,105 @@ type receipt struct {
 	index int
 }
 
+// send passes the operation that stores a parcel to write. Meanwhile, the hub waits for the parcel to count its receivers.
+func (h *hub) send(p *parcel, write func(client.Op) error) error {
+	h.expect(p)
+	err := write(client.Op{
+		Kind: client.OpPut, Key: []byte(messagesKey), Value: resp.AppendStrings(make([]byte, 0, p.bytes), p.texts),
+		Options: []client.Option{client.TTL(messagesTTL)},
+	})
+	switch {
+	case p.counted == nil:
+	case err != nil:
+		h.stopExpecting(p)
+	default:
+		const lateDelivery = time.Second
+		time.AfterFunc(lateDelivery, func() { h.stopExpecting(p) })
+	}
+	return err
+}
+
+// publish adds a message to the view.
+func (v *view) publish(t *task, args []string) (resp.Value, error) {
+	m := message{args[1], args[2]}
+	if len(m.channel) > ring.MaxKeyBytes {
+		return resp.Null, limitf("the channel has %d bytes: give at most %d", len(m.channel), ring.MaxKeyBytes)
+	}
+	if m.bytes()+parcelBytes > v.env.MaxValue {
+		return resp.Null, limitf("the message has %d bytes with its channel, and this gateway allows %d (--max-value-bytes)",
+			m.bytes()+parcelBytes, v.env.MaxValue)
+	}
+	bytes := m.bytes()
+	if len(v.messages) == 0 {
+		bytes += len(messagesKey) + opBytes + parcelBytes
+	}
+	switch {
+	case len(v.slots) >= client.MaxAtomicOps:
+		return resp.Null, errTooManyKeys
+	case v.bytes+bytes > client.MaxAtomicBytes && v.bytes > 0:
+		return resp.Null, errTooManyBytes
+	}
+	if err := v.take(2*m.bytes() + resp.ItemBytes); err != nil { // with its copy in the parcel
+		return resp.Null, err
+	}
+	t.published = len(v.messages) + 1
+	v.messages, v.bytes = append(v.messages, m), v.bytes+bytes
+	return resp.Int(v.hub.receivers(m.channel)), nil
+}
+
+// countReceivers waits until this gateway has delivered the messages of a committed view, and corrects the answers of
+// PUBLISH. A subscriber may leave as soon as it has a message, and another may have left just before. Only the delivery knows.
+func (t *task) countReceivers() {
+	r := t.receipt
+	if r.parcel == nil || r.counted == nil {
+		return
+	}
+	<-r.counted
+	if !t.multi && t.steps[0].name == "publish" {
+		t.answer = resp.Int(r.counts[r.index])
+	}
+}
+
 // publisher writes one parcel at a time. The messages that arrive meanwhile form the next one.
 type publisher struct {
 	server *Server
 
 	mu      sync.Mutex
-	queue   []*parcel
+	queue   []*shipment
 	bytes   int
 	running bool
 }
 
-// publish adds a message to a task. The task publishes it once, after its commit.
-func (v *view) publish(t *task, args []string) (resp.Value, error) {
-	m := message{args[1], args[2]}
-	if len(m.channel) > ring.MaxKeyBytes {
-		return resp.Errorf("ERR the channel has %d bytes: give at most %d", len(m.channel), ring.MaxKeyBytes), nil
-	}
-	if m.bytes()+parcelBytes > v.env.MaxValue {
-		return resp.Errorf("ERR the message has %d bytes with its channel, and this gateway allows %d (--max-value-bytes)",
-			m.bytes()+parcelBytes, v.env.MaxValue), nil
-	}
-	if err := v.take(m.bytes() + resp.ItemBytes); err != nil {
-		return resp.Null, err
-	}
-	t.messages = append(t.messages, m)
-	return resp.Int(v.hub.receivers(m.channel)), nil
+// shipment is a parcel in the publisher's queue.
+type shipment struct {
+	*parcel
+	deadline time.Time
+	written  chan struct{}
+	err      error // valid once written is closed
 }
 
-// enqueueAll publishes the messages of committed tasks.
-func (p *publisher) enqueueAll(tasks []*task) {
-	for _, t := range tasks {
-		for _, m := range t.messages {
-			t.receipts = append(t.receipts, p.enqueue(m))
-		}
-	}
-}
-
-func (p *publisher) enqueue(m message) receipt {
+// publish writes messages in one parcel, and returns the receipt of the first.
+func (p *publisher) publish(messages []message, bytes int) (receipt, error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if p.bytes > maxUnpublishedBytes {
-		refused := &parcel{written: make(chan struct{}), err: kverr.New(kverr.Busy, "too many messages wait to be published: try again")}
-		close(refused.written)
-		return receipt{parcel: refused}
+		p.mu.Unlock()
+		return receipt{}, kverr.New(kverr.Busy, "too many messages wait to be published: try again")
 	}
-	if n := len(p.queue); n == 0 || p.queue[n-1].bytes+m.bytes() > int(p.server.Limits.MaxValueBytes) {
-		p.queue = append(p.queue, &parcel{
-			texts: []string{rand.Text()}, bytes: parcelBytes, deadline: time.Now().Add(commandTimeout), written: make(chan struct{}),
-		})
+	if n := len(p.queue); n == 0 || p.queue[n-1].bytes+bytes > int(p.server.Limits.MaxValueBytes) {
+		p.queue = append(p.queue, &shipment{parcel: newParcel(), deadline: time.Now().Add(commandTimeout), written: make(chan struct{})})
 		p.bytes += parcelBytes
 	}
 	last := p.queue[len(p.queue)-1]
-	last.texts, last.bytes, p.bytes = append(last.texts, m.channel, m.text), last.bytes+m.bytes(), p.bytes+m.bytes()
+	before := last.bytes
+	first := last.add(messages)
+	p.bytes += last.bytes - before
 	if !p.running {
 		p.running = true
 		go p.run() // the connections wait for its parcels, so it ends with them
 	}
-	return receipt{last, len(last.texts)/2 - 1}
+	p.mu.Unlock()
+	<-last.written
+	return first, last.err
 }
 
 func (p *publisher) run() {
@@ -117,35 +170,13 @@ func (p *publisher) run() {
 	p.running = false
 }
 
-func (p *publisher) write(next *parcel) {
+func (p *publisher) write(next *shipment) {
 	defer close(next.written)
 	s := p.server
 	ctx, cancel := context.WithDeadline(s.ctx, next.deadline)
 	defer cancel()
-	s.hub.expect(next)
-	_, next.err = s.Client.Put(ctx, []byte(messagesKey), resp.AppendStrings(make([]byte, 0, next.bytes), next.texts), client.TTL(messagesTTL))
-	if next.counted != nil {
-		const lateDelivery = time.Second
-		time.AfterFunc(lateDelivery, func() { s.hub.stopExpecting(next) })
-	}
-}
-
-// awaitMessages waits until the task's messages are published, and corrects its answer.
-func (t *task) awaitMessages() {
-	alone := !t.multi && len(t.receipts) == 1 && t.steps[0].name == "publish"
-	for _, r := range t.receipts {
-		<-r.written
-		switch {
-		case r.err != nil && alone:
-			t.answer = answerOf(r.err)
-		case r.err != nil:
-			t.answer = resp.Errorf("%s the writes were applied, but their messages may be lost: %s", codeUncertain, kverr.As(r.err).Message)
-		case r.counted != nil:
-			// A subscriber may leave as soon as it has the message, and another may have left just before. Only the delivery knows.
-			<-r.counted
-			if alone {
-				t.answer = resp.Int(r.counts[r.index])
-			}
-		}
-	}
+	next.err = s.hub.send(next.parcel, func(op client.Op) error {
+		_, err := s.Client.Put(ctx, op.Key, op.Value, op.Options...)
+		return err
+	})
 }

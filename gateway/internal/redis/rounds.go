@@ -172,9 +172,7 @@ func (s *Server) runRound(jobs []*job) {
 		j.err = err
 	}
 	switch now := time.Now(); {
-	case err == nil:
-		s.publisher.enqueueAll(tasks) // during the turn, so that messages have the order of the writes
-	case len(jobs) == 1 || uncertain(err):
+	case err == nil || len(jobs) == 1 || uncertain(err):
 	case isLimit(err):
 		half := len(jobs) / 2
 		s.runRound(jobs[:half])

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -158,6 +159,21 @@ func (c *conn) leaveHub() {
 	c.hub.leave(c.subscriber)
 	c.memory.release(c.subscribed)
 	c.subscriber, c.subscribed = nil, 0
+}
+
+// deliverEarlierMessages sends a subscriber the messages that were published before its commands arrived. So an answer, such
+// as that of PING, never overtakes them. If the messages are late, the commands still run.
+func (c *conn) deliverEarlierMessages() {
+	const patience = time.Second
+	if c.caughtUp {
+		return
+	}
+	c.caughtUp = true
+	ctx, cancel := context.WithTimeout(c.ctx, patience)
+	defer cancel()
+	if err := c.hub.catchUp(ctx, c.subscriber.feed); err != nil {
+		c.Log.Debug("a Redis subscriber gets an answer before earlier messages", "error", err)
+	}
 }
 
 // catchUp waits until the feed has delivered every message that was published before the call. A subscription that begins

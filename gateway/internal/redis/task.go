@@ -18,10 +18,10 @@ type task struct {
 	writes  bool                        // a step may write
 
 	// The results of the last run.
-	answer   resp.Value
-	messages []message
-	receipts []receipt // for messages, once the writes are committed
-	held     int       // of the gateway's budget for answers, until the answer is encoded
+	answer    resp.Value
+	published int     // the number of its last message in the view, from 1; 0: it has none
+	receipt   receipt // of that message, once the view is committed
+	held      int     // of the gateway's budget for answers, until the answer is encoded
 }
 
 // step is one command of a task.

@@ -20,8 +20,10 @@ type view struct {
 	env         command.Env
 	shared      bool // it runs several tasks
 	slots       map[string]*slot
-	reads       int // requests to the cluster
-	bytes       int // of the transaction that would commit the view
+	messages    []message
+	first       receipt // of the first message, after the commit
+	reads       int     // requests to the cluster
+	bytes       int     // of the transaction that would commit the view
 	memory      allowance
 }
 
@@ -55,13 +57,19 @@ func (s *Server) runView(ctx context.Context, tasks []*task, reservation client.
 	defer func() { v.memory.release(v.memory.used) }()
 	err := v.run(tasks)
 	if errors.Is(err, errWatchFailed) {
-		tasks[0].answer, tasks[0].messages = resp.NullArray, nil
+		tasks[0].answer = resp.NullArray
 		return nil
 	}
-	if err == nil { // the answers point into the values that were read
-		tasks[len(tasks)-1].held = v.memory.pass()
+	if err != nil {
+		return err
 	}
-	return err
+	for _, t := range tasks {
+		if t.published > 0 {
+			t.receipt = receipt{v.first.parcel, v.first.index + t.published - 1}
+		}
+	}
+	tasks[len(tasks)-1].held = v.memory.pass() // the answers point into the values that were read
+	return nil
 }
 
 func (v *view) run(tasks []*task) error {
@@ -78,15 +86,15 @@ func (v *view) run(tasks []*task) error {
 }
 
 func (v *view) runTask(t *task) (err error) {
-	t.messages = nil
+	t.published = 0
 	bytes := 0
 	if t.multi {
 		t.answer = resp.Array(make([]resp.Value, len(t.steps))...)
 	}
 	for i := range t.steps {
 		answer, err := v.runStep(t, &t.steps[i])
-		if limit, ok := errors.AsType[*limitError](err); ok && t.single() != nil && !limit.ofView {
-			answer, err = answerOf(err), nil // apply has undone the command, so it fails alone
+		if limit, ok := errors.AsType[*limitError](err); ok && !t.multi && t.steps[0].script == nil && !limit.ofView {
+			answer, err = answerOf(err), nil // the command has changed nothing, so it fails alone
 		}
 		if err != nil {
 			return err
@@ -197,11 +205,14 @@ func (v *view) recount(uses []use) error {
 		}
 		v.bytes, s.bytes = v.bytes+bytes-s.bytes, bytes
 	}
-	if v.bytes > client.MaxAtomicBytes && len(v.slots) > 1 {
+	if v.bytes > client.MaxAtomicBytes && v.operations() > 1 {
 		return errTooManyBytes
 	}
 	return nil
 }
+
+// operations returns the size of the transaction that would commit the view. All messages together are one operation.
+func (v *view) operations() int { return len(v.slots) + min(len(v.messages), 1) }
 
 // keyspace shows one database of a view to a command.
 type keyspace struct {
