@@ -17,6 +17,8 @@ import (
 // BatchFailures sends lines as one batch, and returns the answers to those that failed. On an error, some lines may have
 // been applied.
 func (c *Client) BatchFailures(ctx context.Context, lines []byte) ([]api.BatchAnswer, error) {
+	ctx, done := withAbruptEnd(ctx)
+	defer done()
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodPost, Path: api.BatchPath, Query: url.Values{"quiet": {"true"}}, Body: lines,
 		Header: http.Header{"Content-Type": {"application/x-ndjson"}},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -25,6 +26,7 @@ type conn struct {
 	id       int64
 	surplus  bool // it exceeds the limit of connections, and only gets an error
 	socket   net.Conn
+	tcp      *net.TCPConn // below socket; nil if it has none
 	reader   *resp.Reader
 	patience time.Duration // of the next read from the socket; 0: none
 	timed    bool          // the socket has a read deadline
@@ -44,6 +46,7 @@ type conn struct {
 	subscribed int         // the memory of its subscriptions
 	caughtUp   bool        // it has the messages that were published before its current commands arrived
 	pipeline   pipeline
+	backlog    backlog
 	closing    bool
 }
 
@@ -53,10 +56,10 @@ type request struct {
 	bytes int
 }
 
-func newConn(s *Server, socket net.Conn) *conn {
+func newConn(s *Server, accepted net.Conn) *conn {
 	c := &conn{
-		Server: s, id: s.lastID.Add(1), socket: socket, out: newOutput(socket, s.Answers), memory: allowance{budget: s.Bodies},
-		caller: s.Caller(""), protocol: 2,
+		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted), out: newOutput(accepted, s.Answers, s.config.clientTimeout),
+		memory: allowance{budget: s.Bodies}, caller: s.Caller(""), protocol: 2,
 	}
 	c.reader = resp.NewReader(c)
 	c.reader.Admit = c.admit
@@ -101,12 +104,12 @@ func (s *Server) reportPanic(r any) {
 func (c *conn) readRequests(requests []request) ([]request, error) {
 	c.patience = 0
 	if !c.trusted {
-		c.patience = clientTimeout
+		c.patience = c.config.clientTimeout
 	}
 	if err := c.reader.Wait(); err != nil {
 		return requests, err
 	}
-	c.patience = clientTimeout
+	c.patience = c.config.clientTimeout
 	for bytes := 0; c.reader.Begun() && len(requests) < maxReadAhead && bytes < maxReadAheadBytes; {
 		command, err := c.reader.Read()
 		if errors.Is(err, os.ErrDeadlineExceeded) && len(requests) > 0 {
@@ -141,7 +144,11 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.stopping.Load() { // after the deadline is set, so that it cannot undo interrupt
 		return 0, net.ErrClosed
 	}
-	return c.socket.Read(p)
+	n, err := c.socket.Read(p)
+	if n > 0 {
+		c.out.extend()
+	}
+	return n, err
 }
 
 // interrupt ends a read that waits.
@@ -180,6 +187,8 @@ func (c *conn) admit(count, size int) error {
 // run runs commands, and answers them in order.
 func (c *conn) run(requests []request) {
 	c.caughtUp = false
+	c.beginBacklog()
+	defer c.endBacklog()
 	for i := range requests {
 		if c.closing {
 			break

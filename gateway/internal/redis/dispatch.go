@@ -2,6 +2,7 @@ package redis
 
 import (
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -130,7 +131,10 @@ func (c *conn) dispatch(r *request) {
 	case call.name == "ping" && c.subscriber != nil && c.protocol == 2 && len(call.args) <= 2:
 		c.enqueueAnswer(resp.Bulks([]string{"pong", strings.Join(call.args[1:], "")}))
 	default:
-		c.enqueue(c.newTask(call), r.bytes)
+		began := time.Now()
+		t := c.newTask(call) // may read a script from the cluster
+		c.noteAnswer(t.answer, time.Since(began))
+		c.enqueue(t, r.bytes)
 	}
 }
 
@@ -138,7 +142,16 @@ func (c *conn) runLocal(call *call) {
 	if call.traits&steering == 0 {
 		c.runPipeline()
 	}
+	if call.traits&stored != 0 {
+		if err := c.mayBegin(); err != nil {
+			c.refused(call.verb)
+			c.enqueueAnswer(answerOf(err))
+			return
+		}
+	}
+	began := time.Now()
 	if answer := call.local(c, call); answer.Kind != answered.Kind {
+		c.noteAnswer(answer, time.Since(began))
 		c.enqueueAnswer(answer)
 	}
 }

@@ -7,7 +7,8 @@
 //
 //   - conn.go reads all commands that have arrived, and output.go sends the answers.
 //   - dispatch.go checks a command and its rights. A command on keys, a script or a MULTI becomes a task (task.go).
-//   - pipeline.go joins the consecutive tasks of a connection into a job.
+//   - pipeline.go joins the consecutive tasks of a connection into a job. backlog.go drops them after a timeout, or if the
+//     client has left.
 //   - rounds.go lets one job at a time write a key. The jobs that have waited for the same keys run together as a round.
 //   - view.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
 //     request, on the condition that no key that was read has changed. After a conflict, the tasks run again.

@@ -13,9 +13,10 @@ import (
 // output writes to a client without blocking its connection. Many clients send a whole pipeline before they read the
 // first answer. If the connection stopped reading during a write, both sides would wait for each other.
 type output struct {
-	socket net.Conn
-	raw    syscall.RawConn // nil with TLS
-	budget *core.Budget
+	socket   net.Conn
+	raw      syscall.RawConn // nil with TLS
+	budget   *core.Budget
+	patience time.Duration // see write
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -34,8 +35,8 @@ type chunk struct {
 // chunkBytes is the memory of a chunk's place in a queue.
 const chunkBytes = 16
 
-func newOutput(socket net.Conn, budget *core.Budget) *output {
-	o := &output{socket: socket, budget: budget}
+func newOutput(socket net.Conn, budget *core.Budget, patience time.Duration) *output {
+	o := &output{socket: socket, budget: budget, patience: patience}
 	o.changed.L = &o.mu
 	if tcp, ok := socket.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil { // without it, drain writes everything
@@ -130,11 +131,20 @@ func (o *output) drain() {
 	o.queue, o.writing = nil, false
 }
 
-// write fails if the client reads less than a piece in clientTimeout.
+// extend gives a waiting write more time, because the client has sent something. It may read only after its last command.
+func (o *output) extend() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.writing && o.socket.SetWriteDeadline(time.Now().Add(o.patience)) != nil {
+		o.fail()
+	}
+}
+
+// write fails if the client reads less than a piece within the patience, and sends nothing either.
 func (o *output) write(data []byte) error {
 	const pieceBytes = 256 << 10
 	for len(data) > 0 {
-		if err := o.socket.SetWriteDeadline(time.Now().Add(clientTimeout)); err != nil {
+		if err := o.socket.SetWriteDeadline(time.Now().Add(o.patience)); err != nil {
 			return err
 		}
 		n, err := o.socket.Write(data[:min(len(data), pieceBytes)])

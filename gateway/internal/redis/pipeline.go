@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
@@ -47,9 +48,15 @@ func (c *conn) runPipeline() {
 	c.pipeline = pipeline{tasks: tasks[:0]}
 }
 
-// runInOrder runs tasks in one view. If that fails and nothing was written, it runs them in smaller groups. So a command
-// that fails, fails alone, and a hot key does not abort a long pipeline repeatedly.
+// runInOrder runs tasks in one view. If that fails in time and nothing was written, it runs them in smaller groups. So a
+// command that fails, fails alone, and a hot key does not abort a long pipeline repeatedly.
 func (c *conn) runInOrder(tasks []*task) {
+	if slices.ContainsFunc(tasks, (*task).needsCluster) {
+		if err := c.mayBegin(); err != nil {
+			c.refuse(tasks, err, core.NoLatency)
+			return
+		}
+	}
 	began := time.Now()
 	if len(tasks) == 1 {
 		c.performAlone(tasks[0])
@@ -57,12 +64,16 @@ func (c *conn) runInOrder(tasks []*task) {
 		return
 	}
 	err := c.perform(tasks)
-	if err == nil || uncertain(err) {
-		took := time.Since(began)
+	took := time.Since(began)
+	if err == nil {
 		for _, t := range tasks {
-			t.fail(err)
 			c.finish(t, took)
 		}
+		return
+	}
+	c.noteAnswer(answerOf(err), took)
+	if uncertain(err) || c.backlog.timedOut {
+		c.refuse(tasks, err, took)
 		return
 	}
 	size := 1
@@ -71,10 +82,7 @@ func (c *conn) runInOrder(tasks []*task) {
 	}
 	for group := range slices.Chunk(tasks, size) {
 		if c.stopping.Load() { // the client would send unanswered commands again, so each gets an answer
-			for _, t := range group {
-				t.fail(errStopping)
-				c.finish(t, core.NoLatency)
-			}
+			c.refuse(group, errStopping, core.NoLatency)
 			continue
 		}
 		c.runInOrder(group)
@@ -84,17 +92,41 @@ func (c *conn) runInOrder(tasks []*task) {
 	}
 }
 
+// refuse answers tasks with an error. It still runs those that do not need the cluster.
+func (c *conn) refuse(tasks []*task, err error, took time.Duration) {
+	for _, t := range tasks {
+		if t.needsCluster() {
+			t.fail(err)
+		} else if len(t.steps) > 0 {
+			c.performAlone(t)
+		}
+		c.finish(t, took)
+	}
+}
+
 // runByKey runs tasks with one key concurrently, unless they have the same key. All other tasks run alone.
 func (c *conn) runByKey(tasks []*task) {
 	type result struct {
 		*task
 		took time.Duration
 	}
+	if err := c.mayBegin(); err != nil {
+		c.refuse(tasks, err, core.NoLatency)
+		return
+	}
+	var refusal atomic.Pointer[error] // of the tasks that have not begun
 	all := func(yield func(inorder.Task[result]) bool) {
 		for _, t := range tasks {
 			work := inorder.Task[result]{Alone: len(t.steps) > 0, Run: func(context.Context) result {
+				if err := refusal.Load(); err != nil && t.needsCluster() {
+					t.fail(*err)
+					return result{t, core.NoLatency}
+				}
 				began := time.Now()
 				c.performAlone(t)
+				if c.isTimeout(t.answer, time.Since(began)) { // now, because the next task of the key begins before this answer
+					refusal.Store(new(error(errBehindTimeout)))
+				}
 				return result{t, time.Since(began)}
 			}}
 			if t.single() != nil && len(t.uses) == 1 {
@@ -108,6 +140,9 @@ func (c *conn) runByKey(tasks []*task) {
 	// The tasks end with the server's context. Run itself must not end early, because each task needs its answer.
 	err := inorder.Run(context.WithoutCancel(c.ctx), inorder.Limit{Tasks: 128, Bytes: maxReadAheadBytes}, all, func(r result) error {
 		c.finish(r.task, r.took)
+		if err := c.mayBegin(); err != nil {
+			refusal.Store(&err)
+		}
 		return nil
 	}, func() error { return nil })
 	c.closing = c.closing || err != nil
@@ -131,6 +166,7 @@ func (t *task) fail(err error) {
 
 // finish answers a task that has run.
 func (c *conn) finish(t *task, took time.Duration) {
+	c.noteAnswer(t.answer, took)
 	if len(t.uses) == 0 {
 		took = core.NoLatency
 	}

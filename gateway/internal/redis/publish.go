@@ -139,7 +139,8 @@ func (p *publisher) publish(messages []message, bytes int) (receipt, error) {
 		return receipt{}, kverr.New(kverr.Busy, "too many messages wait to be published: try again")
 	}
 	if n := len(p.queue); n == 0 || p.queue[n-1].bytes+bytes > int(p.server.Limits.MaxValueBytes) {
-		p.queue = append(p.queue, &shipment{parcel: newParcel(), deadline: time.Now().Add(commandTimeout), written: make(chan struct{})})
+		deadline := time.Now().Add(p.server.config.commandTimeout)
+		p.queue = append(p.queue, &shipment{parcel: newParcel(), deadline: deadline, written: make(chan struct{})})
 		p.bytes += parcelBytes
 	}
 	last := p.queue[len(p.queue)-1]

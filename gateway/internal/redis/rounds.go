@@ -45,7 +45,7 @@ func (s *Server) perform(tasks []*task) error {
 		return err
 	}
 	defer s.Requests.Release(1)
-	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(commandTimeout)}
+	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(s.config.commandTimeout)}
 	if len(j.keys) > client.MaxAtomicOps {
 		return errTooManyKeys
 	}

@@ -71,16 +71,18 @@ func (c *scriptCache) clear() {
 }
 
 // findScript sets the script of a step that evaluates one.
-func (s *Server) findScript(step *step) resp.Value {
+func (c *conn) findScript(step *step) resp.Value {
 	var err error
 	switch {
 	case step.evaluate == nil:
 	case !step.evaluate.bySHA:
-		if step.script, err = s.scripts.compile(step.args[1]); err != nil {
+		if step.script, err = c.scripts.compile(step.args[1]); err != nil {
 			return resp.Error("ERR " + err.Error())
 		}
+	case c.backlog.timedOut:
+		return answerOf(errBehindTimeout)
 	default:
-		if step.script, err = s.scriptOf(step.args[1]); err != nil {
+		if step.script, err = c.scriptOf(step.args[1]); err != nil {
 			return answerOf(err)
 		}
 		if step.script == nil {

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 const (
 	// commandTimeout is longer than a failover. It is shorter than the 3 s after which go-redis sends a command again.
 	commandTimeout = 2800 * time.Millisecond
-	// clientTimeout is how long a client may pause within a command, or leave its answers unread.
+	// clientTimeout is how long a client may pause within a command, or neither read its answers nor send commands.
 	clientTimeout = 30 * time.Second
 	// maxCommandBytes bounds a command and a queued MULTI. maxAnswerBytes bounds an answer.
 	maxCommandBytes = 64 << 20
@@ -26,6 +27,8 @@ const (
 type Config struct {
 	AllowFlush bool // FLUSHALL, and FLUSHDB in database 0, which also has the keys of REST applications
 	KeyOrder   bool // a pipeline keeps only the order of each key
+
+	commandTimeout, clientTimeout time.Duration // tests shorten them; 0: the constants
 }
 
 // Server serves Redis's protocol. It is a core.Door.
@@ -51,6 +54,7 @@ type Server struct {
 
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
+	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
 	s := &Server{
 		Core: c, config: config, turns: turns{queues: map[string][]*job{}},
 		scripts: newScriptCache(), conns: map[*conn]struct{}{},
@@ -154,5 +158,5 @@ func (s *Server) connections() int {
 
 // command returns the context of one command.
 func (s *Server) command() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.ctx, commandTimeout)
+	return context.WithTimeout(s.ctx, s.config.commandTimeout)
 }

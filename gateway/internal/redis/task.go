@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"slices"
+
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
@@ -97,6 +99,11 @@ func (s *step) writes() bool {
 		return !s.evaluate.readOnly && !s.script.ReadOnly
 	}
 	return s.verb != nil && s.spec != nil && s.spec.Writes()
+}
+
+// needsCluster reports whether the task can wait for the cluster.
+func (t *task) needsCluster() bool {
+	return len(t.watched) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.verb != nil && s.traits&stored != 0 })
 }
 
 // single returns the only step of a task if that is a command on keys, and otherwise nil.

@@ -48,8 +48,9 @@ type batch struct {
 	quiet       bool
 	summary     bool // the last line has the totals
 
-	body  *patientBody
-	ended error // why reading stopped before the end of the body; set before the last answer is due
+	client presence
+	body   *patientBody
+	ended  error // why reading stopped before the end of the body; set before the last answer is due
 
 	text  []byte // answers that are not yet sent
 	held  int64  // bytes of text that are counted in Core.Answers
@@ -60,6 +61,7 @@ type batch struct {
 type batchAnswer struct {
 	text   []byte
 	failed bool
+	outage bool  // see isOutage
 	held   int64 // counted in Core.Answers
 }
 
@@ -112,7 +114,7 @@ func (b *batch) serve(r *http.Request) error {
 	}
 	b.exchange.body, b.exchange.streams = bodyDone, true // this request sets the deadlines of its body
 	source := &patientBody{body: r.Body, control: b.control}
-	b.body = source
+	b.body, b.client = source, newPresence(r)
 	b.lines = newLineReader(source, longestLine(b.server.core.Limits.MaxValueBytes))
 	header := b.exchange.Header()
 	header["Content-Type"] = []string{ndjson}
@@ -132,13 +134,14 @@ func (b *batch) serve(r *http.Request) error {
 	unwatch := sync.OnceFunc(func() { close(over); stopping.Wait() })
 	defer unwatch()
 
-	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway.
+	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
+	// until checkClient finds that the client has left.
 	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
 	err := inorder.Run(context.WithoutCancel(r.Context()), limit, b.tasks,
 		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
 		func() error {
-			if !source.silent(batchSilence) {
-				return nil
+			if err := b.checkClient(); err != nil || !source.silent(batchSilence) {
+				return b.unblock(source, err)
 			}
 			return b.unblock(source, b.flush())
 		})
@@ -272,7 +275,7 @@ func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
 	default:
 		answer.Error = e.Error()
 	}
-	return batchAnswer{text: encodeLine(&answer), failed: true}
+	return batchAnswer{text: encodeLine(&answer), failed: true, outage: isOutage(e.Code)}
 }
 
 func encodeLine(v any) []byte {
@@ -294,7 +297,10 @@ func (b *batch) deliver(a batchAnswer) error {
 	}
 	b.server.core.Answers.Force(int64(len(b.text)) - b.held)
 	b.server.core.Answers.Release(a.held)
-	b.held = int64(len(b.text))
+	b.held, b.client.outage = int64(len(b.text)), b.client.outage || a.outage
+	if err := b.checkClient(); err != nil {
+		return err
+	}
 	if len(b.text) < streamWrites || !b.body.ended.Load() && b.held < batchAnswers && b.server.core.Answers.Used() < b.server.core.Limits.MaxAnswerBytes/2 {
 		return nil
 	}

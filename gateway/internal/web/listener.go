@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -123,15 +124,10 @@ type conn struct {
 
 // socketOf returns the socket below a connection and its layers, or nil.
 func socketOf(c net.Conn) *net.TCPConn {
-	switch c := c.(type) {
-	case *net.TCPConn:
-		return c
-	case *conn:
-		return socketOf(c.Conn)
-	case interface{ NetConn() net.Conn }:
-		return socketOf(c.NetConn())
+	if own, ok := c.(*conn); ok {
+		c = own.Conn
 	}
-	return nil
+	return socket.Of(c)
 }
 
 // Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header

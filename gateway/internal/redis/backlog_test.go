@@ -1,0 +1,91 @@
+package redis
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+func commandsOn(n int, name string) (commands [][]string) {
+	for _, key := range numbered("", n, "k#") {
+		commands = append(commands, []string{name, key})
+	}
+	return commands
+}
+
+func TestPipelineWaitsForAnOutageOnce(t *testing.T) {
+	for _, keyOrder := range []bool{false, true} {
+		for _, name := range []string{"incr", "watch"} {
+			d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.KeyOrder, c.commandTimeout = keyOrder, 200*time.Millisecond })
+			var calls atomic.Int64
+			d.store.intercept(func(ctx context.Context, _ []client.Op) error {
+				calls.Add(1)
+				<-ctx.Done()
+				return kverr.New(kverr.Unavailable, "offline")
+			})
+			p, commands := d.dial(), commandsOn(1500, name)
+			p.send(append(commands, []string{"ping"})...)
+			for range commands {
+				p.requireAnswer("-UNAVAILABLE…", p.read().String())
+			}
+			require.Equal(t, "+PONG", p.read().String())
+			require.LessOrEqual(t, calls.Load(), map[bool]int64{false: 1, true: 128}[keyOrder], name)
+			d.store.intercept(nil)
+			p.expect("exists k0 => :0")
+		}
+	}
+}
+
+func TestPipelineEndsWithItsClient(t *testing.T) {
+	for _, keyOrder := range []bool{false, true} {
+		for _, leaves := range []bool{false, true} {
+			d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.KeyOrder, c.commandTimeout = keyOrder, time.Second })
+			p, commands := d.dial(), commandsOn(1500, "incr")
+			slow, closed := time.Now().Add(time.Second/4), make(chan struct{})
+			d.store.intercept(func(context.Context, []client.Op) error {
+				<-closed
+				<-time.After(time.Until(slow)) // as in a failover
+				return nil
+			})
+			p.send(commands...)
+			await.Until(t, "the first commands to begin", func() bool { return d.Requests.Used() > 0 })
+			slow = time.Now().Add(time.Second / 4)
+			if leaves {
+				require.NoError(t, p.Close())
+			} else {
+				require.NoError(t, p.Conn.(*net.TCPConn).CloseWrite())
+			}
+			close(closed)
+			await.Until(t, "the connection to end", func() bool { return d.connections() == 0 })
+			require.Equal(t, leaves, len(d.store.items(client.Range{})) < maxReadAhead, "key order: %v", keyOrder)
+		}
+	}
+}
+
+// TestClientThatSendsNeedNotRead sends for longer than a client may leave its answers unread.
+func TestClientThatSendsNeedNotRead(t *testing.T) {
+	const timeout, large = 500 * time.Millisecond, 1000
+	p := open(t, newMemory(), func(_ *core.Config, c *Config) { c.clientTimeout = timeout }).dial()
+	p.expect("set k " + strings.Repeat("x", 16<<10) + " => +OK")
+	p.send(slices.Repeat([][]string{{"get", "k"}}, large)...)
+	sent, ticker := large, time.NewTicker(timeout/100)
+	defer ticker.Stop()
+	for end := time.Now().Add(3 * timeout); time.Now().Before(end); sent++ {
+		<-ticker.C
+		p.send([]string{"ping"})
+	}
+	for range sent {
+		p.read()
+	}
+}

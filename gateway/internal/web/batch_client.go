@@ -1,0 +1,67 @@
+package web
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+var errClientLeft = errors.New("the client has left")
+
+// presence finds out whether the client of a batch still waits. Without it, the lines of a client that has left could wait
+// for the end of an outage, and then replace newer values.
+//
+// The request's context cannot tell. In HTTP/1, it ends only after the whole body was read, and it also ends if the client
+// has only finished sending.
+type presence struct {
+	request *http.Request
+	socket  *net.TCPConn // nil with HTTP/2
+	looked  time.Time
+	probed  bool // the client was sent something after it had finished
+	outage  bool // the cluster has failed a line since the last look
+}
+
+func newPresence(r *http.Request) presence {
+	p := presence{request: r, looked: time.Now()}
+	if c, ok := r.Context().Value(connKey{}).(net.Conn); ok && r.ProtoMajor == 1 {
+		p.socket = socketOf(c)
+	}
+	return p
+}
+
+// isOutage reports whether a line failed because the cluster did not serve it in time.
+func isOutage(code kverr.Code) bool {
+	return code == kverr.Unavailable || code == kverr.OutcomeUnknown || code == kverr.Deadline
+}
+
+// checkClient returns an error if the client has left.
+func (b *batch) checkClient() error {
+	const every = 100 * time.Millisecond
+	p := &b.client
+	if time.Since(p.looked) < every {
+		return nil
+	}
+	p.looked = time.Now()
+	if p.socket == nil {
+		return p.request.Context().Err()
+	}
+	// A client's close waits behind the part of the body that the sockets cannot take yet. In an outage, that can be long.
+	finished := !p.probed && socket.Finished(p.socket)
+	if finished || p.outage && !b.body.ended.Load() {
+		p.probed, p.outage = p.probed || finished, false
+		if len(b.text) == 0 {
+			b.text = append(b.text, ' ') // JSON allows it before the next answer
+		}
+		if err := b.flush(); err != nil {
+			return err
+		}
+	}
+	if socket.Broken(p.socket) {
+		return errClientLeft
+	}
+	return nil
+}
