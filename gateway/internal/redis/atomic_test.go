@@ -181,7 +181,7 @@ func TestFailuresOfTheCluster(t *testing.T) {
 	d.store.mu.Lock()
 	d.store.level--
 	d.store.mu.Unlock()
-	p.expect("ping => +PONG", "get a => -ERR Redis commands need cluster level 6, and this cluster has level 5…")
+	p.expect("ping => +PONG", "get a => -LIMIT Redis commands need cluster level 6, and this cluster has level 5…")
 }
 
 func TestShutdownAnswersStartedCommands(t *testing.T) {

@@ -21,6 +21,7 @@ const (
 	immediate                    // MULTI does not queue it
 	afterExec                    // MULTI queues it, and it runs after the transaction: it touches no key of the client
 	stored                       // needs the cluster
+	listing                      // reaches a whole database, which no transaction can
 	// steering commands change the meaning of later ones, which the client may have sent already. So neither a rate limit nor
 	// an overload refuses them. They also leave the pipeline running.
 	steering
@@ -83,11 +84,11 @@ func init() {
 		{name: "watch", arity: -2, traits: immediate | stored, local: (*conn).watchKeys},
 		{name: "unwatch", arity: 1, traits: steering | afterExec, local: (*conn).unwatch},
 
-		{name: "scan", arity: -2, traits: stored, local: (*conn).scan},
-		{name: "keys", arity: 2, traits: stored, local: (*conn).keys},
-		{name: "dbsize", arity: 1, traits: stored, local: (*conn).size},
-		{name: "flushdb", arity: -1, traits: stored, local: (*conn).flushKeys},
-		{name: "flushall", arity: -1, traits: stored, local: (*conn).flushKeys},
+		{name: "scan", arity: -2, traits: stored | listing, local: (*conn).scan},
+		{name: "keys", arity: 2, traits: stored | listing, local: (*conn).keys},
+		{name: "dbsize", arity: 1, traits: stored | listing, local: (*conn).size},
+		{name: "flushdb", arity: -1, traits: stored | listing, local: (*conn).flushKeys},
+		{name: "flushall", arity: -1, traits: stored | listing, local: (*conn).flushKeys},
 
 		{name: "subscribe", arity: -2, traits: subscribed | stored, local: (*conn).subscribe},
 		{name: "psubscribe", arity: -2, traits: subscribed | stored, local: (*conn).subscribe},
@@ -184,7 +185,7 @@ func (c *conn) check(r *request) (out call, refusal resp.Value) {
 		return out, resp.Null
 	}
 	if level, known := c.Client.Level(); known && level < ring.AnyKeysLevel {
-		return out, resp.Errorf("ERR Redis commands need cluster level %d, and this cluster has level %d: once all members run this "+
+		return out, resp.Errorf("LIMIT Redis commands need cluster level %d, and this cluster has level %d: once all members run this "+
 			"release, run 'kring level raise'", ring.AnyKeysLevel, level)
 	}
 	return out, resp.Null

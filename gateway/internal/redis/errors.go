@@ -20,6 +20,8 @@ var errConflict = kverr.New(kverr.Unavailable, "other writers changed the keys d
 
 var errStopping = kverr.New(kverr.Unavailable, "the gateway is stopping: nothing was written, so try again")
 
+var errWaitedTooLong = kverr.New(kverr.Unavailable, "the commands have spent their time waiting for the cluster: nothing was written, so try again")
+
 // limitError says that a task is too large. Nothing of the task is written.
 type limitError struct {
 	message string
@@ -50,13 +52,16 @@ func uncertain(err error) bool {
 const (
 	codeUnavailable = "UNAVAILABLE" // nothing was changed, and the command may succeed later
 	codeUncertain   = "UNCERTAIN"   // the command may have been applied
+	// codeLimit says that Kring refuses what Redis would serve. With ERR, some clients return false and raise nothing.
+	codeLimit = "LIMIT"
 )
 
 // answerOf returns the answer for an error.
 func answerOf(err error) resp.Value {
 	e, code := kverr.As(err), "ERR"
 	switch {
-	case isLimit(err):
+	case isLimit(err) || e.Code == kverr.KeyTooLong:
+		code = codeLimit
 	case e.Code == kverr.Unauthenticated:
 		code = "NOAUTH"
 	case e.Code == kverr.Forbidden:
@@ -85,7 +90,7 @@ func ofRead(err error) error {
 // codeOf returns the first word of an error answer. Scripts can invent codes, so those count as "other".
 func codeOf(answer resp.Value) string {
 	switch code, _, _ := strings.Cut(answer.Text, " "); code {
-	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", codeUnavailable, codeUncertain:
+	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", codeUnavailable, codeUncertain, codeLimit:
 		return code
 	}
 	return "other"

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/gateway/internal/redis/script"
 )
 
 // evalForm describes EVAL or one of its relatives.
@@ -47,6 +48,9 @@ func (v *view) evaluate(t *task, s *step) (resp.Value, error) {
 	keys, args := s.scriptArguments()
 	deadline, _ := v.ctx.Deadline()
 	answer, err := s.script.Run(h, keys, args, deadline)
+	if errors.Is(err, script.ErrOutOfTime) {
+		return resp.Null, v.outOfTime(err)
+	}
 	if err == nil && h.limit != nil && answer.Failed() && strings.Contains(answer.Text, h.limit.message) {
 		return resp.Null, h.limit
 	}
@@ -95,12 +99,17 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 		return h.v.publish(h.task, args)
 	case verb.inView != nil:
 		return verb.inView(h.v, h.task, args)
+	case verb.traits&listing != 0:
+		return resp.Null, limitf("Kring cannot run %s atomically with other commands: send it outside the script", strings.ToUpper(verb.name))
 	case verb.spec == nil:
 		return resp.Errorf("ERR This Redis command is not allowed from script: Kring cannot run %s atomically with other commands",
 			strings.ToUpper(verb.name)), nil
 	}
 	uses, err := usesOf(verb.spec, args, h.db, rights)
-	if err != nil {
+	switch {
+	case isLimit(err):
+		return resp.Null, err
+	case err != nil:
 		return answerOf(err), nil
 	}
 	return h.v.apply(verb.spec, args, h.db, uses)

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -69,7 +70,9 @@ func (v *view) load(keys []string, headOnly bool) error {
 		return nil
 	}
 	v.reads++
+	began := time.Now()
 	results, err := v.read(keys, headOnly)
+	v.waited += time.Since(began)
 	if kverr.CodeOf(err) == kverr.ValueTooLarge {
 		return &limitError{message: kverr.As(err).Message, ofView: true}
 	}

@@ -27,7 +27,7 @@ func (c *conn) flushKeys(call *call) resp.Value {
 	case err != nil:
 		return answerOf(c.explain(err))
 	case targets[0] == "" && !c.config.AllowFlush:
-		return resp.Errorf("ERR %s would also delete the keys of REST applications, which are in database 0: use another database, or "+
+		return resp.Errorf("LIMIT %s would also delete the keys of REST applications, which are in database 0: use another database, or "+
 			"start the gateway with --redis-flush", strings.ToUpper(call.name))
 	}
 	var deleted uint64

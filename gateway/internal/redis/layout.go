@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -48,11 +47,11 @@ func (db database) storedKey(key string) (string, error) {
 	stored := string(db) + key
 	switch {
 	case stored == "":
-		return "", kverr.New(kverr.BadRequest, "the key is empty: give at least one byte")
+		return "", limitf("the key is empty: give at least one byte")
 	case len(stored) > ring.MaxKeyBytes:
-		return "", kverr.Newf(kverr.KeyTooLong, "the key has %d bytes: give at most %d", len(key), ring.MaxKeyBytes-len(db))
+		return "", limitf("the key has %d bytes: give at most %d", len(key), ring.MaxKeyBytes-len(db))
 	case db == "" && strings.HasPrefix(key, reservedPrefix):
-		return "", kverr.New(kverr.BadRequest, "keys that begin with "+reservedPrefix+" are reserved in database 0: choose another name")
+		return "", limitf("keys that begin with %s are reserved in database 0: choose another name", reservedPrefix)
 	}
 	return stored, nil
 }

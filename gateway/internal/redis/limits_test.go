@@ -1,31 +1,34 @@
 package redis
 
 import (
+	"context"
 	"io"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/ring/client"
 )
 
 func TestLimitsOfKeysAndValues(t *testing.T) {
 	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
 	p, long := d.dial(), strings.Repeat("x", 60)
-	p.requireAnswer("-ERR the key is empty…", p.do("get", ""))
-	p.requireAnswer("-ERR the key has 4097 bytes…", p.do("get", strings.Repeat("k", 4097)))
-	p.expect("get .redis/1/k => -ERR keys that begin with .redis/ are reserved…",
-		"hset h a "+long+" => :1", "hset h b "+long+" => -ERR the hash would have 152 bytes, and this gateway allows 100…", "hset h c 1 => :1",
-		"rpush l "+long+" => :1", "rpush m "+long+" => :1", "lmove l m left left => -ERR the list would have…",
-		"hkeys h => *[$a $c]", "llen l => :1", "setrange s 100 x => -ERR string exceeds maximum allowed size…",
-		"publish c "+long+" => -ERR the message has…", "srandmember h -9999999999 => -WRONGTYPE…", "hrandfield h -9999999999 => -ERR value is out of range…")
-	p.expect("multi => +OK", "set first 1 => +QUEUED", "hset h b "+long+" => +QUEUED", "exec => -ERR the hash would have…", "exists first => :0")
+	p.requireAnswer("-LIMIT the key is empty…", p.do("get", ""))
+	p.requireAnswer("-LIMIT the key has 4097 bytes…", p.do("get", strings.Repeat("k", 4097)))
+	p.expect("get .redis/1/k => -LIMIT keys that begin with .redis/ are reserved…",
+		"hset h a "+long+" => :1", "hset h b "+long+" => -LIMIT the hash would have 152 bytes, and this gateway allows 100…", "hset h c 1 => :1",
+		"rpush l "+long+" => :1", "rpush m "+long+" => :1", "lmove l m left left => -LIMIT the list would have…",
+		"hkeys h => *[$a $c]", "llen l => :1", "setrange s 100 x => -LIMIT string exceeds maximum allowed size…",
+		"publish c "+long+" => -LIMIT the message has…", "srandmember h -9999999999 => -WRONGTYPE…", "hrandfield h -9999999999 => -LIMIT value is out of range…")
+	p.expect("multi => +OK", "set first 1 => +QUEUED", "hset h b "+long+" => +QUEUED", "exec => -LIMIT the hash would have…", "exists first => :0")
 
 	const script = "redis.call('set', 'first', 1) return redis.CALL('hset', 'h', 'b', ARGV[1]) and 'went on'"
-	p.requireAnswer("-ERR the hash would have…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", long))
+	p.requireAnswer("-LIMIT the hash would have…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", long))
 	p.expect("exists first => :0")
 	require.Equal(t, "$went on", p.do("eval", strings.Replace(script, "CALL", "pcall", 1), "0", long))
 	p.expect("exists first => :1", "hlen h => :2")
@@ -34,10 +37,10 @@ func TestLimitsOfKeysAndValues(t *testing.T) {
 func TestLimitsOfATransaction(t *testing.T) {
 	d := open(t, newMemory())
 	p, large := d.dial(), strings.Repeat("x", 1<<20)
-	p.requireAnswer("-ERR a command, MULTI or script may use at most 1024 keys…", p.do(numbered("mset", 1025, "k#", "v")...))
-	p.requireAnswer("-ERR a command, MULTI or script may use at most 1024 keys…", p.do("eval", "for i = 1, 2000 do redis.call('set', i, i) end", "0"))
-	p.requireAnswer("-ERR a command, MULTI or script may use at most 1024 keys…", p.do(numbered("watch", 1025, "k#")...))
-	p.requireAnswer("-ERR a command, MULTI or script may write at most 16 MiB…", p.do(numbered("mset", 17, "k#", large)...))
+	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do(numbered("mset", 1025, "k#", "v")...))
+	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do("eval", "for i = 1, 2000 do redis.call('set', i, i) end", "0"))
+	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do(numbered("watch", 1025, "k#")...))
+	p.requireAnswer("-LIMIT a command, MULTI or script may write at most 16 MiB…", p.do(numbered("mset", 17, "k#", large)...))
 	p.expect("dbsize => :0")
 
 	// These run in pieces, and a pipeline of any size runs in several views.
@@ -54,8 +57,8 @@ func TestLimitsOfATransaction(t *testing.T) {
 	}
 	require.Equal(t, "*["+strings.Join(numbered("", 3000, "$#"), " ")+"]", p.do(numbered("mget", 3000, "k#")...))
 	require.Len(t, p.do(numbered("mget", 20, "large#")...), len("*[]")+20*len("$"+large)+19)
-	p.requireAnswer("-ERR the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large#")...))
-	p.requireAnswer("-ERR the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large0")...))
+	p.requireAnswer("-LIMIT the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large#")...))
+	p.requireAnswer("-LIMIT the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large0")...))
 	require.Equal(t, ":3000", p.do(numbered("del", 4000, "k#")...))
 	require.EqualValues(t, 3, testutil.ToFloat64(d.metrics.pieces))
 }
@@ -63,14 +66,14 @@ func TestLimitsOfATransaction(t *testing.T) {
 func TestLimitsOfAConnection(t *testing.T) {
 	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxBodyBytes = 4 << 20 })
 	p, large := d.dial(), strings.Repeat("x", 1<<20)
-	p.requireAnswer("-ERR the command has more than 4 MiB…", p.do(numbered("mset", 5, "k#", large)...))
+	p.requireAnswer("-LIMIT the command has more than 4 MiB…", p.do(numbered("mset", 5, "k#", large)...))
 	p.expect("multi => +OK")
 	for range 3 {
 		require.Equal(t, "+QUEUED", p.do("set", "k", large))
 	}
 	other := d.dial()
 	other.requireAnswer("-UNAVAILABLE…", other.do("mset", "k", large, "j", large))
-	p.requireAnswer("-ERR the MULTI has more than 4 MiB…", p.do("set", "k", large))
+	p.requireAnswer("-LIMIT the MULTI has more than 4 MiB…", p.do("set", "k", large))
 	require.Equal(t, "+OK", other.do("set", "other", large), "the refused MULTI has returned its memory")
 	p.expect("exec => -EXECABORT…", "exists k => :0")
 
@@ -111,7 +114,7 @@ func TestIncompleteCommandHoldsNoOtherBack(t *testing.T) {
 func TestStoppedScriptWritesNothing(t *testing.T) {
 	p := open(t, newMemory()).dial()
 	p.send([]string{"set", "before", "1"}, []string{"eval", "redis.call('set', 'k', 1) pcall(string.rep, 'x', 1e9)", "0"}, []string{"mget", "before", "k"})
-	for _, want := range []string{"+OK", "-ERR the script allocated more than 64 MiB…", "*[$1 $nil]"} {
+	for _, want := range []string{"+OK", "-LIMIT the script allocated more than 64 MiB…", "*[$1 $nil]"} {
 		p.requireAnswer(want, p.read().String())
 	}
 }
@@ -124,4 +127,28 @@ func TestConnectionsLeaveSlotsForREST(t *testing.T) {
 	surplus := d.dial()
 	surplus.expect("ping => -ERR max number of clients reached")
 	surplus.requireClosed()
+}
+
+// TestRefusalsOfKringBeginWithLimit has the refusals that no other test reaches. phpredis hides an error that begins with ERR.
+func TestRefusalsOfKringBeginWithLimit(t *testing.T) {
+	p, long := open(t, newMemory()).dial(), strings.Repeat("x", 300<<10)
+	for _, args := range [][]string{
+		{"eval", "--" + long, "0"}, {"script", "load", "--" + long}, {"keys", long}, {"subscribe", long}, {"publish", long, "m"},
+		{"eval", "redis.call('set', 'k', 1) redis.call('keys', '*')", "0"}, {"eval", "redis.call('set', 'k', 1) redis.call('set', ARGV[1], 1)", "0", long},
+		{"eval", "redis.call('setrange', 'k', 1e8, 'x')", "0"}, {"eval", "while true do end", "0"}, {"client", "setname", long},
+	} {
+		p.requireAnswer("-LIMIT …", p.do(args...), args[0])
+	}
+	p.expect("dbsize => :0")
+}
+
+func TestTimeThatWentIntoWaitingIsNoLimit(t *testing.T) {
+	d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.commandTimeout = 50 * time.Millisecond })
+	d.store.intercept(func(ctx context.Context, _ []client.Op) error {
+		<-ctx.Done() // the read succeeds at the last moment
+		return nil
+	})
+	p := d.dial()
+	p.requireAnswer("-UNAVAILABLE…", p.do("eval", "return redis.call('incr', KEYS[1])", "1", "k"))
+	d.dial().expect("append k x => -UNAVAILABLE…")
 }

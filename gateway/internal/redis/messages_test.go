@@ -59,7 +59,7 @@ func TestSubscriberThatWouldMissMessagesIsDisconnected(t *testing.T) {
 
 func TestLimitOfChannels(t *testing.T) {
 	p := open(t, newMemory()).dial()
-	p.requireAnswer("-ERR this gateway has reached its limit of 50000 subscribed channels…", p.do(numbered("subscribe", maxTopics+1, "c#")...))
+	p.requireAnswer("-LIMIT this gateway has reached its limit of 50000 subscribed channels…", p.do(numbered("subscribe", maxTopics+1, "c#")...))
 	p.expect("get k => $nil")
 }
 
@@ -89,7 +89,7 @@ func TestMessagesCommitWithTheirWrites(t *testing.T) {
 	other.expect("multi => +OK", "publish c "+large+" => +QUEUED", "publish c "+large+" => +QUEUED", "exec => *[:0 :0]")
 	require.Equal(t, writes+1, d.store.writeCount())
 
-	other.expect("multi => +OK", "set k 5 => +QUEUED", "publish c "+large+large+" => +QUEUED", "exec => -ERR the message has…", "get k => $4")
+	other.expect("multi => +OK", "set k 5 => +QUEUED", "publish c "+large+large+" => +QUEUED", "exec => -LIMIT the message has…", "get k => $4")
 }
 
 func TestAnswerFollowsEarlierMessages(t *testing.T) {

@@ -66,7 +66,7 @@ func (c *conn) queue(call call, r *request) resp.Value {
 	switch {
 	case refusal.Failed():
 	case call.local != nil && call.traits&afterExec == 0:
-		refusal = resp.Errorf("ERR Command not allowed inside a transaction: Kring cannot run %s atomically with other commands",
+		refusal = resp.Errorf("LIMIT Command not allowed inside a transaction: Kring cannot run %s atomically with other commands",
 			strings.ToUpper(call.name))
 	case m.bytes+r.bytes+stepBytes > c.maxCommand():
 		refusal = answerOf(c.multiTooLarge())
@@ -144,7 +144,7 @@ func (c *conn) taskOfMulti(m *multi) (*task, resp.Value) {
 		s := &t.steps[i]
 		if s.name == "script" && len(s.args) == 3 && s.word(1) == "load" {
 			if _, err := c.scripts.compile(s.args[2]); err != nil { // now, because a later step may call it
-				*s = step{fixed: resp.Error("ERR " + err.Error())}
+				*s = step{fixed: refusalOfText(err)}
 			}
 			continue
 		}

@@ -105,6 +105,6 @@ func TestRateLimitKeepsTheMeaningOfAPipeline(t *testing.T) {
 
 func TestFlushOfDatabaseZeroNeedsItsFlag(t *testing.T) {
 	open(t, newMemory(), func(_ *core.Config, c *Config) { c.AllowFlush = false }).dial().expect(
-		"set a 1 => +OK", "flushdb => -ERR FLUSHDB would also delete the keys of REST applications…", "select 1 => +OK", "set a 1 => +OK",
-		"flushall => -ERR FLUSHALL would also…", "flushdb => +OK", "dbsize => :0", "select 0 => +OK", "dbsize => :1")
+		"set a 1 => +OK", "flushdb => -LIMIT FLUSHDB would also delete the keys of REST applications…", "select 1 => +OK", "set a 1 => +OK",
+		"flushall => -LIMIT FLUSHALL would also…", "flushdb => +OK", "dbsize => :0", "select 0 => +OK", "dbsize => :1")
 }

@@ -70,6 +70,14 @@ func (c *scriptCache) clear() {
 	c.scripts, c.bytes = map[string]*script.Script{}, 0
 }
 
+// refusalOfText returns the answer to a script that cannot be compiled.
+func refusalOfText(err error) resp.Value {
+	if isLimit(err) {
+		return answerOf(err)
+	}
+	return resp.Error("ERR " + err.Error())
+}
+
 // findScript sets the script of a step that evaluates one.
 func (c *conn) findScript(step *step) resp.Value {
 	var err error
@@ -77,7 +85,7 @@ func (c *conn) findScript(step *step) resp.Value {
 	case step.evaluate == nil:
 	case !step.evaluate.bySHA:
 		if step.script, err = c.scripts.compile(step.args[1]); err != nil {
-			return resp.Error("ERR " + err.Error())
+			return refusalOfText(err)
 		}
 	case c.backlog.timedOut:
 		return answerOf(errBehindTimeout)
@@ -149,7 +157,7 @@ func (c *conn) script(call *call) resp.Value {
 func (s *Server) loadScript(text string) resp.Value {
 	compiled, err := s.scripts.compile(text)
 	if err != nil {
-		return resp.Error("ERR " + err.Error())
+		return refusalOfText(err)
 	}
 	ctx, cancel := s.command()
 	defer cancel()

@@ -85,7 +85,7 @@ func (c *conn) setName(name string) resp.Value {
 		return resp.Error("ERR Client names cannot contain spaces, newlines or special characters.")
 	}
 	if len(name) > maxBytes {
-		return resp.Errorf("ERR the name has %d bytes: give at most %d", len(name), maxBytes)
+		return resp.Errorf("LIMIT the name has %d bytes: give at most %d", len(name), maxBytes)
 	}
 	c.name = name
 	return resp.OK

@@ -25,6 +25,8 @@ type view struct {
 	reads       int     // requests to the cluster
 	bytes       int     // of the transaction that would commit the view
 	memory      allowance
+	began       time.Time
+	waited      time.Duration // for the reads
 }
 
 // slot is one key of a view.
@@ -51,7 +53,7 @@ var (
 // runView runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
 func (s *Server) runView(ctx context.Context, tasks []*task, reservation client.Reservation) error {
 	v := &view{
-		Server: s, ctx: ctx, reservation: reservation, shared: len(tasks) > 1, slots: map[string]*slot{},
+		Server: s, ctx: ctx, reservation: reservation, shared: len(tasks) > 1, slots: map[string]*slot{}, began: time.Now(),
 		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
 	}
 	defer func() { v.memory.release(v.memory.used) }()
@@ -140,7 +142,7 @@ func (v *view) runStep(t *task, s *step) (resp.Value, error) {
 // apply runs a command on keys. After an error, the command has changed nothing.
 func (v *view) apply(spec *command.Spec, args []string, db database, uses []use) (resp.Value, error) {
 	if v.ctx.Err() != nil { // a long MULTI on large collections can take any time
-		return resp.Null, limitf("the commands took more than %v: send fewer at once", commandTimeout)
+		return resp.Null, v.outOfTime(limitf("the commands took more than %v: send fewer at once", v.config.commandTimeout))
 	}
 	if err := v.fetch(uses, false); err != nil {
 		return resp.Null, err
@@ -160,6 +162,15 @@ func (v *view) apply(spec *command.Spec, args []string, db database, uses []use)
 		v.bytes = bytes
 	}
 	return answer, err
+}
+
+// outOfTime returns the error of a view whose deadline has passed. That is limit only if the view's own work has used most of
+// the time. Otherwise, the time went into reads, earlier tries, or the wait for a turn.
+func (v *view) outOfTime(limit error) error {
+	if time.Since(v.began)-v.waited > v.config.commandTimeout/2 {
+		return limit
+	}
+	return errWaitedTooLong
 }
 
 // save returns copies of the slots, to undo a command that exceeds a limit. It copies a collection only if that can happen.

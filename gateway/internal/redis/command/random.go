@@ -38,7 +38,7 @@ func (c *call) sample(items []member, count int64) (out []member) {
 		return out
 	}
 	if most := int64(c.MaxAnswer / (8 * resp.ItemBytes)); -count > most {
-		panic(refusal(fmt.Sprintf("ERR value is out of range: ask for at most %d random members", most)))
+		panic(refusal(fmt.Sprintf("LIMIT value is out of range: ask for at most %d random members", most)))
 	}
 	out = make([]member, -count)
 	for i := range out {

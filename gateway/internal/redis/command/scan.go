@@ -49,7 +49,7 @@ func ParseScan(args []string, withType bool) (o ScanOptions, failure resp.Value)
 // CheckPattern returns an error answer if a pattern is too long.
 func CheckPattern(pattern string) resp.Value {
 	if len(pattern) > MaxPatternBytes {
-		return resp.Errorf("ERR the pattern has %d bytes: give at most %d", len(pattern), MaxPatternBytes)
+		return resp.Errorf("LIMIT the pattern has %d bytes: give at most %d", len(pattern), MaxPatternBytes)
 	}
 	return resp.Null
 }
@@ -65,7 +65,7 @@ func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value 
 		o, failure := ParseScan(c.args[2:], false)
 		require(!failure.Failed() || e.count() == 0, refusal(failure.Text)) // Redis ignores the options for an absent key
 		if len(o.Pattern)*e.Size() > maxWork {
-			panic(refusal(fmt.Sprintf("ERR the pattern is too long for a %s of %d bytes: shorten it", t, e.Size())))
+			panic(refusal(fmt.Sprintf("LIMIT the pattern is too long for a %s of %d bytes: shorten it", t, e.Size())))
 		}
 		items := slices.DeleteFunc(slices.Clone(e.members.all()), func(m member) bool { return !Match(o.Pattern, m.name) })
 		return resp.Array(resp.Bulk("0"), listing(resp.KindArray, items, columns...))

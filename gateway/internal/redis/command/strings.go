@@ -209,7 +209,7 @@ func setRange(c *call) resp.Value {
 		return resp.Int(len(e.text))
 	}
 	if offset > int64(c.MaxValue-len(part)) {
-		panic(refusal(fmt.Sprintf("ERR string exceeds maximum allowed size of %d bytes (--max-value-bytes)", c.MaxValue)))
+		panic(refusal(fmt.Sprintf("LIMIT string exceeds maximum allowed size of %d bytes (--max-value-bytes)", c.MaxValue)))
 	}
 	b := make([]byte, max(len(e.text), int(offset)+len(part)))
 	copy(b, e.text)

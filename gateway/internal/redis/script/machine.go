@@ -94,7 +94,7 @@ func (m *machine) count(steps int) bool {
 		case m.steps > MaxSteps:
 			m.stopped = LimitError(fmt.Sprintf("the script took more than %d steps: split its work", MaxSteps))
 		case time.Now().After(m.deadline):
-			m.stopped = LimitError("the script ran out of time: split its work")
+			m.stopped = ErrOutOfTime
 		}
 	}
 	return m.stopped == nil

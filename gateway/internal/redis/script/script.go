@@ -60,7 +60,7 @@ func SHA(text string) string {
 // Compile returns the script with this text.
 func Compile(text string) (*Script, error) {
 	if len(text) > MaxTextBytes {
-		return nil, fmt.Errorf("the script has %d bytes: give at most %d", len(text), MaxTextBytes)
+		return nil, LimitError(fmt.Sprintf("the script has %d bytes: give at most %d", len(text), MaxTextBytes))
 	}
 	s := &Script{SHA: SHA(text), Text: text}
 	body, err := s.cutShebang(text)
@@ -116,6 +116,9 @@ func (s *Script) cutShebang(text string) (string, error) {
 
 // LimitError says that a script has reached one of its limits.
 type LimitError string
+
+// ErrOutOfTime says that the deadline of a script has passed.
+const ErrOutOfTime = LimitError("the script ran out of time: split its work")
 
 func (e LimitError) Error() string { return string(e) }
 
