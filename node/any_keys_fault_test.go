@@ -94,6 +94,7 @@ type trapped struct {
 	a, b []byte
 	trap atomic.Pointer[trap]
 	full atomic.Value // the ID of a node whose disk is nearly full
+	room atomic.Bool  // that disk still has half of its reserve
 }
 
 func withTraps(t *testing.T, settings ring.Settings, f func(t *testing.T, c *trapped)) {

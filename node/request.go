@@ -80,7 +80,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 	if err := n.checkLevel(r, req); err != nil {
 		return err
 	}
-	if stores(req) && n.cfg.Store.Full() {
+	if !(diskReader{n.cfg.Store}).hasRoom(r, req) {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works",
 			n.cfg.ID)
 	}

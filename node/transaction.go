@@ -209,21 +209,6 @@ func writes(req *kringv1.Request) bool {
 	})
 }
 
-// stores reports whether a request may take more space on the disk.
-func stores(req *kringv1.Request) bool {
-	switch req.Op {
-	case kringv1.Op_OP_PUT, kringv1.Op_OP_INCREMENT, kringv1.Op_OP_TOUCH:
-		return true
-	case kringv1.Op_OP_TRANSACT:
-		for _, part := range req.Parts {
-			if part.Op == kringv1.Op_OP_PUT {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // sizeOf returns the bytes of keys and values in a request. Of a transaction, it also counts the attributes and the conditions,
 // because they can take 16 MiB too.
 func sizeOf(req *kringv1.Request) int {

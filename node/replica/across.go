@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/ring"
 )
 
 // Package txn has the rules of transactions across partitions. This file connects it with the protocol: requests wait for
@@ -171,7 +172,7 @@ func (l *partitionLog) Applied() uint64       { return l.p.applied }
 func (l *partitionLog) Append(e *entry.Entry) { l.c.append(l.p, e, nil, 0) }
 
 func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
-	if s.Stores() && l.c.disk.Full() {
+	if s.Stores() && l.c.disk.Full() && !l.admits(s) {
 		return txn.Result{Outcome: txn.DiskFull, Reason: fmt.Sprintf(
 			"the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", l.c.cfg.Self.Node)}
 	}
@@ -183,6 +184,14 @@ func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
 		return txn.Result{Outcome: txn.Busy, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
 	}
 	return txn.Result{Outcome: txn.Unavailable, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
+}
+
+// admits reports whether a full disk takes the writes of s, because they free space.
+func (l *partitionLog) admits(s *txn.Share) bool {
+	disk, ok := l.c.disk.(interface {
+		Admits(p ring.PartitionID, writes []entry.Entry) bool
+	})
+	return ok && disk.Admits(l.p.id, s.Writes)
 }
 
 func (l *partitionLog) Judge(s *txn.Share) txn.Result {

@@ -48,3 +48,8 @@ func (s *space) freeBytes() uint64 {
 	}
 	return s.free.Load()
 }
+
+// Exhausted reports whether a full disk has less than half of Options.ReserveBytes free. Like Full, it does no I/O.
+func (d *disk) Exhausted() bool {
+	return d.space.full.Load() && d.space.free.Load() < d.space.reserve/2
+}

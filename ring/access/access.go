@@ -242,6 +242,11 @@ func (h *Holder) Admin() error {
 	return kverr.Newf(kverr.Forbidden, "the token %s is not that of an administrator", h.Name())
 }
 
+// ReadOnly reports whether h may write no key at all.
+func (h *Holder) ReadOnly() bool {
+	return h != nil && !h.token.GetAdmin() && len(h.token.GetWrite()) == 0
+}
+
 // Read returns an error unless h may read key.
 func (h *Holder) Read(key []byte) error {
 	if h == nil || h.token.GetAdmin() || covers(h.token.GetRead(), key) || covers(h.token.GetWrite(), key) {

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"slices"
 	"strconv"
 	"sync"
@@ -16,7 +17,7 @@ import (
 // Socket.IO learns from NUMSUB how many servers must answer a request.
 //
 // The keys are countsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
-// counts in turns.
+// counts in turns. Any subscriber causes these writes, so both their size and their rate are bounded.
 type counts struct {
 	hub     *hub
 	started sync.Once
@@ -26,8 +27,11 @@ type counts struct {
 }
 
 const (
-	countsTTL   = 10 * time.Second // the counts of a dead gateway last this long
-	countsPause = 50 * time.Millisecond
+	countsTTL       = 10 * time.Second // the counts of a dead gateway last this long
+	countsPause     = 50 * time.Millisecond
+	countsPerSecond = 1 << 20 // bytes
+	// After maxLongNameBytes of long names, the counts have a digest in place of each further one.
+	longName, maxLongNameBytes = 32, 1 << 20
 )
 
 func (c *counts) notify() {
@@ -54,11 +58,12 @@ func (c *counts) run() {
 				continue
 			}
 		}
-		if err := c.store(); err != nil {
+		parts, size := c.encode()
+		if err := c.store(parts); err != nil {
 			c.hub.server.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
 		}
 		select {
-		case <-time.After(countsPause):
+		case <-time.After(countsPause + time.Duration(size)*time.Second/countsPerSecond):
 		case <-c.stop:
 		}
 	}
@@ -76,11 +81,10 @@ func (h *hub) dropEndedTokens() {
 
 func (s *Server) ownCountsPrefix() string { return countsPrefix + s.ID + "/" }
 
-func (c *counts) store() error {
+func (c *counts) store(parts [][]string) error {
 	s := c.hub.server
 	ctx, cancel := s.command()
 	defer cancel()
-	parts := c.encode()
 	c.parts = max(c.parts, len(parts))
 	for i := range c.parts {
 		var err error
@@ -97,20 +101,33 @@ func (c *counts) store() error {
 	return nil
 }
 
-func (c *counts) encode() (parts [][]string) {
+// encode returns the texts of each part, and their size.
+func (c *counts) encode() (parts [][]string, total int) {
 	const maxPartBytes = 256 << 10
 	h := c.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	size := maxPartBytes
+	size, long := maxPartBytes, 0
 	for channel, subscribers := range h.channels {
 		if size >= maxPartBytes {
 			parts, size = append(parts, nil), 0
 		}
-		last := &parts[len(parts)-1]
-		*last, size = append(*last, channel, strconv.Itoa(len(subscribers))), size+len(channel)+resp.ArgumentBytes
+		if len(channel) > longName {
+			long += len(channel)
+			if long > maxLongNameBytes {
+				channel = digestOf(channel)
+			}
+		}
+		last, count := &parts[len(parts)-1], strconv.Itoa(len(subscribers))
+		added := resp.BulkSize(len(channel)) + resp.BulkSize(len(count))
+		*last, size, total = append(*last, channel, count), size+added, total+added
 	}
-	return parts
+	return parts, total
+}
+
+func digestOf(channel string) string {
+	sum := sha256.Sum256(resp.Bytes(channel))
+	return "\x00" + string(sum[:longName-1])
 }
 
 func (c *conn) pubsub(call *call) resp.Value {
@@ -153,6 +170,7 @@ func (c *conn) numSub(call *call, channels []string) resp.Value {
 		c.hub.mu.Lock()
 		totals[channel] = int64(len(c.hub.channels[channel]))
 		c.hub.mu.Unlock()
+		totals[digestOf(channel)] = 0
 	}
 	ctx, cancel := c.command()
 	defer cancel()
@@ -173,7 +191,7 @@ func (c *conn) numSub(call *call, channels []string) resp.Value {
 	}
 	out := resp.Array()
 	for _, channel := range channels {
-		out.Items = append(out.Items, resp.Bulk(channel), resp.Int(totals[channel]))
+		out.Items = append(out.Items, resp.Bulk(channel), resp.Int(totals[channel]+totals[digestOf(channel)]))
 	}
 	return out
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"iter"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 const (
 	minScanKeys = 1000
 	maxScanKeys = 10_000
-	cursorTTL   = time.Hour
 )
 
 // ranges returns the stored keys of a database that begin with prefix, in order. The caller must be allowed to read all of them.
@@ -127,7 +125,7 @@ func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *ac
 	if err != nil {
 		return 0, err
 	}
-	start, err := s.loadCursor(ctx, o.Cursor, rights)
+	start, err := s.cursors.load(ctx, o.Cursor, rights)
 	if err != nil {
 		return 0, err
 	}
@@ -137,7 +135,7 @@ func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *ac
 		case err != nil:
 			return 0, err
 		case left == 0:
-			return s.storeCursor(ctx, item.Key)
+			return s.cursors.store(ctx, item.Key, rights)
 		}
 		left--
 		if err := m.add(&item); err != nil {
@@ -145,27 +143,6 @@ func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *ac
 		}
 	}
 	return 0, nil
-}
-
-// storeCursor stores the key at which a SCAN continues. Clients parse a cursor as a number, some as a float64. So the
-// cursor cannot hold the key itself.
-func (s *Server) storeCursor(ctx context.Context, key []byte) (uint64, error) {
-	cursor := 1 + rand.Uint64N(1<<53-1)
-	_, err := s.Client.Put(ctx, cursorKey(cursor), key, client.TTL(cursorTTL))
-	return cursor, err
-}
-
-func cursorKey(cursor uint64) []byte { return strconv.AppendUint([]byte(cursorsPrefix), cursor, 10) }
-
-func (s *Server) loadCursor(ctx context.Context, cursor uint64, rights *access.Holder) ([]byte, error) {
-	if cursor == 0 {
-		return nil, nil
-	}
-	value, err := s.Client.Get(ctx, cursorKey(cursor))
-	if kverr.CodeOf(err) == kverr.NotFound || err == nil && rights.Read(value.Value) != nil {
-		return nil, kverr.New(kverr.BadRequest, "invalid cursor: a cursor is valid for one hour, so begin again with 0")
-	}
-	return value.Value, err
 }
 
 // keepType drops the matches of other types. A listing without values has no content types, so it asks for each key.

@@ -9,11 +9,15 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // scriptTTL is how long the cluster keeps the text of SCRIPT LOAD. Clients load a script again after NOSCRIPT.
 const scriptTTL = 30 * 24 * time.Hour
+
+// maxReaderScriptBytes bounds the texts that a gateway stores for a token that may not write. Further ones stay in its cache.
+const maxReaderScriptBytes = 4 << 20
 
 // scriptCache holds compiled scripts by their SHA. When it is full, it drops random ones.
 type scriptCache struct {
@@ -130,7 +134,7 @@ func (c *conn) script(call *call) resp.Value {
 	args := call.args[2:]
 	switch word := call.word(1); {
 	case word == "load" && len(args) == 1:
-		return c.loadScript(args[0])
+		return c.loadScript(args[0], call.rights)
 	case word == "exists" && len(args) > 0 && len(args) <= maxReadAhead:
 		flags := make([]resp.Value, len(args))
 		for i, sha := range args {
@@ -149,20 +153,37 @@ func (c *conn) script(call *call) resp.Value {
 			return answerOf(err)
 		}
 		c.scripts.clear()
+		c.readersScripts.clear()
 		return resp.OK
 	}
 	return unknownSubcommand(call.args)
 }
 
-func (s *Server) loadScript(text string) resp.Value {
+func (s *Server) loadScript(text string, rights *access.Holder) resp.Value {
 	compiled, err := s.scripts.compile(text)
 	if err != nil {
 		return refusalOfText(err)
 	}
-	ctx, cancel := s.command()
-	defer cancel()
-	if _, err := s.Client.Put(ctx, []byte(scriptsPrefix+compiled.SHA), resp.Bytes(text), client.TTL(scriptTTL)); err != nil {
+	if err := s.storeScript(compiled, rights); err != nil && kverr.CodeOf(err) != kverr.DiskFull {
 		return answerOf(ofRead(err))
 	}
 	return resp.Bulk(compiled.SHA)
+}
+
+// storeScript gives a script to the other gateways. If it does not, they answer NOSCRIPT, and the client loads the script there.
+func (s *Server) storeScript(compiled *script.Script, rights *access.Holder) error {
+	const renewAfter = 24 * time.Hour // clients load their scripts on each connection
+	ctx, cancel := s.command()
+	defer cancel()
+	key := scriptsPrefix + compiled.SHA
+	switch old, err := s.Client.Get(ctx, []byte(key)); {
+	case err != nil && kverr.CodeOf(err) != kverr.NotFound:
+		return err
+	case err == nil && resp.Text(old.Value) == compiled.Text && old.TTL > scriptTTL-renewAfter:
+		return nil
+	case rights.ReadOnly() && !s.readersScripts.admit(rights.Name(), key, len(compiled.Text)):
+		return nil
+	}
+	_, err := s.Client.Put(ctx, []byte(key), resp.Bytes(compiled.Text), client.TTL(scriptTTL))
+	return err
 }

@@ -34,12 +34,14 @@ type Config struct {
 // Server serves Redis's protocol. It is a core.Door.
 type Server struct {
 	*core.Core
-	config    Config
-	metrics   *metrics
-	turns     turns
-	scripts   *scriptCache
-	publisher publisher
-	hub       *hub
+	config         Config
+	metrics        *metrics
+	turns          turns
+	scripts        *scriptCache
+	readersScripts *ledger
+	cursors        *cursors
+	publisher      publisher
+	hub            *hub
 
 	ctx      context.Context // ends when Shutdown stops waiting
 	cancel   context.CancelFunc
@@ -57,10 +59,10 @@ func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
 	s := &Server{
 		Core: c, config: config, turns: turns{queues: map[string][]*job{}},
-		scripts: newScriptCache(), conns: map[*conn]struct{}{},
+		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.hub, s.publisher.server = newHub(s), s
+	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
 	s.metrics = newMetrics(s)
 	return s
 }

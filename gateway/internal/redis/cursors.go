@@ -1,0 +1,66 @@
+package redis
+
+import (
+	"context"
+	"hash/maphash"
+	"strconv"
+	"time"
+
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	cursorTTL = time.Hour
+	// maxCursorBytes bounds the cursors that a gateway remembers for a token: about 4,000 with short keys.
+	maxCursorBytes = 1 << 20
+)
+
+// cursors stores the keys at which SCANs continue. Clients parse a cursor as a number, some as a float64. So the cursor cannot
+// hold the key itself.
+//
+// The number is a hash of the token's name and the key, so a repeated SCAN stores nothing new. For a token that may not
+// write, the gateway also deletes the cursors that have left its ledger.
+type cursors struct {
+	server *Server
+	seed   maphash.Seed // so that a gateway deletes only its own cursors
+	recent *ledger
+}
+
+func newCursors(s *Server) *cursors {
+	return &cursors{server: s, seed: maphash.MakeSeed(), recent: newLedger(maxCursorBytes, cursorTTL)}
+}
+
+func cursorKey(cursor uint64) string { return cursorsPrefix + strconv.FormatUint(cursor, 10) }
+
+func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder) (uint64, error) {
+	cursor := 1 + maphash.Comparable(c.seed, [2]string{rights.Name(), string(next)})%(1<<53-1)
+	key := cursorKey(cursor)
+	for _, old := range c.recent.push(rights.Name(), key, string(next)) {
+		if rights.ReadOnly() {
+			if _, err := c.server.Client.Delete(ctx, []byte(old)); err != nil {
+				return 0, err
+			}
+		}
+	}
+	_, err := c.server.Client.Put(ctx, []byte(key), next, client.TTL(cursorTTL))
+	if kverr.CodeOf(err) == kverr.DiskFull {
+		return cursor, nil // this gateway can still continue it
+	}
+	return cursor, err
+}
+
+func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder) ([]byte, error) {
+	if cursor == 0 {
+		return nil, nil
+	}
+	if next, ok := c.recent.note(rights.Name(), cursorKey(cursor)); ok {
+		return []byte(next), nil
+	}
+	value, err := c.server.Client.Get(ctx, []byte(cursorKey(cursor)))
+	if kverr.CodeOf(err) == kverr.NotFound || err == nil && rights.Read(value.Value) != nil {
+		return nil, kverr.New(kverr.BadRequest, "invalid cursor: a cursor is valid for at most one hour, so begin again with 0")
+	}
+	return value.Value, err
+}

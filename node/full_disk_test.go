@@ -1,0 +1,47 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+func (s *trappedStore) Exhausted() bool { return !s.cluster.room.Load() }
+
+func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		put := func(key []byte, value string, options ...client.Option) kverr.Code {
+			_, err := c.cl.Put(t.Context(), key, []byte(value), options...)
+			return kverr.CodeOf(err)
+		}
+		both := func(a, b string) kverr.Code {
+			_, err := c.cl.Atomic(t.Context(), []client.Op{{Key: c.a, Value: []byte(a)}, {Key: c.b, Value: []byte(b)}})
+			return kverr.CodeOf(err)
+		}
+		require.Zero(t, both("aaaa", "bbbbb"))
+		c.room.Store(true)
+		c.full.Store(c.primary(otherPartition).id)
+		require.Zero(t, put(c.b, "bbbb"))
+		require.Zero(t, put(c.b, "bbbb", client.TTL(time.Hour)))
+		require.Zero(t, put(keyIn(otherPartition, ".redis/cursors/"), "next"))
+		require.Zero(t, both("aaaaa", "bbb"))
+		_, err := c.cl.Touch(t.Context(), c.b, time.Hour)
+		require.NoError(t, err)
+
+		require.Equal(t, kverr.DiskFull, put(c.b, "bbb"))
+		require.Equal(t, kverr.DiskFull, put(c.b, "b", client.WithAttributes(client.Attributes{ContentType: "text/plain"})))
+		require.Equal(t, kverr.DiskFull, put(keyIn(otherPartition, "new"), ""))
+		require.Equal(t, kverr.DiskFull, both("a", "bbbb"))
+		c.full.Store(c.primary(homePartition).id)
+		require.Zero(t, both("aaaa", "bbbb"))
+		require.Equal(t, kverr.DiskFull, both("aaaaa", "b"))
+
+		c.room.Store(false)
+		require.Equal(t, kverr.DiskFull, put(c.a, "a"))
+		require.Equal(t, []string{"aaaa", "bbbb"}, valuesOf(t, c.cl, c.a, c.b))
+	})
+}
