@@ -337,7 +337,7 @@ var acrossAblations = []ablation{
 	{
 		rule: "13", what: "deletes leave no mark", seeds: 2000, profile: crossingCalmly,
 		onBefore: func(n *simNode, _ Event) func() {
-			eachTable(n, func(p *partition) { p.deletes = txn.NewDeleteMarks(0) })
+			eachTable(n, func(p *partition) { p.deletes = txn.NewDeletes(0) })
 			return nil
 		},
 	},

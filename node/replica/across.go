@@ -131,7 +131,7 @@ func (c *Core) readAgain(p *partition, ev *Read) {
 // deleteMark returns an entry after which key was not deleted.
 func (c *Core) deleteMark(p *partition, key []byte) uint64 {
 	if p.deletes == nil {
-		p.deletes = txn.NewDeleteMarks(p.applied)
+		p.deletes = txn.NewDeletes(p.applied)
 		for i := range p.tail.len() {
 			p.deletes.Note(p.tail.at(i).entry)
 		}

@@ -84,7 +84,7 @@ type partition struct {
 
 	// As open primary.
 	table   *txn.Table
-	deletes *txn.DeleteMarks // nil until a transaction needs them
+	deletes *txn.Deletes // nil until a transaction needs them
 
 	fetch *fetch // as a joiner; nil: none
 	since Time   // see Status.Since

@@ -14,6 +14,7 @@ type Asked struct {
 	// From IdempotencyKey; empty: none.
 	IdempotencyKey  string
 	IdempotencyHash []byte
+	NoDefaultTTL    bool
 }
 
 // AskedBy returns the settings from opts. Replacements of a Client need it, such as an in-memory one for tests.
@@ -22,5 +23,5 @@ func AskedBy(opts ...Option) Asked {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	return Asked{o.condition, o.attributes, o.wantExisted, cmp.Or(o.ttlIfNew, o.ttl), o.idempotencyKey, o.idempotencyHash}
+	return Asked{o.condition, o.attributes, o.wantExisted, cmp.Or(o.ttlIfNew, o.ttl), o.idempotencyKey, o.idempotencyHash, o.noDefaultTTL}
 }

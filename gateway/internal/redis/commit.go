@@ -19,6 +19,9 @@ import (
 func (v *view) commit(watched map[string]client.Condition) error {
 	ops, writes := make([]client.Op, 0, v.operations()), len(v.messages) > 0
 	for key, s := range v.slots {
+		if key == emptyKey {
+			continue
+		}
 		op := s.operation(key)
 		condition, isWatched := watched[key]
 		switch {

@@ -13,7 +13,7 @@ import (
 // nothing was written and the tasks need a view.
 func (s *Server) direct(ctx context.Context, tasks []*task) (done bool, err error) {
 	first := tasks[0].single()
-	if first == nil || len(first.uses) != 1 || !tasks[0].writes {
+	if first == nil || len(first.uses) != 1 || !tasks[0].writes || first.uses[0].key == emptyKey {
 		return false, nil
 	}
 	key := resp.Bytes(first.uses[0].key)

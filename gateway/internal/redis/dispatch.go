@@ -174,6 +174,7 @@ func (c *conn) check(r *request) (out call, refusal resp.Value) {
 			out.name)
 	}
 	c.metrics.commands.WithLabelValues(out.name).Inc()
+	c.commands.Add(1)
 	if out.traits&beforeAuth != 0 {
 		return out, resp.Null
 	}

@@ -45,7 +45,7 @@ func (v *view) fetch(uses []use, headOnly bool) error {
 			s = &slot{}
 			v.slots[u.key], v.bytes, added = s, v.bytes+len(u.key)+opBytes, append(added, u.key)
 		}
-		if u.access&command.Looks != 0 && !s.fetched && !s.changed {
+		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != emptyKey {
 			s.fetched, missing = true, append(missing, u.key)
 		}
 	}

@@ -3,6 +3,7 @@ package redis
 import (
 	"maps"
 	"math"
+	runtimemetrics "runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,10 +25,15 @@ func (c *conn) info(call *call) resp.Value {
 			"uptime_in_days:" + strconv.Itoa(uptime/(24*3600)),
 		},
 		{"Clients", "connected_clients:" + strconv.Itoa(c.connections()), "maxclients:" + strconv.Itoa(c.maxConnections()), "blocked_clients:0"},
-		{"Memory", "maxmemory:0", "maxmemory_policy:noeviction"},
+		{"Memory", "used_memory:" + strconv.FormatUint(heapBytes(), 10), "maxmemory:0", "maxmemory_policy:noeviction"},
 		{"Persistence", "loading:0"},
+		{
+			"Stats", "total_connections_received:" + strconv.FormatInt(c.lastID.Load(), 10),
+			"total_commands_processed:" + strconv.FormatInt(c.commands.Load(), 10),
+		},
 		{"Replication", "role:master", "connected_slaves:0"},
 		{"Cluster", "cluster_enabled:0"},
+		{"Keyspace"},
 	}
 	var text []string
 	for _, section := range sections {
@@ -36,10 +42,20 @@ func (c *conn) info(call *call) resp.Value {
 			return name == "all" || name == "default" || name == "everything" || strings.EqualFold(name, section[0])
 		}
 		if len(call.args) == 1 || slices.ContainsFunc(call.args[1:], wanted) {
+			if section[0] == "Keyspace" {
+				section = append(section, c.census.lines(call.rights)...)
+			}
 			text = append(text, "# "+strings.Join(section, "\r\n")+"\r\n")
 		}
 	}
 	return resp.Value{Kind: resp.KindVerbatim, Text: strings.Join(text, "\r\n")}
+}
+
+// heapBytes returns the memory of the gateway's objects.
+func heapBytes() uint64 {
+	sample := []runtimemetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	runtimemetrics.Read(sample)
+	return sample[0].Value.Uint64()
 }
 
 // settings is CONFIG GET. It has the settings of Redis that describe Kring's behaviour.

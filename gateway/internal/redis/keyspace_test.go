@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -78,4 +80,36 @@ func TestScanAndFlushSpareOtherDatabases(t *testing.T) {
 		"sadd kset a => :1", "scan 0 match ks* type set => *[$0 *[$kset]]", "scan 0 match ks* type hash => *[$0 *[]]",
 		"multi => +OK", "keys * => -LIMIT Command not allowed inside a transaction…", "exec => -EXECABORT…",
 		"flushdb => +OK", "dbsize => :0", "select 1 => +OK", "keys * => *[$other]", "flushall => +OK", "dbsize => :0")
+}
+
+func TestEmptyKeyIsAbsent(t *testing.T) {
+	d := open(t, newMemory())
+	p := d.dial()
+	for command, want := range map[string]string{
+		"get ": "$nil", "mget a ": "*[$nil $nil]", "del ": ":0", "expire  5": ":0", "hgetall ": "*[]", "watch ": "+OK",
+		"incr ": "-LIMIT the key is empty…", "mset a 1  2": "-LIMIT the key is empty…", "rpush  x": "-LIMIT the key is empty…",
+	} {
+		p.requireAnswer(want, p.do(strings.Split(command, " ")...), command)
+	}
+	require.Zero(t, d.store.writeCount())
+}
+
+func TestPipelineSeesTheDefaultTTL(t *testing.T) {
+	store := newMemory()
+	var err error
+	store.defaults, err = ring.NewDefaultTTLs([]ring.DefaultTTL{{Prefix: "c", Millis: 3_600_000}})
+	require.NoError(t, err)
+	p := open(t, store).dial()
+	p.expect("set c1 v ex 5 => +OK", "persist c1 => :1", "set c2 v => +OK", "ttl c2 => :3600", "persist c2 => :1", "hset c3 f v => :1", "hlen c3 => :1")
+	p.expect("ttl c1 => :-1", "ttl c2 => :-1", "type c3 => +hash", "persist c3 => :1")
+}
+
+func TestInfoCountsTheDatabasesOfItsToken(t *testing.T) {
+	d := open(t, newMemory())
+	p := d.dial()
+	p.expect("mset a 1 b 2 => +OK", "select 3 => +OK", "set a 1 => +OK")
+	await.Until(t, "the count", func() bool { return strings.Contains(p.do("info"), "db0") })
+	require.Equal(t, "$# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0\r\ndb3:keys=1,expires=0,avg_ttl=0\r\n", p.do("info", "keyspace"))
+	require.Regexp(t, `(?s)used_memory:[1-9].*total_commands_processed:[1-9]`, p.do("info"))
+	require.Equal(t, "$# Keyspace\r\n", d.reader().do("info", "keyspace"))
 }

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -14,6 +15,7 @@ const (
 	afterReserved  = ".redis0" // the first key after all reserved ones
 	scriptsPrefix  = reservedPrefix + "scripts/"
 	cursorsPrefix  = reservedPrefix + "cursors/"
+	emptyKey       = reservedPrefix + "0/" // stands for the empty key of database 0, and is never written
 	messagesKey    = reservedPrefix + "{pubsub}/messages"
 	countsPrefix   = reservedPrefix + "{pubsub}/gateways/"
 )
@@ -42,12 +44,15 @@ func parseDatabase(arg string) (database, resp.Value) {
 	return databaseOf(int(n)), resp.OK
 }
 
-// storedKey returns the name under which the cluster stores a key.
+var errEmptyKey = limitf("the key is empty: give at least one byte")
+
+// nameOf returns the name under which the cluster stores a valid key.
+func (db database) nameOf(key string) string { return cmp.Or(string(db)+key, emptyKey) }
+
+// storedKey is nameOf, and checks the key.
 func (db database) storedKey(key string) (string, error) {
-	stored := string(db) + key
+	stored := db.nameOf(key)
 	switch {
-	case stored == "":
-		return "", limitf("the key is empty: give at least one byte")
 	case len(stored) > ring.MaxKeyBytes:
 		return "", limitf("the key has %d bytes: give at most %d", len(key), ring.MaxKeyBytes-len(db))
 	case db == "" && strings.HasPrefix(key, reservedPrefix):

@@ -18,7 +18,7 @@ import (
 func TestLimitsOfKeysAndValues(t *testing.T) {
 	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
 	p, long := d.dial(), strings.Repeat("x", 60)
-	p.requireAnswer("-LIMIT the key is empty…", p.do("get", ""))
+	p.requireAnswer("-LIMIT the key is empty…", p.do("set", "", "v"))
 	p.requireAnswer("-LIMIT the key has 4097 bytes…", p.do("get", strings.Repeat("k", 4097)))
 	p.expect("get .redis/1/k => -LIMIT keys that begin with .redis/ are reserved…",
 		"hset h a "+long+" => :1", "hset h b "+long+" => -LIMIT the hash would have 152 bytes, and this gateway allows 100…", "hset h c 1 => :1",

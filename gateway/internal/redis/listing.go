@@ -174,17 +174,24 @@ func (s *Server) keepType(ctx context.Context, name string, m *matches) error {
 
 // size is DBSIZE.
 func (c *conn) size(call *call) resp.Value {
-	ranges, err := c.db.ranges("", call.rights)
+	n, err := c.countKeys(c.ctx, c.db, call.rights)
 	if err != nil {
 		return answerOf(c.explain(err))
 	}
-	var total int64
+	return resp.Int(n)
+}
+
+func (s *Server) countKeys(ctx context.Context, db database, rights *access.Holder) (total int64, err error) {
+	ranges, err := db.ranges("", rights)
+	if err != nil {
+		return 0, err
+	}
 	for _, r := range ranges {
-		n, err := c.Client.CountKeys(c.ctx, r)
+		n, err := s.Client.CountKeys(ctx, r)
 		if err != nil {
-			return answerOf(ofRead(err))
+			return 0, ofRead(err)
 		}
 		total += int64(n)
 	}
-	return resp.Int(total)
+	return total, nil
 }

@@ -23,6 +23,7 @@ type memory struct {
 
 	mu       sync.Mutex
 	level    uint32
+	defaults ring.DefaultTTLs
 	version  uint64
 	values   map[string]client.Value
 	deleted  map[string]uint64
@@ -40,7 +41,10 @@ func newMemory() *memory {
 func (m *memory) Table() *ring.Table {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &ring.Table{Settings: ring.Settings{ClusterID: "k-test", Level: m.level}, Partitions: []ring.Partition{{InSync: make([]ring.Replica, 3)}}}
+	return &ring.Table{
+		Settings:   ring.Settings{ClusterID: "k-test", Level: m.level, DefaultTTLs: m.defaults},
+		Partitions: []ring.Partition{{InSync: make([]ring.Replica, 3)}},
+	}
 }
 
 func (m *memory) Stats() client.Stats           { return client.Stats{} }
@@ -97,6 +101,9 @@ func (m *memory) remove(key []byte) {
 
 func (m *memory) put(key, value []byte, asked *client.Asked) {
 	v := client.Value{Result: client.Result{Version: m.version}, Value: bytes.Clone(value), Attributes: asked.Attributes}
+	if !asked.NoDefaultTTL && asked.TTL == 0 && v.Attributes.Expires.IsZero() {
+		asked.TTL = time.Duration(m.defaults.MillisOf(key)) * time.Millisecond
+	}
 	if asked.TTL > 0 {
 		v.Attributes.Expires = time.Now().Add(asked.TTL)
 	}

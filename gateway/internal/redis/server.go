@@ -39,6 +39,7 @@ type Server struct {
 	turns          turns
 	scripts        *scriptCache
 	readersScripts *ledger
+	census         census
 	cursors        *cursors
 	publisher      publisher
 	hub            *hub
@@ -46,6 +47,7 @@ type Server struct {
 	ctx      context.Context // ends when Shutdown stops waiting
 	cancel   context.CancelFunc
 	stopping atomic.Bool
+	commands atomic.Int64 // since the start
 	lastID   atomic.Int64
 	running  sync.WaitGroup // connections
 
@@ -63,7 +65,7 @@ func New(c *core.Core, config Config) *Server {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
-	s.metrics = newMetrics(s)
+	s.census.server, s.metrics = s, newMetrics(s)
 	return s
 }
 
@@ -136,6 +138,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.running.Wait()
 	s.hub.close()
 	s.cancel()
+	s.census.running.Wait()
 	if !stop() {
 		return ctx.Err()
 	}

@@ -88,6 +88,8 @@ func useOf(key string, how command.Access, db database, rights *access.Holder) (
 	switch {
 	case err != nil:
 		return use{}, err
+	case stored == emptyKey: // is always absent, so it needs no right
+		return use{stored, how}, nil
 	case how&command.Writes != 0: // the right to write includes the right to read
 		return use{stored, how}, rights.Write(resp.Bytes(stored))
 	}

@@ -147,6 +147,9 @@ func (v *view) apply(spec *command.Spec, args []string, db database, uses []use)
 	if err := v.fetch(uses, false); err != nil {
 		return resp.Null, err
 	}
+	for _, u := range uses {
+		v.assumeStored(u)
+	}
 	if !spec.Writes() {
 		return spec.Run(v.env, keyspace{v, db}, args), nil
 	}
@@ -162,6 +165,21 @@ func (v *view) apply(spec *command.Spec, args []string, db database, uses []use)
 		v.bytes = bytes
 	}
 	return answer, err
+}
+
+// assumeStored prepares an entry that an earlier command of the view has created. The next command must see it as if it had
+// been stored meanwhile: with the default TTL of its key, which PERSIST can remove.
+func (v *view) assumeStored(u use) {
+	e, table := v.slots[u.key].entry, v.Client.Table()
+	if u.access&command.Looks == 0 || e == nil || e.Origin != nil || table == nil {
+		return
+	}
+	if millis := int64(table.Settings.DefaultTTLs.MillisOf(resp.Bytes(u.key))); millis > 0 && e.Expiry.At == 0 {
+		e.Expiry = command.Expiry{At: v.env.Now + millis, Left: millis, Relative: true}
+	}
+	if e.Expiry.At != 0 {
+		e.Origin = &client.Attributes{ContentType: e.Type.ContentType()}
+	}
 }
 
 // outOfTime returns the error of a view whose deadline has passed. That is limit only if the view's own work has used most of
@@ -209,6 +227,9 @@ func (v *view) recount(uses []use) error {
 	for _, u := range uses {
 		s, bytes := v.slots[u.key], 0
 		if s.changed && s.entry != nil {
+			if u.key == emptyKey {
+				return errEmptyKey
+			}
 			if size := s.entry.Size(); size > v.env.MaxValue {
 				return limitf("the %s would have %d bytes, and this gateway allows %d (--max-value-bytes)", s.entry.Type, size, v.env.MaxValue)
 			}
@@ -232,13 +253,13 @@ type keyspace struct {
 }
 
 func (k keyspace) Get(key string) *command.Entry {
-	s := k.v.slots[string(k.db)+key]
+	s := k.v.slots[k.db.nameOf(key)]
 	s.used = s.used || !s.changed
 	return s.entry
 }
 
 func (k keyspace) Put(key string, e *command.Entry) {
-	s := k.v.slots[string(k.db)+key]
+	s := k.v.slots[k.db.nameOf(key)]
 	s.entry, s.changed = e, true
 }
 

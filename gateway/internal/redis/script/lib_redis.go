@@ -51,10 +51,14 @@ func (m *machine) redisModule(vm *lua.LState) *lua.LTable {
 		},
 		// Kring always replicates a script's writes, and a script may run several times: its log lines would mislead.
 		"replicate_commands": func(vm *lua.LState) int { return results(vm, lua.LTrue) },
+		"set_repl":           nothing,
 		"log":                nothing,
 	})
 	for level, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
 		module.RawSetString(name, lua.LNumber(level))
+	}
+	for name, n := range map[string]int{"REPL_NONE": 0, "REPL_AOF": 1, "REPL_SLAVE": 2, "REPL_REPLICA": 2, "REPL_ALL": 3} {
+		module.RawSetString(name, lua.LNumber(n))
 	}
 	module.RawSetString("REDIS_VERSION", lua.LString(RedisVersion))
 	module.RawSetString("REDIS_VERSION_NUM", lua.LNumber(redisVersionNumber))

@@ -64,3 +64,4 @@ string.rep = nil
 rawset(_G, 'x', 1)
 getmetatable('').__index = nil
 return (
+redis.set_repl(redis.REPL_ALL) return {redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL}
