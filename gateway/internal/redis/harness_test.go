@@ -75,9 +75,13 @@ func dial(t *testing.T, network, address string) *peer {
 	conn, err := net.Dial(network, address)
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
-	require.NoError(t, conn.SetDeadline(time.Now().Add(5*time.Minute)))
-	return &peer{conn, t, bufio.NewReader(conn)}
+	p := &peer{conn, t, bufio.NewReader(conn)}
+	p.extend()
+	return p
 }
+
+// extend renews the time after which the connection fails.
+func (p *peer) extend() { require.NoError(p.t, p.SetDeadline(time.Now().Add(5*time.Minute))) }
 
 // send sends commands in one write.
 func (p *peer) send(commands ...[]string) {

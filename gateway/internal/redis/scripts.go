@@ -31,7 +31,7 @@ type scriptCache struct {
 func newScriptCache() *scriptCache { return &scriptCache{scripts: map[string]*script.Script{}} }
 
 // compiledBytes estimates the memory of a script.
-func compiledBytes(s *script.Script) int { return 4<<10 + 16*len(s.Text) }
+func compiledBytes(s *script.Script) int { return 1<<10 + 48*len(s.Text) }
 
 func (c *scriptCache) get(sha string) *script.Script {
 	c.mu.RLock()

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -34,6 +33,7 @@ func startRedis(t *testing.T) *peer {
 	socket := filepath.Join(dir, "socket")
 	// Large sorted sets keep the sign of -0, and small ones lose it. Kring keeps it.
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", "", "--dir", dir, "--zset-max-listpack-entries", "0")
+	server.Env = append(os.Environ(), "LC_ALL=C") // scripts compare strings by the locale
 	require.NoError(t, server.Start())
 	t.Cleanup(func() {
 		require.NoError(t, server.Process.Kill())
@@ -174,13 +174,12 @@ func TestScriptsAsInRedis(t *testing.T) {
 	text, err := os.ReadFile("testdata/scripts.lua")
 	require.NoError(t, err)
 	theirs, ours := startRedis(t), open(t, newMemory()).dial()
-	luaError := regexp.MustCompile(`^-ERR (user_script:1:|Error compiling|Attempt to modify|bad argument|invalid|Cannot|Expected).*`) // the texts of two interpreters differ
 	for _, protocol := range []string{"2", "3"} {
 		for line := range strings.Lines(string(text)) {
 			var answers []string
 			for _, p := range []*peer{theirs, ours} {
 				p.expect("flushall => +OK", "hello "+protocol+" => …")
-				answers = append(answers, luaError.ReplaceAllString(p.do("eval", strings.TrimSpace(line), "1", "key", "010", "3"), "an error of Lua"))
+				answers = append(answers, p.do("eval", strings.TrimSpace(line), "1", "key", "010", "3"))
 			}
 			if answers[0] != answers[1] {
 				t.Errorf("%sRedis: %q\nKring: %q", line, answers[0], answers[1])

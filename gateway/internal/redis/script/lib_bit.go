@@ -6,31 +6,31 @@ import (
 	"math/bits"
 	"strings"
 
-	lua "github.com/yuin/gopher-lua"
+	"github.com/kringdb/kring/gateway/internal/redis/script/lua"
 )
 
+// word returns the low 32 bits of an argument. Adding 2^52 + 2^51 rounds it, and moves them to the end of the mantissa.
+func word(c *lua.Call, i int) uint32 { return uint32(math.Float64bits(c.Number(i) + (1<<52 + 1<<51))) }
+
 // bitLibrary has the functions of LuaBitOp. They work on 32 bits, and their results have a sign.
-func (m *machine) bitLibrary() library {
-	word := func(vm *lua.LState, i int) uint32 {
-		return uint32(int64(math.Mod(math.RoundToEven(m.number(vm, i)), 1<<32)))
+func bitLibrary() *lua.Table {
+	signed := func(x uint32) []lua.Value { return lua.Values(float64(int32(x))) }
+	unary := func(f func(uint32) uint32) lua.Builtin {
+		return func(c *lua.Call) []lua.Value { return signed(f(word(c, 1))) }
 	}
-	signed := func(vm *lua.LState, x uint32) int { return results(vm, lua.LNumber(int32(x))) }
-	unary := func(f func(uint32) uint32) lua.LGFunction {
-		return func(vm *lua.LState) int { return signed(vm, f(word(vm, 1))) }
+	shift := func(f func(x uint32, n int) uint32) lua.Builtin {
+		return func(c *lua.Call) []lua.Value { return signed(f(word(c, 1), int(word(c, 2)&31))) }
 	}
-	shift := func(f func(x uint32, n int) uint32) lua.LGFunction {
-		return func(vm *lua.LState) int { return signed(vm, f(word(vm, 1), int(word(vm, 2)&31))) }
-	}
-	fold := func(f func(x, y uint32) uint32) lua.LGFunction {
-		return func(vm *lua.LState) int {
-			x := word(vm, 1)
-			for i := 2; i <= vm.GetTop(); i++ {
-				x = f(x, word(vm, i))
+	fold := func(f func(x, y uint32) uint32) lua.Builtin {
+		return func(c *lua.Call) []lua.Value {
+			x := word(c, 1)
+			for i := len(c.Args); i > 1; i-- {
+				x = f(x, word(c, i))
 			}
-			return signed(vm, x)
+			return signed(x)
 		}
 	}
-	return library{
+	return lua.Library{
 		"tobit":   unary(func(x uint32) uint32 { return x }),
 		"bnot":    unary(func(x uint32) uint32 { return ^x }),
 		"bswap":   unary(bits.ReverseBytes32),
@@ -42,12 +42,17 @@ func (m *machine) bitLibrary() library {
 		"arshift": shift(func(x uint32, n int) uint32 { return uint32(int32(x) >> n) }),
 		"rol":     shift(bits.RotateLeft32),
 		"ror":     shift(func(x uint32, n int) uint32 { return bits.RotateLeft32(x, -n) }),
-		"tohex": func(vm *lua.LState) int {
-			text, digits := fmt.Sprintf("%08x", word(vm, 1)), m.integerOr(vm, 2, 8)
-			if digits < 0 {
-				text, digits = strings.ToUpper(text), -digits
-			}
-			return results(vm, m.text(vm, text[8-min(digits, 8):]))
-		},
+		"tohex":   toHex,
+	}.Table()
+}
+
+func toHex(c *lua.Call) []lua.Value {
+	text, digits := fmt.Sprintf("%08x", word(c, 1)), 8
+	if len(c.Args) > 1 {
+		digits = int(int32(word(c, 2)))
 	}
+	if digits < 0 {
+		text, digits = strings.ToUpper(text), -digits
+	}
+	return lua.Values(c.Text(text[8-min(digits, 8):]))
 }

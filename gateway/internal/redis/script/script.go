@@ -1,14 +1,9 @@
 // Package script runs the Lua scripts of EVAL.
 //
-// The interpreter is gopher-lua. It bounds neither memory nor the time of a library call, and it prints and parses
-// numbers unlike Lua 5.1. So this package does three things around it:
+// Package lua is the interpreter. This package adds Redis's libraries, converts arguments and answers, and sets the limits.
 //
-//   - rewrite.go changes a script's syntax tree. Whatever allocates or converts then calls a function of hooks.go.
-//   - The lib_ files replace the library functions that allocate, loop or convert.
-//   - machine.go counts the steps and bytes of all these, and stops a script at its limits.
-//
-// A script reaches only its Host. It cannot load code or open files. Scripts of different tokens share interpreters, so
-// globals and libraries are read-only.
+// A script reaches only its Host. It cannot load code or open files. Scripts of different tokens share the libraries, so
+// those are read-only.
 package script
 
 import (
@@ -17,12 +12,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
-
-	lua "github.com/yuin/gopher-lua"
-	"github.com/yuin/gopher-lua/parse"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/gateway/internal/redis/script/lua"
 )
 
 // Limits of a script.
@@ -48,7 +40,7 @@ type Script struct {
 	SHA      string
 	Text     string
 	ReadOnly bool // its first line has the flag no-writes
-	code     *lua.FunctionProto
+	program  *lua.Program
 }
 
 // SHA returns the name of the script with this text.
@@ -67,23 +59,10 @@ func Compile(text string) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.code, err = compile(body); err != nil {
-		return nil, fmt.Errorf("Error compiling script (new function): %s", strings.TrimSpace(err.Error()))
+	if s.program, err = lua.Compile(sourceName, body); err != nil {
+		return nil, fmt.Errorf("Error compiling script (new function): %w", err)
 	}
 	return s, nil
-}
-
-func compile(body string) (code *lua.FunctionProto, err error) {
-	defer func() { // rewrite panics at its bound, and gopher-lua's compiler at some of its own
-		if r := recover(); r != nil {
-			err = fmt.Errorf("%s: %v", sourceName, r)
-		}
-	}()
-	chunk, err := parse.Parse(strings.NewReader(body), sourceName)
-	if err != nil {
-		return nil, err
-	}
-	return lua.Compile(rewrite(chunk), sourceName)
 }
 
 // cutShebang reads a first line such as "#!lua flags=no-writes". It keeps the line break, so that line numbers stay.
@@ -121,14 +100,3 @@ type LimitError string
 const ErrOutOfTime = LimitError("the script ran out of time: split its work")
 
 func (e LimitError) Error() string { return string(e) }
-
-// Run runs the script. If the script ends, also with an error of its own, Run returns its answer. If the script was
-// stopped, Run returns a LimitError or the error of the Host. The caller must then drop the script's writes.
-func (s *Script) Run(host Host, keys, args []string, deadline time.Time) (resp.Value, error) {
-	m := machines.Get().(*machine)
-	answer, err := m.run(s, host, keys, args, deadline)
-	if err == nil {
-		machines.Put(m)
-	}
-	return answer, err
-}

@@ -65,3 +65,22 @@ rawset(_G, 'x', 1)
 getmetatable('').__index = nil
 return (
 redis.set_repl(redis.REPL_ALL) return {redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL}
+local function open(key) return redis.call('exists', key) == 1 end local ok = true ok = open(KEYS[1]) and ok return tostring(ok)
+local job, name = {}, 'previous' name = job.owner and job.owner.name return tostring(name)
+local t, x = {a = 7}, 1 x = (t.a or t.b) and x return x
+return {'a', 'b', total = tonumber('5')}
+local tostring = function(v) return '<' .. tostring(v) .. '>' end return tostring(1)
+local n = 0 for _ in ipairs({1, 2}) do if false then local unused end n = n + 1 end return n
+return cjson.encode({id = 1, name = 'a', tags = {}, created_at = 2, ['a key that has more than thirty-two bytes in it'] = 3, [1.5] = 4})
+local a = 1 local function f() a = 10 return 1 end return a + f()
+local function f(...) return arg.n, arg[2] end return {f('a', 'b', nil)}
+math.randomseed(5) return {math.random(100), math.random(5, 9), tostring(math.random())}
+return {math.floor(math.log10(1000)), redis.call('echo', 10 ^ 308), redis.call('echo', 1.1 ^ 10), redis.call('echo', math.exp(1)), redis.call('echo', math.log(10))}
+return {tostring(0 / 0), tostring(-(0 / 0)), tostring(math.sqrt(-1)), tostring(math.fmod(1, 0)), tostring(1 % 0), tostring(math.acos(2))}
+local n = 0 local function f() n = n + 1 return 1 + f() end return {pcall(f), n > 10000}
+local function loop(n) if n == 0 then return 'done' end return loop(n - 1) end return loop(100000)
+local n = 0 local function f() n = n + 1 pcall(f) end pcall(f) return n
+return {string.find(('a'):rep(500), ('a?'):rep(500))}
+return {xpcall(function() error('a') end, function() error('b') end)}
+return {select('#', unpack({}, 1, 7997)), pcall(unpack, {}, 1, 7998)}
+return {redis.sha1hex({}), pcall(redis.setresp, 4)}

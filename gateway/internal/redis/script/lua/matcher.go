@@ -1,21 +1,17 @@
-package script
+package lua
 
-import (
-	"strings"
-
-	lua "github.com/yuin/gopher-lua"
-)
+import "strings"
 
 // matcher matches Lua's patterns by backtracking. That can take exponential time, so it counts its steps.
 type matcher struct {
-	m          *machine
-	vm         *lua.LState
+	*State
 	s, pattern string
-	captures   []capture
-	depth      int
+	captures   []group
+	level      int // of the recursion
 }
 
-type capture struct {
+// group is a capture.
+type group struct {
 	from, to int // to is captureOpen or capturePosition if the capture has no text
 }
 
@@ -24,7 +20,6 @@ const (
 	captureOpen     = -1
 	capturePosition = -2
 	maxCaptures     = 32
-	maxMatchDepth   = 200
 )
 
 // next returns the first match that begins at or after start.
@@ -42,33 +37,44 @@ func (p *matcher) next(start int, anchored bool) (from, to int, ok bool) {
 }
 
 // values returns the captures, or the match if the pattern has none.
-func (p *matcher) values(from, to int) (out []lua.LValue) {
-	p.m.charge(p.vm, stringBytes*max(len(p.captures), 1))
-	for _, c := range p.captures {
-		switch c.to {
-		case captureOpen:
-			p.vm.RaiseError("unfinished capture")
-		case capturePosition:
-			out = append(out, lua.LNumber(c.from+1))
-		default:
-			out = append(out, lua.LString(p.s[c.from:c.to]))
-		}
-	}
-	if out == nil {
-		return []lua.LValue{lua.LString(p.s[from:to])}
+func (p *matcher) values(from, to int) []Value {
+	out := make([]Value, max(len(p.captures), 1))
+	for i := range out {
+		out[i] = p.value(i, from, to)
 	}
 	return out
 }
 
+// value returns one of the values.
+func (p *matcher) value(i, from, to int) Value {
+	switch {
+	case i < len(p.captures):
+		from, to = p.captures[i].from, p.captures[i].to
+	case i > 0:
+		p.Errorf("invalid capture index")
+	}
+	switch to {
+	case captureOpen:
+		p.Errorf("unfinished capture")
+	case capturePosition:
+		return float64(from + 1)
+	}
+	p.Charge(stringBytes)
+	return p.s[from:to]
+}
+
 // match matches the pattern from j against the text from i. It returns the end of the match in the text, or noMatch.
 func (p *matcher) match(i, j int) int {
-	p.depth++
-	defer func() { p.depth-- }()
-	if p.depth > maxMatchDepth {
-		p.vm.RaiseError("pattern too complex")
-	}
+	p.level++
+	p.Recurse(p.level)
+	end := p.matchItems(i, j)
+	p.level--
+	return end
+}
+
+func (p *matcher) matchItems(i, j int) int {
 	for i != noMatch && j < len(p.pattern) {
-		p.m.step(p.vm, 1)
+		p.Step(1)
 		rest := p.pattern[j:]
 		switch {
 		case rest[0] == '(' || rest[0] == ')':
@@ -102,7 +108,7 @@ func (p *matcher) matchCapture(i, j int) int {
 			n--
 		}
 		if n < 0 {
-			p.vm.RaiseError("invalid pattern capture")
+			p.Errorf("invalid pattern capture")
 		}
 		p.captures[n].to = i
 		end := p.match(i, j+1)
@@ -112,9 +118,9 @@ func (p *matcher) matchCapture(i, j int) int {
 		return end
 	}
 	if len(p.captures) == maxCaptures {
-		p.vm.RaiseError("too many captures")
+		p.Errorf("too many captures")
 	}
-	c, width := capture{i, captureOpen}, 1
+	c, width := group{i, captureOpen}, 1
 	if strings.HasPrefix(p.pattern[j:], "()") {
 		c.to, width = capturePosition, 2
 	}
@@ -131,12 +137,12 @@ func (p *matcher) matchSpecial(i, j int) (int, int) {
 	switch rest := p.pattern[j+2:]; p.pattern[j+1] {
 	case 'b':
 		if len(rest) < 2 {
-			p.vm.RaiseError("unbalanced pattern")
+			p.Errorf("unbalanced pattern")
 		}
 		return p.matchBalanced(i, rest[0], rest[1]), j + 4
 	case 'f':
 		if !strings.HasPrefix(rest, "[") {
-			p.vm.RaiseError("missing '[' after '%%f' in pattern")
+			p.Errorf("missing '[' after '%%f' in pattern")
 		}
 		class := p.classAt(j + 2)
 		if inClass(class, p.byteAt(i-1)) || !inClass(class, p.byteAt(i)) {
@@ -145,11 +151,14 @@ func (p *matcher) matchSpecial(i, j int) (int, int) {
 		return i, j + 2 + len(class)
 	}
 	n := int(p.pattern[j+1]) - '1'
-	if n < 0 || n >= len(p.captures) || p.captures[n].to < 0 {
-		p.vm.RaiseError("invalid capture index")
+	if n < 0 || n >= len(p.captures) || p.captures[n].to == captureOpen {
+		p.Errorf("invalid capture index")
+	}
+	if p.captures[n].to == capturePosition {
+		return noMatch, j
 	}
 	text := p.s[p.captures[n].from:p.captures[n].to]
-	p.m.step(p.vm, len(text)/256)
+	p.Step(len(text) / 256)
 	if !strings.HasPrefix(p.s[i:], text) {
 		return noMatch, j
 	}
@@ -169,7 +178,7 @@ func (p *matcher) matchBalanced(i int, opening, closing byte) int {
 		return noMatch
 	}
 	for level, k := 1, i+1; k < len(p.s); k++ {
-		p.m.step(p.vm, 1)
+		p.Step(1)
 		switch p.s[k] {
 		case closing:
 			level--
@@ -209,7 +218,7 @@ func (p *matcher) matchRepeated(i, j int, class string, quantifier byte) int {
 
 // has reports whether the text has a byte of the class at i.
 func (p *matcher) has(i int, class string) bool {
-	p.m.step(p.vm, 1+len(class)/8)
+	p.Step(1 + len(class)/8)
 	return i < len(p.s) && inClass(class, p.s[i])
 }
 
@@ -218,7 +227,7 @@ func (p *matcher) classAt(j int) string {
 	rest := p.pattern[j:]
 	switch {
 	case rest == "%":
-		p.vm.RaiseError("malformed pattern (ends with '%%')")
+		p.Errorf("malformed pattern (ends with '%%')")
 	case rest[0] == '%':
 		return rest[:2]
 	case rest[0] != '[':
@@ -233,11 +242,11 @@ func (p *matcher) classAt(j int) string {
 		case rest[k] == '%':
 			k++
 		case rest[k] == ']' && k > first:
-			p.m.step(p.vm, k/8)
+			p.Step(k / 8)
 			return rest[:k+1]
 		}
 	}
-	p.vm.RaiseError("malformed pattern (missing ']')")
+	p.Errorf("malformed pattern (missing ']')")
 	return ""
 }
 

@@ -1,0 +1,109 @@
+package lua
+
+import (
+	"math"
+	"math/rand/v2"
+)
+
+const radiansPerDegree = float64(math.Pi) / 180
+
+func mathLibrary() *Table {
+	l := Library{
+		"pi": math.Pi, "huge": math.Inf(1), "random": random,
+		"max": extreme(func(x, best float64) bool { return x > best }),
+		"min": extreme(func(x, best float64) bool { return x < best }),
+		"modf": func(c *Call) []Value {
+			x := c.Number(1)
+			if math.IsInf(x, 0) {
+				return Values(x, math.Copysign(0, x))
+			}
+			return Values(math.Trunc(x), math.Copysign(x-math.Trunc(x), x))
+		},
+		"frexp": func(c *Call) []Value {
+			fraction, exponent := math.Frexp(c.Number(1))
+			return Values(fraction, float64(exponent))
+		},
+		"ldexp": func(c *Call) []Value {
+			exponent := c.Int(2)
+			return Values(math.Ldexp(c.Number(1), exponent))
+		},
+		"randomseed": func(c *Call) []Value {
+			c.random = new(uint64(uint32(c.Int(1)))<<16 | 0x330e)
+			return nil
+		},
+		"abs": func(c *Call) []Value { return Values(math.Abs(c.Number(1))) },
+	}
+	for name, f := range map[string]func(float64) float64{
+		"ceil": math.Ceil, "floor": math.Floor, "sqrt": math.Sqrt, "exp": exp, "log": log, "log10": log10,
+		"sin": math.Sin, "cos": math.Cos, "tan": math.Tan, "asin": math.Asin, "acos": math.Acos, "atan": math.Atan,
+		"sinh": math.Sinh, "cosh": math.Cosh, "tanh": math.Tanh,
+		"deg": func(x float64) float64 { return x / radiansPerDegree },
+		"rad": func(x float64) float64 { return x * radiansPerDegree },
+	} {
+		undefined := invalid
+		if name == "asin" || name == "acos" || name == "log10" { // as in glibc
+			undefined = notANumber
+		}
+		l[name] = func(c *Call) []Value {
+			x := c.Number(1)
+			return Values(withSignOfNaN(f(x), undefined, x, 0))
+		}
+	}
+	for name, f := range map[string]func(x, y float64) float64{"fmod": math.Mod, "mod": math.Mod, "atan2": math.Atan2, "pow": pow} {
+		l[name] = func(c *Call) []Value {
+			y := c.Number(2) // first, as in the usual builds of Lua: that decides the error if both are wrong
+			x := c.Number(1)
+			return Values(withSignOfNaN(f(x, y), invalid, x, y))
+		}
+	}
+	return l.Table()
+}
+
+// withSignOfNaN returns the result of a function of x and y. If that is not a number, its sign is as in C, because it is printed.
+func withSignOfNaN(result, undefined, x, y float64) float64 {
+	switch {
+	case !math.IsNaN(result):
+		return result
+	case math.IsNaN(x):
+		return x
+	case math.IsNaN(y):
+		return y
+	}
+	return undefined
+}
+
+func extreme(better func(x, best float64) bool) Builtin {
+	return func(c *Call) []Value {
+		best := c.Number(1)
+		for i := 2; i <= len(c.Args); i++ {
+			if x := c.Number(i); better(x, best) {
+				best = x
+			}
+		}
+		return Values(best)
+	}
+}
+
+// random uses POSIX's lrand48, as Redis does. So a seed gives the same numbers in both.
+func random(c *Call) []Value {
+	if c.random == nil {
+		c.random = new(rand.Uint64())
+	}
+	*c.random = (*c.random*0x5deece66d + 0xb) & (1<<48 - 1)
+	r := float64(*c.random>>17%math.MaxInt32) / math.MaxInt32
+	low, high := 1, 0
+	switch len(c.Args) {
+	case 0:
+		return Values(r)
+	case 1:
+		high = c.Int(1)
+	case 2:
+		low, high = c.Int(1), c.Int(2)
+	default:
+		c.Errorf("wrong number of arguments")
+	}
+	if low > high {
+		c.ArgError(len(c.Args), "interval is empty")
+	}
+	return Values(math.Floor(r*float64(high-low+1)) + float64(low))
+}

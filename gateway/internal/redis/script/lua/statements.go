@@ -1,0 +1,265 @@
+package lua
+
+// flow says how a statement has ended.
+type flow uint8
+
+const (
+	proceed  flow = iota
+	broke         // out of a loop
+	returned      // Call.results has the values, or the arguments of Call.successor
+)
+
+type statement interface{ run(c *Call) flow }
+
+type block []statement
+
+func (b block) run(c *Call) flow {
+	for _, s := range b {
+		c.Step(1)
+		if f := s.run(c); f != proceed {
+			return f
+		}
+	}
+	return proceed
+}
+
+// iterate runs the body of a loop once. If the loop ends, it also returns how.
+func (b block) iterate(c *Call) (f flow, ends bool) {
+	c.Step(1)
+	if f = b.run(c); f == broke {
+		return proceed, true
+	}
+	return f, f == returned
+}
+
+func (e *callExpression) run(c *Call) flow {
+	e.evalAll(c)
+	return proceed
+}
+
+type declaration struct {
+	variables []*local
+	values    list
+}
+
+func (s *declaration) run(c *Call) flow {
+	if len(s.variables) == 1 && len(s.values) == 1 {
+		s.variables[0].create(c, s.values[0].eval(c))
+	} else {
+		createAll(c, s.variables, s.values.values(c))
+	}
+	return proceed
+}
+
+func createAll(c *Call, variables []*local, values []Value) {
+	for i, v := range variables {
+		v.create(c, at(values, i))
+	}
+}
+
+type localFunction struct {
+	variable *local
+	function expression
+}
+
+func (s *localFunction) run(c *Call) flow {
+	s.variable.create(c, nil)
+	s.variable.assign(c, s.function.eval(c))
+	return proceed
+}
+
+// assignment evaluates the tables and keys of its targets, and then its values. It stores from right to left.
+//
+// If a table or key is a local variable, Lua reads it only when it stores. If a later target is that variable, Lua reads it there.
+type assignment struct {
+	targets, values list
+	line            int
+}
+
+func (s *assignment) run(c *Call) flow {
+	var few [4]Value
+	operands := few[:]
+	if 2*len(s.targets) > len(few) {
+		operands = make([]Value, 2*len(s.targets))
+	}
+	for i, target := range s.targets {
+		switch target := target.(type) {
+		case *index:
+			operands[2*i] = unlessLocal(c, target.left)
+			operands[2*i+1] = unlessLocal(c, target.right)
+		case *local:
+			s.copyOperands(c, operands[:2*i], target)
+		}
+	}
+	if len(s.targets) == 1 && len(s.values) == 1 {
+		s.store(c, 0, operands, s.values[0].eval(c))
+		return proceed
+	}
+	values := s.values.values(c)
+	for i := len(s.targets) - 1; i >= 0; i-- {
+		s.store(c, i, operands, at(values, i))
+	}
+	return proceed
+}
+
+// unread stands for an operand that is a local variable, until it is read.
+type unread struct{}
+
+func unlessLocal(c *Call, e expression) Value {
+	if _, ok := e.(*local); ok {
+		return unread{}
+	}
+	return e.eval(c)
+}
+
+// copyOperands reads the operands of earlier targets that are the variable v.
+func (s *assignment) copyOperands(c *Call, operands []Value, v *local) {
+	for i := range operands {
+		if _, ok := operands[i].(unread); ok && s.operand(i) == expression(v) {
+			operands[i] = v.eval(c)
+		}
+	}
+}
+
+func (s *assignment) operand(i int) expression {
+	if i%2 == 0 {
+		return s.targets[i/2].(*index).left
+	}
+	return s.targets[i/2].(*index).right
+}
+
+func (s *assignment) store(c *Call, i int, operands []Value, value Value) {
+	c.line = s.line
+	switch target := s.targets[i].(type) {
+	case *local:
+		target.assign(c, value)
+	case *upvalue:
+		c.function.upvalues[target.index].value = value
+	case *global:
+		c.setIndex(c.globals, target.name, value, nil)
+	case *index:
+		for k := 2 * i; k < 2*i+2; k++ {
+			if _, ok := operands[k].(unread); ok {
+				operands[k] = s.operand(k).eval(c)
+			}
+		}
+		c.setIndex(operands[2*i], operands[2*i+1], value, target.left)
+	}
+}
+
+type ifStatement struct {
+	branches  []branch
+	otherwise block
+}
+
+type branch struct {
+	condition expression
+	body      block
+}
+
+func (s *ifStatement) run(c *Call) flow {
+	for _, b := range s.branches {
+		if IsTrue(b.condition.eval(c)) {
+			return b.body.run(c)
+		}
+	}
+	return s.otherwise.run(c)
+}
+
+type whileLoop branch
+
+func (s *whileLoop) run(c *Call) flow {
+	for IsTrue(s.condition.eval(c)) {
+		if f, ends := s.body.iterate(c); ends {
+			return f
+		}
+	}
+	return proceed
+}
+
+type repeatLoop branch
+
+func (s *repeatLoop) run(c *Call) flow {
+	for {
+		if f, ends := s.body.iterate(c); ends || IsTrue(s.condition.eval(c)) {
+			return f
+		}
+	}
+}
+
+type numericLoop struct {
+	variable           *local
+	first, limit, step expression
+	body               block
+	line               int
+}
+
+func (s *numericLoop) run(c *Call) flow {
+	var numbers [3]float64
+	for i, v := range [...]Value{s.first.eval(c), s.limit.eval(c), s.step.eval(c)} {
+		var ok bool
+		if numbers[i], ok = c.toNumber(v); !ok {
+			c.line = s.line
+			c.failf("'for' %s must be a number", [...]string{"initial value", "limit", "step"}[i])
+		}
+	}
+	limit, step := numbers[1], numbers[2]
+	// Lua steps back before the first round, which can change the last digits.
+	for i := numbers[0] - step + step; step > 0 && i <= limit || !(step > 0) && limit <= i; i += step {
+		s.variable.create(c, i)
+		if f, ends := s.body.iterate(c); ends {
+			return f
+		}
+	}
+	return proceed
+}
+
+type genericLoop struct {
+	variables []*local
+	values    list
+	body      block
+	line      int
+}
+
+var generator = origin{"local", "(for generator)"}
+
+func (s *genericLoop) run(c *Call) flow {
+	values := s.values.values(c)
+	iterator, state, control := at(values, 0), at(values, 1), at(values, 2)
+	for {
+		c.line = s.line
+		function, args := c.callable(iterator, []Value{state, control}, &origin{})
+		values = c.callNested(function, args, &generator)
+		if control = at(values, 0); control == nil {
+			return proceed
+		}
+		createAll(c, s.variables, values)
+		if f, ends := s.body.iterate(c); ends {
+			return f
+		}
+	}
+}
+
+type breakStatement struct{}
+
+func (breakStatement) run(*Call) flow { return broke }
+
+type returnStatement struct{ values list }
+
+func (s *returnStatement) run(c *Call) flow {
+	c.results = s.values.values(c)
+	return returned
+}
+
+// tailCall replaces the running function with another, so that the stack does not grow.
+type tailCall struct{ call *callExpression }
+
+func (s tailCall) run(c *Call) flow {
+	f, args := s.call.prepare(c)
+	if f.builtin != nil {
+		c.results = c.call(f, args, &s.call.origin)
+	} else {
+		c.successor, c.results = f, args
+	}
+	return returned
+}
