@@ -170,8 +170,8 @@ func TestFailuresOfTheCluster(t *testing.T) {
 	fail(kverr.Unavailable)
 	p.expect("incr a => :1", "set bad 1 => -UNAVAILABLE why", "incr a => :2", "publish c m => -UNAVAILABLE why")
 	require.Equal(t, "-UNAVAILABLE why", p.do("eval", "redis.call('incr', 'a') pcall(redis.call, 'get', 'bad') return 1", "0"))
-	p.expect("multi => +OK", "incr b => +QUEUED", "publish c m => +QUEUED", "exec => -UNCERTAIN the writes were applied…")
-	p.expect("mget a b => *[$2 $1]")
+	p.expect("multi => +OK", "incr b => +QUEUED", "publish c m => +QUEUED", "exec => -UNAVAILABLE why")
+	p.expect("mget a b => *[$2 $nil]")
 	fail(kverr.DiskFull)
 	p.expect("set bad 1 => -OOM why")
 	fail(kverr.OutcomeUnknown)
@@ -181,7 +181,7 @@ func TestFailuresOfTheCluster(t *testing.T) {
 	d.store.mu.Lock()
 	d.store.level--
 	d.store.mu.Unlock()
-	p.expect("ping => +PONG", "get a => -ERR Redis commands need cluster level 6, and this cluster has level 5…")
+	p.expect("ping => +PONG", "get a => -LIMIT Redis commands need cluster level 6, and this cluster has level 5…")
 }
 
 func TestShutdownAnswersStartedCommands(t *testing.T) {

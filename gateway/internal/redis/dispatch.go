@@ -2,6 +2,7 @@ package redis
 
 import (
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -20,6 +21,7 @@ const (
 	immediate                    // MULTI does not queue it
 	afterExec                    // MULTI queues it, and it runs after the transaction: it touches no key of the client
 	stored                       // needs the cluster
+	listing                      // reaches a whole database, which no transaction can
 	// steering commands change the meaning of later ones, which the client may have sent already. So neither a rate limit nor
 	// an overload refuses them. They also leave the pipeline running.
 	steering
@@ -82,11 +84,11 @@ func init() {
 		{name: "watch", arity: -2, traits: immediate | stored, local: (*conn).watchKeys},
 		{name: "unwatch", arity: 1, traits: steering | afterExec, local: (*conn).unwatch},
 
-		{name: "scan", arity: -2, traits: stored, local: (*conn).scan},
-		{name: "keys", arity: 2, traits: stored, local: (*conn).keys},
-		{name: "dbsize", arity: 1, traits: stored, local: (*conn).size},
-		{name: "flushdb", arity: -1, traits: stored, local: (*conn).flushKeys},
-		{name: "flushall", arity: -1, traits: stored, local: (*conn).flushKeys},
+		{name: "scan", arity: -2, traits: stored | listing, local: (*conn).scan},
+		{name: "keys", arity: 2, traits: stored | listing, local: (*conn).keys},
+		{name: "dbsize", arity: 1, traits: stored | listing, local: (*conn).size},
+		{name: "flushdb", arity: -1, traits: stored | listing, local: (*conn).flushKeys},
+		{name: "flushall", arity: -1, traits: stored | listing, local: (*conn).flushKeys},
 
 		{name: "subscribe", arity: -2, traits: subscribed | stored, local: (*conn).subscribe},
 		{name: "psubscribe", arity: -2, traits: subscribed | stored, local: (*conn).subscribe},
@@ -115,6 +117,9 @@ func (c *conn) dispatch(r *request) {
 		return
 	}
 	call, refusal := c.check(r)
+	if c.subscriber != nil && !refusal.Failed() && call.local == nil {
+		c.deliverEarlierMessages()
+	}
 	switch {
 	case c.closing:
 	case refusal.Failed():
@@ -127,7 +132,10 @@ func (c *conn) dispatch(r *request) {
 	case call.name == "ping" && c.subscriber != nil && c.protocol == 2 && len(call.args) <= 2:
 		c.enqueueAnswer(resp.Bulks([]string{"pong", strings.Join(call.args[1:], "")}))
 	default:
-		c.enqueue(c.newTask(call), r.bytes)
+		began := time.Now()
+		t := c.newTask(call) // may read a script from the cluster
+		c.noteAnswer(t.answer, time.Since(began))
+		c.enqueue(t, r.bytes)
 	}
 }
 
@@ -135,7 +143,16 @@ func (c *conn) runLocal(call *call) {
 	if call.traits&steering == 0 {
 		c.runPipeline()
 	}
+	if call.traits&stored != 0 {
+		if err := c.mayBegin(); err != nil {
+			c.refused(call.verb)
+			c.enqueueAnswer(answerOf(err))
+			return
+		}
+	}
+	began := time.Now()
 	if answer := call.local(c, call); answer.Kind != answered.Kind {
+		c.noteAnswer(answer, time.Since(began))
 		c.enqueueAnswer(answer)
 	}
 }
@@ -157,6 +174,7 @@ func (c *conn) check(r *request) (out call, refusal resp.Value) {
 			out.name)
 	}
 	c.metrics.commands.WithLabelValues(out.name).Inc()
+	c.commands.Add(1)
 	if out.traits&beforeAuth != 0 {
 		return out, resp.Null
 	}
@@ -168,7 +186,7 @@ func (c *conn) check(r *request) (out call, refusal resp.Value) {
 		return out, resp.Null
 	}
 	if level, known := c.Client.Level(); known && level < ring.AnyKeysLevel {
-		return out, resp.Errorf("ERR Redis commands need cluster level %d, and this cluster has level %d: once all members run this "+
+		return out, resp.Errorf("LIMIT Redis commands need cluster level %d, and this cluster has level %d: once all members run this "+
 			"release, run 'kring level raise'", ring.AnyKeysLevel, level)
 	}
 	return out, resp.Null

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 const (
 	// commandTimeout is longer than a failover. It is shorter than the 3 s after which go-redis sends a command again.
 	commandTimeout = 2800 * time.Millisecond
-	// clientTimeout is how long a client may pause within a command, or leave its answers unread.
+	// clientTimeout is how long a client may pause within a command, or neither read its answers nor send commands.
 	clientTimeout = 30 * time.Second
 	// maxCommandBytes bounds a command and a queued MULTI. maxAnswerBytes bounds an answer.
 	maxCommandBytes = 64 << 20
@@ -26,21 +27,27 @@ const (
 type Config struct {
 	AllowFlush bool // FLUSHALL, and FLUSHDB in database 0, which also has the keys of REST applications
 	KeyOrder   bool // a pipeline keeps only the order of each key
+
+	commandTimeout, clientTimeout time.Duration // tests shorten them; 0: the constants
 }
 
 // Server serves Redis's protocol. It is a core.Door.
 type Server struct {
 	*core.Core
-	config    Config
-	metrics   *metrics
-	turns     turns
-	scripts   *scriptCache
-	publisher publisher
-	hub       *hub
+	config         Config
+	metrics        *metrics
+	turns          turns
+	scripts        *scriptCache
+	readersScripts *ledger
+	census         census
+	cursors        *cursors
+	publisher      publisher
+	hub            *hub
 
 	ctx      context.Context // ends when Shutdown stops waiting
 	cancel   context.CancelFunc
 	stopping atomic.Bool
+	commands atomic.Int64 // since the start
 	lastID   atomic.Int64
 	running  sync.WaitGroup // connections
 
@@ -51,13 +58,14 @@ type Server struct {
 
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
+	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
 	s := &Server{
 		Core: c, config: config, turns: turns{queues: map[string][]*job{}},
-		scripts: newScriptCache(), conns: map[*conn]struct{}{},
+		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.hub, s.publisher.server = newHub(s), s
-	s.metrics = newMetrics(s)
+	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
+	s.census.server, s.metrics = s, newMetrics(s)
 	return s
 }
 
@@ -130,6 +138,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.running.Wait()
 	s.hub.close()
 	s.cancel()
+	s.census.running.Wait()
 	if !stop() {
 		return ctx.Err()
 	}
@@ -154,5 +163,5 @@ func (s *Server) connections() int {
 
 // command returns the context of one command.
 func (s *Server) command() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.ctx, commandTimeout)
+	return context.WithTimeout(s.ctx, s.config.commandTimeout)
 }
