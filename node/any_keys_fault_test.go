@@ -93,8 +93,9 @@ type trapped struct {
 	cl   *client.Client
 	a, b []byte
 	trap atomic.Pointer[trap]
-	full atomic.Value // the ID of a node whose disk is nearly full
-	room atomic.Bool  // that disk still has half of its reserve
+	full atomic.Value  // the ID of a node whose disk is nearly full
+	free atomic.Uint64 // bytes, of every disk
+	room atomic.Bool   // that disk still has half of its reserve
 }
 
 func withTraps(t *testing.T, settings ring.Settings, f func(t *testing.T, c *trapped)) {

@@ -49,7 +49,8 @@ type engine struct {
 	failed  chan error    // capacity 1: the first error that stops the node
 }
 
-func newEngine(cfg replica.Config, disk store.Store, clock func() replica.Time) (*engine, error) {
+func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time) (*engine, error) {
+	disk := reader.store
 	e := &engine{
 		store:   disk,
 		now:     clock,
@@ -60,13 +61,16 @@ func newEngine(cfg replica.Config, disk store.Store, clock func() replica.Time) 
 	}
 	at := clock()
 	e.clock.offset = time.Duration(wallclock.UnixNano(time.Now())) - time.Duration(at)
-	core, err := replica.New(cfg, diskReader{disk}, e.clock.millis, disk.Recovered(), at)
+	core, err := replica.New(cfg, reader, e.clock.millis, disk.Recovered(), at)
 	e.core = core
 	return e, err
 }
 
 // diskReader lets the protocol read the store.
-type diskReader struct{ store store.Store }
+type diskReader struct {
+	store store.Store
+	peers *fullPeers
+}
 
 func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (replica.State, error) {
 	get := func() (store.Value, bool, error) { return d.store.Get(p, key) }

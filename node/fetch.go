@@ -92,6 +92,9 @@ func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Contex
 	if len(f.running) >= f.node.pacer.atOnce() {
 		return nil, nil, 0
 	}
+	if len(f.waiting) > 0 && f.node.disk().ownPressure() == pressureExhausted {
+		return nil, nil, fetchRetryMax
+	}
 	for i, fetch := range f.waiting {
 		if f.running[fetch.Partition] != nil {
 			continue

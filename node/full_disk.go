@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/node/entry"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -13,30 +14,48 @@ import (
 // value smaller or give it an expiry. Each of them takes space in the log for a while. So they end when half of the reserve is used.
 
 // transientPrefixes have the keys with which gateways serve Redis's SCAN and messages. They hold no data, and expire soon.
-var transientPrefixes = [][]byte{[]byte(".redis/cursors/"), []byte(".redis/{pubsub}/")}
+var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Messages)}
 
-// hasRoom reports whether the disk has room for a checked request. The other partitions of a transaction ask their own disks.
-func (d diskReader) hasRoom(r *request, req *kringv1.Request) bool {
-	if !isMutation(req.Op) || req.Op == kringv1.Op_OP_DELETE || !d.Full() {
-		return true
+func (n *Node) disk() diskReader { return diskReader{n.cfg.Store, &n.fullPeers} }
+
+// fullest returns the in-sync copy of a partition whose disk is fullest.
+func (d diskReader) fullest(p ring.PartitionID) (ring.NodeID, pressure) {
+	node, most := d.peers.fullest(p)
+	if own := d.ownPressure(); own != pressureNone && own >= most {
+		return d.store.Identity().Node, own
 	}
-	switch p := ring.PartitionID(req.Partition); req.Op {
-	case kringv1.Op_OP_PUT:
-		return d.Admits(p, []entry.Entry{r.mutation.entry})
-	case kringv1.Op_OP_TRANSACT:
-		return d.Admits(p, r.mutation.entry.Parts)
-	}
-	return req.Op == kringv1.Op_OP_TOUCH && !d.exhausted()
+	return node, most
 }
 
-// Admits reports whether a full disk takes these writes. It compares them with the applied state, which is exact enough for that.
-func (d diskReader) Admits(p ring.PartitionID, writes []entry.Entry) bool {
-	for i := range writes {
-		if w := &writes[i]; w.Op == entry.OpPut && (d.exhausted() || d.grows(p, w)) {
-			return false
+// lacksRoom returns the node whose disk has no room for a checked request, or "". The other partitions of a transaction ask
+// for themselves.
+func (d diskReader) lacksRoom(r *request, req *kringv1.Request) ring.NodeID {
+	if !isMutation(req.Op) || req.Op == kringv1.Op_OP_DELETE {
+		return ""
+	}
+	p := ring.PartitionID(req.Partition)
+	node, most := d.fullest(p)
+	switch {
+	case most == pressureNone, req.Op == kringv1.Op_OP_TOUCH && most == pressureFull:
+		return ""
+	case req.Op == kringv1.Op_OP_PUT:
+		return d.Refuses(p, []entry.Entry{r.mutation.entry})
+	case req.Op == kringv1.Op_OP_TRANSACT:
+		return d.Refuses(p, r.mutation.entry.Parts)
+	}
+	return node
+}
+
+// Refuses returns the node whose full disk does not take these writes, or "". It compares them with the applied state, which
+// is exact enough for that.
+func (d diskReader) Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID {
+	node, most := d.fullest(p)
+	for i := 0; most != pressureNone && i < len(writes); i++ {
+		if w := &writes[i]; w.Op == entry.OpPut && (most >= pressureExhausted || d.grows(p, w)) {
+			return node
 		}
 	}
-	return true
+	return ""
 }
 
 func (d diskReader) grows(p ring.PartitionID, put *entry.Entry) bool {
@@ -56,8 +75,13 @@ func bytesBesideExpiry(a entry.Attributes) int {
 	return a.EncodedBytes()
 }
 
-// exhausted reports whether half of the reserve is used. A store that cannot tell counts as exhausted.
-func (d diskReader) exhausted() bool {
-	s, ok := d.store.(interface{ Exhausted() bool })
-	return !ok || s.Exhausted()
+// ownPressure returns how full this node's disk is. A full store that cannot tell more counts as exhausted.
+func (d diskReader) ownPressure() pressure {
+	if !d.Full() {
+		return pressureNone
+	}
+	if s, ok := d.store.(interface{ Exhausted() bool }); ok && !s.Exhausted() {
+		return pressureFull
+	}
+	return pressureExhausted
 }

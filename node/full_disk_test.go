@@ -1,12 +1,16 @@
 package node
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -43,5 +47,35 @@ func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
 		c.room.Store(false)
 		require.Equal(t, kverr.DiskFull, put(c.a, "a"))
 		require.Equal(t, []string{"aaaa", "bbbb"}, valuesOf(t, c.cl, c.a, c.b))
+	})
+}
+
+func (s *trappedStore) Stats() store.Stats {
+	stats := s.Store.Stats()
+	stats.FreeBytes = s.cluster.free.Load()
+	return stats
+}
+
+func TestVirtualFullFollowerStopsWrites(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		follower := c.members[slices.IndexFunc(c.members, func(m *member) bool { return m != c.primary(homePartition) })]
+		put := func() error {
+			_, err := c.cl.Put(t.Context(), c.a, []byte("v"))
+			return err
+		}
+		c.free.Store(2 * hopelessBytes)
+		c.full.Store(follower.id)
+		await.Until(t, "the primary refuses writes", func() bool { return put() != nil })
+		require.Equal(t, kverr.DiskFull, kverr.CodeOf(put()))
+		require.ErrorContains(t, put(), "node "+string(follower.id))
+		_, err := c.cl.Delete(t.Context(), c.a)
+		require.NoError(t, err)
+
+		c.free.Store(hopelessBytes - 1)
+		await.Until(t, "the cluster gives the disk up", func() bool { return put() == nil })
+		c.free.Store(2 * hopelessBytes)
+		await.Until(t, "the primary refuses writes again", func() bool { return put() != nil })
+		c.full.Store(ring.NodeID(""))
+		await.Until(t, "there is room again", func() bool { return put() == nil })
 	})
 }

@@ -164,6 +164,7 @@ func (n *Node) stalls() []*kringv1.Stall {
 
 func (n *Node) load(stats store.Stats) *kringv1.Load {
 	primaries, held := n.counts()
+	n.fullPeers.hopeless.Store(stats.FreeBytes < hopelessBytes)
 	return &kringv1.Load{
 		BytesOnDisk:       stats.LogBytes + stats.DataBytes,
 		LogBytes:          stats.LogBytes,

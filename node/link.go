@@ -229,7 +229,9 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 			if frame.Empty() {
 				break
 			}
-			if err := stream.Send(encoder.encode(&frame, l.node.boot())); err != nil {
+			encoded := encoder.encode(&frame, l.node.boot())
+			encoded.DiskPressure = uint32(l.node.toldPressure())
+			if err := stream.Send(encoded); err != nil {
 				return kverr.FromGRPC(err)
 			}
 			l.node.metrics.peerFrames.Inc()

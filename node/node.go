@@ -45,6 +45,7 @@ type Node struct {
 	failures      atomic.Uint64 // requests that failed because of this node, since the start
 	waits         waits
 	busy          busy
+	fullPeers     fullPeers
 
 	cluster    atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
 	minVersion uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
@@ -118,7 +119,8 @@ func New(cfg Config) (*Node, error) {
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
 	n.checker = newChecker(n)
 	var err error
-	if n.engine, err = newEngine(cfg.protocol(), cfg.Store, cfg.Clock); err != nil {
+	n.fullPeers.table = &n.table
+	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
 		return nil, err
 	}
 	n.engine.changes, n.engine.joins, n.engine.fetches, n.engine.setBack = n.changer, n.joins, n.fetcher, n.reportSetBack

@@ -80,9 +80,8 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 	if err := n.checkLevel(r, req); err != nil {
 		return err
 	}
-	if !(diskReader{n.cfg.Store}).hasRoom(r, req) {
-		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works",
-			n.cfg.ID)
+	if full := n.disk().lacksRoom(r, req); full != "" {
+		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)
 	}
 	r.counted = true
 	requests, bytes := n.inFlight.Add(1), n.inFlightBytes.Add(int64(r.bytes))
@@ -378,7 +377,7 @@ func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 
 // readAhead fills p.Ahead from the store.
 func (n *Node) readAhead(p *replica.Propose) (err error) {
-	disk := diskReader{n.cfg.Store}
+	disk := n.disk()
 	switch {
 	case len(p.Checks) > 0:
 		p.Ahead.States, err = disk.states(p.Partition, p.Checks)

@@ -103,6 +103,7 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 // receive passes a peer's frames to the protocol until the stream ends.
 func (n *Node) receive(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv1.PeerFrame], from ring.Replica, boot uint64) error {
 	var in kringv1.PeerFrame
+	defer n.fullPeers.set(from, pressureNone)
 	for {
 		// The arrays are used again, because decoded frames refer only to the frame's bytes.
 		appends, acks := in.Appends, in.Acks
@@ -120,6 +121,8 @@ func (n *Node) receive(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv
 			n.log.Error("frame from peer refused", "peer", from.Node, "error", err)
 			return kverr.ToGRPC(kverr.New(kverr.Corrupt, err.Error()))
 		}
+		n.fullPeers.set(from, pressure(in.DiskPressure))
+		n.spareDisk(frame)
 		n.arrivals.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
 		n.engine.receive(&replica.Received{From: from, Boot: boot, Frame: frame})
 	}

@@ -75,10 +75,26 @@ func problemOf(in *Input, p *ring.Partition, stall *kringv1.Stall) *kringv1.Part
 	switch primary := in.Nodes[p.Primary.Node]; {
 	case p.Short(int(in.State.Table.Settings.MinInSync)):
 		return blocked(problem.GetSinceUnixMillis())
-	case stall != nil, primary.Load.GetDiskFull():
+	case stall != nil:
 		return blocked(primary.StalledSince.UnixMilli())
 	}
+	if full := fullNode(in, p); full != "" {
+		return blocked(in.Nodes[full].StalledSince.UnixMilli())
+	}
 	return problem
+}
+
+// fullNode returns a node whose full disk makes p refuse writes, or "".
+func fullNode(in *Input, p *ring.Partition) ring.NodeID {
+	if in.Nodes[p.Primary.Node].Load.GetDiskFull() {
+		return p.Primary.Node
+	}
+	for _, r := range p.InSync {
+		if in.Nodes[r.Node].Load.GetDiskFull() && in.View[r.Node].Health != plan.Failed {
+			return r.Node
+		}
+	}
+	return ""
 }
 
 // copies sorts the replicas of a partition by what they can do.
@@ -124,6 +140,9 @@ func explain(in *Input, p *ring.Partition, stall *kringv1.Stall) wait {
 		return wait{"the primary " + primary + " is down", "none: another replica takes over within seconds"}
 	case stall != nil:
 		return explainStall(primary, stall)
+	}
+	if full := string(fullNode(in, p)); full != primary && full != "" {
+		return wait{"the disk of " + full + " is full", "free space on " + full + ", or delete keys; to write with fewer copies, stop " + full}
 	}
 	return wait{"the disk of the primary " + primary + " is full", "free space on " + primary + ", delete keys, or add a node"}
 }

@@ -172,9 +172,9 @@ func (l *partitionLog) Applied() uint64       { return l.p.applied }
 func (l *partitionLog) Append(e *entry.Entry) { l.c.append(l.p, e, nil, 0) }
 
 func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
-	if s.Stores() && l.c.disk.Full() && !l.admits(s) {
+	if full := l.refuser(s); full != "" {
 		return txn.Result{Outcome: txn.DiskFull, Reason: fmt.Sprintf(
-			"the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", l.c.cfg.Self.Node)}
+			"the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)}
 	}
 	a, refused := l.c.cannotWrite(l.p)
 	switch {
@@ -186,12 +186,17 @@ func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
 	return txn.Result{Outcome: txn.Unavailable, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
 }
 
-// admits reports whether a full disk takes the writes of s, because they free space.
-func (l *partitionLog) admits(s *txn.Share) bool {
-	disk, ok := l.c.disk.(interface {
-		Admits(p ring.PartitionID, writes []entry.Entry) bool
-	})
-	return ok && disk.Admits(l.p.id, s.Writes)
+// refuser returns the node whose full disk does not take the writes of s, or "".
+func (l *partitionLog) refuser(s *txn.Share) ring.NodeID {
+	if disk, ok := l.c.disk.(interface {
+		Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID
+	}); ok {
+		return disk.Refuses(l.p.id, s.Writes)
+	}
+	if s.Stores() && l.c.disk.Full() {
+		return l.c.cfg.Self.Node
+	}
+	return ""
 }
 
 func (l *partitionLog) Judge(s *txn.Share) txn.Result {

@@ -29,8 +29,9 @@ type PeerFrame struct {
 	Acks          []*Ack                 `protobuf:"bytes,4,rep,name=acks,proto3" json:"acks,omitempty"`
 	Beacon        *Beacon                `protobuf:"bytes,5,opt,name=beacon,proto3" json:"beacon,omitempty"`
 	BeaconAck     *BeaconAck             `protobuf:"bytes,6,opt,name=beacon_ack,json=beaconAck,proto3" json:"beacon_ack,omitempty"`
-	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`   // the sender has asked for these, and the receiver leads them
-	Messages      []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"` // from cluster level 6 on
+	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`                                // the sender has asked for these, and the receiver leads them
+	Messages      []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`                              // from cluster level 6 on
+	DiskPressure  uint32                 `protobuf:"varint,9,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"` // of the sender's disk. 1: full; 2: half of its reserve is used too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -119,6 +120,13 @@ func (x *PeerFrame) GetMessages() []*TransactionMessage {
 		return x.Messages
 	}
 	return nil
+}
+
+func (x *PeerFrame) GetDiskPressure() uint32 {
+	if x != nil {
+		return x.DiskPressure
+	}
+	return 0
 }
 
 // TransactionMessage goes from the primary of one partition to the primary of another. Package node/txn explains the
@@ -1043,7 +1051,7 @@ var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\xe1\x02\n" +
+	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\x86\x03\n" +
 	"\tPeerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.kring.v1.HelloR\x05hello\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12*\n" +
@@ -1053,7 +1061,8 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"beacon_ack\x18\x06 \x01(\v2\x13.kring.v1.BeaconAckR\tbeaconAck\x12-\n" +
 	"\adecided\x18\a \x03(\v2\x13.kring.v1.PartitionR\adecided\x128\n" +
-	"\bmessages\x18\b \x03(\v2\x1c.kring.v1.TransactionMessageR\bmessages\"\xb0\x03\n" +
+	"\bmessages\x18\b \x03(\v2\x1c.kring.v1.TransactionMessageR\bmessages\x12#\n" +
+	"\rdisk_pressure\x18\t \x01(\rR\fdiskPressure\"\xb0\x03\n" +
 	"\x12TransactionMessage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\rR\x04from\x12\x0e\n" +
