@@ -103,7 +103,7 @@ func (r *round) lookAtCluster() {
 		r.get(path, &body)
 		r.true(len(body) > 0, "%s is empty", path)
 	}
-	r.contains(r.call(200, "GET", "/v1/cluster/events", "", "Accept", "application/json").body, "n1")
+	r.contains(r.call(200, "GET", "/v1/cluster/events?after=0", "", "Accept", "application/json").body, "n1")
 	stream := r.open("GET", "/v1/cluster/watch", "")
 	defer stream.Body.Close()
 	_, err := bufio.NewReader(stream.Body).ReadString('\n')
