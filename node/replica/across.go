@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/ring"
 )
 
 // Package txn has the rules of transactions across partitions. This file connects it with the protocol: requests wait for
@@ -130,7 +131,7 @@ func (c *Core) readAgain(p *partition, ev *Read) {
 // deleteMark returns an entry after which key was not deleted.
 func (c *Core) deleteMark(p *partition, key []byte) uint64 {
 	if p.deletes == nil {
-		p.deletes = txn.NewDeleteMarks(p.applied)
+		p.deletes = txn.NewDeletes(p.applied)
 		for i := range p.tail.len() {
 			p.deletes.Note(p.tail.at(i).entry)
 		}
@@ -171,9 +172,9 @@ func (l *partitionLog) Applied() uint64       { return l.p.applied }
 func (l *partitionLog) Append(e *entry.Entry) { l.c.append(l.p, e, nil, 0) }
 
 func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
-	if s.Stores() && l.c.disk.Full() {
+	if full := l.refuser(s); full != "" {
 		return txn.Result{Outcome: txn.DiskFull, Reason: fmt.Sprintf(
-			"the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", l.c.cfg.Self.Node)}
+			"the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)}
 	}
 	a, refused := l.c.cannotWrite(l.p)
 	switch {
@@ -183,6 +184,19 @@ func (l *partitionLog) Refusal(s *txn.Share) txn.Result {
 		return txn.Result{Outcome: txn.Busy, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
 	}
 	return txn.Result{Outcome: txn.Unavailable, Reason: fmt.Sprintf("partition %d: %s", l.p.id, a.Reason)}
+}
+
+// refuser returns the node whose full disk does not take the writes of s, or "".
+func (l *partitionLog) refuser(s *txn.Share) ring.NodeID {
+	if disk, ok := l.c.disk.(interface {
+		Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID
+	}); ok {
+		return disk.Refuses(l.p.id, s.Writes)
+	}
+	if s.Stores() && l.c.disk.Full() {
+		return l.c.cfg.Self.Node
+	}
+	return ""
 }
 
 func (l *partitionLog) Judge(s *txn.Share) txn.Result {

@@ -63,11 +63,11 @@ func (r *repairer) save() error {
 
 var errNoRoom = errors.New("the disk is too full for the repair: free some space")
 
-// checkRoom returns an error if a repair must not write more. A repair may use most of the reserve, because it can free
+// checkRoom returns an error if a repair must not write more. A repair may use half of the reserve, because it can free
 // space: the collector and compactions wait for it.
 func (r *repairer) checkRoom() error {
-	s := &r.disk.space
-	if s.ask(); s.full.Load() && s.free.Load() < s.reserve/2 {
+	r.disk.space.ask()
+	if r.disk.Exhausted() {
 		return errNoRoom
 	}
 	return nil

@@ -217,45 +217,26 @@ func (c *testCluster) tables(id string) map[string][]byte {
 	return files
 }
 
-// replaced calls do until the node has another store. Then all copies must become healthy, and the node must still run.
-func (c *testCluster) replaced(id string, before ring.StoreID, do func()) {
-	c.t.Helper()
-	await.Until(c.t, id+" has another disk", func() bool { do(); return c.store(id) != before })
-	c.healthy()
-	aside, err := filepath.Glob(filepath.Join(c.dir, id, "quarantine-1", "data", "*.sst"))
-	require.NoError(c.t, err)
-	require.NotEmpty(c.t, aside)
-	require.True(c.t, c.nodes[id].Ready())
-	require.Empty(c.t, c.nodes[id].ended)
-}
-
-// TestDamagedWhileRunning flips bits in the tables of running nodes. A client's read or an audit finds the damage, and
-// no client receives a wrong value. The node automatically replaces its store with an empty one and copies the data
-// from the other nodes.
+// TestDamagedWhileRunning flips bits throughout the tables of two running nodes. Reads and audits find the damage, and no
+// client receives a wrong value. Both nodes repair themselves with the stores that they have.
 func TestDamagedWhileRunning(t *testing.T) {
 	c := newTestCluster(t, nil)
-	table := c.client.Table()
-	first := table.Partitions[ring.PartitionOf([]byte("0"), table.Settings.Partitions)]
-	id, before := string(first.Primary.Node), first.Primary.Store
-	c.restart(id)
-	c.damage(id)
-	c.replaced(id, before, func() {
-		c.check()
-		// On a busy machine, the primary may have changed. Then no client reads on the damaged node, but an audit does.
-		if p := c.client.Table().Partitions[first.ID]; p.Primary != first.Primary {
-			c.client.CountCopies(t.Context())
-		}
-	})
-
-	for id = range c.nodes { // choose another node
-		if id != string(first.Primary.Node) {
-			break
-		}
+	before := map[string]ring.StoreID{"n1": c.store("n1"), "n2": c.store("n2")}
+	for id := range before {
+		c.restart(id)
 	}
-	c.restart(id)
-	before = c.store(id)
-	c.damage(id)
-	c.replaced(id, before, func() { c.client.CountCopies(t.Context()) })
+	for id := range before {
+		c.damage(id)
+	}
+	c.healthy()
+	for id, store := range before {
+		require.Equal(t, store, c.store(id))
+		require.Empty(t, c.nodes[id].ended)
+	}
+	await.Until(t, "both nodes count repairs", func() bool {
+		states := c.client.Check(t.Context(), false)
+		return states[0].State.GetRepaired() > 0 && states[1].State.GetRepaired() > 0
+	})
 }
 
 // TestSyncFailsWhileRunning checks that a failed sync ends the process at once with the reason, and that the next start

@@ -45,7 +45,7 @@ func (s *Server) perform(tasks []*task) error {
 		return err
 	}
 	defer s.Requests.Release(1)
-	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(commandTimeout)}
+	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(s.config.commandTimeout)}
 	if len(j.keys) > client.MaxAtomicOps {
 		return errTooManyKeys
 	}
@@ -172,9 +172,7 @@ func (s *Server) runRound(jobs []*job) {
 		j.err = err
 	}
 	switch now := time.Now(); {
-	case err == nil:
-		s.publisher.enqueueAll(tasks) // during the turn, so that messages have the order of the writes
-	case len(jobs) == 1 || uncertain(err):
+	case err == nil || len(jobs) == 1 || uncertain(err):
 	case isLimit(err):
 		half := len(jobs) / 2
 		s.runRound(jobs[:half])

@@ -9,11 +9,15 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // scriptTTL is how long the cluster keeps the text of SCRIPT LOAD. Clients load a script again after NOSCRIPT.
 const scriptTTL = 30 * 24 * time.Hour
+
+// maxReaderScriptBytes bounds the texts that a gateway stores for a token that may not write. Further ones stay in its cache.
+const maxReaderScriptBytes = 4 << 20
 
 // scriptCache holds compiled scripts by their SHA. When it is full, it drops random ones.
 type scriptCache struct {
@@ -27,7 +31,7 @@ type scriptCache struct {
 func newScriptCache() *scriptCache { return &scriptCache{scripts: map[string]*script.Script{}} }
 
 // compiledBytes estimates the memory of a script.
-func compiledBytes(s *script.Script) int { return 4<<10 + 16*len(s.Text) }
+func compiledBytes(s *script.Script) int { return 1<<10 + 48*len(s.Text) }
 
 func (c *scriptCache) get(sha string) *script.Script {
 	c.mu.RLock()
@@ -70,17 +74,27 @@ func (c *scriptCache) clear() {
 	c.scripts, c.bytes = map[string]*script.Script{}, 0
 }
 
+// refusalOfText returns the answer to a script that cannot be compiled.
+func refusalOfText(err error) resp.Value {
+	if isLimit(err) {
+		return answerOf(err)
+	}
+	return resp.Error("ERR " + err.Error())
+}
+
 // findScript sets the script of a step that evaluates one.
-func (s *Server) findScript(step *step) resp.Value {
+func (c *conn) findScript(step *step) resp.Value {
 	var err error
 	switch {
 	case step.evaluate == nil:
 	case !step.evaluate.bySHA:
-		if step.script, err = s.scripts.compile(step.args[1]); err != nil {
-			return resp.Error("ERR " + err.Error())
+		if step.script, err = c.scripts.compile(step.args[1]); err != nil {
+			return refusalOfText(err)
 		}
+	case c.backlog.timedOut:
+		return answerOf(errBehindTimeout)
 	default:
-		if step.script, err = s.scriptOf(step.args[1]); err != nil {
+		if step.script, err = c.scriptOf(step.args[1]); err != nil {
 			return answerOf(err)
 		}
 		if step.script == nil {
@@ -120,7 +134,7 @@ func (c *conn) script(call *call) resp.Value {
 	args := call.args[2:]
 	switch word := call.word(1); {
 	case word == "load" && len(args) == 1:
-		return c.loadScript(args[0])
+		return c.loadScript(args[0], call.rights)
 	case word == "exists" && len(args) > 0 && len(args) <= maxReadAhead:
 		flags := make([]resp.Value, len(args))
 		for i, sha := range args {
@@ -139,20 +153,37 @@ func (c *conn) script(call *call) resp.Value {
 			return answerOf(err)
 		}
 		c.scripts.clear()
+		c.readersScripts.clear()
 		return resp.OK
 	}
 	return unknownSubcommand(call.args)
 }
 
-func (s *Server) loadScript(text string) resp.Value {
+func (s *Server) loadScript(text string, rights *access.Holder) resp.Value {
 	compiled, err := s.scripts.compile(text)
 	if err != nil {
-		return resp.Error("ERR " + err.Error())
+		return refusalOfText(err)
 	}
-	ctx, cancel := s.command()
-	defer cancel()
-	if _, err := s.Client.Put(ctx, []byte(scriptsPrefix+compiled.SHA), resp.Bytes(text), client.TTL(scriptTTL)); err != nil {
+	if err := s.storeScript(compiled, rights); err != nil && kverr.CodeOf(err) != kverr.DiskFull {
 		return answerOf(ofRead(err))
 	}
 	return resp.Bulk(compiled.SHA)
+}
+
+// storeScript gives a script to the other gateways. If it does not, they answer NOSCRIPT, and the client loads the script there.
+func (s *Server) storeScript(compiled *script.Script, rights *access.Holder) error {
+	const renewAfter = 24 * time.Hour // clients load their scripts on each connection
+	ctx, cancel := s.command()
+	defer cancel()
+	key := scriptsPrefix + compiled.SHA
+	switch old, err := s.Client.Get(ctx, []byte(key)); {
+	case err != nil && kverr.CodeOf(err) != kverr.NotFound:
+		return err
+	case err == nil && resp.Text(old.Value) == compiled.Text && old.TTL > scriptTTL-renewAfter:
+		return nil
+	case rights.ReadOnly() && !s.readersScripts.admit(rights.Name(), key, len(compiled.Text)):
+		return nil
+	}
+	_, err := s.Client.Put(ctx, []byte(key), resp.Bytes(compiled.Text), client.TTL(scriptTTL))
+	return err
 }

@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"slices"
+
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
@@ -18,10 +20,10 @@ type task struct {
 	writes  bool                        // a step may write
 
 	// The results of the last run.
-	answer   resp.Value
-	messages []message
-	receipts []receipt // for messages, once the writes are committed
-	held     int       // of the gateway's budget for answers, until the answer is encoded
+	answer    resp.Value
+	published int     // the number of its last message in the view, from 1; 0: it has none
+	receipt   receipt // of that message, once the view is committed
+	held      int     // of the gateway's budget for answers, until the answer is encoded
 }
 
 // step is one command of a task.
@@ -86,6 +88,8 @@ func useOf(key string, how command.Access, db database, rights *access.Holder) (
 	switch {
 	case err != nil:
 		return use{}, err
+	case stored == emptyKey: // is always absent, so it needs no right
+		return use{stored, how}, nil
 	case how&command.Writes != 0: // the right to write includes the right to read
 		return use{stored, how}, rights.Write(resp.Bytes(stored))
 	}
@@ -97,6 +101,11 @@ func (s *step) writes() bool {
 		return !s.evaluate.readOnly && !s.script.ReadOnly
 	}
 	return s.verb != nil && s.spec != nil && s.spec.Writes()
+}
+
+// needsCluster reports whether the task can wait for the cluster.
+func (t *task) needsCluster() bool {
+	return len(t.watched) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.verb != nil && s.traits&stored != 0 })
 }
 
 // single returns the only step of a task if that is a command on keys, and otherwise nil.

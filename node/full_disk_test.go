@@ -1,0 +1,81 @@
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/node/store"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+func (s *trappedStore) Exhausted() bool { return !s.cluster.room.Load() }
+
+func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		put := func(key []byte, value string, options ...client.Option) kverr.Code {
+			_, err := c.cl.Put(t.Context(), key, []byte(value), options...)
+			return kverr.CodeOf(err)
+		}
+		both := func(a, b string) kverr.Code {
+			_, err := c.cl.Atomic(t.Context(), []client.Op{{Key: c.a, Value: []byte(a)}, {Key: c.b, Value: []byte(b)}})
+			return kverr.CodeOf(err)
+		}
+		require.Zero(t, both("aaaa", "bbbbb"))
+		c.room.Store(true)
+		c.full.Store(c.primary(otherPartition).id)
+		require.Zero(t, put(c.b, "bbbb"))
+		require.Zero(t, put(c.b, "bbbb", client.TTL(time.Hour)))
+		require.Zero(t, put(keyIn(otherPartition, ".redis/cursors/"), "next"))
+		require.Zero(t, both("aaaaa", "bbb"))
+		_, err := c.cl.Touch(t.Context(), c.b, time.Hour)
+		require.NoError(t, err)
+
+		require.Equal(t, kverr.DiskFull, put(c.b, "bbb"))
+		require.Equal(t, kverr.DiskFull, put(c.b, "b", client.WithAttributes(client.Attributes{ContentType: "text/plain"})))
+		require.Equal(t, kverr.DiskFull, put(keyIn(otherPartition, "new"), ""))
+		require.Equal(t, kverr.DiskFull, both("a", "bbbb"))
+		c.full.Store(c.primary(homePartition).id)
+		require.Zero(t, both("aaaa", "bbbb"))
+		require.Equal(t, kverr.DiskFull, both("aaaaa", "b"))
+
+		c.room.Store(false)
+		require.Equal(t, kverr.DiskFull, put(c.a, "a"))
+		require.Equal(t, []string{"aaaa", "bbbb"}, valuesOf(t, c.cl, c.a, c.b))
+	})
+}
+
+func (s *trappedStore) Stats() store.Stats {
+	stats := s.Store.Stats()
+	stats.FreeBytes = s.cluster.free.Load()
+	return stats
+}
+
+func TestVirtualFullFollowerStopsWrites(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		follower := c.members[slices.IndexFunc(c.members, func(m *member) bool { return m != c.primary(homePartition) })]
+		put := func() error {
+			_, err := c.cl.Put(t.Context(), c.a, []byte("v"))
+			return err
+		}
+		c.free.Store(2 * hopelessBytes)
+		c.full.Store(follower.id)
+		await.Until(t, "the primary refuses writes", func() bool { return put() != nil })
+		require.Equal(t, kverr.DiskFull, kverr.CodeOf(put()))
+		require.ErrorContains(t, put(), "node "+string(follower.id))
+		_, err := c.cl.Delete(t.Context(), c.a)
+		require.NoError(t, err)
+
+		c.free.Store(hopelessBytes - 1)
+		await.Until(t, "the cluster gives the disk up", func() bool { return put() == nil })
+		c.free.Store(2 * hopelessBytes)
+		await.Until(t, "the primary refuses writes again", func() bool { return put() != nil })
+		c.full.Store(ring.NodeID(""))
+		await.Until(t, "there is room again", func() bool { return put() == nil })
+	})
+}
