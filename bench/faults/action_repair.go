@@ -12,7 +12,8 @@ import (
 type Repairs interface {
 	// FlipValue flips one bit of a value in the node's files. If none has the value, the error is ErrNothingThere.
 	FlipValue(id string, value []byte, random func(n int) int) (where string, err error)
-	// Check runs a check on all nodes to its end. It returns an error if damage or a difference is left.
+	// Check runs a check on all nodes to its end. It returns an error if damage or a difference is left, or if the check
+	// makes no progress.
 	Check(ctx context.Context) error
 	// Repaired returns how many values and files the node has repaired since its start.
 	Repaired(ctx context.Context, id string) (uint64, error)
@@ -42,9 +43,7 @@ func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
 	} else if !errors.Is(err, ErrNothingThere) {
 		return nodes, err
 	}
-	checking, cancel := context.WithTimeout(ctx, s.config.RecoverWithin)
-	defer cancel()
-	if err := errors.Join(s.readFlipped(ctx, written), repairs.Check(checking)); err != nil {
+	if err := errors.Join(s.readFlipped(ctx, written), repairs.Check(ctx)); err != nil {
 		return nodes, err
 	}
 	for _, id := range nodes {

@@ -45,9 +45,22 @@ func (r Repairs) FlipValue(id string, value []byte, random func(n int) int) (str
 
 // Check implements faults.Repairs.
 func (r Repairs) Check(ctx context.Context) error {
-	const askEvery = 250 * time.Millisecond
+	const askEvery, patience = 250 * time.Millisecond, 2 * time.Minute
+	// The time of a check grows with the data, so only its progress has a limit.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stalled := time.AfterFunc(patience, cancel)
+	defer stalled.Stop()
 	v, err := r.Cluster.rest.StartCheck(ctx)
-	for err == nil && slices.ContainsFunc(v.Nodes, func(n api.NodeCheck) bool { return n.Running }) {
+	for read := uint64(0); err == nil && slices.ContainsFunc(v.Nodes, func(n api.NodeCheck) bool { return n.Running }); {
+		var sum uint64
+		for i := range v.Nodes {
+			sum += v.Nodes[i].Bytes + uint64(v.Nodes[i].Partitions)
+		}
+		if sum != read {
+			read = sum
+			stalled.Reset(patience)
+		}
 		backoff.Pause(ctx, askEvery)
 		v, err = r.Cluster.rest.Check(ctx)
 	}
