@@ -68,7 +68,7 @@ var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBo
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
 	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
-		return k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart // these take long
+		return k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart || k == faults.FlipEverywhere // these take long
 	})...)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	c := b.config(seed(t, 1))
