@@ -270,7 +270,7 @@ func (w *luaWriter) loopStatement() {
 	form := strings.Split(w.pick([]string{
 		"while <bool> do||end", "repeat||until <bool>", "repeat local a3 = <any>|a3|until a3", "for n3 = <int>, <int> do|n3|end",
 		"for n1 = <num>, <num>, <num> do|n1|end", "for k3, a3 in pairs($t) do|k3 a3|end", "for n3, a4 in ipairs(<tab>) do|n3 a4|end",
-		"for a3, a4 in $f, <list> do|a3 a4|end",
+		"for a3, a4 in G($f), <list> do|a3 a4|end",
 	}), "|")
 	outer := w.loop
 	w.write(form[0] + " F();\n")

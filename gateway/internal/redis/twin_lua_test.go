@@ -16,7 +16,8 @@ var (
 )
 
 // luaPrelude runs programs, and returns a trace of each. Programs call T to add values to their trace, F to use up their fuel,
-// C to shorten a string, and K to get a key whose hash is no address.
+// C to shorten a string, K to get a key whose hash is no address, and G to get a function for a loop. If a loop cannot call its
+// function, Redis's error can name an unrelated variable.
 //
 // A collection of garbage changes where Redis puts a key that was deleted before. So Redis gets an argument that stops them.
 const luaPrelude = `if ARGV[1] then collectgarbage('stop') end
@@ -38,6 +39,7 @@ end
 local function F() fuel = fuel - 1 if fuel < 0 then error('no fuel', 0) end end
 local function C(v) if type(v) == 'string' then return v:sub(1, 60) end return v end
 local function K(v) if type(v) == 'table' or type(v) == 'function' or type(v) == 'userdata' then return type(v) end return v end
+local function G(v) if type(v) == 'function' then return v end return next end
 local function run(program)
   trace, fuel = {}, 40
   T(pcall(program, 7, 'v', nil))

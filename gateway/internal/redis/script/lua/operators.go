@@ -160,7 +160,7 @@ func (s *State) less(a, b Value, orEqual bool) bool {
 		}
 	case string:
 		if y, ok := b.(string); ok {
-			s.Step(min(len(x), len(y)) / 1024)
+			s.Step(min(len(x), len(y)) / 256)
 			return x < y || orEqual && x == y
 		}
 	}

@@ -103,7 +103,7 @@ func (s *State) CheckBudget() {
 // stepCompare counts the comparison of v with another value.
 func (s *State) stepCompare(v Value) {
 	if text, ok := v.(string); ok {
-		s.Step(len(text) / 1024)
+		s.Step(len(text) / 256)
 	}
 }
 

@@ -95,9 +95,10 @@ func (s *assignment) run(c *Call) flow {
 		s.store(c, 0, operands, s.values[0].eval(c))
 		return proceed
 	}
-	values := s.values.values(c)
+	values := make([]Value, len(s.targets)) // surplus values must not stay in memory while a metamethod runs
+	copy(values, s.values.values(c))
 	for i := len(s.targets) - 1; i >= 0; i-- {
-		s.store(c, i, operands, at(values, i))
+		s.store(c, i, operands, values[i])
 	}
 	return proceed
 }
