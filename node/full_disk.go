@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/node/entry"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -13,7 +14,7 @@ import (
 // value smaller or give it an expiry. Each of them takes space in the log for a while. So they end when half of the reserve is used.
 
 // transientPrefixes have the keys with which gateways serve Redis's SCAN and messages. They hold no data, and expire soon.
-var transientPrefixes = [][]byte{[]byte(".redis/cursors/"), []byte(".redis/{pubsub}/")}
+var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Messages)}
 
 // hasRoom reports whether the disk has room for a checked request. The other partitions of a transaction ask their own disks.
 func (d diskReader) hasRoom(r *request, req *kringv1.Request) bool {

@@ -11,3 +11,6 @@ const (
 // Messages is the prefix of the keys that carry Redis's messages, and that count subscribers. They describe running
 // gateways, and a write of one delivers a message. So a restore leaves them out.
 const Messages = ".redis/{pubsub}/"
+
+// Cursors is the prefix of the keys at which Redis's SCANs continue.
+const Cursors = ".redis/cursors/"

@@ -39,7 +39,7 @@ func has(socket *net.TCPConn, event int16) bool {
 	return ask(socket, func(fd int) bool {
 		for {
 			ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: event}}, 0)
-			if err != unix.EINTR { //nolint:errorlint // a system call returns a plain number
+			if err != unix.EINTR {
 				return ready > 0
 			}
 		}

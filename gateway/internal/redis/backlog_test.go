@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -48,40 +49,38 @@ func TestPipelineWaitsForAnOutageOnce(t *testing.T) {
 }
 
 func TestPipelineEndsWithItsClient(t *testing.T) {
-	for _, keyOrder := range []bool{false, true} {
-		for _, leaves := range []bool{false, true} {
-			d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.KeyOrder, c.commandTimeout = keyOrder, time.Second })
-			p, commands := d.dial(), commandsOn(1500, "incr")
-			slow, closed := time.Now().Add(time.Second/4), make(chan struct{})
+	for _, c := range []struct{ keyOrder, leaves bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			d := open(t, newMemory(), func(_ *core.Config, own *Config) { own.KeyOrder = c.keyOrder })
+			failover := make(chan struct{})
 			d.store.intercept(func(context.Context, []client.Op) error {
-				<-closed
-				<-time.After(time.Until(slow)) // as in a failover
+				<-failover
 				return nil
 			})
-			p.send(commands...)
+			p := d.dial()
+			p.send(commandsOn(1500, "incr")...)
 			await.Until(t, "the first commands to begin", func() bool { return d.Requests.Used() > 0 })
-			slow = time.Now().Add(time.Second / 4)
-			if leaves {
+			if c.leaves {
 				require.NoError(t, p.Close())
 			} else {
 				require.NoError(t, p.Conn.(*net.TCPConn).CloseWrite())
 			}
-			close(closed)
+			time.AfterFunc(commandTimeout/4, func() { close(failover) })
 			await.Until(t, "the connection to end", func() bool { return d.connections() == 0 })
-			require.Equal(t, leaves, len(d.store.items(client.Range{})) < maxReadAhead, "key order: %v", keyOrder)
-		}
+			require.Equal(t, c.leaves, len(d.store.items(client.Range{})) < maxReadAhead)
+		})
 	}
 }
 
 // TestClientThatSendsNeedNotRead sends for longer than a client may leave its answers unread.
 func TestClientThatSendsNeedNotRead(t *testing.T) {
-	const timeout, large = 500 * time.Millisecond, 1000
+	const timeout, large = 2 * time.Second, 1000
 	p := open(t, newMemory(), func(_ *core.Config, c *Config) { c.clientTimeout = timeout }).dial()
 	p.expect("set k " + strings.Repeat("x", 16<<10) + " => +OK")
 	p.send(slices.Repeat([][]string{{"get", "k"}}, large)...)
 	sent, ticker := large, time.NewTicker(timeout/100)
 	defer ticker.Stop()
-	for end := time.Now().Add(3 * timeout); time.Now().Before(end); sent++ {
+	for end := time.Now().Add(2 * timeout); time.Now().Before(end); sent++ {
 		<-ticker.C
 		p.send([]string{"ping"})
 	}

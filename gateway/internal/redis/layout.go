@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -14,10 +15,10 @@ const (
 	reservedPrefix = ".redis/"
 	afterReserved  = ".redis0" // the first key after all reserved ones
 	scriptsPrefix  = reservedPrefix + "scripts/"
-	cursorsPrefix  = reservedPrefix + "cursors/"
+	cursorsPrefix  = ownkeys.Cursors
 	emptyKey       = reservedPrefix + "0/" // stands for the empty key of database 0, and is never written
-	messagesKey    = reservedPrefix + "{pubsub}/messages"
-	countsPrefix   = reservedPrefix + "{pubsub}/gateways/"
+	messagesKey    = ownkeys.Messages + "messages"
+	countsPrefix   = ownkeys.Messages + "gateways/"
 )
 
 const databases = 16

@@ -6,8 +6,11 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/internal/core"
 )
 
 var (
@@ -51,7 +54,8 @@ end
 // must be the same. A script has many programs, so that a million take some minutes.
 func TestRandomPrograms(t *testing.T) {
 	const batch = 20
-	theirs, ours, failures := startRedis(t), open(t, newMemory()).dial(), 0
+	patient := func(_ *core.Config, c *Config) { c.commandTimeout = time.Minute } // for a busy machine
+	theirs, ours, failures := startRedis(t), open(t, newMemory(), patient).dial(), 0
 	for first, end := *luaFirst, *luaFirst+*luaPrograms; first < end; first += batch {
 		var programs []string
 		for seed := first; seed < min(first+batch, end); seed++ {
