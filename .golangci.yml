@@ -126,6 +126,14 @@ linters:
             - github.com/kringdb/kring/ring/concern
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/plan$
+            - github.com/kringdb/kring/coordinator/internal/slow$
+          deny: *decides
+        coordinator-slow-is-pure:
+          files: ["${base-path}/coordinator/internal/slow/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/proto
+            - github.com/kringdb/kring/ring$
           deny: *decides
         coordinator-adopt-is-pure:
           files: ["${base-path}/coordinator/internal/adopt/*.go", "!$test"]
@@ -285,7 +293,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt|coordinator/internal/slow)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

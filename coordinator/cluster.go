@@ -79,7 +79,7 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 		Problems: verdict.problems, Waits: verdict.waits, Concerns: verdict.concerns,
 		ExpectedCoordinators: uint32(c.cfg.BootstrapCoordinators), ExpectedNodes: uint32(c.cfg.BootstrapNodes),
 		OutAfterMillis: uint64(c.cfg.OutAfter.Milliseconds()), Identities: memberIdentities(c.cfg.Gossip.Members()),
-		Clashes: clashes(c.cfg.Gossip.Clashes()),
+		Clashes: clashes(c.cfg.Gossip.Clashes()), Sidelining: currentSidelines(s),
 	}
 	if leader != "" {
 		resp.Level = c.level(s.Table, now)

@@ -69,6 +69,7 @@ func (c *Coordinator) judge(s *state.State, now time.Time) (v verdict) {
 	c.concerns.mu.Unlock()
 	offset := c.beats.wall(s.Table, now).Sub(wallNow(now))
 	in.Nodes, in.Gateways = c.beats.reports(s.Table, oldVersion, offset, now)
+	in.Slow = c.slow.Slow()
 	if c.started.Load() {
 		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), clashes(c.cfg.Gossip.Clashes()), c.level(s.Table, now)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/consensus"
+	"github.com/kringdb/kring/coordinator/internal/slow"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/ring"
 )
@@ -37,6 +38,7 @@ type Coordinator struct {
 	handovers   *plan.Handovers
 	moves       *plan.Moves
 	planner     plan.Planner
+	slow        slow.Judge
 	gatherer    gatherer
 	concerns    concerns
 	colleagues  colleagues
@@ -52,6 +54,7 @@ type Coordinator struct {
 	// setBackSaid is when noticeSetBack last logged an error. Only the leader's goroutine uses it.
 	setBackSaid time.Time
 	adoptAsked  time.Time // when the nodes were last asked for their records; used only by the leader's goroutine
+	steppedDown time.Time // when stepDownIfStarved last tried; used only by the leader's goroutine
 	// awaited lists the nodes that a restored leader waits for. nil: it does not know them yet, or does not wait.
 	awaited  atomic.Pointer[[]ring.NodeID]
 	look     chan struct{} // wakes the leader's loop
@@ -197,6 +200,7 @@ func (c *Coordinator) runAll(ctx context.Context, d *consensus.Disk) error {
 	group.Go(func() error { return c.keepCluster(ctx, d) })
 	group.Go(func() error { return c.watchDisplaced(ctx) })
 	group.Go(func() error { return c.watchColleagues(ctx) })
+	group.Go(func() error { c.beats.stalls.Run(ctx); return nil })
 	if d.CatchingUp() {
 		group.Go(func() error { return c.beginLife(ctx, d) })
 	}

@@ -25,6 +25,8 @@ import (
 //
 // A node is suspect if it may fail soon, or if this leader has not heard from it yet. Gossip alone, or the report of
 // one other node alone, never makes a node fail.
+//
+// While CPU time is short, a node gets more time, unless its process has ended: see starved.go.
 func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now time.Time) plan.View {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -33,6 +35,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 	}
 	reporters := h.reporters(t, now)
 	usual := h.usualSkew(t)
+	patience, ended := h.patience(t, now), h.ended(t, now)
 	h.compare(t, now)
 	v := make(plan.View, len(t.Members))
 	for i := range t.Members {
@@ -41,9 +44,14 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		if b.boot != m.Boot {
 			b = beat{}
 		}
-		c := plan.Condition{Silence: h.silence(m, now), Leaving: b.leaving, Full: h.isFull(b.load)}
-		c.Health, c.Why = h.judge(t, m, &b, c.Silence, gossipAlive(m.Node), reporters[m.Node], now)
-		c.Unheard = c.Health == plan.Suspect && c.Silence <= h.silentAfter/2
+		c := plan.Condition{Silence: h.silence(m, now), Leaving: b.leaving, Full: h.isFull(b.load), Reporters: len(reporters[m.Node])}
+		silence := c.Silence
+		if silence > h.silentAfter/2 && !ended[m.Node] && m.State != ring.MemberDown {
+			silence = h.excused(m, silence, patience, now)
+		}
+		c.Health, c.Why = h.judge(t, m, &b, silence, gossipAlive(m.Node), reporters[m.Node], now)
+		c.Unheard = c.Health == plan.Suspect && silence <= h.silentAfter/2
+		c.MayRun = !ended[m.Node] && (patience > 0 || gossipAlive(m.Node))
 		c.Skewed = h.skewed(&b, usual)
 		v[m.Node] = c
 	}

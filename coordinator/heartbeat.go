@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -23,7 +24,8 @@ const (
 // node as silent only after it has itself led for the required time of silence.
 type heartbeats struct {
 	silentAfter, hungAfter time.Duration
-	minDiskFree            uint64 // bytes
+	minDiskFree            uint64      // bytes
+	stalls                 stall.Meter // of this process
 
 	mu    sync.Mutex
 	since time.Time // when this coordinator began to listen; zero: it does not lead
@@ -56,6 +58,8 @@ type beat struct {
 	aheadSince    time.Time                 // zero: there are none
 	stuck         time.Time                 // since when its disk has not synced waiting records; zero: it works
 	silent        map[ring.NodeID]time.Time // nodes that it cannot reach, and since when it reports that
+	refusing      []string                  // those of them whose address refuses connections
+	stall         time.Duration             // how late its timers fire
 
 	concerns     []*kringv1.Concern
 	stalls       []*kringv1.Stall
@@ -183,8 +187,12 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	b.wall, b.kept = req.GetUnixNanos(), req.GetKeptUnixNanos()
 	b.ahead = req.GetPartitionsAhead()
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.boot == b.boot {
-		b.began = before.began
+		b.began, b.stall = before.began, before.stall
 	}
+	if req.GetDelays() != nil {
+		b.stall = (2*b.stall + time.Duration(req.GetDelays().GetStallMicros())*time.Microsecond) / 3 // a mean of the last seconds
+	}
+	b.refusing = req.GetRefusingPeers()
 	h.keepConditions(&b, req)
 	h.nodes[ring.NodeID(req.GetId())] = b
 	return nil

@@ -112,6 +112,7 @@ func (c *Coordinator) endLead() {
 	c.handovers.Forget()
 	c.moves.Forget(time.Now())
 	c.planner.Forget()
+	c.slow.Forget()
 	c.concerns.forget()
 	c.metrics.noteMoves(plan.Counts{})
 	c.metrics.ahead.Set(0)
@@ -156,8 +157,8 @@ func (c *Coordinator) lookAround(ctx context.Context, now time.Time) {
 		do   func(time.Time) error
 	}{{"give the cluster its id", c.mint}, {"create the first token", c.createFirstToken},
 		{"lay the cluster out", c.form}, {"fail over", c.failOver},
-		{"mark members", c.markMembers}, {"pace moves", c.pace}, {"plan moves", c.planMoves}, {"end operations", c.endOperations},
-		{"compare epochs", c.noticeSetBack}, {"note concerns", c.noteConcerns}} {
+		{"mark members", c.markMembers}, {"sideline slow nodes", c.sidelineSlow}, {"pace moves", c.pace}, {"plan moves", c.planMoves}, {"end operations", c.endOperations},
+		{"compare epochs", c.noticeSetBack}, {"note concerns", c.noteConcerns}, {"step down", c.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
 			c.complain(step.name, err)
 			return

@@ -68,6 +68,7 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 		return nil, err
 	}
 	c.moves.Heard(req, now)
+	c.slow.Heard(req, now)
 	resp := &kringv1.HeartbeatResponse{
 		TableVersion: t.Version, LeaderId: c.cfg.ID, LeaderAddress: c.cfg.AdvertiseAddress, ClusterId: t.Settings.ClusterID,
 	}

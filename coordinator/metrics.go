@@ -22,6 +22,7 @@ type metrics struct {
 	changes   *prometheus.CounterVec // by source and code
 	failovers prometheus.Counter
 	handovers prometheus.Counter
+	sidelines *prometheus.CounterVec // by cause
 	ahead     prometheus.Gauge
 	moves     *prometheus.GaugeVec // by state
 	begun     prometheus.Counter
@@ -45,6 +46,7 @@ func newMetrics(c *Coordinator) *metrics {
 		proposals: counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
 		changes:   counter("partition_changes_total", "Changes of configurations decided or refused while leading.", "by", "code"),
 		calls:     counter("calls_total", "Calls answered.", "method", "code"),
+		sidelines: counter("sidelines_total", "Nodes that this coordinator has sidelined automatically: disk, cpu, network or failures.", "cause"),
 		decided: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: ns, Subsystem: sub, Name: "decision_seconds", Help: "From a proposal to its being applied.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
@@ -101,7 +103,7 @@ func (m *metrics) register(r prometheus.Registerer) error {
 		return nil
 	}
 	var errs []error
-	for _, c := range append([]prometheus.Collector{m.watchers, m.inFlight, m.forwarded, m.proposals, m.changes, m.failovers, m.handovers, m.moves, m.begun, m.ahead, m.detected, m.calls, m.decided}, m.sampled...) {
+	for _, c := range append([]prometheus.Collector{m.watchers, m.inFlight, m.forwarded, m.proposals, m.changes, m.failovers, m.handovers, m.sidelines, m.moves, m.begun, m.ahead, m.detected, m.calls, m.decided}, m.sampled...) {
 		errs = append(errs, r.Register(c))
 	}
 	if err := errors.Join(errs...); err != nil {

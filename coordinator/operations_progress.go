@@ -43,7 +43,7 @@ func (c *Coordinator) planFrom(s *state.State, now time.Time) (*plan.Input, erro
 	}
 	// Paused moves will resume later, so the plan includes them.
 	return &plan.Input{
-		Table: s.Table, View: v, Out: plan.OutOf(s.Table, v, s.MemberSince, c.cfg.OutAfter, c.beats.wall(s.Table, now)), Preferred: owners,
+		Table: s.Table, View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)), Preferred: owners,
 		Rebalance: state.WithDefaults(nil), Bytes: c.beats.copyBytes(s.Table),
 	}, nil
 }

@@ -17,7 +17,8 @@ func (c *Coordinator) planMoves(now time.Time) error {
 	control := c.machine.control()
 	held, _ := control.Paused()
 	in := &plan.Input{
-		Table: t, View: v, Out: plan.OutOf(t, v, c.machine.memberTimes(), c.cfg.OutAfter, c.beats.wall(t, now)), Preferred: c.preferredOf(t),
+		Table: t, View: v, Preferred: c.preferredOf(t),
+		Out:       outOf(t, v, c.machine.memberTimes(), c.machine.sidelining(), c.cfg.OutAfter, c.beats.wall(t, now)),
 		Rebalance: control.Rebalance, Held: held, Bytes: c.beats.copyBytes(t),
 	}
 	took, err := c.planner.Refresh(in, time.Now)

@@ -18,6 +18,9 @@ var partitionProblems = prometheus.NewDesc("kring_coordinator_partition_problems
 var concernCounts = prometheus.NewDesc("kring_coordinator_concerns",
 	"Concerns that 'kring status' lists, by kind and severity: degraded or warning; only while leading.", []string{"kind", "severity"}, nil)
 
+var sidelinedNodes = prometheus.NewDesc("kring_coordinator_node_sidelined",
+	"1 for each node that is sidelined; only while leading.", []string{"node", "cause"}, nil)
+
 var severities = map[bool]string{true: "degraded", false: "warning"}
 
 var problemLabels = map[kringv1.PartitionProblem_Kind]string{
@@ -31,13 +34,18 @@ var problemLabels = map[kringv1.PartitionProblem_Kind]string{
 func (m *problemMetrics) Describe(out chan<- *prometheus.Desc) {
 	out <- partitionProblems
 	out <- concernCounts
+	out <- sidelinedNodes
 }
 
 // Collect implements prometheus.Collector.
 func (m *problemMetrics) Collect(out chan<- prometheus.Metric) {
 	var v verdict
 	if m.led.Load() {
-		v = m.judge(m.machine.times(), time.Now())
+		s := m.machine.times()
+		v = m.judge(s, time.Now())
+		for _, n := range currentSidelines(s).GetNodes() {
+			out <- prometheus.MustNewConstMetric(sidelinedNodes, prometheus.GaugeValue, 1, n.GetNodeId(), n.GetCause())
+		}
 	}
 	problems, concerns := map[kringv1.PartitionProblem_Kind]int{}, map[concern.Kind]int{}
 	for _, p := range v.problems {

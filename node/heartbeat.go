@@ -67,13 +67,14 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		SilentPeers:  n.silentPeers(),
 		Leaving:      n.leaving.Load(),
 
-		Transfers:             n.arrivals.tell(),
+		Transfers:             n.transfersTold(),
 		TransferBytesSent:     n.transferSent.Load(),
 		TransferBytesReceived: n.transferReceived.Load(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.active.Swap(false),
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
+		RefusingPeers:         n.refusingPeers(),
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {
@@ -82,6 +83,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	}
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	n.checker.report(req)
+	n.delays.report(req, n.engine, &stats, next.at)
 	*last = next
 	return req
 }
@@ -128,20 +130,26 @@ func (n *Node) handOver(handovers []*kringv1.Handover) {
 // silentPeers returns the IDs of the nodes that share partitions with this one and do not answer it. A node is listed
 // after SilentAfter, or at once if its address refuses connections.
 func (n *Node) silentPeers() []string {
-	e := n.engine
+	silent, e := n.refusingPeers(), n.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	var silent []string
 	for _, id := range e.core.Silent() {
 		silent = append(silent, string(id))
 	}
-	for _, l := range e.links {
-		if l.refused {
-			silent = append(silent, string(l.peer.Node))
-		}
-	}
 	slices.Sort(silent)
 	return slices.Compact(silent)
+}
+
+// refusingPeers returns the IDs of the nodes whose address refuses connections.
+func (n *Node) refusingPeers() (refusing []string) {
+	n.engine.mu.Lock()
+	defer n.engine.mu.Unlock()
+	for _, l := range n.engine.links {
+		if l.refused {
+			refusing = append(refusing, string(l.peer.Node))
+		}
+	}
+	return refusing
 }
 
 // stalls returns the partitions that take no writes here, grouped by cause.

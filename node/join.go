@@ -159,6 +159,9 @@ func (n *Node) take(ctx context.Context, t *ring.Table) {
 		wake(n.unnamed)
 	}
 	changed := changedPartitions(n.table.Load(), t)
+	if sidelined := sidelinedIn(t); !slices.Equal(sidelined, sidelinedIn(n.table.Load())) {
+		n.engine.step(&replica.Sideline{Nodes: sidelined})
+	}
 	n.table.Store(t)
 	n.keepSettings(t)
 	n.updateLinks(ctx, t)

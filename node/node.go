@@ -45,6 +45,7 @@ type Node struct {
 	failures      atomic.Uint64 // requests that failed because of this node, since the start
 	waits         waits
 	busy          busy
+	delays        delayReports
 
 	cluster    atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
 	minVersion uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
@@ -218,6 +219,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.joins.run)
 	forever(n.fetcher.run)
 	forever(n.keepAccess)
+	forever(n.delays.stalls.Run)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
 	run(n.checker.run)

@@ -32,7 +32,7 @@ func (c *catchUp) done(t *ring.Table, self ring.Replica) bool {
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		switch {
-		case !owed(p, int(t.Settings.Replicas), self, states):
+		case !owed(p, int(t.Settings.Replicas)-sidelinedJoiners(t, p), self, states):
 		case slices.ContainsFunc(p.InSync, down): // the primary may have to wait for it before it admits a joiner
 			postponed = true
 		default:
@@ -61,4 +61,14 @@ func owed(p *ring.Partition, replicas int, self ring.Replica, states map[ring.Re
 	coming := count(p.Joining, func(s ring.MemberState) bool { return s != ring.MemberDown })
 	assigned := count(p.Joining, func(ring.MemberState) bool { return true })
 	return p.IsJoining(self) || coming > 0 || assigned < missing && states[self] != ring.MemberDraining
+}
+
+// sidelinedJoiners counts the joiners of p that stay out of the in-sync set on purpose. No restart can wait for them.
+func sidelinedJoiners(t *ring.Table, p *ring.Partition) (count int) {
+	for _, r := range p.Joining {
+		if t.Holds(r) && t.Member(r.Node).Sidelined {
+			count++
+		}
+	}
+	return count
 }

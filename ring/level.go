@@ -42,3 +42,6 @@ const DefaultTTLLevel = 5
 // AnyKeysLevel is the cluster level from which a transaction may have keys with different hash tags. From this level on,
 // nodes also know reservations and the condition that a key has stayed absent.
 const AnyKeysLevel = 6
+
+// SidelineLevel is the cluster level from which coordinators sideline slow nodes.
+const SidelineLevel = 7

@@ -143,6 +143,8 @@ type Member struct {
 	Zone    string // empty: a zone of its own
 	Weight  uint32 // relative share of the copies; 0: DefaultWeight
 	State   MemberState
+	// Sidelined says that the node is slow. It is primary and in sync only where no other replica can be.
+	Sidelined bool
 }
 
 // Replica returns m's node with its current disk.

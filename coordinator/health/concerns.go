@@ -39,6 +39,7 @@ func (l *list) add(member string, c *kringv1.Concern) {
 func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	var l list
 	l.addWaits(waits)
+	l.addSlow(in)
 	for i := range in.Coordinators {
 		l.addCoordinator(&in.Coordinators[i])
 	}

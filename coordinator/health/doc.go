@@ -25,6 +25,7 @@ type Input struct {
 	Coordinators []Coordinator
 	Clashes      []*kringv1.GetClusterResponse_Clash
 	Level        *kringv1.Level
+	Slow         map[ring.NodeID]string // why each node that holds up the others is slow
 }
 
 // Member is what any member reports.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Settle is how long a concern must last, or stay away, before an event reports that. A restart or a failover is over
@@ -37,7 +38,8 @@ func (j *Journal) Stamp(concerns []*kringv1.Concern, now time.Time) {
 }
 
 // Look notes the present concerns, and returns the events that are due. stored are the events so far, the oldest first.
-// They say which concerns were reported, so a new leader repeats none and ends those of its predecessor.
+// They say which concerns were reported, so a new leader repeats none and ends those of its predecessor. A sideline has
+// events of its own.
 func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now time.Time) (due []*kringv1.Event) {
 	if j.spans == nil {
 		j.began, j.spans = now, map[topic]span{}
@@ -50,7 +52,7 @@ func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now
 		}
 		present[t] = true
 		j.spans[t] = span{cmp.Or(j.spans[t].first, now), now}
-		if open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
+		if c.GetKind() != string(concern.Sidelined) && open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
 			due = append(due, event(kringv1.Event_TYPE_CONCERN, t, c.GetReason()))
 		}
 	}

@@ -87,6 +87,7 @@ type copies struct {
 	down    []string // in sync, on nodes that may return
 	lost    []string // in sync, on data directories that are refused
 	joining bool     // a joiner is up
+	mayRun  bool     // one of down may only lack CPU time
 }
 
 func copiesOf(in *Input, p *ring.Partition) copies {
@@ -97,7 +98,7 @@ func copiesOf(in *Input, p *ring.Partition) copies {
 		case up(r):
 			c.live++
 		case t.Holds(r):
-			c.down = append(c.down, string(r.Node))
+			c.down, c.mayRun = append(c.down, string(r.Node)), c.mayRun || in.View[r.Node].MayRun
 		default:
 			c.lost = append(c.lost, string(r.Node))
 		}
@@ -114,6 +115,8 @@ func explain(in *Input, p *ring.Partition, stall *kringv1.Stall) wait {
 	switch cause := stall.GetCause(); {
 	case c.live == 0 && len(c.down) == 0:
 		return wait{"every in-sync copy is lost", "run 'kring recover'"}
+	case c.live == 0 && c.mayRun:
+		return wait{"every in-sync copy is down: " + down, "check that these nodes run, and that their machines and the coordinators' are not overloaded"}
 	case c.live == 0:
 		return wait{"every in-sync copy is down: " + down, "start one of these nodes; if their disks are lost, run 'kring recover'"}
 	case primaryUp && (cause == kringv1.Stall_CAUSE_LOG_END || cause == kringv1.Stall_CAUSE_SET_BACK):

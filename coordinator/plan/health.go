@@ -27,6 +27,10 @@ type Condition struct {
 	Full    bool          // its disk is nearly full
 	// Skewed: its clock is off. As a primary it would expire keys at the wrong time, which cannot be undone.
 	Skewed bool
+	// Reporters is the number of nodes that get no answer from it.
+	Reporters int
+	// MayRun: even if it is silent, its process may only lack CPU time.
+	MayRun bool
 }
 
 // View holds every member's condition at one moment. Coordinators other than the leader have the zero view: for them,
@@ -63,13 +67,13 @@ func (v View) AnyFailed() bool {
 // MayBePrimary reports whether m is healthy enough to be a primary. An unfit replica becomes one only if no fit one exists.
 func (v View) MayBePrimary(m *ring.Member) bool {
 	c := v[m.Node]
-	return c.Health == Healthy && !c.Leaving && !c.Skewed && !c.Full && m.State != ring.MemberDraining
+	return c.Health == Healthy && !c.Leaving && !c.Skewed && !c.Full && m.State != ring.MemberDraining && !m.Sidelined
 }
 
 // MayReceive reports whether m may receive copies.
 func (v View) MayReceive(m *ring.Member) bool {
 	c := v[m.Node]
-	return c.Health == Healthy && !c.Leaving && !c.Full && m.State == ring.MemberUp
+	return c.Health == Healthy && !c.Leaving && !c.Full && m.State == ring.MemberUp && !m.Sidelined
 }
 
 // StateChanges returns the members whose state must change. Failed members go from up to down, and healthy ones from

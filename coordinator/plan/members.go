@@ -18,7 +18,8 @@ type planMember struct {
 	full         bool
 	receives     bool // may receive copies
 	mayBePrimary bool
-	fit          bool // healthy and not stopping
+	fit          bool // healthy, not stopping and not sidelined
+	sidelined    bool
 }
 
 // membersOf returns in's members in the order of the partition map.
@@ -31,7 +32,7 @@ func membersOf(in *Input) []planMember {
 		out[i] = planMember{
 			node: m.Node, store: m.Store, zone: m.Zone, weight: m.Weight, draining: draining, failed: failed, full: c.Full,
 			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m),
-			mayBePrimary: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving,
+			mayBePrimary: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving && !m.Sidelined, sidelined: m.Sidelined,
 		}
 	}
 	return out
@@ -66,6 +67,13 @@ func (m *Plan) isFull(r ring.Replica) bool {
 	c := m.member(r)
 	return c != nil && c.full
 }
+
+// standsBy reports whether r, a joiner, is sidelined. It then has the data and follows the log, so it is no transfer. Its primary adds
+// it to the in-sync set as soon as another copy fails.
+func (m *Plan) standsBy(r ring.Replica) bool { return m.lives(r) && m.member(r).sidelined }
+
+// transfers reports whether r, a joiner, receives its copy now.
+func (m *Plan) transfers(r ring.Replica) bool { return m.lives(r) && !m.member(r).sidelined }
 
 // comes reports whether r, a joiner, may still complete its transfer. It may not if its node is draining or its disk is
 // full.

@@ -50,7 +50,7 @@ func (m *Plan) judge(in *Input) {
 func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *partitionTarget) verdict {
 	s := m.assess(settings, p)
 	replicas := int(settings.Replicas)
-	v := verdict{alive: s.alive, urgent: s.urgent, short: max(s.need, 0), coming: Filter(p.Joining, m.lives)}
+	v := verdict{alive: s.alive, urgent: s.urgent, short: max(s.need, 0), coming: Filter(p.Joining, m.transfers)}
 	v.ill = len(p.InSync) < min(m.fit, replicas) || len(Filter(p.InSync, m.isFit)) < len(p.InSync)
 	covered := !slices.ContainsFunc(target.holders, func(r ring.Replica) bool { return !p.IsInSync(r) || !m.lives(r) })
 	switch {
@@ -158,7 +158,7 @@ func (m *Plan) join(p *ring.Partition, target *partitionTarget, r ring.Replica) 
 	next = p.Clone()
 	next.Released = false
 	next.Joining = Filter(next.Joining, func(old ring.Replica) bool {
-		return old.Node != r.Node && (m.comes(old) || slices.Contains(target.holders, old))
+		return old.Node != r.Node && (m.comes(old) || m.standsBy(old) || slices.Contains(target.holders, old))
 	})
 	if len(next.InSync)+len(next.Joining) >= ring.MaxCopies {
 		return next, false

@@ -19,7 +19,9 @@ func (s *State) adopt(index uint64, now int64, c *kringv1.AdoptCommand) error {
 	}
 	next := &ring.Table{Version: index, Settings: ringpb.ToSettings(c.GetSettings())}
 	for _, m := range c.GetMembers() {
-		next.Members = append(next.Members, ringpb.ToMember(m))
+		member := ringpb.ToMember(m)
+		member.Sidelined = false // the reason is lost; the leader finds a slow node again within seconds
+		next.Members = append(next.Members, member)
 	}
 	for _, p := range c.GetPartitions() {
 		next.Partitions = append(next.Partitions, ringpb.ToPartition(p))

@@ -31,6 +31,8 @@ import (
 func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberCommand) error {
 	said := ringpb.ToMember(c.GetMember())
 	said.State = ring.MemberUp
+	old := s.Table.Member(said.Node)
+	said.Sidelined = old != nil && old.Sidelined // a restart does not show that the host is well
 	if err := s.admit(index, now, c, s.Overridden(said)); err != nil {
 		return err
 	}

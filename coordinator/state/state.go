@@ -37,7 +37,9 @@ type State struct {
 	Access   *kringv1.AccessList  // nil: no token was ever made; never modified
 	Backups  *kringv1.BackupNotes // nil: there are none; never modified
 	Events   []*kringv1.Event     // the newest events, by rising ID; never modified
-	noting   noting
+	// Sidelining is nil until the first command about it. Never modified.
+	Sidelining *kringv1.Sidelining
+	noting     noting
 }
 
 // retiredStore is the reason why a disk is refused: another disk has replaced it, or its node was removed.
@@ -97,6 +99,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.raiseLevel(index, c.RaiseLevel)
 	case *kringv1.CoordinatorCommand_SetDefaultTtl:
 		r.Err = s.setDefaultTTL(index, c.SetDefaultTtl)
+	case *kringv1.CoordinatorCommand_Sideline:
+		r.Err = s.sideline(index, now, c.Sideline)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
@@ -253,7 +257,7 @@ func (s *State) Clone() *State {
 		PartitionShort: slices.Clone(s.PartitionShort), Retired: maps.Clone(s.Retired),
 		Operations: operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
 		rebalance:  s.rebalance, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
-		Access: s.Access, Backups: s.Backups,
+		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining,
 		Events: s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
 	}
 }

@@ -82,7 +82,7 @@ func (c *Core) wishMembers(p *partition) (desired ring.Partition, reason string)
 	desired.Released = false
 	for i := range p.members {
 		m := &p.members[i]
-		if p.config.IsInSync(m.peer.replica) || c.hinders(m.peer) || !m.inSync && !c.caughtUp(p, m) {
+		if p.config.IsInSync(m.peer.replica) || c.hinders(m.peer) || !m.inSync && (!c.caughtUp(p, m) || c.staysAside(p, m)) {
 			continue
 		}
 		if c.admit(p, &desired, m.peer.replica) {
@@ -103,6 +103,9 @@ func (c *Core) wishMembers(p *partition) (desired ring.Partition, reason string)
 				reason = fmt.Sprintf("%s %s", r.Node, c.trouble(m))
 			}
 		}
+	}
+	if aside := c.wishAside(p, &desired); aside != "" {
+		reason = aside
 	}
 	return desired, reason
 }

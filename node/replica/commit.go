@@ -21,6 +21,9 @@ func (c *Core) record(p *partition, r entry.Record) {
 		c.moved = c.now
 	}
 	c.position++
+	if c.ownDelay.start(c.now) {
+		c.ownDelay.position = c.position
+	}
 	c.Out.Records = append(c.Out.Records, r)
 	m := mark{position: c.position, p: p, rewrites: p.rewrites}
 	switch r.Kind {
@@ -40,6 +43,9 @@ func (c *Core) syncedTo(position uint64) {
 	}
 	if position > c.synced {
 		c.synced, c.moved = position, c.now
+	}
+	if c.ownDelay.running && position >= c.ownDelay.position {
+		c.ownDelay.stop(c.now)
 	}
 	for {
 		m, ok := c.marks.peek()
@@ -103,6 +109,7 @@ func (c *Core) receiveAck(q *peer, a *Ack) {
 	if a.Match > m.match {
 		m.match, m.progress = a.Match, c.now
 		q.lagsSince, q.stuck = 0, false
+		q.delays.acked(c.now, p, a.Match)
 	}
 	if a.Mismatch {
 		p.stepBack(m, a.Hint)
@@ -115,7 +122,7 @@ func (c *Core) receiveAck(q *peer, a *Ack) {
 	}
 	c.advanceCommit(p)
 	c.releaseWaits(p)
-	if !m.inSync {
+	if !m.inSync && !c.staysAside(p, m) {
 		c.mayCount(p, m)
 		if c.caughtUp(p, m) {
 			c.wish(p)

@@ -67,6 +67,9 @@ type Core struct {
 	lastTick      Time
 	awake         Time // since when this node has run without a pause; during a pause it sees no answers
 
+	sidelined []ring.NodeID // see Sideline
+	ownDelay  ownDelay
+
 	applies []*partition // have committed entries that TakeApplies has not returned yet
 	active  []*partition // have waiting requests or other work for each tick; see isActive
 }
@@ -187,6 +190,8 @@ func (c *Core) Step(now Time, ev Event) {
 		c.release(ev)
 	case *Leave:
 		c.leave()
+	case *Sideline:
+		c.sideline(ev)
 	case *Installing:
 		c.installing(ev)
 	case *Installed:
@@ -233,6 +238,8 @@ func (c *Core) tick() {
 	c.lookAtDisks()
 	if c.leaving {
 		c.leaveNext()
+	} else if c.selfSidelined() {
+		c.stepAside()
 	}
 	keep := c.active[:0]
 	for _, p := range c.active {

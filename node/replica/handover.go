@@ -21,6 +21,7 @@ type closing struct {
 	to       ring.Replica
 	since    Time
 	stuck    bool // this disk hangs, so the handover does not wait for logged entries
+	aside    bool // this node is sidelined
 	reopened bool
 }
 
@@ -79,11 +80,20 @@ func (c *Core) canTake(p *partition, r ring.Replica) bool {
 // heir returns the in-sync replica that can take p soonest, or zero if there is none. Only replicas that answer are
 // considered. The one with the longest acked log comes first. Among equals, it is the one that was handed the fewest
 // partitions so far.
-func (c *Core) heir(p *partition) (heir ring.Replica) {
+// A sidelined replica is the last choice.
+func (c *Core) heir(p *partition) ring.Replica {
+	if heir := c.heirAmong(p, func(m *member) bool { return !m.peer.sidelined }); !heir.IsZero() {
+		return heir
+	}
+	return c.heirAmong(p, func(*member) bool { return true })
+}
+
+// heirAmong is heir for the members that are fit.
+func (c *Core) heirAmong(p *partition, fit func(*member) bool) ring.Replica {
 	var best *member
 	for i := range p.members {
 		m := &p.members[i]
-		if !c.canTake(p, m.peer.replica) {
+		if !fit(m) || !c.canTake(p, m.peer.replica) {
 			continue
 		}
 		if best == nil || m.match > best.match || m.match == best.match && m.peer.given < best.peer.given {
@@ -111,11 +121,11 @@ func (c *Core) wishClosing(p *partition) (desired ring.Partition, reason string)
 	switch {
 	case p.closing.reopened || c.now-p.closing.since >= Time(askPatience):
 		return desired, fmt.Sprintf("%s did not take over", p.closing.to.Node)
-	case p.applied < p.last && !p.closing.stuck:
+	case p.applied < p.last && !p.closing.stuck && (!p.closing.aside || c.now-p.closing.since < Time(asideWaits)):
 		return desired, ""
 	}
 	desired.Primary, desired.Released = p.closing.to, true
-	if (c.leaving || p.closing.stuck) && c.mayShrink(p) {
+	if (c.leaving || p.closing.stuck || p.closing.aside && c.canSpare(p, &p.config, c.cfg.Self, c.inDoubt)) && c.mayShrink(p) {
 		desired = demoted(desired, c.cfg.Self)
 	}
 	if p.closing.stuck {

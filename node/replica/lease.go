@@ -135,6 +135,7 @@ func (c *Core) beaconIfDue(q *peer) {
 func (c *Core) makeBeacon(q *peer) *Beacon {
 	q.beaconDue = false
 	q.beaconNumber++
+	q.delays.beacon.start(c.now)
 	b := &Beacon{Number: q.beaconNumber}
 	for _, p := range c.all {
 		if m := p.member(q); m != nil && m.knows {
@@ -148,6 +149,9 @@ func (c *Core) makeBeacon(q *peer) *Beacon {
 // receiveBeaconAck extends the leases of the partitions that this beacon listed, if their epoch is still the same. The
 // leases count from the time at which the beacon was sent (rule 15).
 func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
+	if q.delays.beacon.running {
+		q.delays.beacon.stop(c.now)
+	}
 	sent := &q.beacons[a.Number%outstandingBeacons]
 	if sent.number != a.Number || sent.listed == nil {
 		return

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
@@ -19,6 +21,8 @@ type peer struct {
 	proven    Time // value of Core.moved when this peer had synced more than this node, whose disk hangs
 	retired   bool // its data directory is refused permanently, so it has nothing to report
 	given     int  // partitions handed to it by this node
+	sidelined bool // see Sideline
+	delays    peerDelays
 
 	due      []*partition // this node is the primary and has something to send; member.due is set
 	spare    []*partition // the other buffer of due
@@ -52,7 +56,7 @@ type sentBeacon struct {
 func (c *Core) peer(r ring.Replica) *peer {
 	q := c.peers[r]
 	if q == nil {
-		q = &peer{replica: r, nextBeacon: c.now, answered: c.now}
+		q = &peer{replica: r, nextBeacon: c.now, answered: c.now, sidelined: slices.Contains(c.sidelined, r.Node)}
 		c.peers[r] = q
 		c.order = append(c.order, q)
 	}
@@ -156,6 +160,7 @@ func (c *Core) bootOf(q *peer, boot uint64) bool {
 	}
 	again := q.boot != 0
 	q.boot = boot
+	q.delays = peerDelays{} // the time for which it was down is no delay
 	for _, p := range c.all {
 		if m := p.member(q); m != nil && m.inSync && again {
 			m.match = 0

@@ -264,6 +264,7 @@ func (c *Core) append(p *partition, e *entry.Entry, token Token, deadline Time) 
 		if !m.inFlight {
 			c.sendDue(p, m)
 		}
+		m.peer.delays.logged(c.now, p, m)
 	}
 	c.activate(p)
 }

@@ -256,7 +256,8 @@ func (d *disk) Stats() Stats {
 	s.FreeBytes = d.space.freeBytes()
 	if d.enter() == nil {
 		_, valueBytes := d.files.usage()
-		s.DataBytes = d.db.Metrics().DiskSpaceUsage() + uint64(valueBytes)
+		m := d.db.Metrics()
+		s.DataBytes, s.Compacting = m.DiskSpaceUsage()+uint64(valueBytes), m.Compact.NumInProgress+m.Flush.NumInProgress > 0
 		d.open.RUnlock()
 	}
 	return s

@@ -95,6 +95,7 @@ type Stats struct {
 	Synced      Position
 	Unsynced    uint64 // bytes appended and not yet synced
 	FreeBytes   uint64 // on the disk, at most a second old; 0: unknown
+	Compacting  bool   // Pebble compacts or flushes now
 }
 
 // Store is a node's storage. All methods are safe for concurrent use. But the caller must order the Append calls for

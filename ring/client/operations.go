@@ -44,6 +44,11 @@ func (c *Coordinators) SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaul
 	return failover(ctx, c, api.SetDefaultTTL, req, nil)
 }
 
+// SetSideline sidelines a node, takes it back, or switches automatic sidelining. Repeating the call does no harm.
+func (c *Coordinators) SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
+	return failover(ctx, c, api.SetSideline, req, nil)
+}
+
 // RaiseLevel raises the cluster level, if every member supports the new one. Repeating the call does no harm.
 func (c *Coordinators) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
 	return failover(ctx, c, api.RaiseLevel, req, nil)

@@ -45,9 +45,15 @@ const (
 	StopWaits          Kind = "stop_waits"     // a member delays its stop, because the cluster cannot spare it
 )
 
+// Kinds about slow nodes. The first one makes the cluster degraded, and the second one is a warning.
+const (
+	Sidelined Kind = "sidelined" // partitions do without a node, so they have one in-sync copy fewer
+	Slow      Kind = "slow"      // a node holds up the others, and cannot be sidelined
+)
+
 var (
-	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer, Locked}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, StopWaits}
+	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, CopiesDiffer, Locked, Sidelined}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, StopWaits, Slow}
 )
 
 // Kinds returns all kinds of this release.

@@ -61,6 +61,7 @@ func FromMember(m *ring.Member) *kringv1.Member {
 		Weight:    m.Weight,
 		State:     kringv1.MemberState(m.State),
 		StartId:   m.Start,
+		Sidelined: m.Sidelined,
 	}
 }
 
@@ -75,6 +76,8 @@ func ToMember(m *kringv1.Member) ring.Member {
 		Weight:  m.GetWeight(),
 		State:   ring.MemberState(m.GetState()),
 		Start:   m.GetStartId(),
+
+		Sidelined: m.GetSidelined(),
 	}
 }
 

@@ -220,6 +220,11 @@ func (g *Group) Barrier() error { return g.await(g.raft.Barrier(barrierTimeout))
 // TransferLeadership makes another coordinator the leader.
 func (g *Group) TransferLeadership() error { return g.await(g.raft.LeadershipTransfer()) }
 
+// TransferLeadershipTo hands the leadership to a certain voter.
+func (g *Group) TransferLeadershipTo(s raft.Server) error {
+	return g.await(g.raft.LeadershipTransferToServer(s.ID, s.Address))
+}
+
 func proposeError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):

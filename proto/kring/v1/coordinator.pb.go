@@ -287,6 +287,8 @@ type HeartbeatRequest struct {
 	BackingUp     bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`             // nodes: have worked for a backup, a restore or a check since the last heartbeat
 	Concerns      []*Concern `protobuf:"bytes,70,rep,name=concerns,proto3" json:"concerns,omitempty"`                                 // that the sender sees in itself, without member and time
 	Stalls        []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                     // nodes
+	Delays        *Delays    `protobuf:"bytes,51,opt,name=delays,proto3" json:"delays,omitempty"`                                     // nodes: about once a second
+	RefusingPeers []string   `protobuf:"bytes,52,rep,name=refusing_peers,json=refusingPeers,proto3" json:"refusing_peers,omitempty"`  // nodes: those of silent_peers whose address refuses connections
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +487,20 @@ func (x *HeartbeatRequest) GetConcerns() []*Concern {
 func (x *HeartbeatRequest) GetStalls() []*Stall {
 	if x != nil {
 		return x.Stalls
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetDelays() *Delays {
+	if x != nil {
+		return x.Delays
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetRefusingPeers() []string {
+	if x != nil {
+		return x.RefusingPeers
 	}
 	return nil
 }
@@ -1224,6 +1240,7 @@ type GetClusterResponse struct {
 	Backups              *BackupNotes                         `protobuf:"bytes,80,opt,name=backups,proto3" json:"backups,omitempty"`                                                       // without prefixes and options
 	Concerns             []*Concern                           `protobuf:"bytes,90,rep,name=concerns,proto3" json:"concerns,omitempty"`                                                     // those that degrade the cluster come first
 	Waits                []*Wait                              `protobuf:"bytes,91,rep,name=waits,proto3" json:"waits,omitempty"`                                                           // for every problem other than KIND_UNDER_REPLICATED
+	Sidelining           *Sidelining                          `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                                 // only the nodes that are sidelined now
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1373,6 +1390,13 @@ func (x *GetClusterResponse) GetConcerns() []*Concern {
 func (x *GetClusterResponse) GetWaits() []*Wait {
 	if x != nil {
 		return x.Waits
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetSidelining() *Sidelining {
+	if x != nil {
+		return x.Sidelining
 	}
 	return nil
 }
@@ -2619,7 +2643,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x14kring/v1/error.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xc5\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x14kring/v1/error.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xc5\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -2630,7 +2654,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\x98\a\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xe9\a\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2660,7 +2684,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"backing_up\x18< \x01(\bR\tbackingUp\x12-\n" +
 	"\bconcerns\x18F \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12'\n" +
-	"\x06stalls\x18G \x03(\v2\x0f.kring.v1.StallR\x06stalls\"\xb5\x04\n" +
+	"\x06stalls\x18G \x03(\v2\x0f.kring.v1.StallR\x06stalls\x12(\n" +
+	"\x06delays\x183 \x01(\v2\x10.kring.v1.DelaysR\x06delays\x12%\n" +
+	"\x0erefusing_peers\x184 \x03(\tR\rrefusingPeers\"\xb5\x04\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2719,7 +2745,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ffrom_version\x18\x01 \x01(\x04R\vfromVersion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\x13\n" +
-	"\x11GetClusterRequest\"\xc9\a\n" +
+	"\x11GetClusterRequest\"\xff\a\n" +
 	"\x12GetClusterResponse\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12#\n" +
 	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\x12\x16\n" +
@@ -2741,7 +2767,10 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\aclashes\x18F \x03(\v2\".kring.v1.GetClusterResponse.ClashR\aclashes\x12/\n" +
 	"\abackups\x18P \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x12-\n" +
 	"\bconcerns\x18Z \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12$\n" +
-	"\x05waits\x18[ \x03(\v2\x0e.kring.v1.WaitR\x05waits\x1a@\n" +
+	"\x05waits\x18[ \x03(\v2\x0e.kring.v1.WaitR\x05waits\x124\n" +
+	"\n" +
+	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
+	"sidelining\x1a@\n" +
 	"\x0eMemberIdentity\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x1aQ\n" +
@@ -2912,14 +2941,16 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*LatencyCounts)(nil),                     // 36: kring.v1.LatencyCounts
 	(*Concern)(nil),                           // 37: kring.v1.Concern
 	(*Stall)(nil),                             // 38: kring.v1.Stall
-	(*AccessList)(nil),                        // 39: kring.v1.AccessList
-	(*Replica)(nil),                           // 40: kring.v1.Replica
-	(*Partition)(nil),                         // 41: kring.v1.Partition
-	(*Settings)(nil),                          // 42: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 43: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 44: kring.v1.Wait
-	(ErrorCode)(0),                            // 45: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 46: kring.v1.WatchRingResponse
+	(*Delays)(nil),                            // 39: kring.v1.Delays
+	(*AccessList)(nil),                        // 40: kring.v1.AccessList
+	(*Replica)(nil),                           // 41: kring.v1.Replica
+	(*Partition)(nil),                         // 42: kring.v1.Partition
+	(*Settings)(nil),                          // 43: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 44: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 45: kring.v1.Wait
+	(*Sidelining)(nil),                        // 46: kring.v1.Sidelining
+	(ErrorCode)(0),                            // 47: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 48: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	34, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -2929,65 +2960,67 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	36, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
 	37, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
 	38, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	9,  // 7: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	8,  // 8: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	7,  // 9: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	39, // 10: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	40, // 11: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	41, // 12: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	34, // 13: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	42, // 14: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	18, // 15: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	19, // 16: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	20, // 17: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	21, // 18: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	15, // 19: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	28, // 20: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	29, // 21: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	43, // 22: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	37, // 23: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	44, // 24: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	15, // 25: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	34, // 26: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	5,  // 27: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 28: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	41, // 29: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	40, // 30: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	41, // 31: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	40, // 32: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	30, // 33: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	31, // 34: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	32, // 35: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	33, // 36: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	41, // 37: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	41, // 38: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	45, // 39: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	40, // 40: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	41, // 41: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	45, // 42: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 43: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 44: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	10, // 45: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	12, // 46: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	13, // 47: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	22, // 48: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	24, // 49: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	26, // 50: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	16, // 51: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 52: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	6,  // 53: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	11, // 54: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	46, // 55: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	14, // 56: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	23, // 57: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	25, // 58: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	27, // 59: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	17, // 60: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	52, // [52:61] is the sub-list for method output_type
-	43, // [43:52] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	39, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	9,  // 8: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	8,  // 9: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	7,  // 10: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	40, // 11: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	41, // 12: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	42, // 13: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	34, // 14: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	43, // 15: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	18, // 16: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	19, // 17: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	20, // 18: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	21, // 19: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	15, // 20: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	28, // 21: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	29, // 22: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	44, // 23: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	37, // 24: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	45, // 25: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	46, // 26: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	15, // 27: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	34, // 28: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	5,  // 29: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 30: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	42, // 31: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	41, // 32: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	42, // 33: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	41, // 34: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	30, // 35: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	31, // 36: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	32, // 37: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	33, // 38: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	42, // 39: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	42, // 40: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	47, // 41: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	41, // 42: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	42, // 43: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	47, // 44: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 45: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 46: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	10, // 47: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	12, // 48: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	13, // 49: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	22, // 50: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	24, // 51: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	26, // 52: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	16, // 53: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 54: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	6,  // 55: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	11, // 56: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	48, // 57: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	14, // 58: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	23, // 59: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	25, // 60: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	27, // 61: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	17, // 62: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	54, // [54:63] is the sub-list for method output_type
+	45, // [45:54] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3001,6 +3034,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_health_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
+	file_kring_v1_sideline_proto_init()
 	file_kring_v1_coordinator_proto_msgTypes[8].OneofWrappers = []any{
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),

@@ -100,6 +100,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_RaiseVersions
 	//	*CoordinatorCommand_NoteEvents
 	//	*CoordinatorCommand_SetDefaultTtl
+	//	*CoordinatorCommand_Sideline
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -336,6 +337,15 @@ func (x *CoordinatorCommand) GetSetDefaultTtl() *SetDefaultTTLRequest {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetSideline() *SidelineCommand {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_Sideline); ok {
+			return x.Sideline
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -420,6 +430,10 @@ type CoordinatorCommand_SetDefaultTtl struct {
 	SetDefaultTtl *SetDefaultTTLRequest `protobuf:"bytes,70,opt,name=set_default_ttl,json=setDefaultTtl,proto3,oneof"` // likewise
 }
 
+type CoordinatorCommand_Sideline struct {
+	Sideline *SidelineCommand `protobuf:"bytes,51,opt,name=sideline,proto3,oneof"` // from cluster level 7 on
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -459,6 +473,8 @@ func (*CoordinatorCommand_RaiseVersions) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_NoteEvents) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_SetDefaultTtl) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_Sideline) isCoordinatorCommand_Command() {}
 
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
@@ -1416,6 +1432,7 @@ type CoordinatorSnapshot struct {
 	Restored                 *CoordinatorSnapshot_Restored             `protobuf:"bytes,31,opt,name=restored,proto3" json:"restored,omitempty"`                                                  // absent: these coordinators know all that they decided
 	Access                   *AccessList                               `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                      // absent: no token was ever made
 	Backups                  *BackupNotes                              `protobuf:"bytes,60,opt,name=backups,proto3" json:"backups,omitempty"`                                                    // from cluster level 4 on
+	Sidelining               *Sidelining                               `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                              // from cluster level 7 on
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
@@ -1558,6 +1575,13 @@ func (x *CoordinatorSnapshot) GetAccess() *AccessList {
 func (x *CoordinatorSnapshot) GetBackups() *BackupNotes {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *CoordinatorSnapshot) GetSidelining() *Sidelining {
+	if x != nil {
+		return x.Sidelining
 	}
 	return nil
 }
@@ -1974,7 +1998,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\"\xd2\v\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x8b\f\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2001,7 +2025,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x0eraise_versions\x18= \x01(\v2\x1e.kring.v1.RaiseVersionsRequestH\x00R\rraiseVersions\x12>\n" +
 	"\vnote_events\x18A \x01(\v2\x1b.kring.v1.NoteEventsCommandH\x00R\n" +
 	"noteEvents\x12H\n" +
-	"\x0fset_default_ttl\x18F \x01(\v2\x1e.kring.v1.SetDefaultTTLRequestH\x00R\rsetDefaultTtlB\t\n" +
+	"\x0fset_default_ttl\x18F \x01(\v2\x1e.kring.v1.SetDefaultTTLRequestH\x00R\rsetDefaultTtl\x127\n" +
+	"\bsideline\x183 \x01(\v2\x19.kring.v1.SidelineCommandH\x00R\bsidelineB\t\n" +
 	"\acommand\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
@@ -2080,8 +2105,7 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vstops_older\x18\x02 \x01(\bR\n" +
 	"stopsOlder\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xe9\n" +
-	"\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\x9f\v\n" +
 	"\x13CoordinatorSnapshot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12%\n" +
 	"\x05table\x18\x02 \x01(\v2\x0f.kring.v1.TableR\x05table\x12L\n" +
@@ -2100,7 +2124,10 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x14leaving_coordinators\x18\x1e \x03(\v20.kring.v1.CoordinatorSnapshot.LeavingCoordinatorR\x13leavingCoordinators\x12B\n" +
 	"\brestored\x18\x1f \x01(\v2&.kring.v1.CoordinatorSnapshot.RestoredR\brestored\x12,\n" +
 	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x12/\n" +
-	"\abackups\x18< \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x1aQ\n" +
+	"\abackups\x18< \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x124\n" +
+	"\n" +
+	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
+	"sidelining\x1aQ\n" +
 	"\bRestored\x12\x1a\n" +
 	"\brestores\x18\x01 \x01(\rR\brestores\x12)\n" +
 	"\x10accepted_missing\x18\x02 \x03(\tR\x0facceptedMissing\x1a:\n" +
@@ -2163,20 +2190,22 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*NoteBackupRequest)(nil),                        // 27: kring.v1.NoteBackupRequest
 	(*RaiseVersionsRequest)(nil),                     // 28: kring.v1.RaiseVersionsRequest
 	(*SetDefaultTTLRequest)(nil),                     // 29: kring.v1.SetDefaultTTLRequest
-	(*Event)(nil),                                    // 30: kring.v1.Event
-	(*Settings)(nil),                                 // 31: kring.v1.Settings
-	(*Token)(nil),                                    // 32: kring.v1.Token
-	(*Member)(nil),                                   // 33: kring.v1.Member
-	(*Partition)(nil),                                // 34: kring.v1.Partition
-	(*Replica)(nil),                                  // 35: kring.v1.Replica
-	(*Operation)(nil),                                // 36: kring.v1.Operation
-	(OperationState)(0),                              // 37: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 38: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 39: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 40: kring.v1.Table
-	(*AccessList)(nil),                               // 41: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 42: kring.v1.BackupNotes
-	(MemberState)(0),                                 // 43: kring.v1.MemberState
+	(*SidelineCommand)(nil),                          // 30: kring.v1.SidelineCommand
+	(*Event)(nil),                                    // 31: kring.v1.Event
+	(*Settings)(nil),                                 // 32: kring.v1.Settings
+	(*Token)(nil),                                    // 33: kring.v1.Token
+	(*Member)(nil),                                   // 34: kring.v1.Member
+	(*Partition)(nil),                                // 35: kring.v1.Partition
+	(*Replica)(nil),                                  // 36: kring.v1.Replica
+	(*Operation)(nil),                                // 37: kring.v1.Operation
+	(OperationState)(0),                              // 38: kring.v1.OperationState
+	(*Rebalance)(nil),                                // 39: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 40: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 41: kring.v1.Table
+	(*AccessList)(nil),                               // 42: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 43: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 44: kring.v1.Sidelining
+	(MemberState)(0),                                 // 45: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2199,43 +2228,45 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	28, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
 	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
 	29, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
-	30, // 20: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	31, // 21: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	32, // 22: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	33, // 23: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	34, // 24: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	34, // 25: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	35, // 26: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	7,  // 27: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 28: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 29: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	36, // 30: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	37, // 31: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	38, // 32: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 33: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	31, // 34: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	33, // 35: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	34, // 36: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	39, // 37: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	40, // 38: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 39: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 40: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	36, // 41: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 42: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	38, // 43: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	39, // 44: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	30, // 45: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 46: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 47: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	41, // 48: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	42, // 49: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	35, // 50: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	43, // 51: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	30, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
+	31, // 21: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	32, // 22: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	33, // 23: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	34, // 24: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	35, // 25: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	35, // 26: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	36, // 27: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	7,  // 28: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 29: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 30: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	37, // 31: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	38, // 32: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	39, // 33: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	0,  // 34: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	32, // 35: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	34, // 36: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	35, // 37: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	40, // 38: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	41, // 39: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 40: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 41: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	37, // 42: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 43: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	39, // 44: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	40, // 45: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	31, // 46: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 47: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 48: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	42, // 49: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	43, // 50: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	44, // 51: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	36, // 52: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	45, // 53: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2247,6 +2278,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 	file_kring_v1_backup_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
+	file_kring_v1_sideline_proto_init()
 	file_kring_v1_coordinator_state_proto_msgTypes[0].OneofWrappers = []any{
 		(*CoordinatorCommand_Mint)(nil),
 		(*CoordinatorCommand_Register)(nil),
@@ -2268,6 +2300,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_RaiseVersions)(nil),
 		(*CoordinatorCommand_NoteEvents)(nil),
 		(*CoordinatorCommand_SetDefaultTtl)(nil),
+		(*CoordinatorCommand_Sideline)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

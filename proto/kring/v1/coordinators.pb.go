@@ -544,10 +544,11 @@ type GetCoordinatorStateResponse struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: not known yet
 	AppliedIndex  uint64                 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	Members       []string               `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`                       // coordinators by its newest configuration
-	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                       // coordinators whose removal is final
-	Concerns      []*Concern             `protobuf:"bytes,6,rep,name=concerns,proto3" json:"concerns,omitempty"`                     // that it sees in itself, without member and time
-	UnixNanos     int64                  `protobuf:"varint,7,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"` // its wall clock; 0: an older release
+	Members       []string               `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`                              // coordinators by its newest configuration
+	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                              // coordinators whose removal is final
+	Concerns      []*Concern             `protobuf:"bytes,6,rep,name=concerns,proto3" json:"concerns,omitempty"`                            // that it sees in itself, without member and time
+	UnixNanos     int64                  `protobuf:"varint,7,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`        // its wall clock; 0: an older release
+	StallMicros   uint32                 `protobuf:"varint,50,opt,name=stall_micros,json=stallMicros,proto3" json:"stall_micros,omitempty"` // how late its timers fire on average, at least 1; 0: an older release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +628,13 @@ func (x *GetCoordinatorStateResponse) GetConcerns() []*Concern {
 func (x *GetCoordinatorStateResponse) GetUnixNanos() int64 {
 	if x != nil {
 		return x.UnixNanos
+	}
+	return 0
+}
+
+func (x *GetCoordinatorStateResponse) GetStallMicros() uint32 {
+	if x != nil {
+		return x.StallMicros
 	}
 	return 0
 }
@@ -965,7 +973,7 @@ const file_kring_v1_coordinators_proto_rawDesc = "" +
 	"replacedBy\x12#\n" +
 	"\rapplied_index\x18\n" +
 	" \x01(\x04R\fappliedIndex\"\x1c\n" +
-	"\x1aGetCoordinatorStateRequest\"\xf3\x01\n" +
+	"\x1aGetCoordinatorStateRequest\"\x96\x02\n" +
 	"\x1bGetCoordinatorStateResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
@@ -975,7 +983,8 @@ const file_kring_v1_coordinators_proto_rawDesc = "" +
 	"\aremoved\x18\x05 \x03(\tR\aremoved\x12-\n" +
 	"\bconcerns\x18\x06 \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12\x1d\n" +
 	"\n" +
-	"unix_nanos\x18\a \x01(\x03R\tunixNanos\"'\n" +
+	"unix_nanos\x18\a \x01(\x03R\tunixNanos\x12!\n" +
+	"\fstall_micros\x182 \x01(\rR\vstallMicros\"'\n" +
 	"\x15AddCoordinatorRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"4\n" +
 	"\x16AddCoordinatorResponse\x12\x1a\n" +

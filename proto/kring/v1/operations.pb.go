@@ -149,23 +149,25 @@ func (OperationState) EnumDescriptor() ([]byte, []int) {
 type Event_Type int32
 
 const (
-	Event_TYPE_UNSPECIFIED   Event_Type = 0
-	Event_TYPE_FORMED        Event_Type = 1
-	Event_TYPE_NODE_JOINED   Event_Type = 2
-	Event_TYPE_NODE_UP       Event_Type = 3
-	Event_TYPE_NODE_DOWN     Event_Type = 4
-	Event_TYPE_NODE_REMOVED  Event_Type = 5
-	Event_TYPE_NODE_REPLACED Event_Type = 6 // another disk took the place of its old one
-	Event_TYPE_FAILOVER      Event_Type = 7
-	Event_TYPE_MOVES         Event_Type = 8 // copies joined, caught up or were dropped
-	Event_TYPE_OPERATION     Event_Type = 9
-	Event_TYPE_REBALANCE     Event_Type = 10 // settings
-	Event_TYPE_HANDOVER      Event_Type = 11
-	Event_TYPE_RECOVERED     Event_Type = 12
-	Event_TYPE_SETTINGS      Event_Type = 13
-	Event_TYPE_COORDINATOR   Event_Type = 14
-	Event_TYPE_CONCERN       Event_Type = 15 // a concern has begun
-	Event_TYPE_RESOLVED      Event_Type = 16 // a concern has ended
+	Event_TYPE_UNSPECIFIED    Event_Type = 0
+	Event_TYPE_FORMED         Event_Type = 1
+	Event_TYPE_NODE_JOINED    Event_Type = 2
+	Event_TYPE_NODE_UP        Event_Type = 3
+	Event_TYPE_NODE_DOWN      Event_Type = 4
+	Event_TYPE_NODE_REMOVED   Event_Type = 5
+	Event_TYPE_NODE_REPLACED  Event_Type = 6 // another disk took the place of its old one
+	Event_TYPE_FAILOVER       Event_Type = 7
+	Event_TYPE_MOVES          Event_Type = 8 // copies joined, caught up or were dropped
+	Event_TYPE_OPERATION      Event_Type = 9
+	Event_TYPE_REBALANCE      Event_Type = 10 // settings
+	Event_TYPE_HANDOVER       Event_Type = 11
+	Event_TYPE_RECOVERED      Event_Type = 12
+	Event_TYPE_SETTINGS       Event_Type = 13
+	Event_TYPE_COORDINATOR    Event_Type = 14
+	Event_TYPE_CONCERN        Event_Type = 15 // a concern has begun
+	Event_TYPE_RESOLVED       Event_Type = 16 // a concern has ended
+	Event_TYPE_NODE_SIDELINED Event_Type = 50
+	Event_TYPE_NODE_RETURNED  Event_Type = 51 // it is no longer sidelined
 )
 
 // Enum value maps for Event_Type.
@@ -188,25 +190,29 @@ var (
 		14: "TYPE_COORDINATOR",
 		15: "TYPE_CONCERN",
 		16: "TYPE_RESOLVED",
+		50: "TYPE_NODE_SIDELINED",
+		51: "TYPE_NODE_RETURNED",
 	}
 	Event_Type_value = map[string]int32{
-		"TYPE_UNSPECIFIED":   0,
-		"TYPE_FORMED":        1,
-		"TYPE_NODE_JOINED":   2,
-		"TYPE_NODE_UP":       3,
-		"TYPE_NODE_DOWN":     4,
-		"TYPE_NODE_REMOVED":  5,
-		"TYPE_NODE_REPLACED": 6,
-		"TYPE_FAILOVER":      7,
-		"TYPE_MOVES":         8,
-		"TYPE_OPERATION":     9,
-		"TYPE_REBALANCE":     10,
-		"TYPE_HANDOVER":      11,
-		"TYPE_RECOVERED":     12,
-		"TYPE_SETTINGS":      13,
-		"TYPE_COORDINATOR":   14,
-		"TYPE_CONCERN":       15,
-		"TYPE_RESOLVED":      16,
+		"TYPE_UNSPECIFIED":    0,
+		"TYPE_FORMED":         1,
+		"TYPE_NODE_JOINED":    2,
+		"TYPE_NODE_UP":        3,
+		"TYPE_NODE_DOWN":      4,
+		"TYPE_NODE_REMOVED":   5,
+		"TYPE_NODE_REPLACED":  6,
+		"TYPE_FAILOVER":       7,
+		"TYPE_MOVES":          8,
+		"TYPE_OPERATION":      9,
+		"TYPE_REBALANCE":      10,
+		"TYPE_HANDOVER":       11,
+		"TYPE_RECOVERED":      12,
+		"TYPE_SETTINGS":       13,
+		"TYPE_COORDINATOR":    14,
+		"TYPE_CONCERN":        15,
+		"TYPE_RESOLVED":       16,
+		"TYPE_NODE_SIDELINED": 50,
+		"TYPE_NODE_RETURNED":  51,
 	}
 )
 
@@ -2259,7 +2265,7 @@ var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\"\xdb\x05\n" +
+	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xdb\x05\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.kring.v1.OperationKindR\x04kind\x12\x17\n" +
@@ -2393,7 +2399,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\x12\x12\n" +
 	"\x04lost\x18\x02 \x01(\bR\x04lost\x12\x1b\n" +
 	"\tnewest_id\x18\x03 \x01(\x04R\bnewestId\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\xd5\x04\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\x86\x05\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\vunix_millis\x18\x02 \x01(\x03R\n" +
@@ -2404,7 +2410,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x12\x14\n" +
 	"\x05count\x18\a \x01(\rR\x05count\x12\x18\n" +
 	"\aconcern\x18\b \x01(\tR\aconcern\x12\x16\n" +
-	"\x06member\x18\t \x01(\tR\x06member\"\xd8\x02\n" +
+	"\x06member\x18\t \x01(\tR\x06member\"\x89\x03\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vTYPE_FORMED\x10\x01\x12\x14\n" +
@@ -2424,7 +2430,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\rTYPE_SETTINGS\x10\r\x12\x14\n" +
 	"\x10TYPE_COORDINATOR\x10\x0e\x12\x10\n" +
 	"\fTYPE_CONCERN\x10\x0f\x12\x11\n" +
-	"\rTYPE_RESOLVED\x10\x10\"\xc4\x01\n" +
+	"\rTYPE_RESOLVED\x10\x10\x12\x17\n" +
+	"\x13TYPE_NODE_SIDELINED\x102\x12\x16\n" +
+	"\x12TYPE_NODE_RETURNED\x103\"\xc4\x01\n" +
 	"\x0eMemberOverride\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x12\n" +
@@ -2473,13 +2481,14 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x16OPERATION_STATE_PAUSED\x10\x02\x12\x18\n" +
 	"\x14OPERATION_STATE_DONE\x10\x03\x12\x1c\n" +
 	"\x18OPERATION_STATE_CANCELED\x10\x04\x12\x1a\n" +
-	"\x16OPERATION_STATE_FAILED\x10\x052\xd3\x04\n" +
+	"\x16OPERATION_STATE_FAILED\x10\x052\x9f\x05\n" +
 	"\x11OperationsService\x12S\n" +
 	"\x0eStartOperation\x12\x1f.kring.v1.StartOperationRequest\x1a .kring.v1.StartOperationResponse\x12V\n" +
 	"\x0fChangeOperation\x12 .kring.v1.ChangeOperationRequest\x1a!.kring.v1.ChangeOperationResponse\x12S\n" +
 	"\x0eListOperations\x12\x1f.kring.v1.ListOperationsRequest\x1a .kring.v1.ListOperationsResponse\x12M\n" +
 	"\fSetRebalance\x12\x1d.kring.v1.SetRebalanceRequest\x1a\x1e.kring.v1.SetRebalanceResponse\x12P\n" +
-	"\rSetDefaultTTL\x12\x1e.kring.v1.SetDefaultTTLRequest\x1a\x1f.kring.v1.SetDefaultTTLResponse\x12M\n" +
+	"\rSetDefaultTTL\x12\x1e.kring.v1.SetDefaultTTLRequest\x1a\x1f.kring.v1.SetDefaultTTLResponse\x12J\n" +
+	"\vSetSideline\x12\x1c.kring.v1.SetSidelineRequest\x1a\x1d.kring.v1.SetSidelineResponse\x12M\n" +
 	"\fGetRebalance\x12\x1d.kring.v1.GetRebalanceRequest\x1a\x1e.kring.v1.GetRebalanceResponse\x12L\n" +
 	"\vWatchEvents\x12\x1c.kring.v1.WatchEventsRequest\x1a\x1d.kring.v1.WatchEventsResponse0\x01B1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
@@ -2531,6 +2540,8 @@ var file_kring_v1_operations_proto_goTypes = []any{
 	(*SetDefaultTTLResponse)(nil),   // 30: kring.v1.SetDefaultTTLResponse
 	(*Replica)(nil),                 // 31: kring.v1.Replica
 	(*DefaultTTL)(nil),              // 32: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 33: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 34: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
@@ -2562,17 +2573,19 @@ var file_kring_v1_operations_proto_depIdxs = []int32{
 	13, // 26: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
 	17, // 27: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
 	29, // 28: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	19, // 29: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	23, // 30: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	7,  // 31: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	12, // 32: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	14, // 33: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	18, // 34: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	30, // 35: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	20, // 36: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	24, // 37: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	31, // [31:38] is the sub-list for method output_type
-	24, // [24:31] is the sub-list for method input_type
+	33, // 29: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	19, // 30: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	23, // 31: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	7,  // 32: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	12, // 33: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	14, // 34: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	18, // 35: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	30, // 36: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	34, // 37: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	20, // 38: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	24, // 39: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	32, // [32:40] is the sub-list for method output_type
+	24, // [24:32] is the sub-list for method input_type
 	24, // [24:24] is the sub-list for extension type_name
 	24, // [24:24] is the sub-list for extension extendee
 	0,  // [0:24] is the sub-list for field type_name
@@ -2584,6 +2597,7 @@ func file_kring_v1_operations_proto_init() {
 		return
 	}
 	file_kring_v1_ring_proto_init()
+	file_kring_v1_sideline_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -24,6 +24,7 @@ const (
 	OperationsService_ListOperations_FullMethodName  = "/kring.v1.OperationsService/ListOperations"
 	OperationsService_SetRebalance_FullMethodName    = "/kring.v1.OperationsService/SetRebalance"
 	OperationsService_SetDefaultTTL_FullMethodName   = "/kring.v1.OperationsService/SetDefaultTTL"
+	OperationsService_SetSideline_FullMethodName     = "/kring.v1.OperationsService/SetSideline"
 	OperationsService_GetRebalance_FullMethodName    = "/kring.v1.OperationsService/GetRebalance"
 	OperationsService_WatchEvents_FullMethodName     = "/kring.v1.OperationsService/WatchEvents"
 )
@@ -45,6 +46,8 @@ type OperationsServiceClient interface {
 	SetRebalance(ctx context.Context, in *SetRebalanceRequest, opts ...grpc.CallOption) (*SetRebalanceResponse, error)
 	// SetDefaultTTL sets or removes the default TTL of a prefix. It needs cluster level 5, and may be repeated.
 	SetDefaultTTL(ctx context.Context, in *SetDefaultTTLRequest, opts ...grpc.CallOption) (*SetDefaultTTLResponse, error)
+	// SetSideline sidelines a node, takes it back, or switches automatic sidelining. It needs cluster level 7.
+	SetSideline(ctx context.Context, in *SetSidelineRequest, opts ...grpc.CallOption) (*SetSidelineResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error)
 	// WatchEvents sends the events after a given one, and then new ones as they happen, until the caller ends the stream.
@@ -111,6 +114,16 @@ func (c *operationsServiceClient) SetDefaultTTL(ctx context.Context, in *SetDefa
 	return out, nil
 }
 
+func (c *operationsServiceClient) SetSideline(ctx context.Context, in *SetSidelineRequest, opts ...grpc.CallOption) (*SetSidelineResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetSidelineResponse)
+	err := c.cc.Invoke(ctx, OperationsService_SetSideline_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *operationsServiceClient) GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetRebalanceResponse)
@@ -157,6 +170,8 @@ type OperationsServiceServer interface {
 	SetRebalance(context.Context, *SetRebalanceRequest) (*SetRebalanceResponse, error)
 	// SetDefaultTTL sets or removes the default TTL of a prefix. It needs cluster level 5, and may be repeated.
 	SetDefaultTTL(context.Context, *SetDefaultTTLRequest) (*SetDefaultTTLResponse, error)
+	// SetSideline sidelines a node, takes it back, or switches automatic sidelining. It needs cluster level 7.
+	SetSideline(context.Context, *SetSidelineRequest) (*SetSidelineResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error)
 	// WatchEvents sends the events after a given one, and then new ones as they happen, until the caller ends the stream.
@@ -187,6 +202,9 @@ func (UnimplementedOperationsServiceServer) SetRebalance(context.Context, *SetRe
 }
 func (UnimplementedOperationsServiceServer) SetDefaultTTL(context.Context, *SetDefaultTTLRequest) (*SetDefaultTTLResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetDefaultTTL not implemented")
+}
+func (UnimplementedOperationsServiceServer) SetSideline(context.Context, *SetSidelineRequest) (*SetSidelineResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetSideline not implemented")
 }
 func (UnimplementedOperationsServiceServer) GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRebalance not implemented")
@@ -305,6 +323,24 @@ func _OperationsService_SetDefaultTTL_Handler(srv interface{}, ctx context.Conte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OperationsService_SetSideline_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetSidelineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OperationsServiceServer).SetSideline(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OperationsService_SetSideline_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OperationsServiceServer).SetSideline(ctx, req.(*SetSidelineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OperationsService_GetRebalance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetRebalanceRequest)
 	if err := dec(in); err != nil {
@@ -360,6 +396,10 @@ var OperationsService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetDefaultTTL",
 			Handler:    _OperationsService_SetDefaultTTL_Handler,
+		},
+		{
+			MethodName: "SetSideline",
+			Handler:    _OperationsService_SetSideline_Handler,
 		},
 		{
 			MethodName: "GetRebalance",

@@ -245,6 +245,7 @@ type Member struct {
 	Weight        uint32                 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`                        // 100 is the common share
 	State         MemberState            `protobuf:"varint,7,opt,name=state,proto3,enum=kring.v1.MemberState" json:"state,omitempty"`
 	StartId       uint64                 `protobuf:"varint,8,opt,name=start_id,json=startId,proto3" json:"start_id,omitempty"` // random, of one start: a repeat of its registration has it too, a copy of the directory has not
+	Sidelined     bool                   `protobuf:"varint,50,opt,name=sidelined,proto3" json:"sidelined,omitempty"`           // it is slow, so primaries do without it where they can; from cluster level 7 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,6 +334,13 @@ func (x *Member) GetStartId() uint64 {
 		return x.StartId
 	}
 	return 0
+}
+
+func (x *Member) GetSidelined() bool {
+	if x != nil {
+		return x.Sidelined
+	}
+	return false
 }
 
 // Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation), level and
@@ -730,7 +738,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\ajoining\x18\x05 \x03(\v2\x11.kring.v1.ReplicaR\ajoining\x12\x1a\n" +
 	"\breleased\x18\x06 \x01(\bR\breleased\x12\x1b\n" +
 	"\tseq_floor\x18\a \x01(\x04R\bseqFloor\x12\x1c\n" +
-	"\trecovered\x18\b \x01(\bR\trecovered\"\xe9\x01\n" +
+	"\trecovered\x18\b \x01(\bR\trecovered\"\x87\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1d\n" +
@@ -740,7 +748,8 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\rR\x06weight\x12+\n" +
 	"\x05state\x18\a \x01(\x0e2\x15.kring.v1.MemberStateR\x05state\x12\x19\n" +
-	"\bstart_id\x18\b \x01(\x04R\astartId\"\xd4\x01\n" +
+	"\bstart_id\x18\b \x01(\x04R\astartId\x12\x1c\n" +
+	"\tsidelined\x182 \x01(\bR\tsidelined\"\xd4\x01\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +

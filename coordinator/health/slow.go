@@ -1,0 +1,39 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kringdb/kring/coordinator/internal/slow"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+// addSlow adds the nodes that are sidelined, and the slow ones that cannot be.
+func (l *list) addSlow(in *Input) {
+	t, all := in.State.Table, in.State.Sidelining
+	for _, s := range slow.Current(t, all).GetNodes() {
+		remedy := fmt.Sprintf("repair or replace its host; it returns after %s without trouble", time.Duration(s.GetHoldMillis())*time.Millisecond)
+		if s.GetCause() == slow.CauseOperator {
+			remedy = "run 'kring sideline " + s.GetNodeId() + " --end'"
+		}
+		l.add("node "+s.GetNodeId(), concern.New(concern.Sidelined, remedy, "is sidelined: %s", s.GetReason()))
+	}
+	for i := range t.Members {
+		m := &t.Members[i]
+		reason, remedy := in.Slow[m.Node], "repair or replace its host; "
+		switch {
+		case reason == "" || m.Sidelined:
+			continue
+		case t.Settings.Level < ring.SidelineLevel:
+			remedy += fmt.Sprintf("from cluster level %d on, the coordinators sideline such a node", ring.SidelineLevel)
+		case all.GetOff():
+			remedy += "automatic sidelining is off, but 'kring sideline " + string(m.Node) + "' works"
+		case !slow.HasRoom(t, m):
+			remedy += "too many other nodes are sidelined"
+		default:
+			continue // it is about to be sidelined
+		}
+		l.add("node "+string(m.Node), concern.New(concern.Slow, remedy, "is slow: %s", reason))
+	}
+}

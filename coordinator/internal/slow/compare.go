@@ -1,0 +1,209 @@
+package slow
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// The causes of a sideline.
+const (
+	CauseOperator = "operator"
+	causeDisk     = "disk"
+	causeCPU      = "cpu"
+	causeNetwork  = "network"
+	causeFailures = "failures"
+)
+
+// bar is how much longer than for its other peers a node must wait for a slow one: both by a time and by a factor. So neither
+// zones that are a few milliseconds apart nor a cluster that is slow as a whole reach it.
+type bar struct{ floor, factor float64 } // floor in microseconds
+
+func (b bar) over(usual float64) float64 { return b.floor + b.factor*usual }
+
+var (
+	usualBar = bar{floor: 15_000, factor: 4}
+	// A node that receives copies, compacts, or works for a backup is expected to be slower than the others.
+	choresBar = bar{floor: 75_000, factor: 6}
+	// A sidelined node has less work, so it must stay below a lower bar to count as well.
+	returnBar = bar{floor: 10_000, factor: 3}
+)
+
+// window says in how many of the last reports a node must be over the bar.
+type window struct{ reports, over int }
+
+var (
+	// The first window finds lasting slowness within seconds. The second one finds rarer pauses.
+	slowWindows = []window{{reports: 8, over: 3}, {reports: kept, over: 8}}
+	illWindows  = []window{{reports: 15, over: 2}}
+)
+
+const (
+	// recent is the number of reports from which a node's work and the cause of its slowness are taken.
+	recent = 8
+	// choresFor is how long chores excuse a node after their end: until the reports about that time have left the first window.
+	choresFor = 6 * time.Second
+	// A node with moreWork times the work of the others that uses saturated percent of its cores is overloaded, not ill. If it
+	// were sidelined, its work would overload the next node.
+	moreWork  = 1.25
+	saturated = 60
+	// leastWork is added to the requests a second of each node, because small numbers differ by chance.
+	leastWork = 200
+)
+
+// complaint is the statement of one witness that a node is slow. The times are in microseconds.
+type complaint struct{ wait, usual float64 }
+
+// complain compares the delays of a node with those of the witness's other peers. measured is false if the witness cannot tell.
+// A node is over the bar only while its newest reports are, so old evidence alone decides nothing.
+func (w *witness) complain(of *series, node ring.NodeID, s signal, b bar, windows []window) (c *complaint, measured bool) {
+	if of.mean(recent, false) == 0 {
+		return nil, false
+	}
+	if of.above(2, b.floor) == 0 {
+		return nil, len(w.peers) > 1
+	}
+	for _, win := range windows {
+		var others []float64
+		for id, p := range w.peers {
+			if mean := p[s].mean(win.reports, false); id != node && mean > 0 {
+				others = append(others, mean)
+			}
+		}
+		if len(others) == 0 {
+			continue
+		}
+		measured = true
+		usual := median(others)
+		limit := b.over(usual)
+		if wait := of.mean(win.reports, true); wait >= limit && of.above(win.reports, limit) >= win.over && of.above(2, limit) > 0 {
+			return &complaint{max(wait, of.mean(win.over, true)), usual}, true
+		}
+	}
+	return nil, measured
+}
+
+// median returns the middle value, or the higher of the two in the middle. It sorts values, which must not be empty.
+func median(values []float64) float64 {
+	slices.Sort(values)
+	return values[len(values)/2]
+}
+
+// finding says why a node is ill.
+type finding struct {
+	cause, reason string
+	hold          time.Duration // the least time for which it must be well before it returns
+}
+
+// comparison compares the nodes at one moment.
+type comparison struct {
+	evidence     evidence
+	now          time.Time
+	witnesses    map[ring.NodeID][]*witness // by the node that they have measured
+	copies       map[ring.NodeID]int
+	usualCopies  float64
+	usualTraffic float64
+}
+
+func compare(e evidence, t *ring.Table, copies map[ring.NodeID]int, now time.Time) *comparison {
+	c := &comparison{evidence: e, now: now, witnesses: map[ring.NodeID][]*witness{}, copies: copies, usualCopies: 1}
+	var counts, traffic []float64
+	for i := range t.Members {
+		id := t.Members[i].Node
+		w := e[id]
+		if w == nil || now.Sub(w.at) > fresh {
+			continue
+		}
+		for peer := range w.peers {
+			c.witnesses[peer] = append(c.witnesses[peer], w)
+		}
+		if copies[id] > 0 {
+			counts, traffic = append(counts, float64(copies[id])), append(traffic, w.work.mean(recent, false))
+		}
+	}
+	if len(counts) > 0 {
+		c.usualCopies, c.usualTraffic = median(counts), median(traffic)
+	}
+	return c
+}
+
+// slow returns why a node that serves is slow, or nil.
+func (c *comparison) slow(id ring.NodeID) *finding {
+	own := c.evidence[id]
+	if own == nil {
+		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
+	}
+	b := usualBar
+	if !own.choresAt.IsZero() && c.now.Sub(own.choresAt) < choresFor {
+		b = choresBar
+	}
+	size := max(float64(c.copies[id])/c.usualCopies, 1)
+	traffic := (own.work.mean(recent, false) + leastWork) / (c.usualTraffic + leastWork)
+	if max(size, traffic) >= moreWork && own.cpu.mean(recent, false) >= saturated {
+		return nil
+	}
+	// Queues grow faster than the load that fills them.
+	b.floor, b.factor = b.floor*size, b.factor*size*size
+	f, _ := c.ask(id, b, slowWindows)
+	return f
+}
+
+// stillIll reports whether a sidelined node is still slow. measured is false if no node can tell.
+func (c *comparison) stillIll(id ring.NodeID) (ill, measured bool) {
+	f, measured := c.ask(id, returnBar, illWindows)
+	return f != nil, measured
+}
+
+// ask returns a finding if most witnesses complain about a node, for one of the signals. Only primaries measure acks. So a node
+// may also complain about its own disk, which no other node sees if it is the primary of all busy partitions.
+func (c *comparison) ask(id ring.NodeID, b bar, windows []window) (f *finding, measured bool) {
+	own := cmp.Or(c.evidence[id], &witness{})
+	for s := range signals {
+		var complaints []*complaint
+		asked := 0
+		for _, w := range c.witnesses[id] {
+			one, can := w.complain(&w.peers[id][s], id, s, b, windows)
+			if can {
+				asked++
+			}
+			if one != nil {
+				complaints = append(complaints, one)
+			}
+		}
+		if s == acks && c.now.Sub(own.at) <= fresh {
+			if one, _ := own.complain(&own.sync, id, s, b, windows); one != nil {
+				complaints, asked = append(complaints, one), asked+1
+			}
+		}
+		measured = measured || asked > 0
+		if 2*len(complaints) > asked {
+			slices.SortFunc(complaints, func(a, b *complaint) int { return cmp.Compare(a.wait, b.wait) })
+			return own.explain(complaints[len(complaints)/2], s), true
+		}
+	}
+	return nil, measured
+}
+
+// explain names the cause from the slow node's own figures. A process that does not run also syncs late, so stalls come first. If the
+// node sees nothing wrong in itself, the delay arises on the way.
+func (w *witness) explain(c *complaint, s signal) *finding {
+	f := &finding{cause: causeNetwork, reason: "its network is slow or loses packets"}
+	switch stall, sync := w.stall.mean(recent, false), w.sync.mean(recent, false); {
+	case stall >= c.wait/4:
+		f.cause, f.reason = causeCPU, "it lacks CPU time or pauses, so its timers are "+text(stall)+" late"
+	case s == acks && sync >= c.wait/3:
+		f.cause, f.reason = causeDisk, "its disk takes "+text(sync)+" to store a write"
+	}
+	f.reason += fmt.Sprintf("; peers wait %s for it, and %s for each other", text(c.wait), text(c.usual))
+	return f
+}
+
+func text(micros float64) string {
+	if micros < 10_000 {
+		return fmt.Sprintf("%.1f ms", micros/1000)
+	}
+	return fmt.Sprintf("%.0f ms", micros/1000)
+}

@@ -1,0 +1,120 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/coordinator/internal/slow"
+	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// This file connects package slow to the leader's loop and to operators.
+
+// sidelineSlow sidelines a node that has become slow, or takes back one that is well.
+func (c *Coordinator) sidelineSlow(now time.Time) error {
+	t := c.mapFeed.table()
+	v := c.beats.view(t, c.gossipsNow(), now)
+	if !t.Formed() || v == nil {
+		return nil
+	}
+	cmd := c.slow.Look(&slow.Input{Now: now, Wall: c.beats.wall(t, now), Table: t, Sidelining: c.machine.sidelining(), Status: statusOf(v)})
+	if cmd == nil {
+		return nil
+	}
+	if _, err := c.propose("sideline", sidelineCommand(cmd)); err != nil {
+		return err
+	}
+	if begin := cmd.GetBegin(); begin != nil {
+		c.metrics.sidelines.WithLabelValues(begin.GetCause()).Inc()
+		c.cfg.Logger.Warn("a node is sidelined", "node", begin.GetNodeId(), "why", begin.GetReason(),
+			"hold", time.Duration(begin.GetHoldMillis())*time.Millisecond)
+	} else {
+		c.cfg.Logger.Info("a node is no longer sidelined", "node", cmd.GetEnd())
+	}
+	return nil
+}
+
+func statusOf(v plan.View) map[ring.NodeID]slow.Status {
+	status := make(map[ring.NodeID]slow.Status, len(v))
+	for id, c := range v {
+		switch {
+		case c.Leaving:
+			status[id] = slow.Excused
+		case c.Health == plan.Failed, c.Reporters >= 2:
+			status[id] = slow.Away
+		case c.Health == plan.Healthy && c.Reporters == 0:
+			status[id] = slow.Present
+		}
+	}
+	return status
+}
+
+func sidelineCommand(cmd *kringv1.SidelineCommand) *kringv1.CoordinatorCommand {
+	return &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Sideline{Sideline: cmd}}
+}
+
+// outOf returns the members whose copies are replaced, because they have been down or sidelined for after.
+func outOf(t *ring.Table, v plan.View, since map[ring.NodeID]int64, all *kringv1.Sidelining, after time.Duration, wall time.Time) map[ring.NodeID]bool {
+	out := plan.OutOf(t, v, since, after, wall)
+	for _, id := range slow.Overdue(t, all, after, wall, func(id ring.NodeID) bool { return v[id].Full }) {
+		out[id] = true
+	}
+	return out
+}
+
+func (s server) SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
+	return onLeader(ctx, s.Coordinator, "SetSideline", req, s.setSideline, peer.SetSideline)
+}
+
+// setSideline decides what an operator requests. It runs only on the leader.
+func (c *Coordinator) setSideline(_ context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
+	if err := c.checkDeciding(); err != nil {
+		return nil, err
+	}
+	cmd, err := operatorsSideline(c.mapFeed.table(), req)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.proposeRepeatable("sideline", sidelineCommand(cmd)); err != nil {
+		return nil, err
+	}
+	return &kringv1.SetSidelineResponse{Sidelining: currentSidelines(c.machine.times())}, nil
+}
+
+func currentSidelines(s *state.State) *kringv1.Sidelining { return slow.Current(s.Table, s.Sidelining) }
+
+// operatorsSideline checks a request, and returns its command.
+func operatorsSideline(t *ring.Table, req *kringv1.SetSidelineRequest) (*kringv1.SidelineCommand, error) {
+	if level := t.Settings.Level; level < ring.SidelineLevel {
+		return nil, kverr.Newf(kverr.UpgradeFirst, "sidelining needs cluster level %d, and the level is %d: once all members run this release, "+
+			"run 'kring level raise'", ring.SidelineLevel, level)
+	}
+	cmd := &kringv1.SidelineCommand{ByOperator: true}
+	switch change := req.GetChange().(type) {
+	case *kringv1.SetSidelineRequest_Begin:
+		if m := t.Member(ring.NodeID(change.Begin)); m != nil && !m.Sidelined && !slow.HasRoom(t, m) {
+			return nil, kverr.Newf(kverr.Conflict, "too many nodes would be sidelined with %s: take another one back first; 'kring sideline' lists them", m.Node)
+		}
+		cmd.Change = &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{
+			NodeId: change.Begin, Cause: slow.CauseOperator, Reason: "an operator asked for it",
+		}}
+	case *kringv1.SetSidelineRequest_End:
+		cmd.Change = &kringv1.SidelineCommand_End{End: change.End}
+	case *kringv1.SetSidelineRequest_Off:
+		cmd.Change = &kringv1.SidelineCommand_Off{Off: change.Off}
+	default:
+		return nil, kverr.New(kverr.BadRequest, "name a node, or switch automatic sidelining on or off")
+	}
+	return cmd, nil
+}
+
+// sidelining returns what is stored about slow nodes, perhaps nil. The result must not be modified.
+func (m *machine) sidelining() *kringv1.Sidelining {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.Sidelining
+}

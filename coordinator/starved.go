@@ -1,0 +1,104 @@
+package coordinator
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/kringdb/kring/internal/stall"
+	"github.com/kringdb/kring/ring"
+)
+
+// A coordinator that gets too little CPU time reads heartbeats late, and takes its own delay for the silence of the nodes. So it
+// waits longer before it declares a node failed. If another coordinator is well, it hands over the leadership.
+
+const (
+	stallWindow = 5 * time.Second
+	// Timers that are later than starvedAbove on average show a lack of CPU time. A process with work to do is then delayed many
+	// times longer than a timer.
+	starvedAbove   = 10 * time.Millisecond
+	patienceFactor = 15
+	maxPatience    = 2 * time.Second
+	// leastStall is the shortest delay of a timer that counts as a pause of the process.
+	leastStall = 50 * time.Millisecond
+
+	// A leader steps down if its timers are later than stepDownAbove on average, and stepDownFactor times later than those of
+	// another coordinator. stepDownStalls keeps a single pause from causing that.
+	stepDownAbove  = 25 * time.Millisecond
+	stepDownFactor = 8
+	stepDownStalls = 3
+	stepDownApart  = 30 * time.Second
+)
+
+// patience returns the silence that this leader excuses now, because it or most nodes lack CPU time. h.mu must be held.
+func (h *heartbeats) patience(t *ring.Table, now time.Time) time.Duration {
+	var ofNodes []time.Duration
+	for i := range t.Members {
+		if m := &t.Members[i]; h.heardWithin(m, stallWindow, now) {
+			ofNodes = append(ofNodes, h.nodes[m.Node].stall)
+		}
+	}
+	late := h.stalls.Mean(stallWindow, now)
+	if len(ofNodes) > 0 {
+		slices.Sort(ofNodes)
+		late = max(late, ofNodes[(len(ofNodes)-1)/2])
+	}
+	if late < starvedAbove {
+		return 0
+	}
+	return min(patienceFactor*late, maxPatience)
+}
+
+// excused returns the silence of m that a lack of CPU time cannot explain. h.mu must be held.
+func (h *heartbeats) excused(m *ring.Member, silence, patience time.Duration, now time.Time) time.Duration {
+	from := h.since
+	if b, ok := h.nodes[m.Node]; ok && b.boot == m.Boot && b.at.After(from) {
+		from = b.at
+	}
+	paused, _ := h.stalls.Total(leastStall, now.Sub(from), now)
+	return max(min(silence, now.Sub(from)-paused)-patience, 0)
+}
+
+// ended returns the nodes whose address refuses connections, according to a node that was heard recently. Their process has ended,
+// which no lack of CPU time explains. h.mu must be held.
+func (h *heartbeats) ended(t *ring.Table, now time.Time) map[ring.NodeID]bool {
+	ended := map[ring.NodeID]bool{}
+	for i := range t.Members {
+		if m := &t.Members[i]; h.heardWithin(m, h.silentAfter, now) {
+			for _, id := range h.nodes[m.Node].refusing {
+				ended[ring.NodeID(id)] = true
+			}
+		}
+	}
+	return ended
+}
+
+// stepDownIfStarved hands the leadership to a coordinator that is well, if this one is not.
+func (c *Coordinator) stepDownIfStarved(now time.Time) error {
+	if now.Sub(c.steppedDown) < stepDownApart || !starves(&c.beats.stalls, now) || c.machine.sidelining().GetOff() {
+		return nil
+	}
+	servers, err := c.consensus.Servers()
+	if err != nil {
+		return err
+	}
+	own := c.beats.stalls.Mean(stallWindow, now)
+	for _, s := range servers {
+		found, alive := c.colleague(string(s.ID))
+		theirs := time.Duration(found.state.GetStallMicros()) * time.Microsecond
+		if !alive || s.Suffrage != raft.Voter || found.behind || len(found.state.GetConcerns()) > 0 || theirs == 0 || theirs*stepDownFactor > own {
+			continue
+		}
+		c.steppedDown = now
+		c.cfg.Logger.Warn("this coordinator lacks CPU time or pauses, so it hands over the leadership", "to", s.ID, "timers_late", own)
+		return c.consensus.TransferLeadershipTo(s)
+	}
+	return nil
+}
+
+// starves reports whether a process is kept from running again and again.
+func starves(m *stall.Meter, now time.Time) bool {
+	_, stalls := m.Total(leastStall, stallWindow, now)
+	return stalls >= stepDownStalls && m.Mean(stallWindow, now) >= stepDownAbove
+}

@@ -1,0 +1,107 @@
+// Package stall measures how much a process is kept from running: by a CPU limit, a busy machine, or pauses of its host.
+package stall
+
+import (
+	"context"
+	"math/rand/v2"
+	"runtime"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// A Meter sleeps for a random time between nap and twice that. A fixed time could always miss the pauses of a CPU limit, which
+	// have a period of their own.
+	nap = 100 * time.Millisecond
+	// kept is the number of samples that a Meter remembers. They cover at least 12 s.
+	kept = 128
+)
+
+// Meter measures how late a timer fires. The zero Meter is ready for Run. It is safe for concurrent use.
+type Meter struct {
+	mu      sync.Mutex
+	samples [kept]sample
+	next    int       // index of the oldest sample
+	due     time.Time // of the running timer; zero: none
+}
+
+type sample struct {
+	at   time.Time
+	late time.Duration
+}
+
+// Run measures until ctx ends.
+func (m *Meter) Run(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		sleep := nap + rand.N(nap)
+		m.Woke(time.Now(), sleep)
+		timer.Reset(sleep)
+	}
+}
+
+// Woke records that the timer has fired at now, and is due again after sleep. Only Run and tests call it.
+func (m *Meter) Woke(now time.Time, sleep time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.due.IsZero() {
+		m.samples[m.next] = sample{now, max(now.Sub(m.due), 0)}
+		m.next = (m.next + 1) % kept
+	}
+	m.due = now.Add(sleep)
+}
+
+// each passes the lateness of each sample in the window before now. A timer that is overdue counts already, because the caller
+// may be the first goroutine that runs after a pause.
+func (m *Meter) each(window time.Duration, now time.Time, do func(late time.Duration)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range &m.samples {
+		if !s.at.IsZero() && now.Sub(s.at) <= window {
+			do(s.late)
+		}
+	}
+	if !m.due.IsZero() && now.After(m.due) {
+		do(now.Sub(m.due))
+	}
+}
+
+// Mean returns the mean lateness in the window before now. Each sample counts by the time that it covers.
+func (m *Meter) Mean(window time.Duration, now time.Time) time.Duration {
+	var sum, weight float64
+	m.each(window, now, func(late time.Duration) {
+		sum += float64(late) * (nap + late).Seconds()
+		weight += (nap + late).Seconds()
+	})
+	if weight == 0 {
+		return 0
+	}
+	return time.Duration(sum / weight)
+}
+
+// Total returns the sum of the stalls in the window before now that lasted for least or longer, and their number.
+func (m *Meter) Total(least, window time.Duration, now time.Time) (total time.Duration, count int) {
+	m.each(window, now, func(late time.Duration) {
+		if late >= least {
+			total, count = total+late, count+1
+		}
+	})
+	return total, count
+}
+
+// CPU returns the CPU time that this process has used, and the number of cores that it may use. The time is 0 if the system does
+// not report it.
+func CPU() (used time.Duration, cores int) {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err == nil {
+		used = time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	return used, runtime.GOMAXPROCS(0)
+}

@@ -1,0 +1,79 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/internal/stall"
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// delaysEvery is the least time between two reports. With the default heartbeats, a node reports once a second.
+	delaysEvery    = 900 * time.Millisecond
+	maxDelaysPeers = 64
+)
+
+// delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use it.
+type delayReports struct {
+	stalls stall.Meter
+
+	at     time.Time     // of the last report
+	cpu    time.Duration // that the process had used by then
+	chores bool          // since then
+}
+
+// report adds the delays to a heartbeat if they are due.
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *store.Stats, now time.Time) {
+	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
+	passed := now.Sub(d.at)
+	if passed < delaysEvery {
+		return
+	}
+	e.mu.Lock()
+	peers, sync := e.core.TakeDelays()
+	e.mu.Unlock()
+	cpu, cores := stall.CPU()
+	req.Delays = &kringv1.Delays{
+		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
+		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / float64(cores)),
+	}
+	// In a large cluster, the followers of this node's partitions matter most.
+	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })
+	for _, p := range peers[:min(len(peers), maxDelaysPeers)] {
+		req.Delays.Peers = append(req.Delays.Peers, &kringv1.Delays_Peer{NodeId: string(p.Node), AckMicros: micros(p.Ack), BeaconMicros: micros(p.Beacon)})
+	}
+	d.at, d.cpu, d.chores = now, cpu, false
+}
+
+// micros rounds up, because 0 means that nothing was measured.
+func micros(d time.Duration) uint32 {
+	return uint32((min(d, time.Hour) + time.Microsecond - 1) / time.Microsecond)
+}
+
+// sidelinedIn returns the sidelined members of t, which may be nil.
+func sidelinedIn(t *ring.Table) (nodes []ring.NodeID) {
+	if t == nil {
+		return nil
+	}
+	for i := range t.Members {
+		if t.Members[i].Sidelined {
+			nodes = append(nodes, t.Members[i].Node)
+		}
+	}
+	return nodes
+}
+
+// transfersTold returns the copies that this node receives. A sidelined node is a joiner of all its partitions, but only a snapshot
+// counts as a transfer there.
+func (n *Node) transfersTold() []*kringv1.TransferProgress {
+	told := n.arrivals.tell()
+	if !slices.Contains(sidelinedIn(n.table.Load()), n.cfg.ID) {
+		return told
+	}
+	return slices.DeleteFunc(told, func(t *kringv1.TransferProgress) bool { return t.GetPhase() != kringv1.TransferProgress_PHASE_SNAPSHOT })
+}
