@@ -37,6 +37,7 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	e.mu.Lock()
 	peers, sync := e.core.TakeDelays()
 	e.mu.Unlock()
+	losses := e.takeLosses()
 	cpu, cores := stall.CPU()
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
@@ -45,7 +46,9 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })
 	for _, p := range peers[:min(len(peers), maxDelaysPeers)] {
-		req.Delays.Peers = append(req.Delays.Peers, &kringv1.Delays_Peer{NodeId: string(p.Node), AckMicros: micros(p.Ack), BeaconMicros: micros(p.Beacon)})
+		req.Delays.Peers = append(req.Delays.Peers, &kringv1.Delays_Peer{
+			NodeId: string(p.Node), AckMicros: micros(p.Ack), BeaconMicros: micros(p.Beacon), LossPerMillion: losses[p.Node],
+		})
 	}
 	d.at, d.cpu, d.chores = now, cpu, false
 }

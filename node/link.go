@@ -31,6 +31,7 @@ type link struct {
 	due     chan struct{} // capacity 1
 	cancel  context.CancelFunc
 	done    chan struct{}
+	loss    lossMeter
 
 	// Guarded by engine.mu.
 	heard   replica.Time       // when the last frame came from the peer, or when the link was made
@@ -143,7 +144,7 @@ func (e *engine) resetSilent(at replica.Time) {
 func (l *link) connect(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	conn, err := grpc.NewClient(l.address, l.node.dialOptions()...)
+	conn, err := grpc.NewClient(l.address, append([]grpc.DialOption{grpc.WithContextDialer(l.loss.dial)}, l.node.dialOptions()...)...)
 	if err != nil {
 		return fmt.Errorf("node: address %q of peer %s: %w", l.address, l.peer.Node, err)
 	}

@@ -59,7 +59,7 @@ func (s *strike) proven(format string, args ...any) {
 // actionOf returns the action of a kind, or an error if this environment cannot inject it.
 func (r *runner) actionOf(k Kind) (action, error) {
 	for _, group := range []map[Kind]action{
-		processActions, networkActions, diskActions, errorActions, memberActions, strangerActions, versionActions, moveActions,
+		processActions, networkActions, diskActions, errorActions, memberActions, strangerActions, versionActions, moveActions, illActions(),
 	} {
 		if a, ok := group[k]; ok {
 			return a, r.possible(k)
@@ -77,6 +77,13 @@ func (r *runner) possible(k Kind) error {
 			return nil
 		}
 		return fmt.Errorf("%s %w: %s", k, errImpossible, what)
+	}
+	if slices.Contains(illKinds, k) {
+		if r.config.Illnesses == nil {
+			return need(false, "the nodes cannot be made ill")
+		}
+		err := r.config.Illnesses.Possible(k)
+		return need(err == nil, fmt.Sprint(err))
 	}
 	if k.CutsLinks() {
 		return need(r.config.Network != nil, "the members have no network of their own")

@@ -28,6 +28,7 @@ type Config struct {
 	Strangers Strangers
 	Versions  Versions
 	Weights   Weights
+	Illnesses Illnesses
 	// Locks may be nil. The run then does not check that transactions release their locks.
 	Locks Locks
 

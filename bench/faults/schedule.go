@@ -63,12 +63,13 @@ func Kinds() []Kind {
 		SwapDirectories, CopiedDirectory, RollingRestart, KillGateway, KillDuringRepair,
 		DiskError, CoordinatorDiskError, LeaderDiskError, LeaderDiskHang, ClockJump, RestoredDirectory, StuckLog, NewAddresses,
 		CopiedMember, RepeatedID, SecondCluster, RaisedVersions, MovedCopies,
+		slowDisk, throttled, pauses, longPauses, slowLink, lossyLink,
 	}
 }
 
 // CutsLinks reports whether the kind needs a Network.
 func (k Kind) CutsLinks() bool {
-	return k == CutBoth || k == CutOneWay || k == CutOff || k == CutCoordinators || k == CutGateway
+	return k == CutBoth || k == CutOneWay || k == CutOff || k == CutCoordinators || k == CutGateway || k == slowLink || k == lossyLink
 }
 
 // Planned is one fault of a schedule, as known before the run.

@@ -186,13 +186,17 @@ func connect(t *testing.T, layout *local.Topology) *netns.Network {
 func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
-		Strangers: b.strangers, Versions: b.control, Weights: b.control, Locks: b.control,
+		Strangers: b.strangers, Versions: b.control, Weights: b.control, Locks: b.control, Illnesses: b.ward(),
 		Load: faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2, Bank: 3, Appends: 6, Backups: b.backups},
 	}
 	if b.syncs != nil {
 		c.Syncs, c.Errors, c.Clocks = b.syncs, b.syncs, b.syncs
 	}
 	return c
+}
+
+func (b *breakable) ward() chaos.Ward {
+	return chaos.Ward{Cluster: b.control, Syncs: b.syncs, Links: b.links}
 }
 
 // show logs a report.

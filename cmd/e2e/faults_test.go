@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
 )
 
@@ -67,7 +68,8 @@ var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBo
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
 	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
-		return k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart // these take long
+		_, illness := chaos.Illnesses[k]
+		return illness || k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart // these take long
 	})...)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	c := b.config(seed(t, 1))

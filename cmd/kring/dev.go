@@ -27,9 +27,9 @@ import (
 const devHelp = `Run a whole cluster on this machine until Ctrl-C: by default one coordinator, three nodes and one gateway in this
 process. They use real sockets, gossip and disks, on loopback.
 
-The dashboard at --http adds, removes, kills and starts nodes, and runs sample traffic. 'kring dev add', 'kring dev kill'
-and 'kring dev start' do the same from a terminal. With --processes, each member is a process of its own, and a kill is a
-SIGKILL. In one process, a killed member only falls silent.
+The dashboard at --http adds, removes, kills, starts and slows down nodes, and runs sample traffic. 'kring dev add',
+'kring dev kill', 'kring dev start' and 'kring dev slow' do the same from a terminal. With --processes, each member is a
+process of its own, and a kill is a SIGKILL. In one process, a killed member only falls silent.
 
 --demo starts the sample traffic at once, and implies --processes. The traffic loads 100 MB below the prefix sample/. Then
 it reads and writes at a steady rate, and checks every acknowledged write.
@@ -88,7 +88,9 @@ func newDev() *cobra.Command {
 	redisFlags(f, &flags.redis)
 	flags.log.register(cmd, "error")
 	cmd.AddCommand(newDevAdd(), newDevOrder(local.OrderKill, "killed", "Kill a member as a crash would", devKillHelp),
-		newDevOrder(local.OrderStart, "started", "Start a member that was killed", devStartHelp))
+		newDevOrder(local.OrderStart, "started", "Start a member that was killed", devStartHelp),
+		newDevOrder(local.OrderSlow, "made slow", "Make a node slow", devSlowHelp),
+		newDevOrder(local.OrderHeal, "healed", "End the slowness of a node", devHealHelp))
 	return cmd
 }
 

@@ -26,6 +26,9 @@ const (
 // Kill ends a member at once.
 func (d *dev) Kill(id string) error { return d.cluster.Kill(id) }
 
+// Slow makes a node slow, or ends that.
+func (d *dev) Slow(id string, on bool) error { return d.cluster.Slow(id, on) }
+
 // Start starts a member again.
 func (d *dev) Start(id string) error {
 	if err := d.cluster.Start(id); err != nil {
@@ -179,14 +182,18 @@ type devView struct {
 	Data      string          `json:"data"`      // directory of the cluster
 	Processes bool            `json:"processes"` // false: a kill is simulated
 	Running   map[string]bool `json:"running"`   // by member
+	Slow      map[string]bool `json:"slow"`      // the nodes that were made slow
 	Traffic   sample.Report   `json:"traffic"`
 }
 
 // Describe returns a devView.
 func (d *dev) Describe() any {
-	v := devView{Data: d.dir, Processes: d.flags.processes, Running: map[string]bool{}, Traffic: sample.Report{Phase: sample.Off}}
+	v := devView{Data: d.dir, Processes: d.flags.processes, Running: map[string]bool{}, Slow: map[string]bool{}, Traffic: sample.Report{Phase: sample.Off}}
 	for _, m := range d.cluster.Topology().Members {
 		v.Running[m.ID] = d.cluster.Running(m.ID)
+		if d.cluster.IsSlow(m.ID) {
+			v.Slow[m.ID] = true
+		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -203,7 +210,12 @@ The command acts on the cluster that you started in this folder. Name any other 
 const (
 	devKillHelp  = `Kill a member of a running kring dev, as a crash would: with --processes its process gets SIGKILL.` + devWhich
 	devStartHelp = `Start a member that was killed, with its data.` + devWhich
-	devAddHelp   = `Add a node to a running kring dev. The node receives its share of the data; 'kring operations' shows the progress.
+	devHealHelp  = `Let a node that was made slow run normally again. If it is sidelined, it returns after about 15 s.` + devWhich
+	devSlowHelp  = `Make a node of a running kring dev slow. With --processes, it runs 20 ms of each 100 ms, as under a CPU limit. In one
+process, each sync of its disk takes 100 ms, which shows only while there are writes.
+
+The latency rises for a few seconds, until the coordinators sideline the node. 'kring status' then says why.` + devWhich
+	devAddHelp = `Add a node to a running kring dev. The node receives its share of the data; 'kring operations' shows the progress.
 
 The node keeps its data in the cluster's directory, and starts with the cluster. After 'kring remove NODE', kring dev
 deletes the node's directory.` + devWhich

@@ -26,8 +26,8 @@ const statusHelp = `Show the health of the cluster, what is wrong, and what help
   forming    the cluster waits for its first members
   unknown    no coordinator answers; reads and writes continue
 
-Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly) or
-"joining" (catching up with missed writes). Partitions with problems are
+Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
+"sidelined" (slow, so no request waits for it) or "joining" (catching up with missed writes). Partitions with problems are
 
   offline           every node with an up-to-date copy is down
   leaderless        the primary is down, or too few copies are up
@@ -148,6 +148,8 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 	switch {
 	case n.JoiningCopies > 0 && n.Kind == "down":
 		text += fmt.Sprintf(", %d to catch up", n.JoiningCopies)
+	case n.JoiningCopies > 0 && n.Kind == "sidelined":
+		text += fmt.Sprintf(", %d standing by", n.JoiningCopies)
 	case n.JoiningCopies > 0:
 		text += fmt.Sprintf(", %d catching up", n.JoiningCopies)
 	}

@@ -83,8 +83,8 @@ func count(c api.Count) string {
 const membersHelp = `List the coordinators, nodes and gateways with their addresses, state and load.
 
 The coordinators decide whether a node is up or down. A "suspect" node is late with its heartbeats and may be declared
-down soon; a "leaving" one is shutting down cleanly. COPIES counts in-sync copies; the number after + counts those
-that are catching up.`
+down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one. COPIES counts in-sync
+copies; the number after + counts those that are catching up or standing by.`
 
 func newMembers() *cobra.Command {
 	return look[api.Members]{
@@ -137,6 +137,8 @@ func nodeState(n *api.Node) string {
 		return n.State + ", leaving"
 	case n.Report.Suspect:
 		return n.State + ", suspect"
+	case n.Sidelined:
+		return n.State + ", sidelined"
 	}
 	return n.State
 }

@@ -125,6 +125,7 @@ type Problematic struct {
 //   - "down"
 //   - "leaving": the node is stopping
 //   - "suspect": it sent no heartbeat for too long, and may be down
+//   - "sidelined": it is slow, so no request waits for it
 //   - "joining": some of its copies are catching up
 type NodeProblem struct {
 	Node               string    `json:"node"`
@@ -174,6 +175,8 @@ type Member struct {
 	Zone    string `json:"zone,omitempty"`
 	Weight  uint32 `json:"weight"`
 	State   string `json:"state"`
+	// Sidelined: the node is primary and in sync only where no other replica can be.
+	Sidelined bool `json:"sidelined,omitempty"`
 }
 
 // Node is a storage node with its copies.

@@ -4,6 +4,7 @@
 //
 //	OPERATION-ERRNO   the operation fails, as in open-EMFILE or write-EDQUOT; any-EIO fails every operation
 //	sync-hang         syncs hang; in a coordinator, every operation on the log hangs
+//	sync-slow         each sync takes longer by the duration in the file, as in 100ms
 //	read-flip         reads return the bytes with one bit in the middle flipped
 //	clock             the wall clock is ahead by the duration in the file, as in 5h or -30m
 //
@@ -37,6 +38,7 @@ const Environment = "KRING_FAULTS"
 // The names and endings of fault files.
 const (
 	SyncHang = "sync-hang"
+	SyncSlow = "sync-slow"
 	ReadFlip = "read-flip"
 	Clock    = "clock"
 	Any      = "any"
@@ -128,8 +130,13 @@ func (d Dir) Has(name, path string) bool {
 	return len(lines) == 0 || slices.ContainsFunc(lines, func(part string) bool { return strings.Contains(path, part) })
 }
 
-// Hang blocks while a file SyncHang applies to path.
+// Hang blocks while a file SyncHang applies to path, and for the duration in a file SyncSlow.
 func (d Dir) Hang(operation, path string) {
+	if text, err := os.ReadFile(filepath.Join(string(d), SyncSlow)); err == nil {
+		if slow, err := time.ParseDuration(strings.TrimSpace(string(text))); err == nil {
+			time.Sleep(slow)
+		}
+	}
 	for d.Has(SyncHang, path) {
 		d.note(SyncHang, operation+" "+path)
 		time.Sleep(hangPoll)

@@ -65,6 +65,7 @@ func (p *pool) node(m *ring.Member) (*node, *kverr.Error) {
 		return nil, kverr.New(kverr.Unavailable, err.Error())
 	}
 	p.replace(m.Node, n)
+	p.detours.watching.Do(func() { p.detours.running.Go(p.detours.watchLatency) })
 	return n, nil
 }
 
@@ -149,7 +150,7 @@ func (p *pool) use(one *detour, m *ring.Member, via *node) {
 	}
 	p.replace(one.Node, next)
 	if via != nil {
-		p.logger.Warn("a node cannot be reached directly; another one relays its requests", "node", one.Node, "address", one.address, "via", via.id)
+		p.logger.Warn("the direct path to a node fails or is slow; another one relays its requests", "node", one.Node, "address", one.address, "via", via.id)
 	} else if n.via != "" {
 		p.logger.Info("a node can be reached directly again", "node", one.Node, "address", one.address)
 	}
@@ -196,6 +197,9 @@ func (p *pool) replace(id ring.NodeID, n *node) {
 	p.nodes.Store(&next)
 	if former := old[id]; former != nil {
 		p.closing.Go(func() {
+			if former.lingers.Load() {
+				former.awaitIdle(p.detours.ctx)
+			}
 			if err := former.close(); err != nil {
 				p.logger.Warn("closing a node's connection", "node", id, "address", former.address, "error", err)
 			}

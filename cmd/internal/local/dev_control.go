@@ -20,6 +20,8 @@ import (
 type Controlled interface {
 	Kill(id string) error
 	Start(id string) error
+	// Slow makes a node slow, or ends that.
+	Slow(id string, on bool) error
 	// Add starts one more node, and returns its name.
 	Add(ctx context.Context) (string, error)
 	// Traffic starts or stops the sample traffic.
@@ -34,6 +36,8 @@ type Controlled interface {
 const (
 	OrderKill  = "kill"
 	OrderStart = "start"
+	OrderSlow  = "slow"
+	OrderHeal  = "heal"
 )
 
 const (
@@ -146,6 +150,8 @@ func (s *DevServer) execute(order, id string) error {
 		return s.cluster.Kill(id)
 	case OrderStart:
 		return s.cluster.Start(id)
+	case OrderSlow, OrderHeal:
+		return s.cluster.Slow(id, order == OrderSlow)
 	}
 	return fmt.Errorf("there is no order %q", order)
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
@@ -26,12 +28,13 @@ type InProcess struct {
 
 // Start opens the member and runs it.
 func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
-	m, err := r.open(t, spec)
+	disk := &slowDisk{FS: vfs.Default}
+	m, err := r.open(t, spec, disk)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &inProcess{member: m, cancel: cancel, done: make(chan struct{})}
+	h := &inProcess{member: m, disk: disk, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(h.done)
 		err := m.Run(ctx)
@@ -42,7 +45,7 @@ func (r InProcess) Start(t *Topology, spec Member) (Handle, error) {
 	return h, nil
 }
 
-func (r InProcess) open(t *Topology, spec Member) (*member.Member, error) {
+func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, error) {
 	common := member.Common{
 		ID: spec.ID, ClusterName: Name, Gossip: spec.Gossip, Join: t.Join(), Logger: r.Logger.With("member", spec.ID),
 		MemoryBytes: r.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: r.Version, Settings: r.Settings},
@@ -64,7 +67,7 @@ func (r InProcess) open(t *Topology, spec Member) (*member.Member, error) {
 		})
 	case Node:
 		return member.NewNode(member.NodeConfig{
-			Common: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics,
+			Common: common, Data: spec.Data, Listen: spec.Listen, Metrics: spec.Metrics, FS: disk,
 		})
 	case Gateway:
 		h := r.Gateways
@@ -79,6 +82,7 @@ func (r InProcess) open(t *Topology, spec Member) (*member.Member, error) {
 // inProcess is a member that runs in this process.
 type inProcess struct {
 	member *member.Member
+	disk   *slowDisk // of a node
 	cancel context.CancelFunc
 	done   chan struct{}
 

@@ -34,6 +34,7 @@ type Process struct {
 	output  *output // nil unless piped
 	done    chan struct{}
 	err     error // of Wait; valid once done is closed
+	stutter stutter
 
 	mu     sync.Mutex
 	wanted bool // this process has requested the end
@@ -163,7 +164,7 @@ func (p *Process) Stop(grace time.Duration) error {
 	if !p.Running() {
 		return nil
 	}
-	if err := p.Signal(syscall.SIGTERM); err != nil {
+	if err := errors.Join(p.EndStutter(), p.Signal(syscall.SIGTERM)); err != nil {
 		return err
 	}
 	timer := time.NewTimer(grace)

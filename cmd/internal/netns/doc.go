@@ -1,5 +1,5 @@
 // Package netns gives each member of a cluster on this machine a network namespace. A bridge connects the namespaces,
-// so that links between members can be cut in one direction or both. It needs Linux, root, iproute2 and util-linux.
+// so that links between members can be cut or slowed in one direction or both. It needs Linux, root, iproute2 and util-linux.
 //
 // A cut is an entry in the sender's neighbour table with a hardware address that no member has. The sender's packets
 // leave but reach no member, while those of the other direction arrive. As with a cut cable, no connection is refused

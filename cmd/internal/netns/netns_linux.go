@@ -35,8 +35,9 @@ const (
 
 // Network is a set of namespaces that a bridge connects. This process reaches the bridge from its own namespace.
 type Network struct {
-	bridge string
-	hosts  map[string]*host
+	bridge  string
+	outside netip.Addr // of this process
+	hosts   map[string]*host
 
 	receivers sync.WaitGroup
 
@@ -51,6 +52,7 @@ type host struct {
 	address   netip.Addr
 	outside   string       // name of the link's end at the bridge
 	probes    *net.UDPConn // socket for probes, in the namespace
+	impairer  *impairer    // nil: no link from the member was ever impaired
 }
 
 // Possible returns nil if this process can create network namespaces, or else the reason why not.
@@ -85,6 +87,7 @@ func New(members []string) (_ *Network, err error) {
 		}
 	}()
 	address := subnet.Addr().Next()
+	n.outside = address
 	if err := ip("link", "add", n.bridge, "type", "bridge"); err != nil {
 		return nil, err
 	}
@@ -228,6 +231,9 @@ func (n *Network) Close() error {
 	for _, h := range n.hosts {
 		if h.probes != nil {
 			failures = append(failures, h.probes.Close())
+		}
+		if h.impairer != nil {
+			failures = append(failures, h.impairer.close())
 		}
 		// This removes the links of the namespace too.
 		failures = append(failures, ip("netns", "del", h.namespace))

@@ -2,7 +2,13 @@
 
 package netns
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
+
+// Outside names this process as the destination of an impaired link.
+const Outside = ""
 
 var errNotHere = errors.New("network namespaces need Linux")
 
@@ -26,6 +32,9 @@ func (*Network) Received(string) (uint64, error) { return 0, errNotHere }
 
 // Cut fails.
 func (*Network) Cut(string, string) error { return errNotHere }
+
+// Impair fails.
+func (*Network) Impair(string, string, time.Duration, float64) error { return errNotHere }
 
 // Mend fails.
 func (*Network) Mend(string, string) error { return errNotHere }

@@ -75,6 +75,8 @@ func stateOf(n *api.Node) string {
 		return "leaving"
 	case r != nil && r.Suspect:
 		return "suspect"
+	case n.Sidelined:
+		return "sidelined"
 	case n.State == "draining" && n.Copies == 0 && (r == nil || r.JoiningCopies == 0):
 		return "drained"
 	}
@@ -82,7 +84,7 @@ func stateOf(n *api.Node) string {
 }
 
 var stateLooks = map[string]style{
-	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent,
+	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent, "sidelined": warn,
 }
 
 // nodeColumns returns sets of columns, the one for the widest screen first.

@@ -38,14 +38,14 @@ type window struct{ reports, over int }
 var (
 	// The first window finds lasting slowness within seconds. The second one finds rarer pauses.
 	slowWindows = []window{{reports: 8, over: 3}, {reports: kept, over: 8}}
-	illWindows  = []window{{reports: 15, over: 2}}
+	illWindow   = window{reports: 15, over: 2}
 )
 
 const (
-	// recent is the number of reports from which a node's work and the cause of its slowness are taken.
+	// recent is the number of reports from which a node's work is taken.
 	recent = 8
-	// choresFor is how long chores excuse a node after their end: until the reports about that time have left the first window.
-	choresFor = 6 * time.Second
+	// latest is the number of reports in which a node must have been over the bar at least once.
+	latest = 3
 	// A node with moreWork times the work of the others that uses saturated percent of its cores is overloaded, not ill. If it
 	// were sidelined, its work would overload the next node.
 	moreWork  = 1.25
@@ -59,31 +59,28 @@ type complaint struct{ wait, usual float64 }
 
 // complain compares the delays of a node with those of the witness's other peers. measured is false if the witness cannot tell.
 // A node is over the bar only while its newest reports are, so old evidence alone decides nothing.
-func (w *witness) complain(of *series, node ring.NodeID, s signal, b bar, windows []window) (c *complaint, measured bool) {
+func (w *witness) complain(of *series, node ring.NodeID, s signal, b bar, win window) (c *complaint, measured bool) {
 	if of.mean(recent, false) == 0 {
 		return nil, false
 	}
-	if of.above(2, b.floor) == 0 {
+	if of.above(latest, b.floor) == 0 {
 		return nil, len(w.peers) > 1
 	}
-	for _, win := range windows {
-		var others []float64
-		for id, p := range w.peers {
-			if mean := p[s].mean(win.reports, false); id != node && mean > 0 {
-				others = append(others, mean)
-			}
-		}
-		if len(others) == 0 {
-			continue
-		}
-		measured = true
-		usual := median(others)
-		limit := b.over(usual)
-		if wait := of.mean(win.reports, true); wait >= limit && of.above(win.reports, limit) >= win.over && of.above(2, limit) > 0 {
-			return &complaint{max(wait, of.mean(win.over, true)), usual}, true
+	var others []float64
+	for id, p := range w.peers {
+		if mean := p[s].mean(win.reports, false); id != node && mean > 0 {
+			others = append(others, mean)
 		}
 	}
-	return nil, measured
+	if len(others) == 0 {
+		return nil, false
+	}
+	usual := median(others)
+	limit, wait := b.over(usual), of.mean(win.reports, true)
+	if wait < limit || of.above(win.reports, limit) < win.over || of.above(latest, limit) == 0 {
+		return nil, true
+	}
+	return &complaint{max(wait, of.mean(win.over, false)), usual}, true
 }
 
 // median returns the middle value, or the higher of the two in the middle. It sorts values, which must not be empty.
@@ -136,36 +133,39 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 	if own == nil {
 		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
 	}
-	b := usualBar
-	if !own.choresAt.IsZero() && c.now.Sub(own.choresAt) < choresFor {
-		b = choresBar
-	}
 	size := max(float64(c.copies[id])/c.usualCopies, 1)
 	traffic := (own.work.mean(recent, false) + leastWork) / (c.usualTraffic + leastWork)
 	if max(size, traffic) >= moreWork && own.cpu.mean(recent, false) >= saturated {
 		return nil
 	}
-	// Queues grow faster than the load that fills them.
-	b.floor, b.factor = b.floor*size, b.factor*size*size
-	f, _ := c.ask(id, b, slowWindows)
-	return f
+	for _, win := range slowWindows {
+		b := usualBar
+		if own.chores.above(win.reports, 1) >= win.over-1 { // the chores could explain the slow reports
+			b = choresBar
+		}
+		b.floor, b.factor = b.floor*size, b.factor*size*size // queues grow faster than the load that fills them
+		if f, _ := c.ask(id, b, win); f != nil {
+			return f
+		}
+	}
+	return nil
 }
 
 // stillIll reports whether a sidelined node is still slow. measured is false if no node can tell.
 func (c *comparison) stillIll(id ring.NodeID) (ill, measured bool) {
-	f, measured := c.ask(id, returnBar, illWindows)
+	f, measured := c.ask(id, returnBar, illWindow)
 	return f != nil, measured
 }
 
 // ask returns a finding if most witnesses complain about a node, for one of the signals. Only primaries measure acks. So a node
 // may also complain about its own disk, which no other node sees if it is the primary of all busy partitions.
-func (c *comparison) ask(id ring.NodeID, b bar, windows []window) (f *finding, measured bool) {
+func (c *comparison) ask(id ring.NodeID, b bar, win window) (f *finding, measured bool) {
 	own := cmp.Or(c.evidence[id], &witness{})
 	for s := range signals {
 		var complaints []*complaint
 		asked := 0
 		for _, w := range c.witnesses[id] {
-			one, can := w.complain(&w.peers[id][s], id, s, b, windows)
+			one, can := w.complain(&w.peers[id][s], id, s, b, win)
 			if can {
 				asked++
 			}
@@ -174,7 +174,7 @@ func (c *comparison) ask(id ring.NodeID, b bar, windows []window) (f *finding, m
 			}
 		}
 		if s == acks && c.now.Sub(own.at) <= fresh {
-			if one, _ := own.complain(&own.sync, id, s, b, windows); one != nil {
+			if one, _ := own.complain(&own.sync, id, s, b, win); one != nil {
 				complaints, asked = append(complaints, one), asked+1
 			}
 		}
@@ -190,8 +190,11 @@ func (c *comparison) ask(id ring.NodeID, b bar, windows []window) (f *finding, m
 // explain names the cause from the slow node's own figures. A process that does not run also syncs late, so stalls come first. If the
 // node sees nothing wrong in itself, the delay arises on the way.
 func (w *witness) explain(c *complaint, s signal) *finding {
-	f := &finding{cause: causeNetwork, reason: "its network is slow or loses packets"}
-	switch stall, sync := w.stall.mean(recent, false), w.sync.mean(recent, false); {
+	if s == losses {
+		return &finding{cause: causeNetwork, reason: fmt.Sprintf("its network loses %.1f%% of the packets, and that of its peers %.1f%%", c.wait/1e4, c.usual/1e4)}
+	}
+	f := &finding{cause: causeNetwork, reason: "its network is slow"}
+	switch stall, sync := w.stall.mean(latest+1, false), w.sync.mean(latest+1, false); {
 	case stall >= c.wait/4:
 		f.cause, f.reason = causeCPU, "it lacks CPU time or pauses, so its timers are "+text(stall)+" late"
 	case s == acks && sync >= c.wait/3:

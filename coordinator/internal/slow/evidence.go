@@ -16,17 +16,17 @@ const (
 	maxPeers = 128
 )
 
-// signal is a kind of delay.
+// signal is something that a node measures about a peer.
 type signal int
 
 const (
-	acks    signal = iota // covers disk, CPU and network, but only while there are writes
+	losses  signal = iota // of packets, per million; bars apply to them as to microseconds, so 15 ms stand for 1.5%
+	acks                  // covers disk, CPU and network, but only while there are writes
 	beacons               // covers CPU and network
 	signals
 )
 
-// series holds one figure of the last reports, the newest first. The unit is microseconds, except for CPU use and work. 0: not
-// measured.
+// series holds one figure of the last reports, the newest first. Times are in microseconds. 0: not measured.
 type series [kept]uint32
 
 func (s *series) push(value uint32) {
@@ -64,27 +64,41 @@ func (s *series) above(n int, limit float64) (count int) {
 
 // witness is what one start of a node has reported.
 type witness struct {
-	boot     uint64
-	at       time.Time // of the newest report
-	choresAt time.Time // of the newest report with chores
-	peers    map[ring.NodeID]*[signals]series
+	boot  uint64
+	at    time.Time // of the newest report
+	peers map[ring.NodeID]*[signals]series
 
 	sync, stall, cpu series
-	work             series // requests a second as a primary
+	work             series                 // requests a second as a primary
+	chores           series                 // 1 for each report with chores
+	lost             map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
+}
+
+// add stores a report of a node. Only the sender of a packet sees its loss, so the worse direction counts for a link.
+func (e evidence) add(id ring.NodeID, d *kringv1.Delays, load *kringv1.Load, now time.Time) {
+	w := e[id]
+	w.add(d, load, now)
+	for peer := range w.lost {
+		if other := e[peer]; other != nil && now.Sub(other.at) <= fresh {
+			w.peers[peer][losses][0] = max(w.lost[peer], other.lost[id])
+		}
+	}
 }
 
 func (w *witness) add(d *kringv1.Delays, load *kringv1.Load, now time.Time) {
-	w.at = now
+	w.at, w.lost = now, map[ring.NodeID]uint32{}
+	w.chores.push(0)
 	if d.GetChores() {
-		w.choresAt = now
+		w.chores[0] = 1
 	}
 	w.sync.push(d.GetSyncMicros())
 	w.stall.push(max(d.GetStallMicros(), 1))
 	w.cpu.push(max(d.GetCpuPercent(), 1))
 	w.work.push(uint32(min(max(load.GetReadsPerSecond()+load.GetWritesPerSecond(), 1), 1e9)))
 	for id, p := range w.peers {
-		p[acks].push(0)
-		p[beacons].push(0)
+		for s := range p {
+			p[s].push(0)
+		}
 		if *p == ([signals]series{}) {
 			delete(w.peers, id)
 		}
@@ -95,7 +109,8 @@ func (w *witness) add(d *kringv1.Delays, load *kringv1.Load, now time.Time) {
 			w.peers[id] = &[signals]series{}
 		}
 		if p := w.peers[id]; p != nil {
-			p[acks][0], p[beacons][0] = told.GetAckMicros(), told.GetBeaconMicros()
+			p[acks][0], p[beacons][0], p[losses][0] = told.GetAckMicros(), told.GetBeaconMicros(), told.GetLossPerMillion()
+			w.lost[id] = told.GetLossPerMillion()
 		}
 	}
 }
@@ -107,5 +122,6 @@ type evidence map[ring.NodeID]*witness
 func (e evidence) forget(id ring.NodeID) {
 	for _, w := range e {
 		delete(w.peers, id)
+		delete(w.lost, id)
 	}
 }

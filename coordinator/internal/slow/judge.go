@@ -87,7 +87,7 @@ func (j *Judge) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 		w = &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*[signals]series{}}
 		j.evidence[id] = w
 	}
-	w.add(req.GetDelays(), req.GetLoad(), now)
+	j.evidence.add(id, req.GetDelays(), req.GetLoad(), now)
 }
 
 // Look judges the nodes, and returns the next command to decide, or nil. The leader calls it at least every 200 ms.

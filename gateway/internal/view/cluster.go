@@ -37,7 +37,7 @@ func Partition(p *ring.Partition) api.Partition {
 func Member(m *ring.Member) api.Member {
 	return api.Member{
 		Node: string(m.Node), Store: Hex64(uint64(m.Store)), Boot: m.Boot, Address: m.Address, Zone: m.Zone, Weight: m.Weight,
-		State: m.State.String(),
+		State: m.State.String(), Sidelined: m.Sidelined,
 	}
 }
 
@@ -71,6 +71,8 @@ func nodeProblemKind(n *kringv1.NodeInfo) string {
 		return "leaving"
 	case n.GetSuspect():
 		return "suspect"
+	case n.GetMember().GetSidelined():
+		return "sidelined"
 	case n.GetJoining() > 0:
 		return "joining"
 	}
@@ -83,7 +85,9 @@ func countNodes(v *api.Cluster, nodes []*kringv1.NodeInfo) (holdersAway int) {
 	joining := 0
 	for _, n := range nodes {
 		kind := nodeProblemKind(n)
-		joining += int(n.GetJoining())
+		if !n.GetMember().GetSidelined() {
+			joining += int(n.GetJoining())
+		}
 		if kind != "down" {
 			v.Nodes.Up++
 		}

@@ -36,6 +36,7 @@ func viewNode(n *kringv1.NodeInfo) api.Node {
 		Member: Member(&ring.Member{
 			Node: ring.NodeID(m.GetNodeId()), Store: ring.StoreID(m.GetStoreId()), Boot: m.GetBootCount(),
 			Address: m.GetAddress(), Zone: m.GetZone(), Weight: m.GetWeight(), State: ring.MemberState(m.GetState()),
+			Sidelined: m.GetSidelined(),
 		}),
 		Primaries: int(n.GetPrimaries()), Copies: int(n.GetCopies()),
 		Report: &api.Report{

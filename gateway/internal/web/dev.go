@@ -22,6 +22,8 @@ func (srv *Server) devRoutes(mux *chi.Mux) {
 	mux.Post(devPath+"/nodes", pass)
 	mux.Post(devPath+"/members/{id}/kill", pass)
 	mux.Post(devPath+"/members/{id}/start", pass)
+	mux.Post(devPath+"/members/{id}/slow", pass)
+	mux.Post(devPath+"/members/{id}/heal", pass)
 	mux.Put(devPath+"/traffic", pass)
 	mux.Delete(devPath+"/traffic", pass)
 }

@@ -1,4 +1,4 @@
-// What the page can do in kring dev: add, kill and start nodes, and run sample traffic.
+// What the page can do in kring dev: add, kill, start and slow down nodes, and run sample traffic.
 
 import { h } from './dom.js'
 import { call, state } from './feed.js'
@@ -56,6 +56,14 @@ export function killOrStart(node, attempt) {
   const [verb, text] = dev.known.running[node] ? ['kill', 'Kill'] : ['start', 'Start']
   return button(text, () => attempt(order('POST', `members/${encodeURIComponent(node)}/${verb}`)), { class: 'small', disabled: dev.busy, 'aria-label': `${text} ${node}`,
     title: verb === 'kill' && (dev.known.processes ? 'Sends SIGKILL to its process' : 'The node falls silent. For a SIGKILL, run kring dev --processes') })
+}
+
+// slowOrHeal is the button that makes a running node slow, or ends that.
+export function slowOrHeal(node, attempt) {
+  if (!dev.known?.running[node]) return null
+  const [verb, text] = dev.known.slow?.[node] ? ['heal', 'Heal'] : ['slow', 'Slow']
+  return button(text, () => attempt(order('POST', `members/${encodeURIComponent(node)}/${verb}`)), { class: 'small', disabled: dev.busy, 'aria-label': `${text} ${node}`,
+    title: verb === 'slow' && `${dev.known.processes ? 'Its process runs 20 ms of each 100 ms' : 'Each sync of its disk takes 100 ms'}. Start the traffic, and watch the latency` })
 }
 
 // traffic shows the counts of the sample traffic, and starts and stops it.

@@ -1,7 +1,7 @@
 // The Nodes view: four figures, what is changing, and the nodes with their share, load and state.
 
 import { inOrder } from './colours.js'
-import { added, dev, killOrStart } from './dev.js'
+import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
 import { now, state } from './feed.js'
 import { bar, button, dot, spark } from './parts.js'
@@ -29,6 +29,7 @@ const condition = n => {
   if (n.state !== 'up') return [n.state, n.state]
   if (n.report?.leaving) return ['draining', 'stopping']
   if (n.report?.suspect) return ['down', 'not responding']
+  if (n.sidelined) return ['draining', 'sidelined']
   return joining ? ['joining', `+${number(joining)}`] : []
 }
 
@@ -57,7 +58,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
       h('td', { class: 'wide' }, load ? short(load.reads_per_second + load.writes_per_second) : '–'),
       h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
       h('td', { class: dev.known ? 'wide' : '' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'),
-      dev.known && h('td', { onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
+      dev.known && h('td', { onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
     open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: dev.known ? 6 : 5 }, details(n), actions(n, act)))]
   }
   return h('section', { key: 'nodes', class: 'card' },

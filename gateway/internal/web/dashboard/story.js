@@ -20,7 +20,7 @@ export function story(state, now, silent) {
   if (!table || !state.at) return { title: 'Connecting', text: 'Waiting for the partition map.' }
   if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
     text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
-  return stopped(state) ?? lacking(state, now) ?? movement(state) ?? absent(state) ?? rest(state)
+  return stopped(state) ?? sidelined(state) ?? lacking(state, now) ?? movement(state) ?? absent(state) ?? rest(state)
 }
 
 // A node that fails while it drains keeps the state draining.
@@ -57,6 +57,16 @@ function living(state, away = downOf(state)) {
 }
 
 export const lacksCopies = state => living(state).short > 0
+
+// sidelined tells of slow nodes, unless a failure matters more. The page lists the reasons below.
+function sidelined(state) {
+  const aside = (state.members?.nodes ?? []).filter(n => n.sidelined).map(n => n.node), { short, fewest } = living(state)
+  if (!aside.length || downOf(state).length) return null
+  const [is, it] = aside.length > 1 ? ['are', 'them'] : ['is', 'it']
+  return { tone: 'warn', title: `${list(aside)} ${is} sidelined. No request waits for ${it}`,
+    text: short ? `${count(short, 'partition')} ${short > 1 ? 'confirm' : 'confirms'} writes with ${fewest} of ${copies(state.table.replicas)}. A sidelined node still receives every write, and serves again if another node fails.`
+      : `Every partition has its ${copies(state.table.replicas)} in sync.` }
+}
 
 // lacking tells of partitions that serve with fewer copies than they should have, and what brings the copies back.
 function lacking(state, now) {

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// lossMeter measures the packet loss of a link. Most losses delay no ack noticeably, and a few delay it by 200 ms. So delays alone
+// show a lossy link only after a long time. The kernel counts every loss.
+type lossMeter struct {
+	mu         sync.Mutex
+	conn       net.Conn // the newest one; nil: none
+	sent, lost uint32   // segments of conn at the last take
+}
+
+// dial opens the link's next connection.
+func (m *lossMeter) dial(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := dialTCP(ctx, address)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.conn, m.sent, m.lost = conn, 0, 0
+	return conn, err
+}
+
+// take returns the lost segments since the last call, per million that were sent. The result is at least 1; 0: not known.
+func (m *lossMeter) take() uint32 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sent, lost, ok := segments(m.conn)
+	if !ok || sent == m.sent {
+		return 0
+	}
+	// The counters may wrap. lost also falls when a retransmission turns out to have been needless.
+	count, of := max(int64(int32(lost-m.lost)), 0), int64(sent-m.sent)
+	m.sent, m.lost = sent, m.lost+uint32(count)
+	return uint32(max(1e6*min(count, of)/of, 1))
+}
+
+// takeLosses returns the result of lossMeter.take for each peer.
+func (e *engine) takeLosses() map[ring.NodeID]uint32 {
+	e.mu.Lock()
+	links := slices.Collect(maps.Values(e.links))
+	e.mu.Unlock()
+	losses := make(map[ring.NodeID]uint32, len(links))
+	for _, l := range links {
+		losses[l.peer.Node] = l.loss.take()
+	}
+	return losses
+}
