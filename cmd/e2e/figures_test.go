@@ -55,6 +55,11 @@ func TestFigures(t *testing.T) {
 		{"BackupFaults", figureBackupFaults},
 		{"BackupTargets", figureBackupTargets},
 		{"BackupPeers", figureBackupPeers},
+		{"Ailments", func(t *testing.T) { figureAilments(t, 3) }},
+		{"FiveAiling", func(t *testing.T) { figureAilments(t, 5) }},
+		{"EtcdAiling", figureEtcdAilments},
+		{"OthersAiling", figureOtherAilments},
+		{"FalseAlarms", figureFalseAlarms},
 	} {
 		t.Run(f.name, f.run)
 	}

@@ -309,6 +309,16 @@ var ablations = []ablation{
 			m.inSync = m.inSync && (p.asked == nil || p.asked.desired.IsInSync(m.peer.replica))
 		})
 	}},
+	{rule: "31", what: "commits skip a sidelined replica at once", seeds: 4000, profile: ailing, onAfter: func(n *simNode, _ Event) {
+		eachMember(n, func(_ *partition, m *member) { m.inSync = m.inSync && !m.peer.sidelined })
+	}},
+	{rule: "31", what: "a sidelined joiner is added without catching up", seeds: 4000, profile: ailing, onAfter: func(n *simNode, _ Event) {
+		eachMember(n, func(p *partition, m *member) {
+			if m.peer.sidelined && !m.inSync && !n.core.staysAside(p, m) {
+				m.match = max(m.match, p.committed)
+			}
+		})
+	}},
 	{rule: "3", what: "anybody is promoted", seeds: 4000, profile: deposing, promotesAnyof: true},
 	{rule: "4", what: "changes without compare-and-set", seeds: 4000, profile: deposing, races: true},
 	{rule: "5", what: "lower epochs are acked", seeds: 4000, profile: deposing, onReceive: ackLowerEpochs},

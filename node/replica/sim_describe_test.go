@@ -38,6 +38,8 @@ func describeEvent(ev Event) string {
 		return b.String()
 	case *Release:
 		return fmt.Sprintf("release p%d epoch %v to %s", ev.Partition, ev.Epoch, ev.To.Node)
+	case *Sideline:
+		return fmt.Sprintf("sidelined: %v", ev.Nodes)
 	case *Leave:
 		return "leave"
 	case *Installing:

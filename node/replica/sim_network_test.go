@@ -24,10 +24,10 @@ func (w *world) transmit(l *link, f *Frame) {
 	if w.trace {
 		w.logf(l.from, "  → %s %s", l.to.replica.Node, describeFrame(f))
 	}
-	if !l.up || l.cut || w.chance(w.profile.loss) {
+	if !l.up || l.cut || w.chance(w.profile.loss+l.from.ill().loss+l.to.ill().loss) {
 		return
 	}
-	at := max(w.now+int64(w.delay()), l.last)
+	at := max(w.now+int64(w.delay()+l.from.ill().delay+l.to.ill().delay), l.last)
 	l.last = at
 	w.deliver(l, f, at)
 	w.echo(l, f)

@@ -28,6 +28,7 @@ type simNode struct {
 	pausedUntil int64
 	hungUntil   int64 // until then, its disk hangs
 	deaf        bool  // cut off from the coordinators
+	illness     illness
 
 	appended uint64 // number of records in this life
 	syncing  bool
@@ -269,6 +270,9 @@ func (n *simNode) drain() {
 		if strings.HasSuffix(o.Changes[i].Reason, "syncs nothing") {
 			n.w.saw(sawStuck)
 		}
+		if strings.HasSuffix(o.Changes[i].Reason, "is sidelined") {
+			n.w.saw(sawSidelined)
+		}
 		n.w.table.ask(n, o.Changes[i])
 	}
 	for i := range o.Fetches {
@@ -337,7 +341,7 @@ func (n *simNode) syncSoon() {
 			}
 		})
 	}
-	n.w.after(n.w.between(50*time.Microsecond, n.w.profile.sync), done)
+	n.w.after(n.w.between(50*time.Microsecond, n.w.profile.sync)+n.ill().sync, done)
 }
 
 func (n *simNode) applySoon() {

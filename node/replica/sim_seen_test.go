@@ -46,6 +46,7 @@ const (
 	sawLockedRead
 	sawRestored // a new primary found a lock or a decision
 	sawBackup
+	sawSidelined // a primary asked to do without a sidelined follower
 	sightings
 )
 
@@ -54,7 +55,7 @@ var sightingNames = [sightings]string{
 	"snapshots", "broken snapshots", "flips", "dropped generations", "dropped copies", "restored coordinators", "clean stops", "repeats", "requests too old", "forgotten requests", "expiries", "disks got out of the way",
 	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets", "raised versions",
 	"retired disks", "transactions across partitions", "restarted runs", "reads across partitions", "reads under locks",
-	"restored locks and decisions", "backups",
+	"restored locks and decisions", "backups", "sidelined followers",
 }
 
 func (w *world) saw(s sighting) { w.seen[s]++ }

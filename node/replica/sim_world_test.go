@@ -38,6 +38,7 @@ type world struct {
 	watch      simWatch
 	stamp      int64 // counter that orders calls and returns
 	healed     bool
+	lastAdvice *Sideline // nil: no node was ever sidelined
 	// wasSetBack is true once a disk was replaced by an older copy.
 	wasSetBack bool
 	// seen counts each kind of event. Runs without any events prove nothing.
@@ -111,6 +112,7 @@ type profile struct {
 	calm                                     bool          // there are no faults
 	drops                                    bool          // nodes drop stray copies
 	hangs                                    bool          // disks hang
+	ills                                     bool          // nodes are slow, and nodes are sidelined
 	remembers                                time.Duration // how long nodes remember request ids
 	requests                                 int           // how many request ids nodes remember
 	overrides                                bool          // an operator overrides lost in-sync copies
@@ -240,6 +242,7 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	w.paced = seed%2 == 1
 	w.profile = w.pickProfile()
 	w.profile.drops, w.profile.hangs = seed%5 < 3, seed%4 == 0
+	w.profile.ills = without == nil && seed%7 < 2
 	// Overrides use their own source of random numbers, so that runs without overrides stay the same.
 	w.profile.overrides = w.profile.nodes >= 2 && rand.New(rand.NewPCG(seed, 1)).Float64() < 0.3
 	w.profile.setsBack = w.profile.minInSync >= 2 && !w.profile.wipes && !w.profile.restores && !w.profile.mourns && !w.profile.overrides
@@ -282,6 +285,10 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	w.after(w.between(0, w.profile.faultEvery), w.fault)
 	if w.profile.hangs {
 		w.after(0, w.hang)
+	}
+	if w.profile.ills {
+		w.after(0, w.fallIll)
+		w.after(0, w.sideline)
 	}
 	if w.profile.setsBack {
 		w.after(0, w.copyDisks)
@@ -353,6 +360,7 @@ func (w *world) heal() {
 			l.cut = false
 		}
 	}
+	w.agreeOnSidelines()
 	end := w.now + int64(10*time.Second)
 	for id := range w.profile.partitions {
 		p := ring.PartitionID(id)
@@ -363,6 +371,7 @@ func (w *world) heal() {
 		}
 		c.stopped = true
 	}
+	w.endSidelines()
 	if !w.runUntil(end, w.complete) {
 		w.late("liveness: 10 s after everything was healed, joiners are still out: %s", w.describeAll())
 	}

@@ -13,6 +13,8 @@ import (
 // fake is a cluster of one member.
 type fake struct{ running bool }
 
+func (f *fake) Slow(string, bool) error { return nil }
+
 func (f *fake) Kill(id string) error {
 	if id != "n1" || !f.running {
 		return errors.New("n1 is the only one")

@@ -23,9 +23,6 @@ const (
 	destinationAt, headerBytes = 16, 20
 )
 
-// Outside names this process as the destination of an impaired link.
-const Outside = ""
-
 // impairer delays and drops the packets that one member sends.
 type impairer struct {
 	tun     *os.File
@@ -50,10 +47,7 @@ type delayedPacket struct {
 // Impair delays the packets from one member to another, and drops the fraction loss of them. With zero for both, it restores the
 // link. The caller must not call it concurrently.
 func (n *Network) Impair(from, to string, delay time.Duration, loss float64) error {
-	h, destination := n.hosts[from], n.outside
-	if to != Outside {
-		destination = n.hosts[to].address
-	}
+	h, destination := n.hosts[from], n.hosts[to].address
 	if h.impairer == nil {
 		var err error
 		if h.impairer, err = newImpairer(h.namespace); err != nil {

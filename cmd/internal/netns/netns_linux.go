@@ -35,9 +35,8 @@ const (
 
 // Network is a set of namespaces that a bridge connects. This process reaches the bridge from its own namespace.
 type Network struct {
-	bridge  string
-	outside netip.Addr // of this process
-	hosts   map[string]*host
+	bridge string
+	hosts  map[string]*host
 
 	receivers sync.WaitGroup
 
@@ -87,7 +86,6 @@ func New(members []string) (_ *Network, err error) {
 		}
 	}()
 	address := subnet.Addr().Next()
-	n.outside = address
 	if err := ip("link", "add", n.bridge, "type", "bridge"); err != nil {
 		return nil, err
 	}

@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// Outside names this process as the destination of an impaired link.
-const Outside = ""
-
 var errNotHere = errors.New("network namespaces need Linux")
 
 // Network is not available on this system.

@@ -1,0 +1,307 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/netns"
+	"github.com/kringdb/kring/coordinator"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// These measurements make one host ill, and show what clients see. Environment variables change them:
+//
+//   - KRING_FIGURES_CASES: the illnesses, separated by commas (all)
+//   - KRING_FIGURES_FOR: how long the latency is measured (14s)
+//   - KRING_FIGURES_CHECK: if set, the test fails where Kring misses the goal
+
+const (
+	ailingRate = 200 // requests a second, half reads and half writes
+	ailingKeys = 5000
+	// noticeFor is the time after the start of an illness in which clients may notice it.
+	noticeFor = 10 * time.Second
+	// afterKill is how long requests are sent after a second node was killed. gapGoal is the longest that one may take.
+	afterKill = 2 * time.Second
+	gapGoal   = 3 * time.Second
+)
+
+var ailingValue = strings.Repeat("v", 128)
+
+// ailment is one row of the table.
+type ailment struct {
+	kind faults.Kind
+	text string
+}
+
+const noAilment faults.Kind = "none"
+
+var hostAilments = []ailment{
+	{noAilment, "none"},
+	{"slow-disk", "each sync takes 100 ms"},
+	{"throttled", "it runs 20 ms of each 100 ms"},
+	{"pauses", "it pauses 500 ms of each 2 s"},
+	{"long-pauses", "it pauses 2 s of each 7 s"},
+	{"slow-link", "it is 50 ms away"},
+	{"lossy-link", "it loses 5% of its packets"},
+}
+
+// chosen returns the ailments that KRING_FIGURES_CASES names. The healthy cluster is always among them.
+func chosen(all []ailment) []ailment {
+	names := os.Getenv("KRING_FIGURES_CASES")
+	return slices.DeleteFunc(slices.Clone(all), func(a ailment) bool {
+		return names != "" && a.kind != noAilment && !slices.Contains(strings.Split(names, ","), string(a.kind))
+	})
+}
+
+// requester makes one read or write of a store.
+type requester func(ctx context.Context, write bool, key string) (*http.Request, error)
+
+// seen is what clients have seen.
+type seen struct {
+	writes, reads []time.Duration // sorted
+	failed        int
+}
+
+func quantileOf(sorted []time.Duration, q float64) time.Duration {
+	if len(sorted) == 0 {
+		return 0
+	}
+	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
+}
+
+func latencyText(sorted []time.Duration) string {
+	return fmt.Sprintf("%.1f / %.0f", quantileOf(sorted, 0.5).Seconds()*1000, quantileOf(sorted, 0.99).Seconds()*1000)
+}
+
+// near reports whether clients cannot tell s from calm. The constants allow for noise.
+func (s *seen) near(calm *seen) bool {
+	within := func(a, b []time.Duration) bool {
+		return quantileOf(a, 0.5) <= 3*quantileOf(b, 0.5)+5*time.Millisecond && quantileOf(a, 0.99) <= 5*quantileOf(b, 0.99)+25*time.Millisecond
+	}
+	return s.failed == 0 && within(s.writes, calm.writes) && within(s.reads, calm.reads)
+}
+
+// offer sends requests on a schedule. A latency counts from the time at which the request was due. Those of the first settle are
+// dropped, but failures always count.
+func offer(t *testing.T, request requester, settle, measure time.Duration) *seen {
+	t.Helper()
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 512}, Timeout: 10 * time.Second}
+	defer client.CloseIdleConnections()
+	var (
+		s       seen
+		mu      sync.Mutex
+		running sync.WaitGroup
+	)
+	began := time.Now()
+	for due := time.Duration(0); due < settle+measure; due += time.Second / ailingRate {
+		letPass(t, time.Until(began.Add(due)))
+		running.Go(func() {
+			write := rand.IntN(2) == 0
+			good := succeeds(t.Context(), client, request, write)
+			took := time.Since(began) - due
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case !good:
+				s.failed++
+			case due >= settle && write:
+				s.writes = append(s.writes, took)
+			case due >= settle:
+				s.reads = append(s.reads, took)
+			}
+		})
+	}
+	running.Wait()
+	slices.Sort(s.writes)
+	slices.Sort(s.reads)
+	return &s
+}
+
+func succeeds(ctx context.Context, client *http.Client, request requester, write bool) bool {
+	r, err := request(ctx, write, fmt.Sprint("k", rand.IntN(ailingKeys)))
+	if err != nil {
+		return false
+	}
+	response, err := client.Do(r)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	_, err = io.Copy(io.Discard, response.Body)
+	return err == nil && (response.StatusCode/100 == 2 || !write && response.StatusCode == http.StatusNotFound)
+}
+
+func measureFor(t *testing.T) time.Duration {
+	t.Helper()
+	return setting(t, "KRING_FIGURES_FOR", 14*time.Second, time.ParseDuration)
+}
+
+// ailing is a cluster of Kring in which each member has a network of its own.
+type ailing struct{ *breakable }
+
+func startAiling(t *testing.T, coordinators, nodes int, kind faults.Kind) ailing {
+	t.Helper()
+	if err := netns.Possible(); err != nil {
+		t.Skip(err)
+	}
+	request := local.Request{Coordinators: coordinators, Nodes: nodes, Gateways: 1, OutAfter: coordinator.DefaultOutAfter}
+	a := ailing{startBreakable(t, request, isolation{networks: true, syncs: chaos.Illnesses[kind].Sync > 0})}
+	offer(t, a.request, 2*time.Second, 0) // opens the connections, and lets each partition have a first write
+	return a
+}
+
+func (a ailing) request(ctx context.Context, write bool, key string) (*http.Request, error) {
+	if write {
+		return http.NewRequestWithContext(ctx, http.MethodPut, a.bases[0]+"/v1/kv/"+key, strings.NewReader(ailingValue))
+	}
+	return http.NewRequestWithContext(ctx, http.MethodGet, a.bases[0]+"/v1/kv/"+key, http.NoBody)
+}
+
+// gapAfterKill kills a node, and returns how long a request then takes at most.
+func (a ailing) gapAfterKill(t *testing.T, id string) (longest time.Duration, failed int) {
+	t.Helper()
+	require.NoError(t, a.Kill(id))
+	s := offer(t, a.request, 0, afterKill)
+	return max(quantileOf(s.writes, 1), quantileOf(s.reads, 1)), s.failed
+}
+
+// met returns the cell that says whether the goal was met.
+func met(t *testing.T, yes bool) string {
+	t.Helper()
+	if !yes && os.Getenv("KRING_FIGURES_CHECK") != "" {
+		t.Error("the goal is missed")
+	}
+	return map[bool]string{true: "yes", false: "no"}[yes]
+}
+
+// figureAilments makes n3 ill, and in the end kills n1 too.
+func figureAilments(t *testing.T, nodes int) {
+	var calm *seen
+	for _, one := range chosen(hostAilments) {
+		t.Run(string(one.kind), func(t *testing.T) {
+			a, settle := startAiling(t, 1, nodes, one.kind), time.Duration(0)
+			if one.kind != noAilment {
+				require.NoError(t, a.ward().Infect("n3", one.kind))
+				settle = noticeFor
+			}
+			began := time.Now()
+			s := offer(t, a.request, settle, measureFor(t))
+			if one.kind == noAilment {
+				calm = s
+			}
+			require.NotNil(t, calm, "the healthy cluster was not measured")
+			found, named := a.firstSideline(t, began)
+			gap, failed := a.gapAfterKill(t, "n1")
+			result(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), found,
+				met(t, s.near(calm) && named == (one.kind != noAilment)), fmt.Sprintf("%.1f s, %d failed", gap.Seconds(), failed))
+			if one.kind != noAilment {
+				require.NoError(t, a.ward().Heal("n3", one.kind))
+			}
+		})
+	}
+}
+
+// firstSideline says when which node was sidelined, and for which cause. named reports whether that was n3 alone.
+func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named bool) {
+	t.Helper()
+	var all api.Sidelined
+	require.NoError(t, a.rest[0].JSON(t.Context(), api.SidelinedPath, nil, &all))
+	if len(all.Nodes) == 0 {
+		return "no node", false
+	}
+	s := all.Nodes[0]
+	t.Log(s.Reason)
+	return fmt.Sprintf("%s after %.1f s: %s", s.Node, s.Since.Sub(began).Seconds(), s.Cause), len(all.Nodes) == 1 && s.Node == "n3"
+}
+
+// figureOtherAilments makes the leading coordinator ill, or the link between the gateway and one node.
+func figureOtherAilments(t *testing.T) {
+	var calm *seen
+	for _, one := range chosen([]ailment{
+		{noAilment, "none"},
+		{"throttled", "the leader runs 20 ms of each 100 ms"},
+		{"pauses", "the leader pauses 500 ms of each 2 s"},
+		{"slow-link", "n3 is 50 ms away from the gateway alone"},
+		{"lossy-link", "the link between them loses 5%"},
+	}) {
+		t.Run(string(one.kind), func(t *testing.T) {
+			a, illness, settle := startAiling(t, 3, 3, one.kind), chaos.Illnesses[one.kind], noticeFor
+			leader := a.leader(t)
+			switch {
+			case one.kind == noAilment:
+				settle = 0
+			case illness.OfLinks():
+				require.NoError(t, illness.Impair(a.links, "n3", a.control.Gateways()))
+			default:
+				require.NoError(t, a.ward().Infect(leader, one.kind))
+			}
+			s := offer(t, a.request, settle, measureFor(t)/2)
+			if one.kind == noAilment {
+				calm = s
+			}
+			require.NotNil(t, calm, "the healthy cluster was not measured")
+			answer := a.answerTo(t, leader)
+			gap, failed := a.gapAfterKill(t, "n1")
+			result(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), answer, met(t, s.near(calm) && gap < gapGoal),
+				fmt.Sprintf("%.1f s, %d failed", gap.Seconds(), failed))
+		})
+	}
+}
+
+// answerTo describes what the cluster has done since leader led it.
+func (a ailing) answerTo(t *testing.T, leader string) string {
+	t.Helper()
+	var c api.Cluster
+	require.NoError(t, a.rest[0].JSON(t.Context(), api.ClusterPath, nil, &c))
+	switch {
+	case len(c.Detours) > 0:
+		return "another node relays"
+	case a.leader(t) != leader:
+		return "another coordinator leads"
+	}
+	return "none"
+}
+
+// figureFalseAlarms keeps the machine at full load for KRING_FIGURES_FOR (15m). Meanwhile a node joins, another gets twice the
+// weight, and backups follow each other. No node may be sidelined.
+func figureFalseAlarms(t *testing.T) {
+	lasts, began := setting(t, "KRING_FIGURES_FOR", 15*time.Minute, time.ParseDuration), time.Now()
+	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 5, Gateways: 1, OutAfter: time.Hour}, isolation{later: []string{"n5"}})
+	tr := newTraffic(t, b, setting(t, "KRING_FIGURES_KEYS", 100_000, strconv.Atoi))
+	stop := tr.start(t, 0)
+	letPass(t, lasts/10)
+	require.NoError(t, b.Start("n5"))
+	o, dir, backups, weighted := operate(t, b.fixture), t.TempDir(), 0, false
+	for ; backups == 0 || time.Since(began) < lasts; backups++ {
+		letPass(t, lasts/10)
+		if !weighted && time.Since(began) > lasts/3 {
+			require.NoError(t, b.control.SetWeight(t.Context(), "n1", 200))
+			weighted = true
+		}
+		o.ok(t, "backup", dir, "--full", "--keep", "1")
+	}
+	rate, sidelined := stop().Throughput, 0.0
+	require.NoError(t, samples(t.Context(), b.Topology().Of(local.Coordinator)[0].Endpoint(), func(sample string, value float64) {
+		if strings.HasPrefix(sample, "kring_coordinator_sidelines_total") {
+			sidelined += value
+		}
+	}))
+	result(t, fmt.Sprintf("%v at %.0f requests a second, with a join, a doubled weight and %d backups", time.Since(began).Round(time.Second), rate, backups),
+		fmt.Sprintf("%.0f nodes sidelined, %.0f declared failed", sidelined, b.failovers(t)), "none")
+	require.Zero(t, sidelined)
+}

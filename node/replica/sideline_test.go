@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// advise tells all nodes which ones are sidelined.
+func (r *rig) advise(nodes ...ring.NodeID) {
+	for _, n := range r.nodes {
+		n.core.Step(r.now, &Sideline{Nodes: nodes})
+	}
+	r.pass(2 * tickEvery)
+}
+
+// accept decides the newest change that node i has requested, and returns it.
+func (r *rig) accept(i int) ChangeRequest {
+	n := r.nodes[i]
+	require.NotEmpty(r.t, n.changes)
+	change := n.changes[len(n.changes)-1]
+	n.changes, change.Desired.Epoch = nil, change.Expected.Next()
+	r.configure(change.Desired)
+	r.settle()
+	return change
+}
+
+func TestSidelinedFollowerFollowsWithoutCounting(t *testing.T) {
+	r := threeOpen(t)
+	n1, n3 := r.nodes[0], r.nodes[2]
+	r.advise("n3")
+	n3.unsynced = true
+	r.put(0, "w", "k", 1, nil)
+	r.settle()
+	require.Empty(t, r.told(0), "commits wait for n3 until its removal is decided")
+	change := r.accept(0)
+	require.Equal(t, "n3 is sidelined", change.Reason)
+	require.Equal(t, []ring.Replica{n3.replica}, change.Desired.Joining)
+	require.Equal(t, "w: ok version 2", r.told(0))
+
+	n3.unsynced = false
+	r.pass(2 * time.Second)
+	require.Empty(t, n1.changes, "it has caught up, and stays out")
+	n3.unsynced = true
+	r.put(0, "x", "k", 2, nil)
+	r.settle()
+	require.Equal(t, "x: ok version 3", r.told(0), "commits do not wait for it as for a joiner that is close")
+	n3.unsynced = false
+	r.settle()
+	require.Equal(t, r.log(0), r.log(2))
+
+	r.advise()
+	require.Equal(t, "n3 has caught up", r.accept(0).Reason)
+}
+
+func TestSidelinedFollowerReplacesAFailedOne(t *testing.T) {
+	r := threeOpen(t)
+	r.advise("n3")
+	r.accept(0)
+	r.nodes[1].unsynced = true
+	r.put(0, "w", "k", 2, nil)
+	r.pass(DefaultConfig().StuckAfter + 4*tickEvery)
+	require.Empty(t, r.told(0))
+	require.Equal(t, []ring.Replica{r.nodes[0].replica, r.nodes[2].replica}, r.accept(0).Desired.InSync)
+	require.Equal(t, "w: ok version 2", r.told(0))
+
+	r.nodes[1].unsynced = false
+	r.pass(time.Second)
+	require.Equal(t, []ring.Replica{r.nodes[0].replica, r.nodes[1].replica}, r.accept(0).Desired.InSync, "it steps aside again")
+}
+
+func TestSidelinedPrimaryHandsOver(t *testing.T) {
+	r := threeOpen(t)
+	r.advise("n1", "n2")
+	desired := r.accept(0).Desired
+	require.Equal(t, r.nodes[2].replica, desired.Primary, "not to another sidelined node")
+	require.True(t, desired.Released)
+	require.Equal(t, []ring.Replica{r.nodes[0].replica}, desired.Joining)
+	r.pass(2 * time.Second)
+	require.Empty(t, r.nodes[2].changes, "only one copy stays out")
+}
+
+func TestSidelinedReplicaThatCannotBeSpared(t *testing.T) {
+	for name, settings := range map[string]Configure{
+		"all copies are needed to write": {MinInSync: 3, Replicas: 3},
+		"another copy is missing":        {MinInSync: 2, Replicas: 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := opened(t)
+			r.nodes[0].core.Step(r.now, &settings)
+			r.advise("n3")
+			r.pass(time.Second)
+			require.Empty(t, r.nodes[0].changes)
+		})
+	}
+	t.Run("one copy would remain", func(t *testing.T) {
+		r := opened(t)
+		r.nodes[0].core.Step(r.now, &Configure{MinInSync: 1, Replicas: 2})
+		config := r.partition(2, 0)
+		config.InSync = config.InSync[:2]
+		r.configure(config)
+		r.advise("n2")
+		r.pass(time.Second)
+		require.Empty(t, r.nodes[0].changes)
+	})
+}
+
+func TestDelaysNameTheSlowDisk(t *testing.T) {
+	r := threeOpen(t)
+	r.pass(time.Second)
+	r.nodes[0].core.TakeDelays()
+	r.nodes[2].unsynced = true
+	r.put(0, "w", "k", 1, nil)
+	r.settle()
+	r.pass(5 * tickEvery)
+	r.nodes[2].unsynced = false
+	r.settle()
+	peers, sync := r.nodes[0].core.TakeDelays()
+	require.Len(t, peers, 2)
+	require.Less(t, max(sync, peers[0].Ack, peers[0].Beacon, peers[1].Beacon), time.Millisecond)
+	require.InDelta(t, 5*tickEvery, peers[1].Ack, float64(tickEvery))
+	peers, _ = r.nodes[0].core.TakeDelays()
+	require.Empty(t, peers)
+}
+
+// TestGaugeWeighsAPauseByItsLength: callers that wait during a pause send nothing, so the pause yields only one sample.
+func TestGaugeWeighsAPauseByItsLength(t *testing.T) {
+	now := Time(time.Hour)
+	g := gauge{ended: now}
+	sample := func(took time.Duration) {
+		require.True(t, g.start(now))
+		g.stop(now.add(took))
+		now = now.add(max(took, sampleApart))
+	}
+	for range 50 {
+		sample(time.Millisecond)
+	}
+	sample(500 * time.Millisecond)
+	require.InDelta(t, 250*time.Millisecond, g.take(), float64(20*time.Millisecond))
+}
