@@ -42,4 +42,7 @@ func TestReadyMeansItHasItsCopies(t *testing.T) {
 		require.Equal(t, c.ready, r.done(c.table, self), name)
 		require.Equal(t, c.stays, r.done(table("", set(n1, n2), set(self)), self), name)
 	}
+	sidelined := table("", set(n1, n2), set(self))
+	sidelined.Member(self.Node).Sidelined = true
+	require.True(t, new(catchUp).done(sidelined, self), "it stays a joiner on purpose")
 }

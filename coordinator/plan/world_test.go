@@ -210,7 +210,7 @@ func (w *world) catchUp() {
 		p := &w.table.Partitions[i]
 		for _, r := range p.Joining {
 			k := transferKey{p.ID, r}
-			if w.view.lost(w.table, r) || w.view.lost(w.table, p.Primary) {
+			if w.view.lost(w.table, r) || w.view.lost(w.table, p.Primary) || w.table.Member(r.Node).Sidelined {
 				continue
 			}
 			if _, known := w.catching[k]; !known {

@@ -90,7 +90,7 @@ groups:
           summary: "Keys have been locked for {{ $value | humanizeDuration }}, by a transaction that waits for partition {{ $labels.partition }}"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#keys-stay-locked
       - alert: KringProblem
-        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!="not_serving"}) > 0'
+        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!~"not_serving|sidelined"}) > 0'
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have too few copies"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#by-symptom
+      - alert: KringNodeSidelined
+        expr: 'max by (cluster, namespace, job, node, cause) (kring_coordinator_node_sidelined) > 0'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} is sidelined, with the cause {{ $labels.cause }}: its partitions have one in-sync copy fewer"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#a-node-is-slow
       - alert: KringNodeDown
         expr: 'max by (cluster, namespace, job) (kring_coordinator_members{state="down"}) > 0'
         for: 5m

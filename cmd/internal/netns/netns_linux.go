@@ -233,7 +233,10 @@ func (n *Network) Close() error {
 		if h.impairer != nil {
 			failures = append(failures, h.impairer.close())
 		}
-		// This removes the links of the namespace too.
+		// The kernel removes the links of a deleted namespace only later. The next New may need their names before that.
+		if _, err := net.InterfaceByName(h.outside); err == nil {
+			failures = append(failures, ip("link", "del", h.outside))
+		}
 		failures = append(failures, ip("netns", "del", h.namespace))
 	}
 	n.receivers.Wait()

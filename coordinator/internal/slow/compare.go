@@ -42,9 +42,9 @@ var (
 )
 
 const (
-	// recent is the number of reports from which a node's work is taken.
+	// A node is a witness if it has measured the peer in its recent reports.
 	recent = 8
-	// latest is the number of reports in which a node must have been over the bar at least once.
+	// The latest reports describe the present.
 	latest = 3
 	// A node with moreWork times the work of the others that uses saturated percent of its cores is overloaded, not ill. If it
 	// were sidelined, its work would overload the next node.
@@ -68,8 +68,8 @@ func (w *witness) complain(of *series, node ring.NodeID, s signal, b bar, win wi
 	}
 	var others []float64
 	for id, p := range w.peers {
-		if mean := p[s].mean(win.reports, false); id != node && mean > 0 {
-			others = append(others, mean)
+		if id != node && p[s].above(latest, 1) > 0 { // the delays of a node that has failed are from a time with another load
+			others = append(others, p[s].mean(win.reports, false))
 		}
 	}
 	if len(others) == 0 {
@@ -118,7 +118,7 @@ func compare(e evidence, t *ring.Table, copies map[ring.NodeID]int, now time.Tim
 			c.witnesses[peer] = append(c.witnesses[peer], w)
 		}
 		if copies[id] > 0 {
-			counts, traffic = append(counts, float64(copies[id])), append(traffic, w.work.mean(recent, false))
+			counts, traffic = append(counts, float64(copies[id])), append(traffic, w.work.mean(latest, false))
 		}
 	}
 	if len(counts) > 0 {
@@ -134,8 +134,8 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
 	}
 	size := max(float64(c.copies[id])/c.usualCopies, 1)
-	traffic := (own.work.mean(recent, false) + leastWork) / (c.usualTraffic + leastWork)
-	if max(size, traffic) >= moreWork && own.cpu.mean(recent, false) >= saturated {
+	traffic := (own.work.mean(latest, false) + leastWork) / (c.usualTraffic + leastWork)
+	if max(size, traffic) >= moreWork && own.cpu.mean(latest, false) >= saturated {
 		return nil
 	}
 	for _, win := range slowWindows {

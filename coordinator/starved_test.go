@@ -1,0 +1,66 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/state/statetest"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// wakes lets the leader's timer fire every 100 ms, and so many milliseconds late.
+func wakes(h *heartbeats, from, to, late int) {
+	for at := from; at <= to; at += 100 + late {
+		h.stalls.Woke(after(at), 100*time.Millisecond)
+	}
+}
+
+func TestStarvedLeaderIsPatient(t *testing.T) {
+	refused := func(r *kringv1.HeartbeatRequest) { r.SilentPeers, r.RefusingPeers = []string{"n1"}, []string{"n1"} }
+	stalling := func(r *kringv1.HeartbeatRequest) {
+		r.SilentPeers, r.Delays = []string{"n1"}, &kringv1.Delays{StallMicros: 100_000}
+	}
+	for name, test := range map[string]struct {
+		late, silence int
+		others        func(*kringv1.HeartbeatRequest)
+		failed        bool
+	}{
+		"the leader is well":          {0, 1000, silentPeers("n1"), true},
+		"the leader is starved":       {100, 2000, silentPeers("n1"), false},
+		"the other nodes are starved": {0, 2000, stalling, false},
+		"the process has ended":       {100, 1000, refused, true},
+		"patience has a limit":        {100, 7000, silentPeers("n1"), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, end := listener(), 2000+test.silence
+			beats(t, h, 0, 2000, nil, 1)
+			beats(t, h, 0, end, test.others, 2, 3, 4)
+			wakes(h, 0, end, test.late)
+			v := h.view(statetest.Formed(t).State.Table, gossipAlive, after(end))
+			require.Equal(t, test.failed, v["n1"].Health == plan.Failed, v["n1"].Why)
+		})
+	}
+}
+
+// TestFirstLookAfterAPause: a request for the status, or a step of the leader, may run before any heartbeat that has arrived meanwhile.
+func TestFirstLookAfterAPause(t *testing.T) {
+	h, table := listener(), statetest.Formed(t).State.Table
+	beats(t, h, 0, 2000, nil, 1, 2, 3, 4)
+	wakes(h, 0, 2000, 0)
+	v := h.view(table, gossipDead, after(12000))
+	for i := range table.Members {
+		require.False(t, v.Doubtful(&table.Members[i]))
+	}
+}
+
+func TestOnePauseIsNoStarvation(t *testing.T) {
+	h := listener()
+	wakes(h, 0, 2000, 0)
+	wakes(h, 4000, 5000, 0)
+	require.False(t, starves(&h.stalls, after(5000)))
+	wakes(h, 5100, 10000, 60)
+	require.True(t, starves(&h.stalls, after(10000)))
+}
