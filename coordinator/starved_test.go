@@ -32,12 +32,12 @@ func TestStarvedLeaderIsPatient(t *testing.T) {
 		"the leader is starved":       {100, 2000, silentPeers("n1"), false},
 		"the other nodes are starved": {0, 2000, stalling, false},
 		"the process has ended":       {100, 1000, refused, true},
-		"patience has a limit":        {100, 7000, silentPeers("n1"), true},
+		"patience has a limit":        {100, 12000, nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, end := listener(), 2000+test.silence
-			beats(t, h, 0, 2000, nil, 1)
-			beats(t, h, 0, end, test.others, 2, 3, 4)
+			beats(t, h, 0, 2000, nil, 1, 2, 3, 4)
+			beats(t, h, 2200, end, test.others, 2, 3, 4)
 			wakes(h, 0, end, test.late)
 			v := h.view(statetest.Formed(t).State.Table, gossipAlive, after(end))
 			require.Equal(t, test.failed, v["n1"].Health == plan.Failed, v["n1"].Why)

@@ -79,7 +79,7 @@ func TestVirtualIllness(t *testing.T) {
 		running.Wait()
 		v.sideline(ill, false)
 		v.healthy()
-		await.Until(t, "all copies agree", func() bool { return copiesAgreeOn(t, cl, 5) })
+		await.Until(t, "all copies agree", func() bool { return copiesAgreeOn(t, cl, 4) })
 	})
 	require.Equal(t, porcupine.Ok, porcupine.CheckOperationsTimeout(registers, h.ops, time.Minute))
 }

@@ -231,22 +231,26 @@ func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named
 
 // figureOtherAilments makes the leading coordinator ill, or the link between the gateway and one node.
 func figureOtherAilments(t *testing.T) {
+	const ofGateway = "gateway-"
 	var calm *seen
 	for _, one := range chosen([]ailment{
 		{noAilment, "none"},
 		{"throttled", "the leader runs 20 ms of each 100 ms"},
 		{"pauses", "the leader pauses 500 ms of each 2 s"},
-		{"slow-link", "n3 is 50 ms away from the gateway alone"},
-		{"lossy-link", "the link between them loses 5%"},
+		{"slow-disk", "each sync of the leader takes 100 ms"},
+		{"slow-link", "the leader is 50 ms away"},
+		{ofGateway + "slow-link", "n3 is 50 ms away from the gateway alone"},
+		{ofGateway + "lossy-link", "the link between them loses 5%"},
 	}) {
 		t.Run(string(one.kind), func(t *testing.T) {
-			a, illness, settle := startAiling(t, 3, 3, one.kind), chaos.Illnesses[one.kind], noticeFor
+			a, settle := startAiling(t, 3, 3, one.kind), noticeFor
 			leader := a.leader(t)
+			kind, gateway := strings.CutPrefix(string(one.kind), ofGateway)
 			switch {
 			case one.kind == noAilment:
 				settle = 0
-			case illness.OfLinks():
-				require.NoError(t, illness.Impair(a.links, "n3", a.control.Gateways()))
+			case gateway:
+				require.NoError(t, chaos.Illnesses[faults.Kind(kind)].Impair(a.links, "n3", a.control.Gateways()))
 			default:
 				require.NoError(t, a.ward().Infect(leader, one.kind))
 			}

@@ -71,7 +71,7 @@ func (w *world) checkJoin(p *ring.Partition, r ring.Replica, urgent, moves bool)
 	for i := range w.table.Partitions {
 		q := &w.table.Partitions[i]
 		for _, other := range q.Joining {
-			if w.view.lost(w.table, other) || len(living(w.table, w.view, q.InSync)) == 0 {
+			if w.view.lost(w.table, other) || w.table.Member(other.Node).Sidelined || len(living(w.table, w.view, q.InSync)) == 0 {
 				continue
 			}
 			in[other.Node]++

@@ -31,7 +31,7 @@ const (
 	raceAgainMax  = 2 * time.Minute
 	// A relay ends after it has lost so many races in a row.
 	relayRaces     = 3
-	relayRaceApart = 3 * time.Second
+	relayRaceApart = 2 * time.Second
 	// lingerFor is how long requests on a path that works may take to finish, after another path has replaced it.
 	lingerFor = 2 * time.Second
 )
@@ -176,38 +176,47 @@ func (d *detours) relayWhileFaster(one *detour, m *ring.Member, via *node) {
 	d.pool.use(one, m, nil)
 }
 
-// relayWins races the two paths to m. Both run at the same time, so that they meet the same pauses of m.
+// relayWins races the two paths to m, over new connections. The health checks go out in pairs, so that both paths meet the same
+// pauses of m. If a path fails, the relay has not won: a direct path that is broken gets its detour in another way.
 func (d *detours) relayWins(m *ring.Member, via *node) bool {
-	var direct time.Duration
-	var racing sync.WaitGroup
-	racing.Go(func() { direct = d.roundTrip(m, d.pool.extra) })
-	relay := d.roundTrip(m, append(slices.Clone(d.pool.extra), grpc.WithContextDialer(relayed(via.conn, m.Node))))
-	racing.Wait()
-	return relay > 0 && muchSlower(direct, relay)
-}
-
-// roundTrip returns the mean time of health checks over a new connection; 0: the path does not work.
-func (d *detours) roundTrip(m *ring.Member, options []grpc.DialOption) time.Duration {
 	ctx, cancel := context.WithTimeout(d.ctx, pathTimeoutMax)
 	defer cancel()
-	conn, err := dial(m.Address, options)
-	if err != nil {
-		return 0
-	}
-	defer conn.Close() // the time is all that counts
-	if signOfLife(ctx, conn) != nil {
-		return 0
-	}
-	var sum, pings time.Duration
-	for began := time.Now(); pings < racePings && time.Since(began) < raceFor; pings++ {
-		backoff.Pause(ctx, racePause)
-		sent := time.Now()
-		if signOfLife(ctx, conn) != nil {
-			return 0
+	var conns [2]*grpc.ClientConn
+	for i, options := range [][]grpc.DialOption{nil, {grpc.WithContextDialer(relayed(via.conn, m.Node))}} {
+		conn, err := dial(m.Address, slices.Concat(d.pool.extra, options))
+		if err != nil {
+			return false
 		}
-		sum += time.Since(sent)
+		defer conn.Close() // the time is all that counts
+		conns[i] = conn
 	}
-	return sum / max(pings, 1)
+	if _, ok := pingBoth(ctx, conns); !ok { // opens the connections
+		return false
+	}
+	var direct, relay, pings time.Duration
+	for began := time.Now(); pings < racePings && time.Since(began) < raceFor; pings++ {
+		took, ok := pingBoth(ctx, conns)
+		if !ok || !backoff.Pause(ctx, racePause) {
+			return false
+		}
+		direct, relay = direct+took[0], relay+took[1]
+	}
+	return pings > 1 && muchSlower(direct/pings, relay/pings)
+}
+
+// pingBoth makes a health check on both connections at once.
+func pingBoth(ctx context.Context, conns [2]*grpc.ClientConn) (took [2]time.Duration, ok bool) {
+	var failures [2]error
+	var running sync.WaitGroup
+	began := time.Now()
+	for i, conn := range conns {
+		running.Go(func() {
+			failures[i] = signOfLife(ctx, conn)
+			took[i] = time.Since(began)
+		})
+	}
+	running.Wait()
+	return took, failures[0] == nil && failures[1] == nil
 }
 
 // linger lets the requests on the present path to a node finish when that path is replaced.
