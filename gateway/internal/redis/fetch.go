@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -44,12 +45,12 @@ func (v *view) fetch(uses []use, headOnly bool) error {
 			s = &slot{}
 			v.slots[u.key], v.bytes, added = s, v.bytes+len(u.key)+opBytes, append(added, u.key)
 		}
-		if u.access&command.Looks != 0 && !s.fetched && !s.changed {
+		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != emptyKey {
 			s.fetched, missing = true, append(missing, u.key)
 		}
 	}
 	var err error = errTooManyKeys
-	if len(v.slots) <= client.MaxAtomicOps {
+	if v.operations() <= client.MaxAtomicOps {
 		err = v.load(missing, headOnly)
 	}
 	if err != nil { // a script can catch a limit, and continue
@@ -69,7 +70,9 @@ func (v *view) load(keys []string, headOnly bool) error {
 		return nil
 	}
 	v.reads++
+	began := time.Now()
 	results, err := v.read(keys, headOnly)
+	v.waited += time.Since(began)
 	if kverr.CodeOf(err) == kverr.ValueTooLarge {
 		return &limitError{message: kverr.As(err).Message, ofView: true}
 	}

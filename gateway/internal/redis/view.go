@@ -20,9 +20,13 @@ type view struct {
 	env         command.Env
 	shared      bool // it runs several tasks
 	slots       map[string]*slot
-	reads       int // requests to the cluster
-	bytes       int // of the transaction that would commit the view
+	messages    []message
+	first       receipt // of the first message, after the commit
+	reads       int     // requests to the cluster
+	bytes       int     // of the transaction that would commit the view
 	memory      allowance
+	began       time.Time
+	waited      time.Duration // for the reads
 }
 
 // slot is one key of a view.
@@ -49,19 +53,25 @@ var (
 // runView runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
 func (s *Server) runView(ctx context.Context, tasks []*task, reservation client.Reservation) error {
 	v := &view{
-		Server: s, ctx: ctx, reservation: reservation, shared: len(tasks) > 1, slots: map[string]*slot{},
+		Server: s, ctx: ctx, reservation: reservation, shared: len(tasks) > 1, slots: map[string]*slot{}, began: time.Now(),
 		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
 	}
 	defer func() { v.memory.release(v.memory.used) }()
 	err := v.run(tasks)
 	if errors.Is(err, errWatchFailed) {
-		tasks[0].answer, tasks[0].messages = resp.NullArray, nil
+		tasks[0].answer = resp.NullArray
 		return nil
 	}
-	if err == nil { // the answers point into the values that were read
-		tasks[len(tasks)-1].held = v.memory.pass()
+	if err != nil {
+		return err
 	}
-	return err
+	for _, t := range tasks {
+		if t.published > 0 {
+			t.receipt = receipt{v.first.parcel, v.first.index + t.published - 1}
+		}
+	}
+	tasks[len(tasks)-1].held = v.memory.pass() // the answers point into the values that were read
+	return nil
 }
 
 func (v *view) run(tasks []*task) error {
@@ -78,15 +88,15 @@ func (v *view) run(tasks []*task) error {
 }
 
 func (v *view) runTask(t *task) (err error) {
-	t.messages = nil
+	t.published = 0
 	bytes := 0
 	if t.multi {
 		t.answer = resp.Array(make([]resp.Value, len(t.steps))...)
 	}
 	for i := range t.steps {
 		answer, err := v.runStep(t, &t.steps[i])
-		if limit, ok := errors.AsType[*limitError](err); ok && t.single() != nil && !limit.ofView {
-			answer, err = answerOf(err), nil // apply has undone the command, so it fails alone
+		if limit, ok := errors.AsType[*limitError](err); ok && !t.multi && t.steps[0].script == nil && !limit.ofView {
+			answer, err = answerOf(err), nil // the command has changed nothing, so it fails alone
 		}
 		if err != nil {
 			return err
@@ -132,10 +142,13 @@ func (v *view) runStep(t *task, s *step) (resp.Value, error) {
 // apply runs a command on keys. After an error, the command has changed nothing.
 func (v *view) apply(spec *command.Spec, args []string, db database, uses []use) (resp.Value, error) {
 	if v.ctx.Err() != nil { // a long MULTI on large collections can take any time
-		return resp.Null, limitf("the commands took more than %v: send fewer at once", commandTimeout)
+		return resp.Null, v.outOfTime(limitf("the commands took more than %v: send fewer at once", v.config.commandTimeout))
 	}
 	if err := v.fetch(uses, false); err != nil {
 		return resp.Null, err
+	}
+	for _, u := range uses {
+		v.assumeStored(u)
 	}
 	if !spec.Writes() {
 		return spec.Run(v.env, keyspace{v, db}, args), nil
@@ -152,6 +165,30 @@ func (v *view) apply(spec *command.Spec, args []string, db database, uses []use)
 		v.bytes = bytes
 	}
 	return answer, err
+}
+
+// assumeStored prepares an entry that an earlier command of the view has created. The next command must see it as if it had
+// been stored meanwhile: with the default TTL of its key, which PERSIST can remove.
+func (v *view) assumeStored(u use) {
+	e, table := v.slots[u.key].entry, v.Client.Table()
+	if u.access&command.Looks == 0 || e == nil || e.Origin != nil || table == nil {
+		return
+	}
+	if millis := int64(table.Settings.DefaultTTLs.MillisOf(resp.Bytes(u.key))); millis > 0 && e.Expiry.At == 0 {
+		e.Expiry = command.Expiry{At: v.env.Now + millis, Left: millis, Relative: true}
+	}
+	if e.Expiry.At != 0 {
+		e.Origin = &client.Attributes{ContentType: e.Type.ContentType()}
+	}
+}
+
+// outOfTime returns the error of a view whose deadline has passed. That is limit only if the view's own work has used most of
+// the time. Otherwise, the time went into reads, earlier tries, or the wait for a turn.
+func (v *view) outOfTime(limit error) error {
+	if time.Since(v.began)-v.waited > v.config.commandTimeout/2 {
+		return limit
+	}
+	return errWaitedTooLong
 }
 
 // save returns copies of the slots, to undo a command that exceeds a limit. It copies a collection only if that can happen.
@@ -190,6 +227,9 @@ func (v *view) recount(uses []use) error {
 	for _, u := range uses {
 		s, bytes := v.slots[u.key], 0
 		if s.changed && s.entry != nil {
+			if u.key == emptyKey {
+				return errEmptyKey
+			}
 			if size := s.entry.Size(); size > v.env.MaxValue {
 				return limitf("the %s would have %d bytes, and this gateway allows %d (--max-value-bytes)", s.entry.Type, size, v.env.MaxValue)
 			}
@@ -197,11 +237,14 @@ func (v *view) recount(uses []use) error {
 		}
 		v.bytes, s.bytes = v.bytes+bytes-s.bytes, bytes
 	}
-	if v.bytes > client.MaxAtomicBytes && len(v.slots) > 1 {
+	if v.bytes > client.MaxAtomicBytes && v.operations() > 1 {
 		return errTooManyBytes
 	}
 	return nil
 }
+
+// operations returns the size of the transaction that would commit the view. All messages together are one operation.
+func (v *view) operations() int { return len(v.slots) + min(len(v.messages), 1) }
 
 // keyspace shows one database of a view to a command.
 type keyspace struct {
@@ -210,13 +253,13 @@ type keyspace struct {
 }
 
 func (k keyspace) Get(key string) *command.Entry {
-	s := k.v.slots[string(k.db)+key]
+	s := k.v.slots[k.db.nameOf(key)]
 	s.used = s.used || !s.changed
 	return s.entry
 }
 
 func (k keyspace) Put(key string, e *command.Entry) {
-	s := k.v.slots[string(k.db)+key]
+	s := k.v.slots[k.db.nameOf(key)]
 	s.entry, s.changed = e, true
 }
 
