@@ -162,3 +162,13 @@ tests:
               summary: Keys have been locked for 2m 9s, by a transaction that waits for partition 7
               runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#keys-stay-locked
       - {alertname: KringKeysLocked, eval_time: 4m, exp_alerts: []}
+  - name: a node is sidelined
+    interval: 1m
+    input_series:
+      - {series: 'kring_coordinator_node_sidelined{namespace="prod", job="kv", instance="c1", node="n3", cause="disk"}', values: 1+0x30}
+      - {series: 'kring_coordinator_concerns{namespace="prod", job="kv", instance="c1", kind="sidelined", severity="degraded"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="KringNodeSidelined", namespace="prod", job="kv"}', value: 1}

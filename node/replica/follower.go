@@ -20,7 +20,7 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 	if p.role != roleFollower || p.primary != q {
 		return // this replica is not a follower of q in this epoch
 	}
-	if c.idlesAsJoiner(p) {
+	if c.idlesAsJoiner(p) || len(a.Entries) > 0 && c.swamped(p) {
 		return
 	}
 	p.ackSentAt = max(p.ackSentAt, sentAt)

@@ -29,6 +29,8 @@ const (
 	// asideWaits is how long such a handover waits for logged entries. With a very slow disk, they would not be committed
 	// before the partition reopens. Retries of their requests find them at the successor.
 	asideWaits = 400 * time.Millisecond
+	// A sidelined joiner keeps at most Config.MaxTailBytes / standbyShare of entries in memory.
+	standbyShare = 8
 )
 
 // sideline stores the list, and makes the ticks check the partitions that have a sidelined node in sync.
@@ -84,6 +86,13 @@ func (c *Core) wishAside(p *partition, desired *ring.Partition) (reason string) 
 // waitsForSidelined reports whether p's commits wait for a sidelined follower.
 func (p *partition) waitsForSidelined() bool {
 	return slices.ContainsFunc(p.members, func(m member) bool { return m.inSync && m.peer.sidelined })
+}
+
+// swamped reports whether this sidelined joiner must drop entries of p, as if they were lost. No commit waits for it, so nothing else
+// would bound its memory if its disk takes fewer bytes than the cluster writes. The primary sends the entries again.
+func (c *Core) swamped(p *partition) bool {
+	return c.tailBytes > c.cfg.MaxTailBytes/standbyShare && c.selfSidelined() && p.config.IsJoining(c.cfg.Self) &&
+		(c.synced < c.position || len(c.applies) > 0)
 }
 
 // stepAside begins the handovers of a sidelined node. A partition stays here while no other replica is fit to take it.

@@ -72,6 +72,23 @@ func TestSidelinedFollowerReplacesAFailedOne(t *testing.T) {
 	require.Equal(t, []ring.Replica{r.nodes[0].replica, r.nodes[1].replica}, r.accept(0).Desired.InSync, "it steps aside again")
 }
 
+func TestSidelinedFollowerBoundsItsMemory(t *testing.T) {
+	r := threeOpen(t)
+	n3 := r.nodes[2]
+	n3.core.cfg.MaxTailBytes = 200 * standbyShare
+	r.advise("n3")
+	r.accept(0)
+	n3.unsynced = true
+	for range 100 {
+		r.put(0, "w", "k", 2, nil)
+		r.settle()
+	}
+	require.Less(t, n3.core.tailBytes, 400)
+	n3.unsynced = false
+	r.pass(2 * time.Second)
+	require.Equal(t, r.log(0), r.log(2))
+}
+
 func TestSidelinedPrimaryHandsOver(t *testing.T) {
 	r := threeOpen(t)
 	r.advise("n1", "n2")
