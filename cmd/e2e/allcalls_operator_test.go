@@ -59,6 +59,7 @@ func (r *round) changeNodes() {
 	r.cli("rebalance resume")
 	r.cli("operation wait", fmt.Sprint(op.ID))
 	r.until("the gateways know that the node is empty", func() bool { return r.copiesOf(id) == 0 })
+	r.sideline(id)
 	r.cli("undrain", id, "--wait")
 	r.cli("weight", id, "50", "--wait")
 	r.cli("zone", id, "rack", "--wait")
@@ -76,6 +77,15 @@ func (r *round) changeNodes() {
 		r.ok(r.ForgetNode(filepath.Dir(r.Topology().Of(local.Node)[0].Data), gone))
 	}
 	r.cli("wait", "--healthy")
+}
+
+// sideline sidelines a node without copies, so that the other scenes still find all copies in sync.
+func (r *round) sideline(id string) {
+	r.call(200, "PUT", api.SidelinedPath+"?automatic=false", "")
+	r.contains(r.call(200, "PUT", api.SidelinedPath+"/"+id, "").body, "operator")
+	r.contains(r.call(200, "GET", api.SidelinedPath, "").body, id)
+	r.call(200, "DELETE", api.SidelinedPath+"/"+id, "")
+	r.contains(r.cli("sideline", "--auto", "on"), "no node")
 }
 
 func (r *round) lookAtCluster() {

@@ -35,7 +35,7 @@ func TestOverdueNodeStandsByUntilItIsReplaced(t *testing.T) {
 	w.sideline("n03")
 	slow, copies := w.table.Member("n03").Replica(), CountJoins(w.table)["n03"]
 	w.tamper = func(in *Input) {
-		in.Out = map[ring.NodeID]bool{"n03": true}
+		w.out["n03"] = true
 		for i := range in.Table.Partitions {
 			p := &in.Table.Partitions[i]
 			require.True(t, len(p.InSync) >= 3 || p.IsJoining(slow), "partition %d", i)
@@ -48,6 +48,7 @@ func TestOverdueNodeStandsByUntilItIsReplaced(t *testing.T) {
 
 	m := *w.table.Member("n03")
 	m.Sidelined, w.tamper = false, nil
+	delete(w.out, "n03")
 	w.set(m)
 	w.happened("n03 is well")
 	w.settle(5000)
