@@ -21,6 +21,11 @@ const maxEvents = 64
 // topic identifies a concern over time. Its text may change.
 type topic struct{ kind, member string }
 
+// isSideline reports whether t is about a sidelined node. The decision has stored an event already.
+func (t topic) isSideline() bool {
+	return t.kind == string(concern.Sidelined) && strings.HasPrefix(t.member, "node ")
+}
+
 // Journal remembers since when each concern has existed. A leader begins with an empty one. It is not safe for concurrent
 // use.
 type Journal struct {
@@ -38,8 +43,7 @@ func (j *Journal) Stamp(concerns []*kringv1.Concern, now time.Time) {
 }
 
 // Look notes the present concerns, and returns the events that are due. stored are the events so far, the oldest first.
-// They say which concerns were reported, so a new leader repeats none and ends those of its predecessor. A sideline has
-// events of its own.
+// They say which concerns were reported, so a new leader repeats none and ends those of its predecessor.
 func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now time.Time) (due []*kringv1.Event) {
 	if j.spans == nil {
 		j.began, j.spans = now, map[topic]span{}
@@ -52,7 +56,7 @@ func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now
 		}
 		present[t] = true
 		j.spans[t] = span{cmp.Or(j.spans[t].first, now), now}
-		if c.GetKind() != string(concern.Sidelined) && open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
+		if !t.isSideline() && open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
 			due = append(due, event(kringv1.Event_TYPE_CONCERN, t, c.GetReason()))
 		}
 	}
