@@ -54,7 +54,7 @@ type Coordinator struct {
 	// setBackSaid is when noticeSetBack last logged an error. Only the leader's goroutine uses it.
 	setBackSaid time.Time
 	adoptAsked  time.Time // when the nodes were last asked for their records; used only by the leader's goroutine
-	steppedDown time.Time // when stepDownIfStarved last tried; used only by the leader's goroutine
+	starvation  starvation
 	// awaited lists the nodes that a restored leader waits for. nil: it does not know them yet, or does not wait.
 	awaited  atomic.Pointer[[]ring.NodeID]
 	look     chan struct{} // wakes the leader's loop

@@ -113,6 +113,7 @@ func (c *Coordinator) endLead() {
 	c.moves.Forget(time.Now())
 	c.planner.Forget()
 	c.slow.Forget()
+	c.starvation = starvation{}
 	c.concerns.forget()
 	c.metrics.noteMoves(plan.Counts{})
 	c.metrics.ahead.Set(0)

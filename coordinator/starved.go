@@ -24,11 +24,14 @@ const (
 	leastStall = 50 * time.Millisecond
 
 	// A leader steps down if its timers are later than stepDownAbove on average, and stepDownFactor times later than those of
-	// another coordinator. stepDownStalls keeps a single pause from causing that.
+	// another coordinator. That must last for stepDownAfter, with a stall in each stallsApart. On a machine that all coordinators
+	// share, each of them is the worst one for a moment.
 	stepDownAbove  = 25 * time.Millisecond
 	stepDownFactor = 8
-	stepDownStalls = 3
-	stepDownApart  = 30 * time.Second
+	stepDownAfter  = 8 * time.Second
+	stallsApart    = 2500 * time.Millisecond
+	// reportedWindow is the time over which a coordinator reports its stalls to the leader.
+	reportedWindow = 12 * time.Second
 )
 
 // patience returns the silence that this leader excuses now, because it or most nodes lack CPU time. h.mu must be held.
@@ -74,31 +77,47 @@ func (h *heartbeats) ended(t *ring.Table, now time.Time) map[ring.NodeID]bool {
 	return ended
 }
 
+// starvation follows whether the leader is much worse off than another coordinator. Only the leader's goroutine uses it.
+type starvation struct{ since time.Time } // zero: it is not
+
+// due reports whether the leader should step down now. best is the lowest lateness of a coordinator that could lead; 0: there is none.
+func (s *starvation) due(m *stall.Meter, best time.Duration, now time.Time) bool {
+	_, stalls := m.Total(leastStall, stallsApart, now)
+	switch {
+	case best == 0 || stalls == 0 || m.Mean(stallWindow, now) < max(stepDownAbove, stepDownFactor*best):
+		s.since = time.Time{}
+	case s.since.IsZero():
+		s.since = now
+	case now.Sub(s.since) >= stepDownAfter:
+		s.since = time.Time{}
+		return true
+	}
+	return false
+}
+
 // stepDownIfStarved hands the leadership to a coordinator that is well, if this one is not.
 func (c *Coordinator) stepDownIfStarved(now time.Time) error {
-	if now.Sub(c.steppedDown) < stepDownApart || !starves(&c.beats.stalls, now) || c.machine.sidelining().GetOff() {
+	own := c.beats.stalls.Mean(stallWindow, now)
+	if own < stepDownAbove || c.machine.sidelining().GetOff() {
+		c.starvation = starvation{}
 		return nil
 	}
 	servers, err := c.consensus.Servers()
 	if err != nil {
 		return err
 	}
-	own := c.beats.stalls.Mean(stallWindow, now)
+	var heir raft.Server
+	var best time.Duration
 	for _, s := range servers {
 		found, alive := c.colleague(string(s.ID))
-		theirs := time.Duration(found.state.GetStallMicros()) * time.Microsecond
-		if !alive || s.Suffrage != raft.Voter || found.behind || len(found.state.GetConcerns()) > 0 || theirs == 0 || theirs*stepDownFactor > own {
-			continue
+		late := time.Duration(found.state.GetStallMicros()) * time.Microsecond
+		if alive && s.Suffrage == raft.Voter && !found.behind && late > 0 && (best == 0 || late < best) {
+			heir, best = s, late
 		}
-		c.steppedDown = now
-		c.cfg.Logger.Warn("this coordinator lacks CPU time or pauses, so it hands over the leadership", "to", s.ID, "timers_late", own)
-		return c.consensus.TransferLeadershipTo(s)
 	}
-	return nil
-}
-
-// starves reports whether a process is kept from running again and again.
-func starves(m *stall.Meter, now time.Time) bool {
-	_, stalls := m.Total(leastStall, stallWindow, now)
-	return stalls >= stepDownStalls && m.Mean(stallWindow, now) >= stepDownAbove
+	if !c.starvation.due(&c.beats.stalls, best, now) {
+		return nil
+	}
+	c.cfg.Logger.Warn("this coordinator lacks CPU time or pauses, so it hands over the leadership", "to", heir.ID, "timers_late", own)
+	return c.consensus.TransferLeadershipTo(heir)
 }

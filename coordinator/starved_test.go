@@ -56,11 +56,25 @@ func TestFirstLookAfterAPause(t *testing.T) {
 	}
 }
 
-func TestOnePauseIsNoStarvation(t *testing.T) {
-	h := listener()
-	wakes(h, 0, 2000, 0)
-	wakes(h, 4000, 5000, 0)
-	require.False(t, starves(&h.stalls, after(5000)))
-	wakes(h, 5100, 10000, 60)
-	require.True(t, starves(&h.stalls, after(10000)))
+func TestOnlyLastingStarvationEndsTheLeadership(t *testing.T) {
+	for name, test := range map[string]struct {
+		lateUntil int // the leader's timers are 60 ms late until then
+		best      time.Duration
+		want      bool
+	}{
+		"it lasts":              {20000, time.Millisecond, true},
+		"it is soon over":       {5000, time.Millisecond, false},
+		"all are starved":       {20000, 20 * time.Millisecond, false},
+		"there is no other one": {20000, 0, false},
+	} {
+		h, s, due := listener(), starvation{}, false
+		for at := 0; at < 20000; at += 100 {
+			if at < test.lateUntil {
+				at += 60
+			}
+			h.stalls.Woke(after(at), 100*time.Millisecond)
+			due = s.due(&h.stalls, test.best, after(at)) || due
+		}
+		require.Equal(t, test.want, due, name)
+	}
 }

@@ -84,7 +84,7 @@ func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStat
 	resp := &kringv1.GetCoordinatorStateResponse{
 		Id: s.cfg.ID, ClusterId: s.machine.clusterID(), AppliedIndex: s.consensus.AppliedIndex(), Removed: s.machine.gone(),
 		Concerns: s.ownConcerns(servers), UnixNanos: wallNow(time.Now()).UnixNano(),
-		StallMicros: uint32(min(s.beats.stalls.Mean(stallWindow, time.Now()), time.Hour).Microseconds()) + 1,
+		StallMicros: uint32(min(s.beats.stalls.Mean(reportedWindow, time.Now()), time.Hour).Microseconds()) + 1,
 	}
 	for _, other := range servers {
 		resp.Members = append(resp.Members, string(other.ID))

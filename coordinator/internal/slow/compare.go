@@ -27,7 +27,7 @@ func (b bar) over(usual float64) float64 { return b.floor + b.factor*usual }
 var (
 	usualBar = bar{floor: 15_000, factor: 4}
 	// A node that receives copies, compacts, or works for a backup is expected to be slower than the others.
-	choresBar = bar{floor: 75_000, factor: 6}
+	choresBar = bar{floor: 75_000, factor: 4}
 	// A sidelined node has less work, so it must stay below a lower bar to count as well.
 	returnBar = bar{floor: 10_000, factor: 3}
 )
@@ -52,6 +52,8 @@ const (
 	saturated = 60
 	// leastWork is added to the requests a second of each node, because small numbers differ by chance.
 	leastWork = 200
+	// warmsUpFor is how long a node may be slow after a restart. It catches up, and its caches are cold.
+	warmsUpFor = 10 * time.Second
 )
 
 // complaint is the statement of one witness that a node is slow. The times are in microseconds.
@@ -93,6 +95,7 @@ func median(values []float64) float64 {
 type finding struct {
 	cause, reason string
 	hold          time.Duration // the least time for which it must be well before it returns
+	queued        bool          // the delay arises on the way to the node, where copies in transfer would explain it
 }
 
 // comparison compares the nodes at one moment.
@@ -133,6 +136,9 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 	if own == nil {
 		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
 	}
+	if !own.restarted.IsZero() && c.now.Sub(own.restarted) < warmsUpFor {
+		return nil
+	}
 	size := max(float64(c.copies[id])/c.usualCopies, 1)
 	traffic := (own.work.mean(latest, false) + leastWork) / (c.usualTraffic + leastWork)
 	if max(size, traffic) >= moreWork && own.cpu.mean(latest, false) >= saturated {
@@ -144,7 +150,8 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 			b = choresBar
 		}
 		b.floor, b.factor = b.floor*size, b.factor*size*size // queues grow faster than the load that fills them
-		if f, _ := c.ask(id, b, win); f != nil {
+		receives := own.transfers.above(win.reports, 1) >= win.over-1
+		if f, _ := c.ask(id, b, win); f != nil && (!receives || !f.queued) {
 			return f
 		}
 	}
@@ -199,6 +206,8 @@ func (w *witness) explain(c *complaint, s signal) *finding {
 		f.cause, f.reason = causeCPU, "it lacks CPU time or pauses, so its timers are "+text(stall)+" late"
 	case s == acks && sync >= c.wait/3:
 		f.cause, f.reason = causeDisk, "its disk takes "+text(sync)+" to store a write"
+	default:
+		f.queued = true
 	}
 	f.reason += fmt.Sprintf("; peers wait %s for it, and %s for each other", text(c.wait), text(c.usual))
 	return f

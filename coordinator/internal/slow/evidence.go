@@ -64,20 +64,21 @@ func (s *series) above(n int, limit float64) (count int) {
 
 // witness is what one start of a node has reported.
 type witness struct {
-	boot  uint64
-	at    time.Time // of the newest report
-	peers map[ring.NodeID]*[signals]series
+	boot      uint64
+	at        time.Time // of the newest report
+	restarted time.Time // when the first report of this start arrived; zero: it is not known to be a restart
+	peers     map[ring.NodeID]*[signals]series
 
-	sync, stall, cpu series
-	work             series                 // requests a second as a primary
-	chores           series                 // 1 for each report with chores
-	lost             map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
+	sync, stall, cpu  series
+	work              series                 // requests a second as a primary
+	chores, transfers series                 // 1 for each report during which the node had chores, or received copies
+	lost              map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
 }
 
 // add stores a report of a node. Only the sender of a packet sees its loss, so the worse direction counts for a link.
-func (e evidence) add(id ring.NodeID, d *kringv1.Delays, load *kringv1.Load, now time.Time) {
+func (e evidence) add(id ring.NodeID, req *kringv1.HeartbeatRequest, now time.Time) {
 	w := e[id]
-	w.add(d, load, now)
+	w.add(req, now)
 	for peer := range w.lost {
 		if other := e[peer]; other != nil && now.Sub(other.at) <= fresh {
 			w.peers[peer][losses][0] = max(w.lost[peer], other.lost[id])
@@ -85,12 +86,12 @@ func (e evidence) add(id ring.NodeID, d *kringv1.Delays, load *kringv1.Load, now
 	}
 }
 
-func (w *witness) add(d *kringv1.Delays, load *kringv1.Load, now time.Time) {
+func (w *witness) add(req *kringv1.HeartbeatRequest, now time.Time) {
+	d, load := req.GetDelays(), req.GetLoad()
 	w.at, w.lost = now, map[ring.NodeID]uint32{}
-	w.chores.push(0)
-	if d.GetChores() {
-		w.chores[0] = 1
-	}
+	one := map[bool]uint32{true: 1}
+	w.chores.push(one[d.GetChores()])
+	w.transfers.push(one[len(req.GetTransfers()) > 0])
 	w.sync.push(d.GetSyncMicros())
 	w.stall.push(max(d.GetStallMicros(), 1))
 	w.cpu.push(max(d.GetCpuPercent(), 1))

@@ -79,15 +79,15 @@ func (j *Judge) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 		j.evidence = evidence{}
 	}
 	id := ring.NodeID(req.GetId())
-	w := j.evidence[id]
-	if w == nil || w.boot != req.GetBootCount() {
-		if w != nil {
+	if before := j.evidence[id]; before == nil || before.boot != req.GetBootCount() {
+		w := &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*[signals]series{}}
+		if before != nil {
+			w.restarted = now
 			j.evidence.forget(id)
 		}
-		w = &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*[signals]series{}}
 		j.evidence[id] = w
 	}
-	j.evidence.add(id, req.GetDelays(), req.GetLoad(), now)
+	j.evidence.add(id, req, now)
 }
 
 // Look judges the nodes, and returns the next command to decide, or nil. The leader calls it at least every 200 ms.

@@ -22,8 +22,9 @@ type cluster struct {
 	second int
 	status map[ring.NodeID]Status // absent: Present
 	// change alters the report of a healthy node, in which every peer answers within 2 ms. nil: nothing.
-	change func(by string, d *kringv1.Delays, load *kringv1.Load)
-	begun  []*kringv1.Sideline
+	change    func(by string, d *kringv1.Delays, load *kringv1.Load)
+	begun     []*kringv1.Sideline
+	transfers map[ring.NodeID][]*kringv1.TransferProgress
 }
 
 func newCluster(t *testing.T, nodes int) *cluster {
@@ -62,6 +63,7 @@ func (c *cluster) report(m *ring.Member) {
 	}
 	c.judge.Heard(&kringv1.HeartbeatRequest{
 		Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, BootCount: m.Boot, Delays: d, Load: load,
+		Transfers: c.transfers[m.Node],
 	}, c.now())
 }
 
@@ -217,6 +219,18 @@ func TestNoFalseAlarm(t *testing.T) {
 		"it receives copies or compacts": func(_ *cluster, by string, d *kringv1.Delays, load *kringv1.Load) {
 			slowDisk("n3", 60)(by, d, load)
 			d.Chores = by == "n3"
+		},
+		"acks wait behind the copies that it receives": func(c *cluster, _ string, d *kringv1.Delays, _ *kringv1.Load) {
+			c.transfers = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}
+			delay(d, true, only("n3", 500))
+		},
+		"it catches up after a restart": func(c *cluster, by string, d *kringv1.Delays, load *kringv1.Load) {
+			if c.second == 11 && by == "n3" {
+				c.table().Member("n3").Boot++
+			}
+			if c.second < 19 {
+				slowDisk("n3", 500)(by, d, load)
+			}
 		},
 		"it has a hot key, and its cores are busy": func(c *cluster, by string, d *kringv1.Delays, load *kringv1.Load) {
 			c.stalls(200, 1)(by, d, load)
