@@ -8,6 +8,7 @@ import (
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // Settle is how long a concern must last, or stay away, before an event reports that. A restart or a failover is over
@@ -19,6 +20,11 @@ const maxEvents = 64
 
 // topic identifies a concern over time. Its text may change.
 type topic struct{ kind, member string }
+
+// isSideline reports whether t is about a sidelined node. The decision has stored an event already.
+func (t topic) isSideline() bool {
+	return t.kind == string(concern.Sidelined) && strings.HasPrefix(t.member, "node ")
+}
 
 // Journal remembers since when each concern has existed. A leader begins with an empty one. It is not safe for concurrent
 // use.
@@ -50,7 +56,7 @@ func (j *Journal) Look(concerns []*kringv1.Concern, stored []*kringv1.Event, now
 		}
 		present[t] = true
 		j.spans[t] = span{cmp.Or(j.spans[t].first, now), now}
-		if open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
+		if !t.isSideline() && open[t] == nil && now.Sub(j.spans[t].first) >= Settle {
 			due = append(due, event(kringv1.Event_TYPE_CONCERN, t, c.GetReason()))
 		}
 	}

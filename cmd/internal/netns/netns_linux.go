@@ -51,6 +51,7 @@ type host struct {
 	address   netip.Addr
 	outside   string       // name of the link's end at the bridge
 	probes    *net.UDPConn // socket for probes, in the namespace
+	impairer  *impairer    // nil: no link from the member was ever impaired
 }
 
 // Possible returns nil if this process can create network namespaces, or else the reason why not.
@@ -229,7 +230,13 @@ func (n *Network) Close() error {
 		if h.probes != nil {
 			failures = append(failures, h.probes.Close())
 		}
-		// This removes the links of the namespace too.
+		if h.impairer != nil {
+			failures = append(failures, h.impairer.close())
+		}
+		// The kernel removes the links of a deleted namespace only later. The next New may need their names before that.
+		if _, err := net.InterfaceByName(h.outside); err == nil {
+			failures = append(failures, ip("link", "del", h.outside))
+		}
 		failures = append(failures, ip("netns", "del", h.namespace))
 	}
 	n.receivers.Wait()

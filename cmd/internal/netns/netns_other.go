@@ -2,7 +2,10 @@
 
 package netns
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
 
 var errNotHere = errors.New("network namespaces need Linux")
 
@@ -26,6 +29,9 @@ func (*Network) Received(string) (uint64, error) { return 0, errNotHere }
 
 // Cut fails.
 func (*Network) Cut(string, string) error { return errNotHere }
+
+// Impair fails.
+func (*Network) Impair(string, string, time.Duration, float64) error { return errNotHere }
 
 // Mend fails.
 func (*Network) Mend(string, string) error { return errNotHere }
