@@ -53,6 +53,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		c.Unheard = c.Health == plan.Suspect && silence <= h.silentAfter/2
 		c.MayRun = !ended[m.Node] && (patience > 0 || gossipAlive(m.Node))
 		c.Skewed = h.skewed(&b, usual)
+		c.Damaged = b.isDamaged()
 		v[m.Node] = c
 	}
 	return v

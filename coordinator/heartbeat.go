@@ -35,6 +35,8 @@ type heartbeats struct {
 	nodes    map[ring.NodeID]beat
 	gateways map[string]gatewayBeat
 	compared comparison
+
+	permits permits // has a lock of its own
 }
 
 // beat is the newest heartbeat of a node.
@@ -60,6 +62,8 @@ type beat struct {
 	silent        map[ring.NodeID]time.Time // nodes that it cannot reach, and since when it reports that
 	refusing      []string                  // those of them whose address refuses connections
 	stall         time.Duration             // how late its timers fire
+
+	wantsEmptyStore bool
 
 	concerns     []*kringv1.Concern
 	stalls       []*kringv1.Stall
@@ -186,6 +190,7 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	}
 	b.wall, b.kept = req.GetUnixNanos(), req.GetKeptUnixNanos()
 	b.ahead = req.GetPartitionsAhead()
+	b.wantsEmptyStore = req.GetWantsEmptyStore()
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.boot == b.boot {
 		b.began, b.stall = before.began, before.stall
 	}

@@ -66,6 +66,7 @@ type Node struct {
 	fetcher   *fetcher
 	pacer     *pacer
 	checker   *checker
+	repairer  *repairer
 	arrivals  arrivals
 	catchUp   catchUp
 	pins      pins
@@ -118,7 +119,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log = n.log
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
-	n.checker = newChecker(n)
+	n.checker, n.repairer = newChecker(n), newRepairer(n)
 	var err error
 	n.fullPeers.table = &n.table
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
@@ -224,7 +225,8 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.delays.stalls.Run)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
-	run(n.checker.run)
+	forever(n.checker.run)
+	forever(n.repairer.run)
 	run(n.join)
 
 	var err error

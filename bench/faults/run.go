@@ -29,6 +29,7 @@ type Config struct {
 	Versions  Versions
 	Weights   Weights
 	Illnesses Illnesses
+	Repairs   Repairs
 	// Locks may be nil. The run then does not check that transactions release their locks.
 	Locks Locks
 

@@ -138,8 +138,8 @@ func (d *disk) judgeRoom() error {
 	for _, v := range voids {
 		for _, space := range generationSpaces {
 			bytes, err := d.db.EstimateDiskUsage(appendPrefix(nil, space, v.partition, v.from), appendPrefix(nil, space, v.partition, v.to))
-			if err != nil {
-				d.log.fail(dataError(err))
+			if err := d.unlessConfined(dataError(err)); err != nil {
+				d.log.fail(err)
 				return err
 			}
 			stays -= int64(bytes)
@@ -210,8 +210,7 @@ func (d *disk) reclaim(ctx context.Context, v void) (worked bool, err error) {
 		if ctx.Err() != nil {
 			return worked, ctx.Err()
 		}
-		if err != nil {
-			err = dataError(err)
+		if err := d.unlessConfined(dataError(err)); err != nil {
 			d.log.fail(err)
 			return worked, err
 		}

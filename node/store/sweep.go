@@ -18,7 +18,8 @@ type sweeper struct {
 	db      *pebble.DB
 	space   *space
 	options Options
-	due     chan struct{} // capacity 1: Pebble has flushed, or the disk has become full
+	excuse  func(error) error // returns nil for damage that waits for a repair
+	due     chan struct{}     // capacity 1: Pebble has flushed, or the disk has become full
 	stop    context.CancelFunc
 	done    sync.WaitGroup
 }
@@ -64,7 +65,7 @@ func (s *sweeper) run(ctx context.Context) error {
 			}
 		case <-look:
 			look, soon = nil, false
-			if err := s.sweep(ctx); err != nil {
+			if err := s.excuse(s.sweep(ctx)); err != nil {
 				return err
 			}
 		}

@@ -69,7 +69,9 @@ func (f *valueFiles) adopt(seg *segment) error {
 	}
 	// The log may have a disk of its own, and some file systems have no links. Their errors for that differ.
 	if f.fs.Link(seg.name, name) != nil {
-		if err := vfs.Copy(f.fs, seg.name, name); err != nil {
+		if err := vfs.Copy(f.fs, seg.name, name); isGone(err) && f.isMissing(seg.number) {
+			f.onMissing(seg.number)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -77,7 +79,7 @@ func (f *valueFiles) adopt(seg *segment) error {
 }
 
 // sealFound seals the loaded files that are not in the log, and removes the files without a V record. Those were
-// being written or removed when the store stopped. It returns ErrCorrupt if a file is missing.
+// being written or removed when the store stopped. It notes missing files for a repair.
 func (f *valueFiles) sealFound(inLog []uint64) error {
 	for _, file := range f.inState(fileGrowing) {
 		if slices.Contains(inLog, file.number) {
@@ -85,7 +87,9 @@ func (f *valueFiles) sealFound(inLog []uint64) error {
 		}
 		info, err := f.fs.Stat(f.name(file.number))
 		if errors.Is(err, iofs.ErrNotExist) {
-			return f.missing(file.number)
+			f.seal(file.number, 0)
+			f.onMissing(file.number)
+			continue
 		}
 		if err != nil {
 			return fmt.Errorf("store: %w", err)
@@ -141,7 +145,10 @@ func (d *disk) keepValues(seg *segment) error {
 // small ones would leave no segment to recycle.
 func (d *disk) discardValueFile(file *valueFile) error {
 	seg := &segment{number: file.number, name: d.files.name(file.number), size: file.size}
-	if seg.size != d.options.SegmentBytes || d.scarce() || !d.log.wantsSpare() {
+	if d.files.isMissing(file.number) {
+		return nil
+	}
+	if seg.size != d.options.SegmentBytes || file.damaged.Load() || d.scarce() || !d.log.wantsSpare() {
 		return d.options.FS.Remove(seg.name)
 	}
 	var err error
