@@ -45,6 +45,7 @@ type Node struct {
 	failures      atomic.Uint64 // requests that failed because of this node, since the start
 	waits         waits
 	busy          busy
+	delays        delayReports
 	fullPeers     fullPeers
 
 	cluster    atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
@@ -221,6 +222,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.joins.run)
 	forever(n.fetcher.run)
 	forever(n.keepAccess)
+	forever(n.delays.stalls.Run)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
 	forever(n.checker.run)

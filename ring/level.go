@@ -12,7 +12,7 @@ package ring
 //	4  nodes serve watches and backups, and change the TTL of a key
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
-//	7  nodes repair single copies; coordinators sideline slow nodes
+//	7  coordinators sideline slow nodes; snapshots carry lost values
 const NewestLevel = 7
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -42,6 +42,9 @@ const DefaultTTLLevel = 5
 // AnyKeysLevel is the cluster level from which a transaction may have keys with different hash tags. From this level on,
 // nodes also know reservations and the condition that a key has stayed absent.
 const AnyKeysLevel = 6
+
+// SidelineLevel is the cluster level from which coordinators sideline slow nodes.
+const SidelineLevel = 7
 
 // RepairLevel is the cluster level from which a snapshot may contain a key whose value is damaged on all replicas. Below
 // it, such a key stops the transfer of its partition. All other repairs need no level.
