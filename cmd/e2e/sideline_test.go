@@ -29,7 +29,7 @@ func TestSideline(t *testing.T) {
 	require.Equal(t, exit.Failed, code, "one of three nodes is enough")
 	await.Until(t, "n3 only stands by", func() bool { n := node(3); return n.Sidelined && n.Copies == 0 && n.Primaries == 0 })
 	require.Contains(t, strings.Join(strings.Fields(d.ok(t, "status")), " "), "node n3 is sidelined")
-	require.Contains(t, d.ok(t, "events"), "node_sidelined")
+	require.Contains(t, d.ok(t, "events"), "sidelined")
 	d.ok(t, "put", "greeting", "hello")
 
 	d.ok(t, "dev", "kill", "n2", "--data", data)

@@ -219,7 +219,7 @@ func transferColumns(transfers []api.Transfer, o *Options) [][]*column {
 var eventLooks = map[string]style{
 	"node_down": bad, "failover": warn, "recovered": warn, "node_removed": warn, "node_replaced": warn, "lost": warn,
 	"node_up": good, "node_joined": good, "formed": good, "operation": accent, "rebalance": accent, "settings": accent,
-	"node_sidelined": warn, "node_returned": good,
+	"sidelined": warn, "returned": good,
 }
 
 // eventSection lists the events, newest first.

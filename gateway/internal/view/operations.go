@@ -141,8 +141,8 @@ var EventTypes = map[kringv1.Event_Type]string{
 	kringv1.Event_TYPE_CONCERN:       "concern",
 	kringv1.Event_TYPE_RESOLVED:      "resolved",
 
-	kringv1.Event_TYPE_NODE_SIDELINED: "node_sidelined",
-	kringv1.Event_TYPE_NODE_RETURNED:  "node_returned",
+	kringv1.Event_TYPE_NODE_SIDELINED: "sidelined",
+	kringv1.Event_TYPE_NODE_RETURNED:  "returned",
 }
 
 func Event(e *kringv1.Event) api.Event {

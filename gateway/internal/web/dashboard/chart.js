@@ -10,7 +10,7 @@ const LEFT = 50, RIGHT = 6
 const LANES = 3, LANE = 13, LETTER = 6.4 // of the labels of marks, in pixels
 const PLOT = 76, BETWEEN = 24
 
-const marked = { node_joined: ['joins', 'plain'], node_down: ['fails', 'bad'], node_up: ['returns', 'good'], node_sidelined: ['is sidelined', 'bad'], node_returned: ['is back', 'good'] }
+const marked = { node_joined: ['joins', 'plain'], node_down: ['fails', 'bad'], node_up: ['returns', 'good'], sidelined: ['is sidelined', 'bad'], returned: ['is back', 'good'] }
 const finished = { join: 'has its share', undrain: 'has its share', drain: 'is drained', remove: 'is removed', replace: 'is replaced' }
 
 // marks lists what happened between two times, oldest first. The nodes that have formed the cluster get no mark.
