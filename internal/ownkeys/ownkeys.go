@@ -12,5 +12,5 @@ const (
 // gateways, and a write of one delivers a message. So a restore leaves them out.
 const Messages = ".redis/{pubsub}/"
 
-// Cursors is the prefix of the keys at which Redis's SCAN continues.
+// Cursors is the prefix of the keys at which Redis's SCANs continue.
 const Cursors = ".redis/cursors/"
