@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/browser"
 )
 
 // TestSideline follows an operator who sidelines a node and loses another one. The result depends on no latency.
@@ -29,7 +30,7 @@ func TestSideline(t *testing.T) {
 	require.Equal(t, exit.Failed, code, "one of three nodes is enough")
 	await.Until(t, "n3 only stands by", func() bool { n := node(3); return n.Sidelined && n.Copies == 0 && n.Primaries == 0 })
 	require.Contains(t, strings.Join(strings.Fields(d.ok(t, "status")), " "), "node n3 is sidelined")
-	require.Contains(t, d.ok(t, "events"), "sidelined")
+	require.Regexp(t, `sidelined +n3 is sidelined`, d.ok(t, "events"))
 	d.ok(t, "put", "greeting", "hello")
 
 	d.ok(t, "dev", "kill", "n2", "--data", data)
@@ -50,17 +51,18 @@ func TestSideline(t *testing.T) {
 func TestSlowNodeIsSidelined(t *testing.T) {
 	skipIfShort(t)
 	data := filepath.Join(t.TempDir(), "cluster")
-	d := startDev(t, "--data", data)
-	d.ok(t, "dev", "slow", "n3", "--data", data)
-	var all api.Sidelined
+	d := openDashboard(t, browser.Open(t), startDev(t, "--data", data))
+	d.dev.ok(t, "dev", "slow", "n3", "--data", data)
 	await.Until(t, "n3 is sidelined", func() bool {
-		d.ok(t, "put", "greeting", "hello")
-		all = decoded[api.Sidelined](t, d.ok(t, "sideline", "-o", "json"))
-		return len(all.Nodes) > 0 && all.Nodes[0].Node == "n3"
+		d.dev.ok(t, "put", "greeting", "hello")
+		return strings.Contains(d.dev.ok(t, "sideline"), "\nn3 ")
 	})
-	t.Log(all.Nodes[0].Reason)
-	d.ok(t, "dev", "heal", "n3", "--data", data)
-	d.ok(t, "sideline", "--auto", "off")
-	d.ok(t, "wait", "--healthy")
-	d.stop(t)
+	d.UntilText("#story", "n3 is sidelined. No request waits for it")
+	require.Empty(t, d.Audit())
+	d.Click("Heal n3")
+	d.Until(`document.querySelector('[aria-label="Slow n3"]') !== null`)
+	d.dev.ok(t, "sideline", "--auto", "off")
+	d.UntilText("#status", "healthy")
+	require.Empty(t, d.Faults())
+	d.dev.stop(t)
 }

@@ -57,14 +57,14 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
       h('td', { class: 'share' }, bar(held(n) / most, { name: n.node, mark: shares.has(n.node) ? shares.get(n.node) / most : undefined }), h('span', {}, number(held(n)))),
       h('td', { class: 'wide' }, load ? short(load.reads_per_second + load.writes_per_second) : '–'),
       h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
-      h('td', { class: dev.known ? 'wide' : '' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'),
-      dev.known && h('td', { onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
-    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: dev.known ? 6 : 5 }, details(n), actions(n, act)))]
+      !dev.known && h('td', {}, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
+      dev.known && h('td', { class: 'orders', onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
+    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: 5 }, details(n), actions(n, act)))]
   }
   return h('section', { key: 'nodes', class: 'card' },
     h('header', {}, h('h2', {}, sorted.length > FEW ? count(sorted.length, 'node') : 'Nodes'), button('Add a node', add, { class: 'main', disabled: dev.busy })),
     h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col' }, 'Copies ', h('small', {}, '| fair share')),
-      h('th', { scope: 'col', class: 'wide' }, 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), h('th', { scope: 'col', class: dev.known ? 'wide' : '' }, 'Disk free'),
+      h('th', { scope: 'col', class: 'wide' }, 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), !dev.known && h('th', { scope: 'col' }, 'Disk free'),
       dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
     h('tbody', {}, shown.map(row))), added(),
     sorted.length > FEW && h('p', { class: 'foot' }, button(all ? 'Show fewer' : `Show all ${sorted.length}`, more)))
