@@ -16,7 +16,7 @@ func TestRaiseLevel(t *testing.T) {
 	a := raise(`{"level":0}`)
 	require.Equal(t, 409, a.StatusCode, "%s", a.body)
 	require.Contains(t, a.problem(t).Detail, "node n3 runs an older release")
-	require.Equal(t, 400, raise(`{"level":7}`).StatusCode)
+	require.Equal(t, 400, raise(`{"level":99}`).StatusCode)
 	h.control.upgraded = true
 	a = raise(`{"level":1}`)
 	require.Equal(t, 200, a.StatusCode, "%s", a.body)
