@@ -2,9 +2,12 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
@@ -18,9 +21,10 @@ const (
 	maxDelaysPeers = 64
 )
 
-// delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use it.
+// delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
 type delayReports struct {
 	stalls stall.Meter
+	probed atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
 	at     time.Time     // of the last report
 	cpu    time.Duration // that the process had used by then
@@ -37,6 +41,7 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	e.mu.Lock()
 	peers, sync := e.core.TakeDelays()
 	e.mu.Unlock()
+	sync = cmp.Or(sync, time.Duration(d.probed.Swap(0)))
 	losses := e.takeLosses()
 	cpu, cores := stall.CPU()
 	req.Delays = &kringv1.Delays{
@@ -51,6 +56,31 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 		})
 	}
 	d.at, d.cpu, d.chores = now, cpu, false
+}
+
+// probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced
+// would seem well, and get them back.
+func (n *Node) probeDisk(ctx context.Context) {
+	disk, ok := n.cfg.Store.(interface{ Probe() (bool, error) })
+	var syncs uint64
+	for ok && backoff.Pause(ctx, delaysEvery) {
+		if !slices.Contains(sidelinedIn(n.table.Load()), n.cfg.ID) {
+			continue
+		}
+		before := syncs
+		syncs = n.cfg.Store.Stats().Syncs
+		if syncs != before {
+			continue
+		}
+		began := time.Now()
+		done, err := disk.Probe()
+		if err != nil {
+			n.log.Warn("the disk could not be timed", "error", err)
+		}
+		if done {
+			n.delays.probed.Store(int64(max(time.Since(began), 1)))
+		}
+	}
 }
 
 // micros rounds up, because 0 means that nothing was measured.

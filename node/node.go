@@ -223,6 +223,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.fetcher.run)
 	forever(n.keepAccess)
 	forever(n.delays.stalls.Run)
+	forever(n.probeDisk)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
 	forever(n.checker.run)

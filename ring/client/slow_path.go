@@ -181,15 +181,17 @@ func (d *detours) relayWhileFaster(one *detour, m *ring.Member, via *node) {
 func (d *detours) relayWins(m *ring.Member, via *node) bool {
 	ctx, cancel := context.WithTimeout(d.ctx, pathTimeoutMax)
 	defer cancel()
-	var conns [2]*grpc.ClientConn
-	for i, options := range [][]grpc.DialOption{nil, {grpc.WithContextDialer(relayed(via.conn, m.Node))}} {
-		conn, err := dial(m.Address, slices.Concat(d.pool.extra, options))
-		if err != nil {
-			return false
-		}
-		defer conn.Close() // the time is all that counts
-		conns[i] = conn
+	straight, err := dial(m.Address, d.pool.extra)
+	if err != nil {
+		return false
 	}
+	defer straight.Close() // the time is all that counts
+	around, err := dial(m.Address, append(slices.Clone(d.pool.extra), grpc.WithContextDialer(relayed(via.conn, m.Node))))
+	if err != nil {
+		return false
+	}
+	defer around.Close()
+	conns := [2]*grpc.ClientConn{straight, around}
 	if _, ok := pingBoth(ctx, conns); !ok { // opens the connections
 		return false
 	}

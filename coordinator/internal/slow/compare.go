@@ -164,6 +164,23 @@ func (c *comparison) stillIll(id ring.NodeID) (ill, measured bool) {
 	return f != nil, measured
 }
 
+// syncsSlowly reports whether a node's own disk is much slower than those of the others. It needs no writes, because a sidelined node
+// probes an idle disk. If the other disks are idle too, only a very long sync counts.
+func (c *comparison) syncsSlowly(id ring.NodeID) bool {
+	var others []float64
+	for other, w := range c.evidence {
+		if mean := w.sync.mean(recent, false); other != id && mean > 0 {
+			others = append(others, mean)
+		}
+	}
+	limit := choresBar.floor
+	if len(others) > 0 {
+		limit = usualBar.over(median(others))
+	}
+	own := c.evidence[id]
+	return own != nil && own.sync.above(latest, limit) > 0 && own.sync.above(illWindow.reports, limit) >= illWindow.over
+}
+
 // ask returns a finding if most witnesses complain about a node, for one of the signals. Only primaries measure acks. So a node
 // may also complain about its own disk, which no other node sees if it is the primary of all busy partitions.
 func (c *comparison) ask(id ring.NodeID, b bar, win window) (f *finding, measured bool) {

@@ -107,7 +107,7 @@ func (j *Judge) Look(in *Input) *kringv1.SidelineCommand {
 			continue
 		}
 		switch ill, measured := c.stillIll(id); {
-		case ill || in.Status[id] == Away:
+		case ill || in.Status[id] == Away || lastOf(in.Sidelining, id).GetCause() == causeDisk && c.syncsSlowly(id):
 			r.wellFor = 0
 		case measured && in.Status[id] == Present:
 			r.wellFor += min(passed, time.Second)

@@ -288,6 +288,23 @@ func TestHoldDoublesAtEachRelapse(t *testing.T) {
 	require.InDelta(t, firstHold, relapse(), float64(latest*time.Second), "a long time without trouble is a new start")
 }
 
+func TestSlowDiskWithoutWritesStaysSidelined(t *testing.T) {
+	c := newCluster(t, 4)
+	c.change = slowDisk("n3", 100)
+	c.until("n3")
+	probe := 100
+	c.change = func(by string, d *kringv1.Delays, _ *kringv1.Load) {
+		d.SyncMicros = uint32(1000 * only("n3", probe)(by))
+		for _, p := range d.GetPeers() {
+			p.AckMicros = 0
+		}
+	}
+	c.pass(100)
+	require.Equal(t, []string{"n3"}, c.sidelined())
+	probe = 20
+	require.LessOrEqual(t, c.until(), 20)
+}
+
 func TestFailuresCount(t *testing.T) {
 	fail := func(c *cluster, id ring.NodeID, how Status, restarts bool, then int) {
 		c.status[id] = how
