@@ -101,7 +101,7 @@ func (r *round) lookAtCluster() {
 	r.contains(r.offline("version"), "kring")
 	files := filepath.Join(r.dir, "files")
 	r.ok(os.Mkdir(files, 0o755))
-	defer os.RemoveAll(files)
+	defer func() { r.ok(os.RemoveAll(files)) }()
 	r.cli("debug", filepath.Join(files, "debug.tar.gz"))
 	r.cli("coordinator backup", filepath.Join(files, "coordinators"), "--coordinator", r.coordinatorAddress())
 	r.offline("backup keygen", filepath.Join(files, "backup.key"))

@@ -141,7 +141,7 @@ func (r *round) read(resp *http.Response) answer {
 }
 
 func (r *round) send(method, path, body string, headers ...string) answer {
-	return r.read(r.open(method, path, body, headers...)) //nolint:bodyclose // read closes it
+	return r.read(r.open(method, path, body, headers...))
 }
 
 // call sends a request that must have one status.

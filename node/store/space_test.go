@@ -28,13 +28,13 @@ func TestIdleStoreFreesDeletedData(t *testing.T) {
 				for i := range total / size {
 					l.put(largeKey(i), storetest.Noise(l.seq, size))
 				}
-				time.Sleep(store.DefaultFlushEvery)
+				time.Sleep(store.DefaultFlushEvery) //nolint:forbidigo // virtual time
 				for key := range l.want {
 					l.seq++
 					l.Write(5, &entry.Entry{Op: entry.OpDelete, Seq: l.seq, Epoch: 1, Key: []byte(key)})
 				}
 				require.Greater(t, l.Stats().LogBytes, uint64(total))
-				time.Sleep(store.DefaultHistoryFor + store.DefaultFlushEvery)
+				time.Sleep(store.DefaultHistoryFor + store.DefaultFlushEvery) //nolint:forbidigo // virtual time
 				s := l.Stats()
 				require.Less(t, s.LogBytes+s.DataBytes, uint64(total/10), "%+v", s)
 			})
