@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring"
 )
@@ -81,12 +82,19 @@ func TestUpgradeFromTheFirstRelease(t *testing.T) {
 	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
 	u.underLoad(t, 1, false, "g1")
 
-	_, err = u.rest[0].RaiseLevel(t.Context(), ring.AnyKeysLevel-1)
-	require.NoError(t, err)
-	u.awaitTransaction(t, "{t}a", "{t}b")
-	code, out := u.kring(t, "txn", "put", "a", "1", "put", "b", "2")
+	var before api.Cluster
+	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before))
+	if before.Level.Level < ring.AnyKeysLevel { // a later release begins above it
+		_, err = u.rest[0].RaiseLevel(t.Context(), ring.AnyKeysLevel-1)
+		require.NoError(t, err)
+		u.awaitTransaction(t, "{t}a", "{t}b")
+		code, out := u.kring(t, "txn", "put", "a", "1", "put", "b", "2")
+		require.NotZero(t, code)
+		require.Regexp(t, "need cluster level 6: .*kring level raise", out)
+	}
+	code, out := u.kring(t, "sideline", "n3")
 	require.NotZero(t, code)
-	require.Regexp(t, "need cluster level 6: .*kring level raise", out)
+	require.Regexp(t, "needs cluster level 7.*kring level raise", out)
 
 	level, err := u.rest[0].RaiseLevel(t.Context(), 0)
 	require.NoError(t, err)
