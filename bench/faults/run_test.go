@@ -177,7 +177,7 @@ func TestRun(t *testing.T) {
 	require.Empty(t, first.Void)
 	require.Equal(t, 12, first.Effective)
 	require.Len(t, first.Faults, 12)
-	require.Len(t, first.LeftOut, 26, "what needs a network, disks or syncs: %v", first.LeftOut)
+	require.Len(t, first.LeftOut, 27, "what needs a network, disks or syncs: %v", first.LeftOut)
 	for i, f := range first.Faults {
 		require.Equal(t, first.Faults[i].Planned, second.Faults[i].Planned, "the seed decides")
 		require.NotEmpty(t, f.Targets)
