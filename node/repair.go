@@ -194,7 +194,7 @@ func (r *repairer) report(req *kringv1.HeartbeatRequest, stats store.Stats) {
 	}
 	if d := r.damage(); d.Lost > 0 {
 		req.Concerns = append(req.Concerns, concern.New(concern.ValuesLost, "overwrite or delete each key, or restore it from a backup",
-			"has keys whose value is damaged on all replicas: %s", r.lostText(&d)))
+			"has keys (%s) whose values are damaged on all replicas", r.lostText(&d)))
 	}
 }
 
