@@ -223,7 +223,7 @@ func (r *round) routes() (names []string) {
 	return names
 }
 
-var routeVariable = regexp.MustCompile(`^(/v1/kv/|/v1/kv-base64/|/v1/tokens/|/dashboard/).+|^(/v1/operations/)[^/]+`)
+var routeVariable = regexp.MustCompile(`^(/v1/kv/|/v1/kv-base64/|/v1/tokens/|/v1/cluster/sidelined/|/dashboard/).+|^(/v1/operations/)[^/]+`)
 
 func routeName(method, path string) string {
 	path, _, _ = strings.Cut(path, "?")

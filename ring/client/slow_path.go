@@ -21,11 +21,16 @@ import (
 const (
 	latencyApart = 10 * time.Millisecond // between the starts of two samples of a stream
 	latencyEvery = time.Second           // between two comparisons
-	slowLooks    = 2                     // of the last three comparisons
+	// A node is raced if it has stood out in slowLooks of the last keptLooks comparisons.
+	slowLooks, keptLooks = 2, 8
 	// A race sends racePings health checks on each path, racePause apart. That is enough to meet a loss of a few percent.
-	racePings = 40
-	racePause = 20 * time.Millisecond
-	raceFor   = 1500 * time.Millisecond
+	racePings = 100
+	racePause = 10 * time.Millisecond
+	raceFor   = 2 * time.Second
+	// A loss that TCP repairs only after a timeout delays one check by more than lossStall. The direct path loses if that happens
+	// lossStalls times more often than on the relay.
+	lossStall  = 150 * time.Millisecond
+	lossStalls = 2
 	// If the relay loses, the next race for that node follows after a growing pause.
 	raceAgainBase = 4 * time.Second
 	raceAgainMax  = 2 * time.Minute
@@ -109,13 +114,13 @@ func suspect(suspects map[ring.NodeID]*suspicion, means map[ring.NodeID]time.Dur
 		}
 	}
 	for id, s := range suspects {
-		s.looks = append(s.looks[max(len(s.looks)-2, 0):], muchSlower(means[id], usual))
+		s.looks = append(s.looks[max(len(s.looks)+1-keptLooks, 0):], muchSlower(means[id], usual))
 		slow := len(slices.DeleteFunc(slices.Clone(s.looks), func(stood bool) bool { return !stood }))
 		switch {
 		case now.Before(s.next):
 		case slow == 0:
 			delete(suspects, id)
-		case slow >= slowLooks && means[id] > 0 && due == "":
+		case slow >= slowLooks && s.looks[len(s.looks)-1] && due == "":
 			due, s.next = id, now.Add(s.pause.Exact())
 		}
 	}
@@ -196,14 +201,18 @@ func (d *detours) relayWins(m *ring.Member, via *node) bool {
 		return false
 	}
 	var direct, relay, pings time.Duration
+	stalls := 0
 	for began := time.Now(); pings < racePings && time.Since(began) < raceFor; pings++ {
 		took, ok := pingBoth(ctx, conns)
 		if !ok || !backoff.Pause(ctx, racePause) {
 			return false
 		}
 		direct, relay = direct+took[0], relay+took[1]
+		if (took[0] - took[1]).Abs() >= lossStall {
+			stalls += cmp.Compare(took[0], took[1])
+		}
 	}
-	return pings > 1 && muchSlower(direct/pings, relay/pings)
+	return pings > 1 && muchSlower(direct/pings, relay/pings) || stalls >= lossStalls && direct > relay
 }
 
 // pingBoth makes a health check on both connections at once.
