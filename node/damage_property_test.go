@@ -118,8 +118,11 @@ func (f *fragile) damage(m *member, kind string) {
 	how, at := f.rng.IntN(5), 0
 	if used := len(bytes.TrimRight(content, "\x00")); used == 0 {
 		how = 0
-	} else if at = f.rng.IntN(used); f.rng.IntN(4) == 0 { // the end has footers and the newest records
-		at = used - 1 - at%1000%used
+	} else {
+		at = f.rng.IntN(used)
+		if f.rng.IntN(4) == 0 { // the end has footers and the newest records
+			at = used - 1 - at%1000%used
+		}
 	}
 	f.t.Logf("%s %s at %d of %d", [...]string{"delete", "cut", "overwrite", "flip", "flip"}[how], name, at, len(content))
 	switch how {

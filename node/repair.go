@@ -71,7 +71,8 @@ func (r *repairer) run(ctx context.Context) {
 		if progress || !left {
 			retry.Reset()
 		}
-		if again = nil; left {
+		again = nil
+		if left {
 			again = time.After(retry.Next())
 		}
 		backoff.Pause(ctx, repairApart)

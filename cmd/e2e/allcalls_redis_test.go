@@ -140,7 +140,8 @@ func (r *round) redisDatabases() {
 	for cursor := "0"; ; {
 		page := strings.Fields(strings.NewReplacer("[", " ", "]", " ").Replace(c.do("scan", cursor, "count", "2")))
 		r.integer(page[0])
-		if cursor, keys = page[0], append(keys, page[1:]...); cursor == "0" {
+		cursor, keys = page[0], append(keys, page[1:]...)
+		if cursor == "0" {
 			break
 		}
 	}

@@ -120,7 +120,8 @@ func (r *round) restListings() {
 		for _, k := range page.Keys {
 			gotKeys, gotValues = append(gotKeys, k.Key), append(gotValues, *k.Value)
 		}
-		if cursor = "&cursor=" + page.Next; page.Next == "" {
+		cursor = "&cursor=" + page.Next
+		if page.Next == "" {
 			break
 		}
 	}

@@ -117,6 +117,7 @@ func (d *dashboard) testKeys(t *testing.T) {
 	require.Empty(t, d.Audit())
 	d.testLiveKeys(t)
 	d.testChangeValue(t)
+	d.testCollection(t)
 	d.testSimilarKeys(t)
 	d.Keys(browser.Escape)
 	d.Click("Nodes")
@@ -161,6 +162,15 @@ func (d *dashboard) testChangeValue(t *testing.T) {
 	require.Empty(t, d.Audit())
 	require.Equal(t, "other", strings.TrimSpace(d.dev.ok(t, "get", "list/08")))
 	d.Click("Cancel")
+}
+
+// testCollection opens a Redis hash that expires on another day. An edit of its stored form would break it.
+func (d *dashboard) testCollection(t *testing.T) {
+	d.dev.ok(t, "put", "--ttl", "30d", "--content-type", "application/vnd.kring.hash", "list/09", "*2\r\n$1\r\na\r\n$1\r\nb\r\n")
+	d.Click("list/09")
+	d.UntilText("#panel", "Change it with a Redis client")
+	require.Regexp(t, `expires at \d+ \w+ \d{4} `, d.Text("#panel"))
+	d.Until("!document.querySelector('.keys tr.more button')")
 }
 
 // testSimilarKeys opens a key whose neighbours have names like it. Its value must stand below it alone, and keep its line ends

@@ -83,6 +83,7 @@ func TestEveryPartitionThatWaitsSaysWhy(t *testing.T) {
 		"no epoch":                         {func(c *cluster) { c.stall("n1", kringv1.Stall_CAUSE_NO_EPOCH, "") }, blocked, "lacks the new partition map", "coordinators"},
 		"opening":                          {func(c *cluster) { c.stall("n1", kringv1.Stall_CAUSE_OPENING, "") }, blocked, "up to its log", "disks"},
 		"a full disk":                      {func(c *cluster) { c.Nodes["n1"] = Node{Load: &kringv1.Load{DiskFull: true}} }, blocked, "n1 is full", "free space"},
+		"a full follower":                  {func(c *cluster) { c.Nodes["n2"] = Node{Load: &kringv1.Load{DiskFull: true}} }, blocked, "n2 is full", "stop n2"},
 		"a former primary reports a stall": {func(c *cluster) { c.stall("n2", kringv1.Stall_CAUSE_NO_EPOCH, "") }, 0, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -114,8 +115,11 @@ func TestEveryKindOfConcern(t *testing.T) {
 		}
 	}
 	causes := map[concern.Kind][]func(*cluster){
-		concern.DiskFull: {func(c *cluster) { c.Nodes["n2"] = Node{Load: &kringv1.Load{DiskFull: true}} }},
-		concern.DiskLow:  {func(c *cluster) { c.View["n2"] = plan.Condition{Full: true} }},
+		concern.DiskFull: {func(c *cluster) { // without copies, so that no partition stops
+			c.State.Table = c.State.Table.WithMember(c.State.Table.Version+1, ring.Member{Node: "n9", Store: 9, State: ring.MemberUp})
+			c.Nodes["n9"] = Node{Load: &kringv1.Load{DiskFull: true}}
+		}},
+		concern.DiskLow: {func(c *cluster) { c.View["n2"] = plan.Condition{Full: true} }},
 		concern.Raft: {
 			func(c *cluster) { c.Coordinators[0].Answered = false }, func(c *cluster) { c.Coordinators[0].Voter = false },
 			func(c *cluster) { c.Coordinators[0].Behind = true },

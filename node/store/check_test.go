@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -91,10 +92,15 @@ func TestCheckTableIgnoresTheCache(t *testing.T) {
 		l.put(largeKey(i), storetest.Noise(l.seq, 200))
 	}
 	require.NoError(t, l.Flush())
-	l.requireAll(l, 5)
 	checker := l.Store.(store.Checker)
-	numbers, err := checker.Tables()
-	require.NoError(t, err)
+	var numbers []uint64
+	var err error
+	await.Until(t, "Pebble has compacted its tables into one", func() bool {
+		numbers, err = checker.Tables()
+		require.NoError(t, err)
+		return len(numbers) == 1 && len(list(t, fs, "node/data", ".sst")) == 1
+	})
+	l.requireAll(l, 5)
 	newest, names := numbers[len(numbers)-1], list(t, fs, "node/data", ".sst")
 	name, read := names[len(names)-1], 0
 	pace := func(bytes int) error { read += bytes; return nil }

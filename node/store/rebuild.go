@@ -227,7 +227,8 @@ func (b *rebuild) deriveIndex(p piece) (keys [][]byte, err error) {
 			index = appendAnswerTime(nil, p.partition, p.generation, a.Millis, key[dataKeyPrefixBytes:])
 		} else {
 			var v Value
-			if _, err = decodeRecord(key, record, &v); v.Attributes.ExpiresMillis != 0 {
+			_, err = decodeRecord(key, record, &v)
+			if v.Attributes.ExpiresMillis != 0 {
 				index = appendExpiryKey(nil, p.partition, p.generation, v.Attributes.ExpiresMillis, key[dataKeyPrefixBytes:])
 			}
 		}

@@ -110,7 +110,8 @@ func (s *scheduler) run() {
 		if ok {
 			s.give()
 		}
-		if again = nil; pause > 0 {
+		again = nil
+		if pause > 0 {
 			again = time.After(pause)
 		}
 	}

@@ -4,7 +4,7 @@ import { h } from './dom.js'
 import { state } from './feed.js'
 import { bar, button, dot } from './parts.js'
 import { left, running } from './story.js'
-import { clock, count, number, percent, span } from './text.js'
+import { count, moment, number, percent, span } from './text.js'
 
 const words = { // while it runs, and when it is done
   join: ['joins', 'joined'], drain: ['drains', 'was drained'], undrain: ['gets its share back', 'got its share back'],
@@ -30,7 +30,7 @@ function operation(o, change) {
   const open = o.state === 'running' || o.state === 'paused', [now, then] = words[o.kind] ?? [o.kind, o.kind]
   const remaining = left(o), part = o.copies_total ? 1 - remaining / o.copies_total : 0
   const what = [o.node && dot(o.node), o.node && h('b', {}, o.node), ` ${open ? now : then}`, o.by && [' by ', h('b', {}, o.by)]]
-  if (!open) return h('li', { key: o.id }, h('p', {}, h('span', {}, what), h('span', { class: 'muted' }, `${ends[o.state] ?? ''}${clock(o.ended ?? o.started)}`)),
+  if (!open) return h('li', { key: o.id }, h('p', {}, h('span', {}, what), h('span', { class: 'muted' }, `${ends[o.state] ?? ''}${moment(o.ended ?? o.started)}`)),
     o.state === 'failed' && o.message && h('p', { class: 'muted' }, o.message))
   const paused = o.state === 'paused', name = ` ${o.kind} of ${o.node ?? 'the cluster'}`
   return h('li', { key: o.id, class: o.state },
@@ -46,6 +46,6 @@ export function events(few) {
   const all = [...state.events].reverse(), listed = few ? all.filter(e => e.type !== 'steps').slice(0, few) : all
   return h('section', { class: 'card events' },
     h('header', {}, h('h2', {}, 'Events'), few && h('a', { href: '#/activity' }, 'All activity')),
-    listed.length ? h('ol', {}, listed.map(e => h('li', { key: e.id, class: e.type }, h('time', { datetime: e.time }, clock(e.time)),
-      h('span', {}, e.type === 'steps' ? `${count(e.steps, 'partition change')} since ${clock(e.from)}` : e.text)))) : h('p', { class: 'muted' }, 'None yet.'))
+    listed.length ? h('ol', {}, listed.map(e => h('li', { key: e.id, class: e.type }, h('time', { datetime: e.time }, moment(e.time)),
+      h('span', {}, e.type === 'steps' ? `${count(e.steps, 'partition change')} since ${moment(e.from)}` : e.text)))) : h('p', { class: 'muted' }, 'None yet.'))
 }

@@ -4,13 +4,14 @@
 import { h } from './dom.js'
 import { call, state, watch } from './feed.js'
 import { button } from './parts.js'
-import { bytes, clock, count, number } from './text.js'
+import { bytes, count, moment, number } from './text.js'
 
 const PAGE = 50
 const LARGE = 100_000 // bytes: a larger value is not loaded into the page
 const CALM = 300      // ms between two readings of keys that change
 const WATCH_LEVEL = 4 // of the cluster
 const HEX = 512       // bytes of a value that is not text
+const COLLECTION = 'application/vnd.kring.' // begins the content types of Redis's hashes, sets, sorted sets and lists
 
 const list = { prefix: '', keys: null, next: '', error: '', open: '', value: null, draft: null }
 const nameOf = k => k.key ?? `base64 ${k.key_base64}`
@@ -142,9 +143,10 @@ function value(k, changed) {
   if (k.bytes > LARGE) return h('p', { class: 'muted' }, `${bytes(k.bytes)}: too large to show here. kring get prints it.`)
   if (!v) return h('p', { class: 'muted' }, 'Reading…')
   if (v.gone) return h('p', { class: 'muted' }, 'The key no longer exists.')
-  return [h('p', { class: 'muted' }, [`version ${number(v.version)}`, v.content_type, v.expires && `expires at ${clock(v.expires)}`].filter(Boolean).join(', ')),
+  return [h('p', { class: 'muted' }, [`version ${number(v.version)}`, v.content_type, v.expires && `expires at ${moment(v.expires)}`].filter(Boolean).join(', ')),
     list.draft ? editor(k, list.draft, changed) : [h('pre', { tabindex: 0, 'aria-label': 'Value' }, v.value ?? hex(v.value_base64)),
-      v.value !== undefined && (lineEnd(v.value) ? h('p', { class: 'actions' }, button('Change', () => startEdit(v, changed)))
+      v.content_type?.startsWith(COLLECTION) ? h('p', { class: 'muted' }, 'This is a Redis collection in its stored form. Change it with a Redis client.')
+      : v.value !== undefined && (lineEnd(v.value) ? h('p', { class: 'actions' }, button('Change', () => startEdit(v, changed)))
         : h('p', { class: 'muted' }, 'This page cannot change a value with different line ends. kring put can.'))]]
 }
 

@@ -9,7 +9,7 @@ const MOST = 12      // shown; those that do not respond come first
 const SILENT = 3000  // ms without a heartbeat, after which a gateway counts as not responding
 
 export function members() {
-  const { coordinators = [], gateways = [] } = state.members ?? {}
+  const coordinators = state.members?.coordinators ?? [], gateways = state.members?.gateways ?? [] // null without a coordinator
   const all = [
     ...coordinators.map(c => ({ id: c.id, key: `c ${c.id}`, role: c.leader ? 'leading coordinator' : 'coordinator', up: c.alive, started: c.started })),
     ...gateways.map(g => ({ id: g.id, key: `g ${g.id}`, role: 'gateway', up: g.heartbeat_ms_ago < SILENT, started: g.started, address: g.address })),

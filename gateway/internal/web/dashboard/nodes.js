@@ -5,7 +5,7 @@ import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
 import { now, state } from './feed.js'
 import { bar, button, dot, spark } from './parts.js'
-import { bytes, clock, count, latency, number, short, span } from './text.js'
+import { bytes, count, latency, moment, number, short, span } from './text.js'
 
 const FEW = 12 // of more nodes, those that need a look come first, and the others on request
 
@@ -75,7 +75,7 @@ function details({ address, zone, weight, primaries, state: is, report }) {
   const load = report?.load, since = is !== 'down' && report?.started || report?.state_since
   return h('dl', { class: 'facts' },
     fact('Address', address), fact('Zone', zone), fact('Weight', weight === 100 ? '' : String(weight)),
-    fact(is === 'down' ? 'Down since' : 'Up since', since && `${clock(since)} (${span(now() - Date.parse(since))})`),
+    fact(is === 'down' ? 'Down since' : 'Up since', since && `${moment(since)} (${span(now() - Date.parse(since))})`),
     fact('Latency, p99', is !== 'down' && load?.p99_us && latency(load.p99_us)),
     fact('Primary of', primaries > 0 && count(primaries, 'partition')), fact('Disk used', load && bytes(load.bytes_on_disk)), fact('Disk sync, p99', load?.sync_p99_ms && latency(load.sync_p99_ms * 1000)))
 }

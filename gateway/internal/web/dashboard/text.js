@@ -9,6 +9,12 @@ export const list = names => (names.length < 2 ? names.join('') : names.length >
 export const percent = part => (part > 0 && part < .01 ? '<1%' : part < 1 && part > .99 ? '99%' : Math.round(part * 100) + '%')
 export const clock = time => new Date(time).toLocaleTimeString('en-GB')
 
+// moment is clock, and adds the date unless that is today.
+export function moment(time) {
+  const at = new Date(time)
+  return at.toDateString() === new Date().toDateString() ? clock(at) : `${at.toLocaleDateString('en-GB', { dateStyle: 'medium' })} ${clock(at)}`
+}
+
 export function bytes(n) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
   let unit = 0

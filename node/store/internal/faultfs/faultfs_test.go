@@ -52,17 +52,12 @@ func TestStops(t *testing.T) {
 	for _, test := range []struct {
 		fault, lines string
 		want         error
-		damaged      bool
 		trigger      func(h *storetest.Handle)
 	}{
-		{"sync-error", "/log/", syscall.EIO, false, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
-		{"sync-error", "", syscall.EIO, false, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
-		{"write-error", "/elsewhere/\n/log/\n", syscall.EIO, false, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
-		{"no-space", "/log/", syscall.ENOSPC, false, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
-		{faultdir.ReadFlip, "/log/", store.ErrCorrupt, true, func(h *storetest.Handle) {
-			_, err := h.Entries(5, 1, 10, 1000)
-			require.ErrorIs(t, err, store.ErrCorrupt)
-		}},
+		{"sync-error", "/log/", syscall.EIO, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
+		{"sync-error", "", syscall.EIO, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
+		{"write-error", "/elsewhere/\n/log/\n", syscall.EIO, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
+		{"no-space", "/log/", syscall.ENOSPC, func(h *storetest.Handle) { h.Log(5, storetest.Puts(11, 12, 1)...) }},
 	} {
 		t.Run(test.fault+test.lines, func(t *testing.T) {
 			b, h := start(t)
@@ -70,7 +65,7 @@ func TestStops(t *testing.T) {
 			test.trigger(h)
 			err := h.Await(1 << 40)
 			require.ErrorIs(t, err, test.want)
-			require.Equal(t, test.damaged, store.Damaged(err))
+			require.False(t, store.Damaged(err))
 			b.disarm(test.fault)
 			require.NoError(t, h.Close())
 			s, err := b.open()
@@ -78,6 +73,16 @@ func TestStops(t *testing.T) {
 			require.NoError(t, s.Close())
 		})
 	}
+}
+
+func TestFlipInTheLogCostsOnlyItsEntries(t *testing.T) {
+	b, h := start(t)
+	b.arm(faultdir.ReadFlip, "/log/")
+	_, err := h.Entries(5, 1, 10, 1000)
+	require.ErrorIs(t, err, store.ErrTrimmed)
+	b.disarm(faultdir.ReadFlip)
+	h.Write(5, storetest.Puts(11, 12, 1)...)
+	require.NoError(t, h.Close())
 }
 
 func TestOtherFilesAreWell(t *testing.T) {
