@@ -364,9 +364,13 @@ func TestReplicationChanges(t *testing.T) {
 		c.done(started.GetOperation().GetId())
 		require.True(t, all(int(copies)))
 	}
-	resp, err := c.leader().operations().GetRebalance(timeout(t), &kringv1.GetRebalanceRequest{})
-	require.NoError(t, err)
-	require.Zero(t, resp.GetMovesLeft())
+	var resp *kringv1.GetRebalanceResponse
+	await.Until(t, "the moves that balance the new copies have ended", func() bool {
+		var err error
+		resp, err = c.leader().operations().GetRebalance(timeout(t), &kringv1.GetRebalanceRequest{})
+		require.NoError(t, err)
+		return resp.GetMovesLeft() == 0 && all(2)
+	})
 	require.Len(t, resp.GetNodes(), 3)
 	total := uint32(0)
 	for _, n := range resp.GetNodes() {
