@@ -38,11 +38,6 @@ var scenes = map[string]func(*round){
 	"bank/rest": (*round).bankREST, "bank/go": (*round).bankGo, "bank/redis": (*round).bankRedis,
 }
 
-// operatorScenes change the cluster, or need all of it.
-var operatorScenes = map[string]func(*round){
-	"operator/nodes": (*round).changeNodes, "operator/looks": (*round).lookAtCluster, "operator/settings": (*round).changeSettings,
-}
-
 // leftOut has the calls that no scene makes, by the beginning of their names.
 var leftOut = map[string]string{
 	"POST /v1/backup/": "kring backup makes these calls", "POST /v1/restore/": "kring restore makes these calls",
@@ -168,14 +163,30 @@ func (a *allCalls) conclude(t *testing.T, played map[string]func(*round), excuse
 	}
 }
 
-// TestAllCalls runs all scenes on a healthy cluster. KRING_E2E_LOAD=15m gives a long run.
-func TestAllCalls(t *testing.T) {
+// playOnHealthyCluster runs all scenes. nodes is the scene that changes the members.
+func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
+	t.Helper()
 	skipIfShort(t)
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
-	maps.Copy(played, operatorScenes)
+	played["operator/nodes"], played["operator/looks"], played["operator/settings"] = nodes, (*round).lookAtCluster, (*round).changeSettings
 	a.run(t.Context(), played, loadTime(t), 200*time.Millisecond, func(finding) bool { return true })
 	a.conclude(t, played, func(finding) bool { return false })
+	return a
+}
+
+// TestAllCallsBriefly is the run of make test. Of the operations on nodes, which take a minute, it has only a join.
+func TestAllCallsBriefly(t *testing.T) {
+	playOnHealthyCluster(t, func(r *round) {
+		if r.number == 0 {
+			r.join()
+		}
+	})
+}
+
+// TestAllCalls also checks that no call is missing. KRING_E2E_LOAD=15m gives a long run.
+func TestAllCalls(t *testing.T) {
+	a := playOnHealthyCluster(t, (*round).changeNodes)
 	if t.Failed() {
 		return
 	}
