@@ -34,7 +34,7 @@ func (b *ballast) open() (vfs.File, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, err := b.fs.Stat(b.name()); err != nil {
-		return nil, nil //nolint:nilerr,nilnil // a store works without a reserve
+		return nil, nil // a store works without a reserve
 	}
 	return b.fs.OpenReadWrite(b.name(), categoryLog)
 }
