@@ -111,8 +111,13 @@ func (w *working) count(k *written, err error) bool {
 // until waits for enough outcomes, counted from now.
 func (w *working) until(t *testing.T, what string, enough func(since outcomes) bool) {
 	t.Helper()
+	w.untilSince(t, what, nil, enough)
+}
+
+// untilSince counts from earlier outcomes; nil: from now.
+func (w *working) untilSince(t *testing.T, what string, from *outcomes, enough func(since outcomes) bool) {
+	t.Helper()
 	timeout := time.After(healthyWithin)
-	var from *outcomes
 	for {
 		w.mu.Lock()
 		now, changed, failure := w.outcomes, w.changed, w.failure
@@ -196,7 +201,8 @@ func testKilledAtWork(t *testing.T, f *fixture, n int) {
 			w := f.startWorking(t, "work/"+test.id)
 			w.until(t, "the first writes", goesOn)
 			require.NoError(t, f.Kill(test.id))
-			w.until(t, test.id+" killed", test.noted)
+			w.untilSince(t, test.id+" killed", &outcomes{}, test.noted) // a request may fail before Kill returns
+			w.until(t, "writes without it", goesOn)
 			require.NoError(t, f.Start(test.id))
 			f.waitHealthy(t)
 			w.until(t, "writes after it is back", goesOn)
