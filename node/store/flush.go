@@ -167,7 +167,7 @@ func (d *disk) flush(always bool) error {
 	if err := d.log.failure(); err != nil {
 		return err
 	}
-	if err := d.relocateWaiting(); err != nil {
+	if err := d.relocateWaiting(false); err != nil {
 		return err
 	}
 	batch := d.db.NewBatch()

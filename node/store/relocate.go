@@ -29,9 +29,15 @@ type moving struct {
 // Entries are repeated once the log since the oldest one exceeds twice their total size plus half of RetainBytes. So
 // repeating adds at most as much to the log as everything else does, however many entries wait. The log stays within a
 // few times the size of the waiting entries and RetainBytes.
-func (d *disk) relocateWaiting() error {
+//
+// With damaged, it repeats the waiting entries of damaged segments instead, however small the log is.
+func (d *disk) relocateWaiting(damaged bool) error {
 	d.mu.Lock()
-	held := d.waiting(d.log.crowded(d.retention().bytes))
+	below, retain := d.log.crowded(d.retention().bytes), d.retention().bytes
+	if damaged {
+		below = d.log.afterDamage()
+	}
+	held := d.waiting(below, retain, damaged)
 	var readings []reading
 	for _, m := range held {
 		readings = append(readings, d.log.pin(m.locations)...)
@@ -59,7 +65,7 @@ func (d *disk) relocateWaiting() error {
 // waiting returns the partitions whose entries are to be repeated. Their first unapplied entry must have an address
 // below the given one. Together, the entries may take half of the log's retained size. The partition that has waited
 // longest is always included, whatever its size. mu must be held.
-func (d *disk) waiting(below uint64) (held []moving) {
+func (d *disk) waiting(below uint64, retain int64, urgent bool) (held []moving) {
 	all := int64(0)
 	for id, p := range d.partitions {
 		if p == nil || p.applied == p.run.last() || p.run.at(p.applied+1).address() >= below {
@@ -77,8 +83,7 @@ func (d *disk) waiting(below uint64) (held []moving) {
 		return nil
 	}
 	slices.SortFunc(held, func(a, b moving) int { return cmp.Compare(a.locations[0].address(), b.locations[0].address()) })
-	retain := d.retention().bytes
-	if int64(d.log.tail()-held[0].locations[0].address()) < 2*all+retain/2 {
+	if !urgent && int64(d.log.tail()-held[0].locations[0].address()) < 2*all+retain/2 {
 		return nil
 	}
 	budget := retain/2 - held[0].bytes

@@ -27,6 +27,18 @@ func (l *log) hasDamage() bool {
 // isDamaged reports whether seg or a later segment is damaged.
 func (l *log) isDamaged(seg *segment) bool { return seg.number <= l.damaged.Load() }
 
+// afterDamage returns the address at which the damaged segments end.
+func (l *log) afterDamage() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, seg := range l.segments {
+		if !l.isDamaged(seg) {
+			return seg.first
+		}
+	}
+	return 0
+}
+
 // segmentError is a failed read of a log segment.
 type segmentError struct {
 	number uint64
@@ -69,11 +81,16 @@ func (r *repairer) repairLog() error {
 	if err := d.log.leaveDamaged(); err != nil {
 		return err
 	}
+	// Entries can wait for minutes, such as those of a copy that has moved away. If one of them is damaged, the segment stays.
+	d.flusher.flushing.Lock()
+	unmoved := d.relocateWaiting(true)
+	d.flusher.flushing.Unlock()
 	if err := r.flush(); err != nil {
 		return err
 	}
 	if d.log.hasDamage() {
-		return fmt.Errorf("log segment %s is damaged, and is kept for entries that are not applied yet", segmentName(d.log.damaged.Load()))
+		return errors.Join(
+			fmt.Errorf("log segment %s is damaged, and is kept for entries that are not applied yet", segmentName(d.log.damaged.Load())), unmoved)
 	}
 	d.damage.repaired.Add(1)
 	return nil

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -263,4 +264,26 @@ func TestDamagedManifest(t *testing.T) {
 	_, s, damage := salvaged(t, crashed)
 	require.ErrorContains(t, damage, name)
 	require.NoError(t, s.Close())
+}
+
+// TestDamagedSegmentWithWaitingEntries: entries of another partition are never applied, as in a copy that has moved away.
+func TestDamagedSegmentWithWaitingEntries(t *testing.T) {
+	fs := vfs.NewMem()
+	options := largeOptions(fs)
+	l := newLarge(t, options)
+	l.put("applied", "a value to damage")
+	l.Log(6, storetest.Puts(1, 3, 1)...)
+	name := list(t, fs, "node/log", ".log")[0]
+	flipInPlace(t, fs, name, bytes.Index(readFile(t, fs, name), []byte("a value to damage")))
+	require.NoError(t, repairs(l.Store).CheckFiles(func(int) error { return nil }))
+	require.NotZero(t, repairs(l.Store).Damage().Pending)
+
+	require.NoError(t, repairs(l.Store).Repair(t.Context(), new(twins)))
+	require.Zero(t, repairs(l.Store).Damage().Pending)
+	require.NoError(t, l.Close())
+	l.open(options)
+	l.requireAll(l, 5)
+	waiting, err := l.Entries(6, 1, 3, 1<<20)
+	require.NoError(t, err)
+	require.Len(t, waiting, 3)
 }
