@@ -34,7 +34,7 @@ var scenes = map[string]func(*round){
 	"rest/watches": (*round).restWatches, "rest/expiry": (*round).restExpiry, "rest/cluster": (*round).restCluster,
 	"go/keys": (*round).goKeys, "go/watches": (*round).goWatches,
 	"redis/commands": (*round).redisCommands, "redis/databases": (*round).redisDatabases, "redis/messages": (*round).redisMessages,
-	"cli/keys": (*round).cliKeys, "cli/backups": (*round).cliBackups,
+	"cli/keys":  (*round).cliKeys,
 	"bank/rest": (*round).bankREST, "bank/go": (*round).bankGo, "bank/redis": (*round).bankRedis,
 }
 
@@ -169,6 +169,7 @@ func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
 	skipIfShort(t)
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
+	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
 	played["operator/nodes"], played["operator/looks"], played["operator/settings"] = nodes, (*round).lookAtCluster, (*round).changeSettings
 	a.run(t.Context(), played, loadTime(t), 200*time.Millisecond, func(finding) bool { return true })
 	a.conclude(t, played, func(finding) bool { return false })
