@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -88,6 +89,9 @@ func (r *round) sideline(id string) {
 	r.contains(r.cli("sideline", "--auto", "on"), "no node")
 }
 
+// comingOrGoing matches what a check may say about the nodes after n3, which start and stop during it.
+var comingOrGoing = regexp.MustCompile(`kring: (n([4-9]|\d\d+) (did not answer|was not checked)(; |\n))+$`)
+
 func (r *round) lookAtCluster() {
 	for command, want := range map[string]string{
 		"status": "partitions", "members": "n1", "ring": "n1", "busy": "", "events": "", "operations": "", "rebalance": "", "level": "level",
@@ -107,7 +111,9 @@ func (r *round) lookAtCluster() {
 	r.offline("backup keygen", filepath.Join(files, "backup.key"))
 
 	r.call(200, "POST", api.CheckPath, "")
-	r.contains(r.cli("check", "--wait"), "intact")
+	code, table, complaint := r.try("", "check", r.at("--wait")...)
+	r.true(code == 0 || comingOrGoing.MatchString(complaint), "kring check: exit code %d: %s%s", code, complaint, table)
+	r.true(strings.Count(table, "intact") >= 3, "kring check: %s", table)
 	for _, path := range []string{api.ClusterPath, api.CheckPath, api.BusyPath, "/v1/cluster/copies", "/v1/cluster/recover"} {
 		var body map[string]any
 		r.get(path, &body)

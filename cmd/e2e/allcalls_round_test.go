@@ -169,8 +169,17 @@ func linesOf[T any](r *round, text string) (all []T) {
 	return all
 }
 
-// execute runs a command that must have one exit code. Its name may have several words.
+// execute runs a command that must have one exit code.
 func (r *round) execute(code int, input, name string, args ...string) string {
+	got, stdout, stderr := r.try(input, name, args...)
+	if got != code {
+		r.end(got == exit.Failed || got == exit.OutcomeUnknown, "kring %s %.200q: exit code %d: %s%.300s", name, args, got, stderr, stdout)
+	}
+	return stdout
+}
+
+// try runs a command. Its name may have several words.
+func (r *round) try(input, name string, args ...string) (code int, output, errorOutput string) {
 	r.use("kring " + name)
 	ctx, cancel := context.WithTimeout(r.ctx, 3*callWithin)
 	defer cancel()
@@ -181,10 +190,7 @@ func (r *round) execute(code int, input, name string, args ...string) string {
 	if err := c.Run(); !errors.As(err, new(*exec.ExitError)) {
 		r.ok(err)
 	}
-	if got := c.ProcessState.ExitCode(); got != code {
-		r.end(got == exit.Failed || got == exit.OutcomeUnknown, "kring %s %.200q: exit code %d: %s%.300s", name, args, got, &stderr, &stdout)
-	}
-	return stdout.String()
+	return c.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
 
 func (r *round) offline(name string, args ...string) string { return r.execute(0, "", name, args...) }

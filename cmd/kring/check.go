@@ -216,6 +216,7 @@ func checkVerdict(begun, v *api.Check) error {
 			findings = append(findings, "copies on "+n.Node+" differ from others")
 		case n.NotCompared > 0:
 			findings = append(findings, "some copies on "+n.Node+" were not compared")
+		case was == nil && !slices.ContainsFunc(begun.Silent, func(s api.Silent) bool { return s.Node == n.Node }): // it has joined since
 		case was == nil || was.Store == n.Store && (n.Completed == 0 || was.Running && n.Completed == was.Completed):
 			findings = append(findings, n.Node+" was not checked")
 		}

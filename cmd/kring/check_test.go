@@ -64,3 +64,9 @@ func TestCheckWaitsForARefill(t *testing.T) {
 		require.ErrorContains(t, f.awaitRefill(t.Context(), io.Discard, stuck, []string{"n1"}), "n1 must still be refilled")
 	})
 }
+
+func TestCheckIgnoresANodeThatJoinsMeanwhile(t *testing.T) {
+	after := &api.Check{Nodes: []api.NodeCheck{{Node: "n4"}}}
+	require.NoError(t, checkVerdict(&api.Check{}, after))
+	require.ErrorContains(t, checkVerdict(&api.Check{Silent: []api.Silent{{Node: "n4"}}}, after), "n4 was not checked")
+}
