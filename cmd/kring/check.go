@@ -181,14 +181,19 @@ func nodeCheck(v *api.Check, node string) *api.NodeCheck {
 	return nil
 }
 
+func isSilent(v *api.Check, node string) bool {
+	return slices.ContainsFunc(v.Silent, func(s api.Silent) bool { return s.Node == node })
+}
+
 // checkProgress counts the nodes that were checking in begun, and that still do or that do not answer.
 func checkProgress(begun, now *api.Check) (running, silent int) {
 	for i := range begun.Nodes {
 		was := &begun.Nodes[i]
 		switch n := nodeCheck(now, was.Node); {
 		case !was.Running:
-		case n == nil:
+		case n == nil && isSilent(now, was.Node):
 			silent++
+		case n == nil: // it has left the cluster
 		case n.Running && n.Damage == "" && n.Store == was.Store && n.Completed == was.Completed:
 			running++
 		}
@@ -216,7 +221,7 @@ func checkVerdict(begun, v *api.Check) error {
 			findings = append(findings, "copies on "+n.Node+" differ from others")
 		case n.NotCompared > 0:
 			findings = append(findings, "some copies on "+n.Node+" were not compared")
-		case was == nil && !slices.ContainsFunc(begun.Silent, func(s api.Silent) bool { return s.Node == n.Node }): // it has joined since
+		case was == nil && !isSilent(begun, n.Node): // it has joined since
 		case was == nil || was.Store == n.Store && (n.Completed == 0 || was.Running && n.Completed == was.Completed):
 			findings = append(findings, n.Node+" was not checked")
 		}

@@ -70,3 +70,9 @@ func TestCheckIgnoresANodeThatJoinsMeanwhile(t *testing.T) {
 	require.NoError(t, checkVerdict(&api.Check{}, after))
 	require.ErrorContains(t, checkVerdict(&api.Check{Silent: []api.Silent{{Node: "n4"}}}, after), "n4 was not checked")
 }
+
+func TestCheckDoesNotWaitForARemovedNode(t *testing.T) {
+	begun := &api.Check{Nodes: []api.NodeCheck{{Node: "n4", Running: true}, {Node: "n5", Running: true}}}
+	running, silent := checkProgress(begun, &api.Check{Silent: []api.Silent{{Node: "n5"}}})
+	require.Equal(t, []int{0, 1}, []int{running, silent})
+}
