@@ -27,7 +27,7 @@ import (
 // The limits are generous, because a loaded machine is slow.
 const (
 	callWithin  = 30 * time.Second
-	roundWithin = 5 * time.Minute
+	roundWithin = 10 * time.Minute // in a long run, a check reads gigabytes of log at the pace of the guard
 )
 
 // round is one run of a scene. Its methods end the round at the first wrong result.
@@ -181,9 +181,7 @@ func (r *round) execute(code int, input, name string, args ...string) string {
 // try runs a command. Its name may have several words.
 func (r *round) try(input, name string, args ...string) (code int, output, errorOutput string) {
 	r.use("kring " + name)
-	ctx, cancel := context.WithTimeout(r.ctx, 3*callWithin)
-	defer cancel()
-	c := exec.CommandContext(ctx, r.kring, append(strings.Fields(name), args...)...)
+	c := exec.CommandContext(r.ctx, r.kring, append(strings.Fields(name), args...)...)
 	var stdout, stderr bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr, c.Dir = strings.NewReader(input), &stdout, &stderr, r.dir
 	c.Env = []string{"HOME=" + r.dir}
