@@ -104,17 +104,17 @@ func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest
 const firstTokenName = "root"
 
 // createFirstToken stores Config.BootstrapToken before the cluster forms. So a token that is revoked later stays revoked.
-func (c *Coordinator) createFirstToken(now time.Time) error {
-	list := c.machine.tokens().encoded
-	if c.cfg.BootstrapToken == "" || c.mapFeed.table().Formed() || list == nil || len(list.GetTokens()) > 0 {
+func (l *leader) createFirstToken(now time.Time) error {
+	list := l.machine.tokens().encoded
+	if l.cfg.BootstrapToken == "" || l.mapFeed.table().Formed() || list == nil || len(list.GetTokens()) > 0 {
 		return nil
 	}
-	hash, err := access.HashOf(c.cfg.BootstrapToken)
+	hash, err := access.HashOf(l.cfg.BootstrapToken)
 	if err != nil {
 		return err
 	}
 	token := &kringv1.Token{Name: firstTokenName, Hash: hash, Admin: true, CreatedUnixMillis: now.UnixMilli()}
-	_, err = c.propose("set_token", state.SetToken(firstTokenName, token))
+	_, err = l.propose("set_token", state.SetToken(firstTokenName, token))
 	return err
 }
 

@@ -183,6 +183,6 @@ func TestBootstrapToken(t *testing.T) {
 	require.NoError(t, holder.Admin())
 
 	require.NoError(t, p.coordinator.setToken(t.Context(), "root", nil))
-	require.NoError(t, p.coordinator.createFirstToken(time.Now()))
+	require.NoError(t, (&leader{Coordinator: p.coordinator}).createFirstToken(time.Now()))
 	require.Empty(t, p.coordinator.machine.tokens().encoded.GetTokens())
 }

@@ -12,16 +12,16 @@ import (
 // adoptAccess replaces the list of tokens from the backup with the newest one that a node knows. Otherwise, tokens that
 // were revoked after the backup would be valid again. Until the partition map is adopted too, this coordinator sends its
 // list to no member.
-func (c *Coordinator) adoptAccess(f *adopt.Finding) error {
+func (l *leader) adoptAccess(f *adopt.Finding) error {
 	if f.Access == nil {
-		c.cfg.Logger.Warn("restored: no node knows the tokens, so tokens that were revoked after the backup are valid again: see 'kring token list'")
+		l.cfg.Logger.Warn("restored: no node knows the tokens, so tokens that were revoked after the backup are valid again: see 'kring token list'")
 		return nil
 	}
-	first, err := c.consensus.FirstIndex()
+	first, err := l.consensus.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("coordinator: log: %w", err)
 	}
-	s := c.machine.times()
+	s := l.machine.times()
 	if f.Access.GetList().GetVersion() <= s.Access.GetVersion() && s.Access.GetVersion() < first {
 		return nil // the backup is as new. A version from first on shows that an earlier attempt was cut off.
 	}
@@ -35,10 +35,10 @@ func (c *Coordinator) adoptAccess(f *adopt.Finding) error {
 		commands = append([]*kringv1.CoordinatorCommand{state.RaiseLevelTo(f.Table.Settings.Level)}, commands...)
 	}
 	for _, cmd := range commands {
-		if _, err := c.propose("adopt_tokens", cmd); err != nil {
+		if _, err := l.propose("adopt_tokens", cmd); err != nil {
 			return err
 		}
 	}
-	c.cfg.Logger.Warn("restored: took over the tokens that the nodes know", "changes", len(commands))
+	l.cfg.Logger.Warn("restored: took over the tokens that the nodes know", "changes", len(commands))
 	return nil
 }

@@ -30,35 +30,35 @@ const (
 // adopt requests the records of all nodes and adopts the newest configurations (rule 23 of the protocol). Until then,
 // the leader of restored coordinators does nothing else. Its own state may be old: a decision based on it could treat
 // copies as complete that lack acknowledged writes.
-func (c *Coordinator) adopt(ctx context.Context, now time.Time, restored *kringv1.CoordinatorSnapshot_Restored) error {
-	if now.Sub(c.adoptAsked) < adoptEvery {
+func (l *leader) adopt(ctx context.Context, now time.Time, restored *kringv1.CoordinatorSnapshot_Restored) error {
+	if now.Sub(l.adoptAsked) < adoptEvery {
 		return nil
 	}
-	defer func() { c.adoptAsked = time.Now() }()
-	if text, err := c.othersDecide(); text != "" || err != nil {
-		c.setWaiting(text)
+	defer func() { l.adoptAsked = time.Now() }()
+	if text, err := l.othersDecide(); text != "" || err != nil {
+		l.setWaiting(text)
 		return err
 	}
-	found, err := c.hear(ctx, restored)
+	found, err := l.hear(ctx, restored)
 	if err != nil {
 		return err
 	}
-	c.awaited.Store(&found.Awaited)
+	l.awaited.Store(&found.Awaited)
 	if !found.Ready() {
-		c.setWaiting(found.WaitingFor())
+		l.setWaiting(found.WaitingFor())
 		return nil
 	}
-	if err := c.adoptAccess(found); err != nil {
+	if err := l.adoptAccess(found); err != nil {
 		return err
 	}
-	cmd, err := found.Command(uint16(restored.GetRestores()), c.consensus.LastIndex())
+	cmd, err := found.Command(uint16(restored.GetRestores()), l.consensus.LastIndex())
 	if err != nil {
 		return err
 	}
-	_, err = c.propose("adopt", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Adopt{Adopt: cmd}})
+	_, err = l.propose("adopt", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Adopt{Adopt: cmd}})
 	if err == nil {
-		c.setWaiting("")
-		c.cfg.Logger.Warn("restored: took over what the nodes follow", "nodes", len(cmd.GetMembers()), "partitions", len(cmd.GetPartitions()),
+		l.setWaiting("")
+		l.cfg.Logger.Warn("restored: took over what the nodes follow", "nodes", len(cmd.GetMembers()), "partitions", len(cmd.GetPartitions()),
 			"answered", len(found.Answered), "without", strings.Join(restored.GetAcceptedMissing(), ","))
 	}
 	return err
@@ -67,12 +67,12 @@ func (c *Coordinator) adopt(ctx context.Context, now time.Time, restored *kringv
 // othersDecide returns a message for operators if other coordinators may still decide for this cluster, because they
 // were not lost after all. While any of them runs, the leader does not ask the nodes. A node that answers no longer
 // accepts the decisions of the other coordinators.
-func (c *Coordinator) othersDecide() (string, error) {
-	servers, err := c.consensus.Servers()
+func (l *leader) othersDecide() (string, error) {
+	servers, err := l.consensus.Servers()
 	if err != nil {
 		return "", err
 	}
-	others := strangers(servers, c.coordinatorsNow())
+	others := strangers(servers, l.coordinatorsNow())
 	if len(others) == 0 {
 		return "", nil
 	}
@@ -99,8 +99,8 @@ func strangers(servers []raft.Server, seen map[string]gossip.Member) []string {
 }
 
 // hear requests the records of the nodes and evaluates them.
-func (c *Coordinator) hear(ctx context.Context, restored *kringv1.CoordinatorSnapshot_Restored) (*adopt.Finding, error) {
-	s := c.machine.times()
+func (l *leader) hear(ctx context.Context, restored *kringv1.CoordinatorSnapshot_Restored) (*adopt.Finding, error) {
+	s := l.machine.times()
 	e := &adopt.Evidence{
 		ClusterID: s.Table.Settings.ClusterID, Base: s.Table, Overrides: s.Overrides, Retired: map[ring.StoreID]bool{},
 		Without: map[ring.NodeID]bool{},
@@ -112,7 +112,7 @@ func (c *Coordinator) hear(ctx context.Context, restored *kringv1.CoordinatorSna
 		e.Without[ring.NodeID(id)] = true
 	}
 	seeds := map[string]bool{}
-	for _, m := range c.cfg.Gossip.Members() {
+	for _, m := range l.cfg.Gossip.Members() {
 		if m.Role == gossip.RoleNode && m.Alive && m.GRPCAddress != "" {
 			e.Alive = append(e.Alive, ring.NodeID(m.ID))
 			seeds[m.GRPCAddress] = true
@@ -122,12 +122,12 @@ func (c *Coordinator) hear(ctx context.Context, restored *kringv1.CoordinatorSna
 	defer cancel()
 	// Every later leader has the applied entries in its log, so its partition maps have higher versions. It may lack
 	// the end of this log.
-	asker := &asker{options: c.connections.options, tablesAbove: c.consensus.AppliedIndex(), clusterID: e.ClusterID}
+	asker := &asker{options: l.connections.options, tablesAbove: l.consensus.AppliedIndex(), clusterID: e.ClusterID}
 	if err := e.Gather(asker.within(ctx), seeds); err != nil {
 		return nil, err
 	}
 	found := e.Find()
-	found.CheckVersion(c.consensus.LastIndex())
+	found.CheckVersion(l.consensus.LastIndex())
 	return found, nil
 }
 

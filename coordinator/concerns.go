@@ -27,7 +27,6 @@ const (
 type concerns struct {
 	mu      sync.Mutex
 	journal health.Journal
-	looked  time.Time
 	logged  []*kringv1.Event // below ring.ConcernLevel, the events that only the log has
 	version lagging          // of the partition map
 }
@@ -82,25 +81,25 @@ func (c *Coordinator) judge(s *state.State, now time.Time) (v verdict) {
 }
 
 // noteConcerns logs the concerns that have begun or ended, and stores them as events.
-func (c *Coordinator) noteConcerns(now time.Time) error {
-	if now.Sub(c.concerns.looked) < concernsEvery { // only this goroutine uses looked
+func (l *leader) noteConcerns(now time.Time) error {
+	if now.Sub(l.concernsLooked) < concernsEvery {
 		return nil
 	}
-	c.concerns.looked = now
-	s := c.machine.times()
+	l.concernsLooked = now
+	s := l.machine.times()
 	stores := s.Table.Settings.Level >= ring.ConcernLevel
-	due := c.concerns.look(s, c.judge(s, now).concerns, stores, now)
+	due := l.concerns.look(s, l.judge(s, now).concerns, stores, now)
 	for _, e := range due {
 		if e.GetType() == kringv1.Event_TYPE_CONCERN {
-			c.cfg.Logger.Warn(e.GetText(), "concern", e.GetConcern())
+			l.cfg.Logger.Warn(e.GetText(), "concern", e.GetConcern())
 		} else {
-			c.cfg.Logger.Info(e.GetText(), "concern", e.GetConcern())
+			l.cfg.Logger.Info(e.GetText(), "concern", e.GetConcern())
 		}
 	}
 	if len(due) == 0 || !stores {
 		return nil
 	}
-	_, err := c.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{
+	_, err := l.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{
 		NoteEvents: &kringv1.NoteEventsCommand{Events: due},
 	}})
 	return err

@@ -48,13 +48,6 @@ type Coordinator struct {
 	started   atomic.Bool            // consensus is set
 	led       atomic.Bool            // this coordinator leads and has applied all earlier decisions
 	waiting   atomic.Pointer[string] // what the coordinator waits for, for operators; empty: nothing special
-	planned   time.Time              // when the planner last proposed changes; used only by the leader's goroutine
-	trouble   string                 // the last failure of the leader; used only by its goroutine
-	allWell   uint64                 // version of a map that needs no failover; used only by the leader's goroutine
-	// setBackSaid is when noticeSetBack last logged an error. Only the leader's goroutine uses it.
-	setBackSaid time.Time
-	adoptAsked  time.Time // when the nodes were last asked for their records; used only by the leader's goroutine
-	starvation  starvation
 	// awaited lists the nodes that a restored leader waits for. nil: it does not know them yet, or does not wait.
 	awaited  atomic.Pointer[[]ring.NodeID]
 	look     chan struct{} // wakes the leader's loop

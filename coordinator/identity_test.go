@@ -121,7 +121,7 @@ func TestMetricsOfALeaderEnd(t *testing.T) {
 	m := p.coordinator.metrics
 	m.ahead.Set(3)
 	m.noteMoves(plan.Counts{UnderWay: 1, Waiting: 2, Held: 3})
-	p.coordinator.endLead()
+	(&leader{Coordinator: p.coordinator}).endLead()
 	require.Zero(t, valueOf(t, m.ahead))
 	for _, s := range []string{"under_way", "waiting", "held"} {
 		require.Zero(t, valueOf(t, m.moves.WithLabelValues(s)), s)

@@ -9,13 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/plan"
-	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
@@ -61,7 +57,7 @@ func (c *Coordinator) startLeading(ctx context.Context) (stop func()) {
 		defer close(done)
 		var settling sync.WaitGroup
 		settling.Go(func() { c.changeVoters(ctx) })
-		c.lead(ctx)
+		(&leader{Coordinator: c}).lead(ctx)
 		settling.Wait()
 	}()
 	return func() {
@@ -70,35 +66,48 @@ func (c *Coordinator) startLeading(ctx context.Context) (stop func()) {
 	}
 }
 
+// leader takes the steps of one term of leadership. Only the goroutine that runs lead has it, so its own fields need no lock.
+type leader struct {
+	*Coordinator
+
+	planned        time.Time // when the planner last proposed changes
+	trouble        string    // the last failure
+	allWell        uint64    // version of a partition map that needs no failover
+	setBackSaid    time.Time // when noticeSetBack last logged an error
+	adoptAsked     time.Time // when the nodes were last asked for their records
+	concernsLooked time.Time // when noteConcerns last judged the cluster
+	starvation     starvation
+}
+
 // lead does the work of the leader until ctx ends.
-func (c *Coordinator) lead(ctx context.Context) {
+func (l *leader) lead(ctx context.Context) {
 	// The partition map must contain all earlier decisions before the leader draws conclusions from it.
-	if !c.catchUp(ctx) {
+	if !l.catchUp(ctx) {
 		return
 	}
-	c.cfg.Logger.Info("leading the coordinators")
-	c.beats.listen(time.Now())
-	c.moves.Forget(time.Now())
-	c.led.Store(true)
-	defer c.endLead()
-	members := c.cfg.Gossip.Subscribe()
+	l.cfg.Logger.Info("leading the coordinators")
+	l.beats.listen(time.Now())
+	l.moves.Forget(time.Now())
+	l.led.Store(true)
+	defer l.endLead()
+	members := l.cfg.Gossip.Subscribe()
 	defer members.Close()
 	ticker := time.NewTicker(leadEvery)
 	defer ticker.Stop()
 	for last := time.Now(); ; {
 		now := time.Now()
-		c.beats.kept(last, now)
-		c.lookAround(ctx, now)
-		if c.mayBeReplaced() {
-			c.consensus.ProbeDisk(now)
+		l.beats.kept(last, now)
+		l.lookAround(ctx, now)
+		if l.mayBeReplaced() {
+			l.consensus.ProbeDisk(now)
 		}
 		last = time.Now()
-		_, changed := c.mapFeed.wait()
+		_, changed := l.mapFeed.wait()
 		select {
 		case <-ctx.Done():
 			return
 		case <-members.C:
-		case <-c.look:
+		case <-l.look:
 		case <-changed:
 		case <-ticker.C:
 		}
@@ -106,20 +115,19 @@ func (c *Coordinator) lead(ctx context.Context) {
 }
 
 // endLead forgets what only a leader knows, and resets the metrics that show it.
-func (c *Coordinator) endLead() {
-	c.led.Store(false)
-	c.beats.follow()
-	c.handovers.Forget()
-	c.moves.Forget(time.Now())
-	c.planner.Forget()
-	c.slow.Forget()
-	c.starvation = starvation{}
-	c.concerns.forget()
-	c.metrics.noteMoves(plan.Counts{})
-	c.metrics.ahead.Set(0)
-	c.setWaiting("")
-	c.awaited.Store(nil)
-	c.cfg.Logger.Info("no longer leading the coordinators")
+func (l *leader) endLead() {
+	l.led.Store(false)
+	l.beats.follow()
+	l.handovers.Forget()
+	l.moves.Forget(time.Now())
+	l.planner.Forget()
+	l.slow.Forget()
+	l.concerns.forget()
+	l.metrics.noteMoves(plan.Counts{})
+	l.metrics.ahead.Set(0)
+	l.setWaiting("")
+	l.awaited.Store(nil)
+	l.cfg.Logger.Info("no longer leading the coordinators")
 }
 
 // mayBeReplaced reports whether another coordinator could lead.
@@ -129,71 +137,71 @@ func (c *Coordinator) mayBeReplaced() bool {
 }
 
 // catchUp waits until all decisions are applied here. It returns false if the leadership ends first.
-func (c *Coordinator) catchUp(ctx context.Context) bool {
+func (l *leader) catchUp(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		err := c.consensus.Barrier()
+		err := l.consensus.Barrier()
 		if err == nil {
 			return true
 		}
-		if !c.consensus.Leading() {
-			c.cfg.Logger.Info("lost the leadership again before it began", "error", err)
+		if !l.consensus.Leading() {
+			l.cfg.Logger.Info("lost the leadership again before it began", "error", err)
 			return false
 		}
-		c.cfg.Logger.Warn("is the leader and has not caught up yet", "error", err)
+		l.cfg.Logger.Warn("is the leader and has not caught up yet", "error", err)
 	}
 	return false
 }
 
 // lookAround proposes everything that is due. It repeats a failed step in the next round, if this coordinator still
 // leads.
-func (c *Coordinator) lookAround(ctx context.Context, now time.Time) {
-	if restored := c.machine.restored(); restored != nil {
-		if err := c.adopt(ctx, now, restored); err != nil && ctx.Err() == nil {
-			c.complain("take over what the nodes follow", err)
+func (l *leader) lookAround(ctx context.Context, now time.Time) {
+	if restored := l.machine.restored(); restored != nil {
+		if err := l.adopt(ctx, now, restored); err != nil && ctx.Err() == nil {
+			l.complain("take over what the nodes follow", err)
 		}
 		return
 	}
 	for _, step := range []struct {
 		name string
 		do   func(time.Time) error
-	}{{"give the cluster its id", c.mint}, {"create the first token", c.createFirstToken},
-		{"lay the cluster out", c.form}, {"fail over", c.failOver},
-		{"mark members", c.markMembers}, {"sideline slow nodes", c.sidelineSlow}, {"pace moves", c.pace}, {"plan moves", c.planMoves}, {"end operations", c.endOperations},
-		{"compare epochs", c.noticeSetBack}, {"note concerns", c.noteConcerns}, {"step down", c.stepDownIfStarved}} {
+	}{{"give the cluster its id", l.mint}, {"create the first token", l.createFirstToken},
+		{"lay the cluster out", l.form}, {"fail over", l.failOver},
+		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
+		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
-			c.complain(step.name, err)
+			l.complain(step.name, err)
 			return
 		}
 	}
-	c.trouble = ""
+	l.trouble = ""
 }
 
 // complain logs a failure once, and not again in every round.
-func (c *Coordinator) complain(step string, err error) {
-	if trouble := step + ": " + err.Error(); c.consensus.Leading() && trouble != c.trouble {
-		c.cfg.Logger.Warn("could not "+step, "error", err)
-		c.trouble = trouble
+func (l *leader) complain(step string, err error) {
+	if trouble := step + ": " + err.Error(); l.consensus.Leading() && trouble != l.trouble {
+		l.cfg.Logger.Warn("could not "+step, "error", err)
+		l.trouble = trouble
 	}
 }
 
 // mint gives the cluster its permanent id.
-func (c *Coordinator) mint(time.Time) error {
-	if c.mapFeed.table().Settings.ClusterID != "" {
+func (l *leader) mint(time.Time) error {
+	if l.mapFeed.table().Settings.ClusterID != "" {
 		return nil
 	}
 	id := make([]byte, clusterIDBytes)
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("cluster id: %w", err)
 	}
-	settings := c.cfg.settings(hex.EncodeToString(id))
-	if c.cfg.Secure {
+	settings := l.cfg.settings(hex.EncodeToString(id))
+	if l.cfg.Secure {
 		settings.Level = ring.TokenLevel // members below this level know no identities, so there are none
 	}
-	_, err := c.propose("mint", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Mint{
-		Mint: &kringv1.MintClusterCommand{Settings: ringpb.FromSettings(settings), Secure: c.cfg.Secure},
+	_, err := l.propose("mint", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Mint{
+		Mint: &kringv1.MintClusterCommand{Settings: ringpb.FromSettings(settings), Secure: l.cfg.Secure},
 	}})
 	if err == nil {
-		c.cfg.Logger.Info("minted the cluster id", "cluster", settings.ClusterID, "partitions", settings.Partitions,
+		l.cfg.Logger.Info("minted the cluster id", "cluster", settings.ClusterID, "partitions", settings.Partitions,
 			"replicas", settings.Replicas, "min_insync", settings.MinInSync)
 	}
 	return err
@@ -201,19 +209,19 @@ func (c *Coordinator) mint(time.Time) error {
 
 // form assigns the partitions to nodes once enough nodes are registered and alive. Nodes that register later are
 // members without copies.
-func (c *Coordinator) form(now time.Time) error {
-	t := c.mapFeed.table()
+func (l *leader) form(now time.Time) error {
+	t := l.mapFeed.table()
 	if t.Formed() {
-		c.setWaiting("")
+		l.setWaiting("")
 		return nil
 	}
-	alive := c.beats.alive(t, now)
-	if missing := c.cfg.BootstrapNodes - len(alive); missing > 0 {
-		c.setWaiting(fmt.Sprintf("nodes: %d of %d are registered and alive%s, start %d more", len(alive), c.cfg.BootstrapNodes,
+	alive := l.beats.alive(t, now)
+	if missing := l.cfg.BootstrapNodes - len(alive); missing > 0 {
+		l.setWaiting(fmt.Sprintf("nodes: %d of %d are registered and alive%s, start %d more", len(alive), l.cfg.BootstrapNodes,
 			names(alive), missing))
 		return nil
 	}
-	if err := c.raiseToFounders(t, now); err != nil {
+	if err := l.raiseToFounders(t, now); err != nil {
 		return err
 	}
 	partitions, err := ring.Initial(t.Settings, alive)
@@ -224,12 +232,12 @@ func (c *Coordinator) form(now time.Time) error {
 	for i := range partitions {
 		wire[i] = ringpb.FromPartition(&partitions[i])
 	}
-	_, err = c.propose("form", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Form{
+	_, err = l.propose("form", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Form{
 		Form: &kringv1.FormClusterCommand{Partitions: wire},
 	}})
 	if err == nil {
-		c.setWaiting("")
-		c.cfg.Logger.Info("the cluster has formed", "nodes", len(alive), "partitions", len(partitions))
+		l.setWaiting("")
+		l.cfg.Logger.Info("the cluster has formed", "nodes", len(alive), "partitions", len(partitions))
 	}
 	return err
 }
@@ -258,45 +266,4 @@ func (c *Coordinator) gossipsNow() func(ring.NodeID) bool {
 		return out
 	})
 	return func(id ring.NodeID) bool { return alive()[id] }
-}
-
-// propose sets the time of a command, calls commit and updates the metrics.
-func (c *Coordinator) propose(name string, cmd *kringv1.CoordinatorCommand) (state.Result, error) {
-	started := time.Now()
-	// Remove fields that only a newer release knows. A member of that release may have sent them, and they would stop
-	// every coordinator.
-	state.DiscardUnknown(cmd.ProtoReflect())
-	cmd.UnixMillis = c.beats.wall(c.mapFeed.table(), started).UnixMilli()
-	r, err := c.commit(cmd)
-	c.metrics.proposals.WithLabelValues(name, codeLabel(err)).Inc()
-	if err == nil {
-		c.metrics.decided.Observe(time.Since(started).Seconds())
-	}
-	return r, err
-}
-
-// commit passes a command to raft, and returns its result. consensus.Group.Propose describes the errors.
-func (c *Coordinator) commit(cmd *kringv1.CoordinatorCommand) (state.Result, error) {
-	cmd.KeepsEvents = true
-	b, err := proto.Marshal(cmd)
-	if err != nil {
-		return state.Result{}, kverr.Newf(kverr.Internal, "command: %v", err)
-	}
-	response, err := c.consensus.Propose(b)
-	if err != nil {
-		return state.Result{}, err
-	}
-	r, ok := response.(state.Result)
-	if !ok {
-		return state.Result{}, kverr.Newf(kverr.Internal, "the state machine answered %T", response)
-	}
-	return r, r.Err
-}
-
-// checkLeading returns an error if this coordinator does not lead or has not applied all earlier decisions yet.
-func (c *Coordinator) checkLeading() error {
-	if !c.led.Load() || !c.consensus.Leading() {
-		return kverr.Retry(kverr.NotLeader, leadEvery, "this coordinator was elected a moment ago, or has just lost the leadership: ask again")
-	}
-	return nil
 }

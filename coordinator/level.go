@@ -45,34 +45,34 @@ func (c *Coordinator) raiseLevel(_ context.Context, req *kringv1.RaiseLevelReque
 }
 
 // raiseToFounders gives a cluster that is about to form the highest level that all its members support.
-func (c *Coordinator) raiseToFounders(t *ring.Table, now time.Time) error {
-	level, err := c.foundersLevel(t, now)
+func (l *leader) raiseToFounders(t *ring.Table, now time.Time) error {
+	level, err := l.foundersLevel(t, now)
 	if err != nil || level <= t.Settings.Level {
 		return err
 	}
-	_, err = c.proposeRepeatable("raise_level", state.RaiseLevelTo(level))
+	_, err = l.proposeRepeatable("raise_level", state.RaiseLevelTo(level))
 	return err
 }
 
 // foundersLevel returns the lowest of the levels that the members support, and of Config.BootstrapLevel. A coordinator or
 // a registered node whose release is unknown counts as the oldest.
-func (c *Coordinator) foundersLevel(t *ring.Table, now time.Time) (uint32, error) {
-	infos, err := c.coordinatorInfos(c.cfg.ID)
+func (l *leader) foundersLevel(t *ring.Table, now time.Time) (uint32, error) {
+	infos, err := l.coordinatorInfos(l.cfg.ID)
 	if err != nil {
 		return 0, err
 	}
-	level := c.cfg.BootstrapLevel
+	level := l.cfg.BootstrapLevel
 	for _, i := range infos {
 		level = min(level, i.GetNewestLevel())
 	}
 	for i := range t.Members {
-		b, _ := c.beats.node(&t.Members[i])
+		b, _ := l.beats.node(&t.Members[i])
 		level = min(level, b.newestLevel)
 	}
-	for _, g := range c.beats.gatewayList(now) {
+	for _, g := range l.beats.gatewayList(now) {
 		level = min(level, g.GetNewestLevel())
 	}
-	for _, m := range c.gossips() { // also those that have not registered or sent a heartbeat yet
+	for _, m := range l.gossips() { // also those that have not registered or sent a heartbeat yet
 		if m.Alive && !m.Leaving {
 			level = min(level, m.NewestLevel)
 		}

@@ -142,25 +142,25 @@ func (c *Coordinator) notes(op *kringv1.Operation, in *plan.Input, whole *plan.O
 
 // endOperations ends the operations that have nothing left to do. For a removal or a replacement, it also removes the
 // node from the cluster.
-func (c *Coordinator) endOperations(now time.Time) error {
-	open := c.machine.control().Open
-	if len(open) == 0 || !c.mapFeed.table().Formed() {
+func (l *leader) endOperations(now time.Time) error {
+	open := l.machine.control().Open
+	if len(open) == 0 || !l.mapFeed.table().Formed() {
 		return nil
 	}
-	l := c.left(now)
-	for _, op := range l.Control.Open {
-		if op.GetState() == state.OpPaused || !l.Done(op) {
+	left := l.left(now)
+	for _, op := range left.Control.Open {
+		if op.GetState() == state.OpPaused || !left.Done(op) {
 			continue
 		}
 		cmd, name := changeOperationTo(op.GetId(), state.OpDone, ""), "change_operation"
-		if m := l.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && state.Removes(op) {
+		if m := left.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && state.Removes(op) {
 			name, cmd = "remove_member", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RemoveMember{
 				RemoveMember: &kringv1.RemoveMemberCommand{NodeId: string(m.Node), StoreId: uint64(m.Store), OperationId: op.GetId()},
 			}}
 		}
-		switch _, err := c.propose(name, cmd); kverr.CodeOf(err) {
+		switch _, err := l.propose(name, cmd); kverr.CodeOf(err) {
 		case kringv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
-			c.cfg.Logger.Info("operation has ended", "id", op.GetId(), "what", state.Describe(op))
+			l.cfg.Logger.Info("operation has ended", "id", op.GetId(), "what", state.Describe(op))
 		case kverr.Conflict, kverr.NotFound: // an operator was faster, or the state has changed: the next round sees it
 		default:
 			return err

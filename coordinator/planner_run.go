@@ -8,39 +8,39 @@ import (
 )
 
 // planMoves takes the next steps of the plan: it proposes changes and requests handovers.
-func (c *Coordinator) planMoves(now time.Time) error {
-	t := c.mapFeed.table()
-	v := c.beats.view(t, c.gossipsNow(), now)
+func (l *leader) planMoves(now time.Time) error {
+	t := l.mapFeed.table()
+	v := l.beats.view(t, l.gossipsNow(), now)
 	if !t.Formed() || v == nil {
 		return nil
 	}
-	control := c.machine.control()
+	control := l.machine.control()
 	held, _ := control.Paused()
 	in := &plan.Input{
-		Table: t, View: v, Preferred: c.preferredOf(t),
-		Out:       outOf(t, v, c.machine.memberTimes(), c.machine.sidelining(), c.cfg.OutAfter, c.beats.wall(t, now)),
-		Rebalance: control.Rebalance, Held: held, Bytes: c.beats.copyBytes(t),
+		Table: t, View: v, Preferred: l.preferredOf(t),
+		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
+		Rebalance: control.Rebalance, Held: held, Bytes: l.beats.copyBytes(t),
 	}
-	took, err := c.planner.Refresh(in, time.Now)
+	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {
 		return err
 	}
-	changes, leads, counts := c.planner.Steps()
+	changes, leads, counts := l.planner.Steps()
 	if took > 0 {
-		c.cfg.Logger.Debug("planned where copies go", "took", took, "under_way", counts.UnderWay, "to_come", counts.Begun+counts.Waiting,
+		l.cfg.Logger.Debug("planned where copies go", "took", took, "under_way", counts.UnderWay, "to_come", counts.Begun+counts.Waiting,
 			"held", counts.Held)
 	}
-	c.metrics.noteMoves(counts)
-	c.metrics.handovers.Add(float64(c.handovers.RemoveFinished(t, now)))
-	c.handovers.Ask(t, leads, counts.Ill == 0, now)
-	if len(changes) == 0 || counts.Ill == 0 && now.Sub(c.planned) < c.moves.GatherFor() {
+	l.metrics.noteMoves(counts)
+	l.metrics.handovers.Add(float64(l.handovers.RemoveFinished(t, now)))
+	l.handovers.Ask(t, leads, counts.Ill == 0, now)
+	if len(changes) == 0 || counts.Ill == 0 && now.Sub(l.planned) < l.moves.GatherFor() {
 		return nil // the next round follows soon
 	}
-	c.planned = now
-	r, err := c.decide(byPlan, changes)
+	l.planned = now
+	r, err := l.decide(byPlan, changes)
 	for i := range r.Changes {
 		if p := &r.Changes[i].Partition; r.Changes[i].Err == nil {
-			c.metrics.begun.Add(float64(len(plan.Without(p.Joining, t.Partitions[p.ID].Joining...))))
+			l.metrics.begun.Add(float64(len(plan.Without(p.Joining, t.Partitions[p.ID].Joining...))))
 		}
 	}
 	return err

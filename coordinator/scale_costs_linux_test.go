@@ -42,8 +42,9 @@ func TestScaleCosts(t *testing.T) {
 		}).cpu / time.Duration(times)
 	}
 	now := time.Now()
-	look := each(func() { c.lookAround(t.Context(), now) })
-	require.Empty(t, c.trouble, "something was to be decided at rest")
+	l := &leader{Coordinator: c}
+	look := each(func() { l.lookAround(t.Context(), now) })
+	require.Empty(t, l.trouble, "something was to be decided at rest")
 	t.Logf("a look of the leader, %d nodes, %d partitions, nothing to do: %s of CPU", s.nodes, s.partitions, look)
 	beats := each(func() { hearAll(t, c, s, now) }) / time.Duration(s.nodes)
 	t.Logf("what one heartbeat changes: %s", beats)
@@ -55,7 +56,7 @@ func TestScaleCosts(t *testing.T) {
 		require.Less(t, cores, scaleCore)
 	}
 
-	table, preferred := c.mapFeed.table(), c.preferredOf(c.mapFeed.table())
+	table, preferred := c.mapFeed.table(), l.preferredOf(c.mapFeed.table())
 	v := viewOf(table, plan.Failed, "n0003")
 	var changes []*kringv1.ChangePartitionCommand
 	t.Logf("which partitions fail over: %s", each(func() { changes = plan.Failover(table, v, preferred) }))

@@ -15,25 +15,25 @@ import (
 // This file connects package slow to the leader's loop and to operators.
 
 // sidelineSlow sidelines a node that has become slow, or takes back one that is well.
-func (c *Coordinator) sidelineSlow(now time.Time) error {
-	t := c.mapFeed.table()
-	v := c.beats.view(t, c.gossipsNow(), now)
+func (l *leader) sidelineSlow(now time.Time) error {
+	t := l.mapFeed.table()
+	v := l.beats.view(t, l.gossipsNow(), now)
 	if !t.Formed() || v == nil {
 		return nil
 	}
-	cmd := c.slow.Look(&slow.Input{Now: now, Wall: c.beats.wall(t, now), Table: t, Sidelining: c.machine.sidelining(), Status: statusOf(v)})
+	cmd := l.slow.Look(&slow.Input{Now: now, Wall: l.beats.wall(t, now), Table: t, Sidelining: l.machine.sidelining(), Status: statusOf(v)})
 	if cmd == nil {
 		return nil
 	}
-	if _, err := c.propose("sideline", sidelineCommand(cmd)); err != nil {
+	if _, err := l.propose("sideline", sidelineCommand(cmd)); err != nil {
 		return err
 	}
 	if begin := cmd.GetBegin(); begin != nil {
-		c.metrics.sidelines.WithLabelValues(begin.GetCause()).Inc()
-		c.cfg.Logger.Warn("a node is sidelined", "node", begin.GetNodeId(), "why", begin.GetReason(),
+		l.metrics.sidelines.WithLabelValues(begin.GetCause()).Inc()
+		l.cfg.Logger.Warn("a node is sidelined", "node", begin.GetNodeId(), "why", begin.GetReason(),
 			"hold", time.Duration(begin.GetHoldMillis())*time.Millisecond)
 	} else {
-		c.cfg.Logger.Info("a node is no longer sidelined", "node", cmd.GetEnd())
+		l.cfg.Logger.Info("a node is no longer sidelined", "node", cmd.GetEnd())
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (h *heartbeats) ended(t *ring.Table, now time.Time) map[ring.NodeID]bool {
 	return ended
 }
 
-// starvation follows whether the leader is much worse off than another coordinator. Only the leader's goroutine uses it.
+// starvation follows whether the leader is much worse off than another coordinator.
 type starvation struct{ since time.Time } // zero: it is not
 
 // due reports whether the leader should step down now. best is the lowest lateness of a coordinator that could lead; 0: there is none.
@@ -96,28 +96,28 @@ func (s *starvation) due(m *stall.Meter, best time.Duration, now time.Time) bool
 }
 
 // stepDownIfStarved hands the leadership to a coordinator that is well, if this one is not.
-func (c *Coordinator) stepDownIfStarved(now time.Time) error {
-	own := c.beats.stalls.Mean(stallWindow, now)
-	if own < stepDownAbove || c.machine.sidelining().GetOff() {
-		c.starvation = starvation{}
+func (l *leader) stepDownIfStarved(now time.Time) error {
+	own := l.beats.stalls.Mean(stallWindow, now)
+	if own < stepDownAbove || l.machine.sidelining().GetOff() {
+		l.starvation = starvation{}
 		return nil
 	}
-	servers, err := c.consensus.Servers()
+	servers, err := l.consensus.Servers()
 	if err != nil {
 		return err
 	}
 	var heir raft.Server
 	var best time.Duration
 	for _, s := range servers {
-		found, alive := c.colleague(string(s.ID))
+		found, alive := l.colleague(string(s.ID))
 		late := time.Duration(found.state.GetStallMicros()) * time.Microsecond
 		if alive && s.Suffrage == raft.Voter && !found.behind && late > 0 && (best == 0 || late < best) {
 			heir, best = s, late
 		}
 	}
-	if !c.starvation.due(&c.beats.stalls, best, now) {
+	if !l.starvation.due(&l.beats.stalls, best, now) {
 		return nil
 	}
-	c.cfg.Logger.Warn("this coordinator lacks CPU time or pauses, so it hands over the leadership", "to", heir.ID, "timers_late", own)
-	return c.consensus.TransferLeadershipTo(heir)
+	l.cfg.Logger.Warn("this coordinator lacks CPU time or pauses, so it hands over the leadership", "to", heir.ID, "timers_late", own)
+	return l.consensus.TransferLeadershipTo(heir)
 }

@@ -1,19 +1,14 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 const (
-	// pointersAtOnce is how many records one iterator reads. An iterator keeps memtables and tables from being freed.
-	pointersAtOnce = 4096
 	// A census learns how well a file compresses from this many values, or from fewer if they have sampleBytes.
 	sampleValues = 8
 	sampleBytes  = 256 << 10
@@ -54,18 +49,18 @@ func (u *fileUse) add(at pointer) {
 
 // census counts the live bytes of the files that are sealed when it begins, and corrects the partitions' sizes. It
 // needs no snapshot: no pointer to a sealed file appears, so a count can only be too high.
-func (d *disk) census(ctx context.Context) (_ []*fileUse, worked time.Duration, err error) {
+func (c *collector) census(ctx context.Context) (_ []*fileUse, worked time.Duration, err error) {
 	uses := make(map[uint64]*fileUse)
-	for _, file := range d.files.inState(fileSealed) {
-		if !d.damage.hasFile(file.number) { // no rewrite could copy all its values
+	for _, file := range c.files.inState(fileSealed) {
+		if !c.damage.hasFile(file.number) { // no rewrite could copy all its values
 			uses[file.number] = &fileUse{file: file}
 		}
 	}
 	sizes := make(map[uint64]int64)
-	d.sizes.beginCensus()
-	pause := d.newPauser(ctx)
+	c.sizes.beginCensus()
+	pause := c.newPauser(ctx)
 	for from := []byte{spaceData}; from != nil; {
-		from, err = d.readPointers(from, func(dataKey, _ []byte, at pointer) {
+		from, err = c.store.readPointers(from, func(dataKey, _ []byte, at pointer) {
 			sizes[placeOf(dataKey)] += int64(at.stored)
 			if u := uses[at.file]; u != nil {
 				u.add(at)
@@ -75,10 +70,10 @@ func (d *disk) census(ctx context.Context) (_ []*fileUse, worked time.Duration, 
 			return nil, 0, err
 		}
 	}
-	d.sizes.endCensus(sizes)
+	c.sizes.endCensus(sizes)
 	worked = pause.worked
 	for _, u := range uses {
-		if err := firstError(d.tryCompression(u), pause.pause()); err != nil {
+		if err := firstError(c.tryCompression(u), pause.pause()); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -87,12 +82,12 @@ func (d *disk) census(ctx context.Context) (_ []*fileUse, worked time.Duration, 
 
 // tryCompression compresses the sample of a file. The log compresses nothing, so a rewrite can shrink a file that has
 // no garbage.
-func (d *disk) tryCompression(u *fileUse) error {
+func (c *collector) tryCompression(u *fileUse) error {
 	var value, scratch []byte
 	var before, after int
 	for _, at := range u.sample {
 		var err error
-		if value, err = d.files.appendValue(value[:0], at); err != nil {
+		if value, err = c.files.appendValue(value[:0], at); err != nil {
 			return err
 		}
 		before, after = before+len(value), after+len(compress(value, &scratch))
@@ -104,38 +99,9 @@ func (d *disk) tryCompression(u *fileUse) error {
 	return nil
 }
 
-// readPointers reads some D records from the key from on, and calls visit for those with a pointer. visit must not keep
-// the slices. next is where to continue; nil: there are no more.
-func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at pointer)) (next []byte, err error) {
-	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceData + 1}})
-	if err != nil {
-		return nil, dataError(err)
-	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
-	var v Value
-	for valid, read := iter.First(), 0; valid; valid, read = iter.Next(), read+1 {
-		if read == pointersAtOnce {
-			return bytes.Clone(iter.Key()), nil
-		}
-		record, err := iter.ValueAndErr()
-		if err != nil {
-			return nil, dataError(err)
-		}
-		if !isSeparated(record) {
-			continue
-		}
-		at, err := decodeRecord(iter.Key(), record, &v)
-		if err != nil {
-			return nil, err
-		}
-		visit(iter.Key(), record, at)
-	}
-	return nil, dataError(iter.Error())
-}
-
 // pauser makes the collector pause as Pebble's compactions do (background.go), unless space is scarce.
 type pauser struct {
-	disk    *disk
+	space   *space
 	stopped func() error
 	resumed time.Time
 	worked  time.Duration // without the pauses
@@ -144,8 +110,8 @@ type pauser struct {
 	owed time.Duration
 }
 
-func (d *disk) newPauser(ctx context.Context) *pauser {
-	return &pauser{disk: d, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), d.log.failure()) }}
+func (c *collector) newPauser(ctx context.Context) *pauser {
+	return &pauser{space: c.space, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), c.log.failure()) }}
 }
 
 const mostMadeUp = 50 * time.Millisecond
@@ -154,7 +120,7 @@ const mostMadeUp = 50 * time.Millisecond
 func (p *pauser) pause() error {
 	if worked := time.Since(p.resumed); worked >= workAtOnce {
 		p.owed = min(p.owed+worked, 2*workAtOnce)
-		if p.owed > 0 && !p.disk.scarce() {
+		if p.owed > 0 && !p.space.scarce() {
 			begun := time.Now()
 			time.Sleep(p.owed)
 			p.owed = max(p.owed-time.Since(begun), -mostMadeUp)

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // collector frees the space of separated values that were overwritten or deleted. Writes do not look for the values
@@ -25,11 +23,36 @@ import (
 //
 // A round follows a flush or a new file. After it, the collector rests for many times as long as the census took.
 type collector struct {
+	store   pointerStore
+	log     valueLog
+	options *Options
+	files   *valueFiles
+	sizes   *valueSizes
+	space   *space
+	ballast *ballast
+	damage  *damage
+
 	running sync.Mutex    // held during a round; taken before all other locks
 	due     chan struct{} // capacity 1: pointers may have changed
 	sawFull atomic.Bool   // the disk was full at the last look
 	stop    context.CancelFunc
 	done    sync.WaitGroup
+}
+
+// pointerStore is the collector's only access to Pebble and to the store's locks (pointer_store.go).
+type pointerStore interface {
+	readPointers(from []byte, visit func(dataKey, record []byte, at pointer)) (next []byte, err error)
+	swapPointers(swaps []swap, files []uint64) error
+	unmarkFiles(files []*valueFile) error
+	discardValueFile(file *valueFile) error
+	unlessConfined(err error) error
+}
+
+// valueLog is what the writers of value files need of the log.
+type valueLog interface {
+	nextNumber() uint64
+	fail(err error)
+	failure() error
 }
 
 const (
@@ -70,18 +93,19 @@ func (c *collector) close() {
 	c.done.Wait()
 }
 
-func (d *disk) startCollector() {
+// start runs rounds until close is called or the log fails, which closes failed.
+func (c *collector) start(log valueLog, failed <-chan struct{}) {
 	ctx, stop := context.WithCancel(context.Background())
-	d.collector.stop = stop
-	d.collector.wake()
-	d.collector.done.Go(func() {
-		if err := d.collectLoop(ctx); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
-			d.log.fail(err)
+	c.log, c.stop = log, stop
+	c.wake()
+	c.done.Go(func() {
+		if err := c.loop(ctx, failed); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
+			log.fail(err)
 		}
 	})
 }
 
-func (d *disk) collectLoop(ctx context.Context) error {
+func (c *collector) loop(ctx context.Context, failed <-chan struct{}) error {
 	var ended time.Time
 	var worked time.Duration
 	var more bool
@@ -93,45 +117,45 @@ func (d *disk) collectLoop(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-d.log.failed:
-			return d.log.failure()
-		case <-d.collector.due:
-			count, _ := d.files.usage()
+		case <-failed:
+			return c.log.failure()
+		case <-c.due:
+			count, _ := c.files.usage()
 			due = count > 0
 		case <-again:
 		}
 		var err error
-		if due && time.Since(ended) >= d.collectRest(worked, more) {
-			worked, more, err = d.collect(ctx)
-			if err := d.unlessConfined(err); err != nil { // a repair wakes the collector again
+		if due && time.Since(ended) >= c.rest(worked, more) {
+			worked, more, err = c.collect(ctx)
+			if err := c.store.unlessConfined(err); err != nil { // a repair wakes the collector again
 				return err
 			}
 			ended, due = time.Now(), more
 		}
-		if held, err = d.removeRetired(); err != nil {
+		if held, err = c.removeRetired(); err != nil {
 			return err
 		}
 	}
 }
 
-// collectRest returns the time between two rounds. worked is the work of the last census.
-func (d *disk) collectRest(worked time.Duration, more bool) time.Duration {
-	least := d.options.ReclaimAfter / roundsPerReclaim
-	_, bytes := d.files.usage()
+// rest returns the time between two rounds. worked is the work of the last census.
+func (c *collector) rest(worked time.Duration, more bool) time.Duration {
+	least := c.options.ReclaimAfter / roundsPerReclaim
+	_, bytes := c.files.usage()
 	switch {
-	case d.scarce():
+	case c.space.scarce():
 		return max(min(least, collectAgain), shortRest*worked)
-	case more || d.sizes.growth() > bytes/8:
+	case more || c.sizes.growth() > bytes/8:
 		return max(least, shortRest*worked)
 	}
 	return max(least, longRest*worked)
 }
 
 // collect does one round. It returns the work of the census, and whether there is more to rewrite.
-func (d *disk) collect(ctx context.Context) (worked time.Duration, more bool, err error) {
-	d.collector.running.Lock()
-	defer d.collector.running.Unlock()
-	uses, worked, err := d.census(ctx)
+func (c *collector) collect(ctx context.Context) (worked time.Duration, more bool, err error) {
+	c.running.Lock()
+	defer c.running.Unlock()
+	uses, worked, err := c.census(ctx)
 	if err != nil {
 		return 0, false, err
 	}
@@ -142,38 +166,38 @@ func (d *disk) collect(ctx context.Context) (worked time.Duration, more bool, er
 		}
 		return u.live == 0
 	})
-	if err := d.retire(dead); err != nil {
+	if err := c.retire(dead); err != nil {
 		return 0, false, err
 	}
-	victims, more := pickVictims(uses, d.options.SegmentBytes, d.rewriteBudget(), d.Full())
-	if len(victims) == 0 && more && d.Full() && d.ballast.release() {
-		victims, more = pickVictims(uses, d.options.SegmentBytes, d.rewriteBudget(), true)
+	victims, more := pickVictims(uses, c.options.SegmentBytes, c.rewriteBudget(), c.space.full.Load())
+	if len(victims) == 0 && more && c.space.full.Load() && c.ballast.release() {
+		victims, more = pickVictims(uses, c.options.SegmentBytes, c.rewriteBudget(), true)
 	}
 	if len(victims) == 0 {
 		if more {
-			d.options.Logger.Warn("deleted values keep their space, because the disk has no room to rewrite a value file: free some space",
-				"needed_bytes", uses[0].needed()+d.options.SegmentBytes/rewriteMargin, "free_bytes", d.space.free.Load())
+			c.options.Logger.Warn("deleted values keep their space, because the disk has no room to rewrite a value file: free some space",
+				"needed_bytes", uses[0].needed()+c.options.SegmentBytes/rewriteMargin, "free_bytes", c.space.free.Load())
 		}
 		return worked, false, nil
 	}
-	err = d.rewrite(ctx, victims)
-	if isNoSpace(err) && d.log.failure() == nil {
-		d.options.Logger.Warn("the disk has no space to rewrite value files, so their garbage stays for now", "error", err)
+	err = c.rewrite(ctx, victims)
+	if isNoSpace(err) && c.log.failure() == nil {
+		c.options.Logger.Warn("the disk has no space to rewrite value files, so their garbage stays for now", "error", err)
 		return worked, true, nil
 	}
 	if err != nil {
 		return 0, false, err
 	}
-	return worked, more, d.retire(victims)
+	return worked, more, c.retire(victims)
 }
 
 // rewriteBudget returns how many bytes a round may write: a quarter of the free space, or as much as one file needs.
-func (d *disk) rewriteBudget() int64 {
-	_, bytes := d.files.usage()
-	budget := max(rewriteSegments*d.options.SegmentBytes, bytes/8)
-	d.space.ask()
-	if free := d.space.free.Load(); free > 0 || d.space.full.Load() {
-		segment := d.options.SegmentBytes
+func (c *collector) rewriteBudget() int64 {
+	_, bytes := c.files.usage()
+	budget := max(rewriteSegments*c.options.SegmentBytes, bytes/8)
+	c.space.ask()
+	if free := c.space.free.Load(); free > 0 || c.space.full.Load() {
+		segment := c.options.SegmentBytes
 		budget = min(budget, max(int64(free/4), min(segment, int64(free)-segment/rewriteMargin)))
 	}
 	return budget
@@ -204,34 +228,25 @@ func pickVictims(uses []*fileUse, segmentBytes, budget int64, full bool) (victim
 }
 
 // retire retires files to which Pebble has no pointer, and removes those that no view holds.
-func (d *disk) retire(files []*valueFile) error {
+func (c *collector) retire(files []*valueFile) error {
 	if len(files) == 0 {
 		return nil
 	}
-	b := d.db.NewBatch()
-	for _, file := range files {
-		if err := b.Delete(fileKey(file.number), pebble.NoSync); err != nil {
-			return firstError(dataError(err), b.Close())
-		}
-	}
-	if err := d.commitStaged(b); err != nil {
+	if err := c.store.unmarkFiles(files); err != nil {
 		return err
 	}
-	if err := d.flushData(); err != nil {
-		return err
-	}
-	d.files.retire(files)
-	_, err := d.removeRetired()
+	c.files.retire(files)
+	_, err := c.removeRetired()
 	return err
 }
 
 // removeRetired removes the retired files. held means that views or reads keep some of them.
-func (d *disk) removeRetired() (held bool, err error) {
-	retired := d.files.inState(fileRetired)
+func (c *collector) removeRetired() (held bool, err error) {
+	retired := c.files.inState(fileRetired)
 	for _, file := range retired {
-		ok, err := d.files.forget(file)
+		ok, err := c.files.forget(file)
 		if ok && err == nil {
-			err = d.discardValueFile(file)
+			err = c.store.discardValueFile(file)
 		}
 		if err != nil {
 			return false, fmt.Errorf("store: remove a value file: %w", err)
@@ -239,7 +254,7 @@ func (d *disk) removeRetired() (held bool, err error) {
 		held = held || !ok
 	}
 	if len(retired) > 0 {
-		d.space.ask()
+		c.space.ask()
 	}
 	return held, nil
 }

@@ -5,10 +5,10 @@ import "context"
 // Collect runs one round of the collector now.
 func Collect(s Store) error {
 	d := s.(*disk)
-	if _, _, err := d.collect(context.Background()); err != nil {
+	if _, _, err := d.collector.collect(context.Background()); err != nil {
 		return err
 	}
-	_, err := d.removeRetired()
+	_, err := d.collector.removeRetired()
 	return err
 }
 

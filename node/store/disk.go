@@ -83,7 +83,7 @@ type disk struct {
 	// both to agree holds it exclusively.
 	applying sync.RWMutex
 	scratch  sync.Pool // of *[]byte
-	values   values
+	cache    valueCache
 	staged   staged
 
 	mu         sync.Mutex
@@ -92,18 +92,14 @@ type disk struct {
 	unindexed  []*segment         // of the past, oldest first; changed with flushing held, too
 	dirty      []ring.PartitionID // their M records must be written
 	isDirty    [ring.MaxPartitions / 64]uint64
-	dirtyBytes int64            // applied since the last flush
-	flushBytes int64            // dirtyBytes at which the next flush starts
-	replayLeft int64            // entries to apply before the flush that ends a long replay; 0: none is due
-	left       []leftGeneration // to be deleted with the next flush
-	deleted    []void           // by a flush that is still in progress
-	voids      []void           // deleted, oldest first; to be compacted after a wait
-	ripe       []void           // to be compacted now
-	// reclaimWait is the time from the newest deletion in voids to their compaction (reclaim.go).
-	reclaimWait time.Duration
-	snapshots   map[*diskSnapshot]struct{} // open ones
-	installs    map[*diskInstall]struct{}  // neither finished nor aborted
-	retainMore  bool
+	dirtyBytes int64                      // applied since the last flush
+	flushBytes int64                      // dirtyBytes at which the next flush starts
+	replayLeft int64                      // entries to apply before the flush that ends a long replay; 0: none is due
+	left       []leftGeneration           // to be deleted with the next flush
+	deleted    []void                     // by a flush that is still in progress
+	snapshots  map[*diskSnapshot]struct{} // open ones
+	installs   map[*diskInstall]struct{}  // neither finished nor aborted
+	retainMore bool
 
 	snapshotCount uint64 // opened so far
 }
@@ -135,7 +131,7 @@ func New(dir string, options Options) (_ Store, err error) {
 			err = errors.Join(err, d.release())
 		}
 	}()
-	d.space.fs, d.space.dir, d.space.dataDir, d.space.reserve = fs, dir, d.dataDir(), uint64(d.options.ReserveBytes)
+	d.space.fs, d.space.dir, d.space.dataDir = fs, dir, d.dataDir()
 	d.space.onFull, d.space.opened = d.flusher.wake, time.Now()
 	d.ballast = ballast{fs: fs, dir: dir, warn: d.options.Logger.Warn}
 	d.ballast.spend()
@@ -155,7 +151,12 @@ func newDisk(dir string, options Options) *disk {
 	}
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher.init()
-	d.collector.due = make(chan struct{}, 1)
+	d.space.reserve = uint64(d.options.ReserveBytes)
+	d.collector = collector{
+		store: d, options: &d.options, files: &d.files, sizes: &d.sizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
+		due: make(chan struct{}, 1),
+	}
+	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, due: make(chan struct{}, 1)}
 	d.sweeper.due, d.sweeper.excuse = make(chan struct{}, 1), d.unlessConfined
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.sizes.init()
@@ -163,7 +164,7 @@ func newDisk(dir string, options Options) *disk {
 	d.files.onMissing, d.repairer.disk = d.damage.noteFile, d
 	d.manifest.fs, d.manifest.dir = d.options.FS, d.dataDir()
 	d.flushBytes = halfToWhole(d.options.FlushBytes)
-	d.values.init(d.options.ValueCacheBytes)
+	d.cache.init(d.options.ValueCacheBytes)
 	return d
 }
 
@@ -342,8 +343,9 @@ func (d *disk) start() {
 	d.log.start()
 	d.flusher.done.Add(1)
 	go d.flushLoop()
-	d.startReclaim()
-	d.startCollector()
+	d.reclaimer.start(d.log.failed)
+	d.reclaimDeleted()
+	d.collector.start(d.log, d.log.failed)
 	d.sweeper.start(d.db, &d.space, d.options, d.log.fail)
 }
 

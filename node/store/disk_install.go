@@ -56,7 +56,10 @@ func (d *disk) Install(id ring.PartitionID) (Install, error) {
 	defer d.open.RUnlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n := &diskInstall{disk: d, partition: id, generation: d.partitions.make(id).nextGeneration(), values: valueWriter{disk: d}}
+	n := &diskInstall{
+		disk: d, partition: id, generation: d.partitions.make(id).nextGeneration(),
+		values: newValueWriter(&d.files, d.log, &d.space, &d.options),
+	}
 	d.installs[n] = struct{}{}
 	return n, nil
 }

@@ -151,11 +151,9 @@ func (s *diskSnapshot) release() error {
 	err := dataError(s.db.Close())
 	s.db = nil
 	s.disk.mu.Lock()
-	defer s.disk.mu.Unlock()
 	delete(s.disk.snapshots, s)
-	if len(s.disk.ripe) > 0 {
-		s.disk.reclaimer.wake()
-	}
+	s.disk.mu.Unlock()
+	s.disk.reclaimer.snapshotClosed()
 	return err
 }
 

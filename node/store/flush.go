@@ -116,7 +116,7 @@ func (d *disk) flushAfter() time.Duration {
 	d.mu.Lock()
 	left := len(d.left) > 0
 	d.mu.Unlock()
-	if d.space.full.Load() || left && d.scarce() {
+	if d.space.full.Load() || left && d.space.scarce() {
 		return min(d.options.FlushEvery, flushEveryFull)
 	}
 	if files, _ := d.files.usage(); files > 0 {
@@ -139,7 +139,7 @@ func (d *disk) askSpace() {
 		}
 		d.ballast.keep(d.space.free.Load(), forRewrite)
 	}
-	if d.scarce() {
+	if d.space.scarce() {
 		d.reclaimer.wake() // compact deleted data without a wait
 	}
 	if full := d.space.full.Load(); d.collector.sawFull.Swap(full) != full {

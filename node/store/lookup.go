@@ -39,23 +39,23 @@ func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, 
 }
 
 func (d *disk) lookupOnce(p ring.PartitionID, key []byte, wantValue bool, f *found) error {
-	generation, changes := d.generation(p), d.values.changes(p)
+	generation, changes := d.generation(p), d.cache.changes(p)
 	scratch := d.scratch.Get().(*[]byte)
 	defer d.scratch.Put(scratch)
 	*scratch = appendDataKey((*scratch)[:0], p, generation, key)
 	*f = found{}
 	known, err := d.recall(p, generation, key, *scratch, f)
 	if known {
-		d.values.hits.Add(1)
+		d.cache.hits.Add(1)
 	} else {
-		d.values.misses.Add(1)
+		d.cache.misses.Add(1)
 		err = d.read(*scratch, wantValue, f)
 	}
 	if err == nil && wantValue && f.at.separated() {
 		f.Value.Value, err = d.files.appendValue(nil, f.at)
 	}
 	if err == nil && !known {
-		d.values.fill(p, borrowed(p, generation, key), &f.Value, changes)
+		d.cache.fill(p, borrowed(p, generation, key), &f.Value, changes)
 	}
 	return err
 }
@@ -66,7 +66,7 @@ func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte
 	record, staged := d.staged.get(p, generation, key)
 	switch {
 	case !staged:
-		f.Value, f.exists = d.values.get(borrowed(p, generation, key))
+		f.Value, f.exists = d.cache.get(borrowed(p, generation, key))
 		f.length = len(f.Value.Value)
 		return f.exists, nil
 	case record == nil:

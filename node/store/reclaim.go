@@ -32,10 +32,26 @@ const (
 )
 
 type reclaimer struct {
+	store   voidStore
+	options *Options
+	space   *space
+
 	due  chan struct{} // capacity 1: something was deleted, or a snapshot was closed
-	fits bool          // the full disk has room for compactions; only reclaimLoop uses it
+	fits bool          // the full disk has room for compactions; only loop uses it
 	stop context.CancelFunc
 	done sync.WaitGroup
+
+	mu    sync.Mutex    // taken before disk.mu
+	voids []void        // deleted, oldest first; to be compacted after a wait
+	ripe  []void        // to be compacted now
+	wait  time.Duration // from the newest deletion in voids to their compaction
+}
+
+// voidStore is the reclaimer's only access to the store (void_store.go). An error means that the store is closed or stopped.
+type voidStore interface {
+	oldestSnapshot() uint64
+	bytesOutside(voids []void) (int64, error)
+	compactVoid(ctx context.Context, v void) (worked bool, err error)
 }
 
 // void is a range of deleted generations of a partition.
@@ -58,46 +74,53 @@ func (r *reclaimer) close() {
 	r.done.Wait()
 }
 
-func (d *disk) startReclaim() {
+// start compacts voids until close is called or failed is closed.
+func (r *reclaimer) start(failed <-chan struct{}) {
 	ctx, stop := context.WithCancel(context.Background())
-	d.reclaimer.due, d.reclaimer.stop = make(chan struct{}, 1), stop
-	d.drawReclaimWait()
-	d.reclaimDeleted()
-	d.reclaimer.done.Go(func() { d.reclaimLoop(ctx) })
+	r.stop = stop
+	r.drawWait()
+	r.done.Go(func() { r.loop(ctx, failed) })
 }
 
-// reclaimDeleted schedules the compaction of deleted generations, once their deletion is in Pebble.
-func (d *disk) reclaimDeleted() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.deleted) == 0 {
+// add schedules the compaction of generations whose deletion is in Pebble. Snapshots up to the number after may show them.
+func (r *reclaimer) add(deleted []void, after uint64, now time.Time) {
+	if len(deleted) == 0 {
 		return
 	}
-	now := time.Now()
-	for _, v := range d.deleted {
-		v.after, v.since = d.snapshotCount, now
-		d.voids = append(d.voids, v)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, v := range deleted {
+		v.after, v.since = after, now
+		r.voids = append(r.voids, v)
 	}
-	d.deleted = d.deleted[:0]
-	d.reclaimer.wake()
+	r.wake()
 }
 
-func (d *disk) reclaimLoop(ctx context.Context) {
+// snapshotClosed wakes the reclaimer if a compaction may have waited for that.
+func (r *reclaimer) snapshotClosed() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.ripe) > 0 {
+		r.wake()
+	}
+}
+
+func (r *reclaimer) loop(ctx context.Context, failed <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-d.log.failed:
+		case <-failed:
 			return
-		case <-d.reclaimer.due:
+		case <-r.due:
 		case <-timer.C:
 		}
-		if err := d.judgeRoom(); err != nil {
+		if err := r.judgeRoom(); err != nil {
 			return // the store is closed, or stopped
 		}
-		v, ok, again := d.nextVoid(time.Now())
+		v, ok, again := r.nextVoid(time.Now())
 		if again > 0 {
 			timer.Reset(again)
 		}
@@ -105,72 +128,57 @@ func (d *disk) reclaimLoop(ctx context.Context) {
 			continue
 		}
 		begun := time.Now()
-		worked, err := d.reclaim(ctx, v)
+		worked, err := r.store.compactVoid(ctx, v)
 		if err != nil {
 			return // the store is closed, or stopped
 		}
 		if worked {
 			timer.Reset(max(reclaimRest, time.Since(begun)))
 		} else {
-			d.reclaimer.wake()
+			r.wake()
 		}
 	}
 }
 
 // judgeRoom notes whether a full disk has room for twice the data that stays, as after a drain.
-func (d *disk) judgeRoom() error {
-	d.mu.Lock()
-	voids := slices.Concat(d.ripe, d.voids)
-	d.mu.Unlock()
-	if len(voids) == 0 || !d.space.full.Load() {
-		d.reclaimer.fits = false
+func (r *reclaimer) judgeRoom() error {
+	r.mu.Lock()
+	voids := slices.Concat(r.ripe, r.voids)
+	r.mu.Unlock()
+	if len(voids) == 0 || !r.space.full.Load() {
+		r.fits = false
 		return nil
 	}
-	if d.reclaimer.fits {
+	if r.fits {
 		return nil
 	}
-	if err := d.enter(); err != nil {
+	stays, err := r.store.bytesOutside(voids)
+	if err != nil {
 		return err
 	}
-	defer d.open.RUnlock()
-	total := d.db.Metrics().Total()
-	stays := total.TablesSize
-	for _, v := range voids {
-		for _, space := range generationSpaces {
-			bytes, err := d.db.EstimateDiskUsage(appendPrefix(nil, space, v.partition, v.from), appendPrefix(nil, space, v.partition, v.to))
-			if err := d.unlessConfined(dataError(err)); err != nil {
-				d.log.fail(err)
-				return err
-			}
-			stays -= int64(bytes)
-		}
-	}
-	d.reclaimer.fits = 2*max(stays, 0)+d.options.SegmentBytes/rewriteMargin < int64(d.space.free.Load())
+	r.fits = 2*stays+r.options.SegmentBytes/rewriteMargin < int64(r.space.free.Load())
 	return nil
 }
 
 // nextVoid returns a range that can be compacted now, if there is one. again is when to look for others; 0: there are
 // none.
-func (d *disk) nextVoid(now time.Time) (next void, ok bool, again time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.ripe) == 0 && len(d.voids) > 0 {
-		if again = d.ripensIn(now); again > 0 {
+func (r *reclaimer) nextVoid(now time.Time) (next void, ok bool, again time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.ripe) == 0 && len(r.voids) > 0 {
+		if again = r.ripensIn(now); again > 0 {
 			return void{}, false, again
 		}
-		d.ripe, d.voids = d.voids, nil
-		d.drawReclaimWait()
+		r.ripe, r.voids = r.voids, nil
+		r.drawWait()
 	}
-	oldest := d.snapshotCount + 1
-	for s := range d.snapshots {
-		oldest = min(oldest, s.number)
-	}
-	if len(d.ripe) > 0 {
+	oldest := r.store.oldestSnapshot()
+	if len(r.ripe) > 0 {
 		again = reclaimAgain
 	}
-	for i, v := range d.ripe {
-		if v.after < oldest && (!d.space.full.Load() || d.reclaimer.fits) {
-			d.ripe = append(d.ripe[:i], d.ripe[i+1:]...)
+	for i, v := range r.ripe {
+		if v.after < oldest && (!r.space.full.Load() || r.fits) {
+			r.ripe = append(r.ripe[:i], r.ripe[i+1:]...)
 			return v, true, again
 		}
 	}
@@ -179,41 +187,13 @@ func (d *disk) nextVoid(now time.Time) (next void, ok bool, again time.Duration)
 
 // ripensIn returns how long the deleted generations still wait for others to be deleted. If space is short, they do not
 // wait. mu must be held.
-func (d *disk) ripensIn(now time.Time) time.Duration {
-	if d.scarce() {
+func (r *reclaimer) ripensIn(now time.Time) time.Duration {
+	if r.space.scarce() {
 		return 0
 	}
-	wait := d.reclaimWait
-	return min(d.voids[len(d.voids)-1].since.Add(wait).Sub(now), d.voids[0].since.Add(reclaimAtMost*wait).Sub(now))
+	wait := r.wait
+	return min(r.voids[len(r.voids)-1].since.Add(wait).Sub(now), r.voids[0].since.Add(reclaimAtMost*wait).Sub(now))
 }
 
-// drawReclaimWait picks a random wait for the next deletions. mu must be held once there is more than one goroutine.
-func (d *disk) drawReclaimWait() { d.reclaimWait = halfToWhole(2 * d.options.ReclaimAfter) }
-
-// scarce reports whether so little disk space is free that deleted data must be compacted at once. It returns true if
-// the free space is unknown.
-func (d *disk) scarce() bool { return d.space.free.Load() < 2*uint64(d.options.ReserveBytes) }
-
-// reclaim compacts v; worked is false if v takes too little disk space.
-func (d *disk) reclaim(ctx context.Context, v void) (worked bool, err error) {
-	if err := d.enter(); err != nil {
-		return false, err
-	}
-	defer d.open.RUnlock()
-	for _, space := range generationSpaces {
-		from, to := appendPrefix(nil, space, v.partition, v.from), appendPrefix(nil, space, v.partition, v.to)
-		bytes, err := d.db.EstimateDiskUsage(from, to)
-		if err == nil && bytes >= reclaimLeast {
-			worked = true
-			err = d.db.Compact(ctx, from, to, false)
-		}
-		if ctx.Err() != nil {
-			return worked, ctx.Err()
-		}
-		if err := d.unlessConfined(dataError(err)); err != nil {
-			d.log.fail(err)
-			return worked, err
-		}
-	}
-	return worked, nil
-}
+// drawWait picks a random wait for the next deletions. mu must be held once there is more than one goroutine.
+func (r *reclaimer) drawWait() { r.wait = halfToWhole(2 * r.options.ReclaimAfter) }

@@ -15,7 +15,7 @@ const (
 	testReserve      = 1 << 20
 )
 
-// deleting is a store with only the fields that the reclaimer needs to choose deleted data for a compaction.
+// deleting is a store without files, whose reclaimer chooses deleted data for a compaction.
 type deleting struct {
 	*disk
 	began time.Time
@@ -23,24 +23,24 @@ type deleting struct {
 
 func newDeleting(free uint64) *deleting {
 	d := &deleting{
-		disk:  &disk{options: Options{ReclaimAfter: testReclaimAfter, ReserveBytes: testReserve}, snapshots: map[*diskSnapshot]struct{}{}},
+		disk:  newDisk("node", Options{ReclaimAfter: testReclaimAfter, ReserveBytes: testReserve, ValueCacheBytes: -1}),
 		began: time.Now(),
 	}
-	d.reclaimWait = testReclaimAfter
+	d.reclaimer.wait = testReclaimAfter
 	d.space.free.Store(free)
 	return d
 }
 
 // drop deletes a partition's data at the time began+at.
 func (d *deleting) drop(p ring.PartitionID, at time.Duration) {
-	d.voids = append(d.voids, void{partition: p, to: 1, after: d.snapshotCount, since: d.began.Add(at)})
+	d.reclaimer.voids = append(d.reclaimer.voids, void{partition: p, to: 1, after: d.snapshotCount, since: d.began.Add(at)})
 }
 
 // requireWait checks that no data is ready for a compaction at the time began+at, and that the next check is due after
 // wait.
 func (d *deleting) requireWait(t *testing.T, at, wait time.Duration) {
 	t.Helper()
-	_, ok, again := d.nextVoid(d.began.Add(at))
+	_, ok, again := d.reclaimer.nextVoid(d.began.Add(at))
 	require.False(t, ok, "compacted at %v", at)
 	require.Equal(t, wait, again)
 }
@@ -49,11 +49,11 @@ func (d *deleting) requireWait(t *testing.T, at, wait time.Duration) {
 func (d *deleting) requireNext(t *testing.T, at time.Duration, partitions ...ring.PartitionID) {
 	t.Helper()
 	for _, p := range partitions {
-		v, ok, _ := d.nextVoid(d.began.Add(at))
+		v, ok, _ := d.reclaimer.nextVoid(d.began.Add(at))
 		require.True(t, ok, "partition %d waits at %v", p, at)
 		require.Equal(t, p, v.partition)
 	}
-	require.Empty(t, d.ripe)
+	require.Empty(t, d.reclaimer.ripe)
 }
 
 // TestDeletesAreCoalesced checks that data that is deleted within a short time is compacted together, some time after
@@ -68,7 +68,7 @@ func TestDeletesAreCoalesced(t *testing.T) {
 	d.requireWait(t, 30*time.Second, 29*time.Second)
 	d.requireNext(t, 59*time.Second, 1, 2)
 	d.requireWait(t, 60*time.Second, 0)
-	d.reclaimWait = testReclaimAfter
+	d.reclaimer.wait = testReclaimAfter
 	d.drop(3, 61*time.Second)
 	d.requireWait(t, 62*time.Second, 29*time.Second)
 }
@@ -96,9 +96,9 @@ func TestReclaimWaitsDiffer(t *testing.T) {
 	for range 100 {
 		d.drop(1, 0)
 		d.requireNext(t, 2*testReclaimAfter, 1)
-		require.GreaterOrEqual(t, d.reclaimWait, testReclaimAfter)
-		require.LessOrEqual(t, d.reclaimWait, 2*testReclaimAfter)
-		different[d.reclaimWait] = true
+		require.GreaterOrEqual(t, d.reclaimer.wait, testReclaimAfter)
+		require.LessOrEqual(t, d.reclaimer.wait, 2*testReclaimAfter)
+		different[d.reclaimer.wait] = true
 	}
 	require.Greater(t, len(different), 50)
 }
@@ -151,7 +151,7 @@ func TestFlushAfter(t *testing.T) {
 		{every: time.Millisecond, least: 500 * time.Microsecond, most: time.Millisecond},
 		{every: time.Millisecond, full: true, least: time.Millisecond, most: time.Millisecond},
 	} {
-		d := &disk{options: Options{FlushEvery: c.every, ReserveBytes: testReserve}}
+		d := &disk{options: Options{FlushEvery: c.every}, space: space{reserve: testReserve}}
 		if !c.scarce {
 			d.space.free.Store(2 * testReserve)
 		}
@@ -187,7 +187,6 @@ func TestScarceSpaceWakesTheReclaimer(t *testing.T) {
 	fs := &roomFS{FS: vfs.NewMem()}
 	d.space.fs, d.space.reserve, d.space.onFull = fs, testReserve, func() {}
 	d.ballast = ballast{fs: fs, dir: "node", warn: func(string, ...any) {}}
-	d.reclaimer.due = make(chan struct{}, 1)
 	fs.free = 2 * testReserve
 	d.askSpace()
 	require.Empty(t, d.reclaimer.due)

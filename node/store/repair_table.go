@@ -117,7 +117,7 @@ func (r *repairer) piecesOf(s span) (pieces []piece) {
 // replaceSpan does all steps for one range.
 func (r *repairer) replaceSpan(ctx context.Context, from repair.Source, s span) (err error) {
 	d := r.disk
-	b := &rebuild{repairer: r, span: s, values: valueWriter{disk: d}, tables: newTableWriter(d, 0, 0)}
+	b := &rebuild{repairer: r, span: s, values: newValueWriter(&d.files, d.log, &d.space, &d.options), tables: newTableWriter(d, 0, 0)}
 	defer func() { err = firstError(err, b.values.seal(), b.tables.remove()) }()
 	for _, p := range r.piecesOf(s) {
 		if !p.current || !slices.Contains(itemSpaces[:], p.space) {

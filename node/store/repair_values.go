@@ -88,7 +88,7 @@ func (r *repairer) search(ctx context.Context, from repair.Source, files []uint6
 			failure = firstError(failure, r.checkSegment(number, length))
 		}
 	}
-	complete, pause := true, d.newPauser(ctx)
+	complete, pause := true, d.collector.newPauser(ctx)
 	for next := []byte{spaceData}; next != nil; {
 		var suspects []swap
 		var err error
@@ -144,7 +144,7 @@ func (r *repairer) restore(ctx context.Context, from repair.Source, values []swa
 	if err := firstError(r.checkRoom(), d.flushStaged(true)); err != nil {
 		return err
 	}
-	w := rewriter{disk: d, pause: d.newPauser(ctx), writer: valueWriter{disk: d}}
+	w := d.collector.newRewriter(ctx)
 	defer func() { failure = firstError(w.writer.seal(), failure) }()
 	size := 0
 	for _, s := range values {
@@ -162,11 +162,11 @@ func (r *repairer) restore(ctx context.Context, from repair.Source, values []swa
 			continue
 		}
 		size = 0
-		if err := firstError(r.commitValues(&w), r.checkRoom()); err != nil {
+		if err := firstError(r.commitValues(w), r.checkRoom()); err != nil {
 			return err
 		}
 	}
-	return firstError(r.commitValues(&w), failure)
+	return firstError(r.commitValues(w), failure)
 }
 
 // intactCopy sets s.record and returns the value. If the key has another record by now, s.record stays nil.

@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 const (
@@ -29,26 +26,31 @@ type swap struct {
 
 // rewriter copies the live values of some files into new ones.
 type rewriter struct {
-	disk        *disk
+	store       pointerStore
+	files       *valueFiles
 	pause       *pauser
 	writer      valueWriter
 	swaps       []swap // their values are in writer
 	span, value []byte
 }
 
+func (c *collector) newRewriter(ctx context.Context) *rewriter {
+	return &rewriter{store: c.store, files: c.files, pause: c.newPauser(ctx), writer: newValueWriter(c.files, c.log, c.space, c.options)}
+}
+
 // rewrite leaves no pointer to the victims in Pebble, unless it fails. It gathers pointers in the order of their keys,
 // up to Options.FlushBytes of memory, and then copies their values in the order of the files.
-func (d *disk) rewrite(ctx context.Context, victims []*valueFile) (err error) {
+func (c *collector) rewrite(ctx context.Context, victims []*valueFile) (err error) {
 	isVictim := make(map[uint64]bool, len(victims))
 	for _, file := range victims {
 		isVictim[file.number] = true
 	}
-	r := rewriter{disk: d, pause: d.newPauser(ctx), writer: valueWriter{disk: d}}
+	r := c.newRewriter(ctx)
 	defer func() { err = firstError(err, r.writer.seal()) }()
 	var found []swap
 	var memory int64
 	for from := []byte{spaceData}; from != nil; {
-		from, err = d.readPointers(from, func(dataKey, record []byte, at pointer) {
+		from, err = c.store.readPointers(from, func(dataKey, record []byte, at pointer) {
 			if isVictim[at.file] {
 				found = append(found, swap{dataKey: bytes.Clone(dataKey), record: bytes.Clone(record), from: at})
 				memory += int64(len(dataKey) + len(record) + swapOverhead)
@@ -57,7 +59,7 @@ func (d *disk) rewrite(ctx context.Context, victims []*valueFile) (err error) {
 		if err := firstError(err, r.pause.pause()); err != nil {
 			return err
 		}
-		if from != nil && memory < d.options.FlushBytes {
+		if from != nil && memory < c.options.FlushBytes {
 			continue
 		}
 		if err := r.copyAll(found); err != nil {
@@ -95,7 +97,7 @@ func spanLength(swaps []swap) int {
 }
 
 func (r *rewriter) copySpan(swaps []swap) (err error) {
-	files, first := &r.disk.files, swaps[0].from
+	files, first := r.files, swaps[0].from
 	r.span = extend(r.span[:0], int(swaps[len(swaps)-1].from.end()-first.offset))
 	if err := files.readAt(r.span, first); err != nil {
 		return err
@@ -125,7 +127,7 @@ func (r *rewriter) commit() error {
 	}
 	slices.SortFunc(r.swaps, func(a, b swap) int { return bytes.Compare(a.dataKey, b.dataKey) })
 	for swaps := range slices.Chunk(r.swaps, swapsAtOnce) {
-		if err := r.disk.swapPointers(swaps, r.writer.numbers); err != nil {
+		if err := r.store.swapPointers(swaps, r.writer.numbers); err != nil {
 			return err
 		}
 		if err := r.pause.pause(); err != nil {
@@ -134,41 +136,4 @@ func (r *rewriter) commit() error {
 	}
 	r.swaps = nil
 	return r.writer.seal()
-}
-
-// swapPointers replaces the records that have not changed since they were read. Its locks keep out the two others that
-// change such records: the flush of staged data, and the deletion of a generation.
-func (d *disk) swapPointers(swaps []swap, files []uint64) error {
-	d.flusher.flushing.Lock()
-	defer d.flusher.flushing.Unlock()
-	d.staged.flushing.Lock()
-	defer d.staged.flushing.Unlock()
-	if err := d.log.failure(); err != nil {
-		return err
-	}
-	b := d.db.NewBatch()
-	err := markFiles(b, files)
-	for i := 0; i < len(swaps) && err == nil; i++ {
-		err = d.swapPointer(b, &swaps[i])
-	}
-	if err != nil {
-		return firstError(err, b.Close())
-	}
-	return d.commitStaged(b)
-}
-
-func (d *disk) swapPointer(b *pebble.Batch, s *swap) error {
-	present, closer, err := d.db.Get(s.dataKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		return dataError(err)
-	}
-	unchanged := bytes.Equal(present, s.record)
-	if err := closer.Close(); err != nil || !unchanged {
-		return dataError(err)
-	}
-	d.sizes.correct(placeOf(s.dataKey), int64(s.to.stored)-int64(s.from.stored))
-	return dataError(b.Set(s.dataKey, appendPointer(headOf(s.record), 0, s.dataKey, s.to), nil))
 }

@@ -167,7 +167,7 @@ func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
 
 // noteApplied raises applied once the data is visible.
 func (d *disk) noteApplied(batch []Applied, origins origins) {
-	if d.scarce() {
+	if d.space.scarce() {
 		origins = nil // only a flush lets the log shrink
 	}
 	d.mu.Lock()
@@ -255,7 +255,7 @@ func (d *disk) Stats() Stats {
 	}
 	l.mu.Unlock()
 	s.SyncP99 = l.latency.p99()
-	s.CacheHits, s.CacheMisses = d.values.hits.Load(), d.values.misses.Load()
+	s.CacheHits, s.CacheMisses = d.cache.hits.Load(), d.cache.misses.Load()
 	s.FreeBytes = d.space.freeBytes()
 	if d.enter() == nil {
 		_, valueBytes := d.files.usage()

@@ -57,3 +57,7 @@ func (s *space) freeBytes() uint64 {
 func (d *disk) Exhausted() bool {
 	return d.space.full.Load() && d.space.free.Load() < d.space.reserve/2
 }
+
+// scarce reports whether so little disk space is free that deleted data must be compacted at once. It returns true if
+// the free space is unknown.
+func (s *space) scarce() bool { return s.free.Load() < 2*s.reserve }

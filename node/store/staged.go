@@ -19,7 +19,7 @@ import (
 // insert here takes only a lookup in a small map. Later, all keys of a partition are flushed in order, each of them
 // once, however often it was written. Each search in the memtable then continues from the previous key.
 //
-//   - A read looks here first, then in the value cache (values.go), then in Pebble. Data reaches the other two before
+//   - A read looks here first, then in the value cache (cache.go), then in Pebble. Data reaches the other two before
 //     it is removed here.
 //   - To flush a partition, its data is first set aside, where reads still find it. So applies continue meanwhile.
 //   - Snapshots and audits read Pebble in key order. They first flush the partition's staged data, the last of it while
@@ -236,7 +236,7 @@ func (d *disk) flushAside(id ring.PartitionID, aside *stagedPartition) error {
 		if err := d.writeStaged(id, p); err != nil {
 			return err
 		}
-		if err := d.values.flushed(id, p.generation, p.values, p.readHere); err != nil {
+		if err := d.cache.flushed(id, p.generation, p.values, p.readHere); err != nil {
 			return d.distrustRecord(id, err)
 		}
 	}

@@ -148,7 +148,7 @@ func (d *disk) discardValueFile(file *valueFile) error {
 	if d.files.isMissing(file.number) {
 		return nil
 	}
-	if seg.size != d.options.SegmentBytes || file.damaged.Load() || d.scarce() || !d.log.wantsSpare() {
+	if seg.size != d.options.SegmentBytes || file.damaged.Load() || d.space.scarce() || !d.log.wantsSpare() {
 		return d.options.FS.Remove(seg.name)
 	}
 	var err error

@@ -14,12 +14,20 @@ const valueBufferBytes = 256 << 10
 // compressed if that pays. The caller uses it in this order: add, sync, commit the pointers and the V records, seal.
 // After an error, it calls only seal, and the collector removes the files.
 type valueWriter struct {
-	disk    *disk
+	files     *valueFiles
+	log       valueLog
+	space     *space
+	fileBytes int64 // size at which a file ends
+
 	numbers []uint64 // of the files that are not sealed yet; the last is open if file is set
 	sizes   []int64
 	file    vfs.File
 	buffer  []byte
 	scratch []byte
+}
+
+func newValueWriter(files *valueFiles, log valueLog, space *space, options *Options) valueWriter {
+	return valueWriter{files: files, log: log, space: space, fileBytes: options.SegmentBytes}
 }
 
 // add appends a value. It begins a new file when one has reached the size of a segment.
@@ -36,7 +44,7 @@ func (w *valueWriter) add(value []byte) (pointer, error) {
 	w.buffer = append(w.buffer, stored...)
 	w.sizes[last] += int64(len(stored))
 	switch {
-	case w.sizes[last] >= w.disk.options.SegmentBytes:
+	case w.sizes[last] >= w.fileBytes:
 		return at, w.end()
 	case len(w.buffer) >= valueBufferBytes:
 		return at, w.write()
@@ -45,14 +53,13 @@ func (w *valueWriter) add(value []byte) (pointer, error) {
 }
 
 func (w *valueWriter) create() error {
-	d := w.disk
-	number := d.log.nextNumber()
-	file, err := d.options.FS.Create(d.files.name(number), categoryData)
+	number := w.log.nextNumber()
+	file, err := w.files.fs.Create(w.files.name(number), categoryData)
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
-	d.files.add(number)
-	d.space.ask()
+	w.files.add(number)
+	w.space.ask()
 	w.numbers, w.sizes = append(w.numbers, number), append(w.sizes, 0)
 	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes, NoSyncOnClose: true})
 	return nil
@@ -88,7 +95,7 @@ func (w *valueWriter) sync() error {
 	if err := w.end(); err != nil || len(w.numbers) == 0 {
 		return err
 	}
-	if err := syncDir(w.disk.options.FS, w.disk.files.dir()); err != nil {
+	if err := syncDir(w.files.fs, w.files.dir()); err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
 	return nil
@@ -102,7 +109,7 @@ func (w *valueWriter) seal() error {
 		if w.file != nil && i == len(w.numbers)-1 {
 			size = 0 // the file is incomplete, so the log must not take it for one of a segment's size
 		}
-		w.disk.files.seal(number, size)
+		w.files.seal(number, size)
 	}
 	w.file, w.numbers, w.sizes, w.buffer = nil, nil, nil, w.buffer[:0]
 	return err

@@ -18,7 +18,7 @@ const (
 	valueEntryBytes = 192 // approximate cost of a cached value, without its bytes and its key
 )
 
-// values caches values that were read from Pebble, so that a read need not search each level of Pebble again. A cached
+// valueCache caches values that were read from Pebble, so that a read need not search each level of Pebble again. A cached
 // value is always the one that a read of Pebble would find. Newer values are staged (staged.go), where reads look
 // first. Three rules ensure this:
 //
@@ -32,7 +32,7 @@ const (
 //     for Pebble. Generations only rise, so values of an earlier generation are never found again.
 //
 // All readers share the cached values and must not modify them.
-type values struct {
+type valueCache struct {
 	cache *otter.Cache[valueKey, Value] // nil: none
 
 	hits, misses atomic.Uint64
@@ -48,7 +48,7 @@ type valueKey struct {
 	key   string
 }
 
-func (c *values) init(bytes int64) {
+func (c *valueCache) init(bytes int64) {
 	if bytes < 0 {
 		return
 	}
@@ -75,14 +75,14 @@ func borrowed(p ring.PartitionID, generation uint32, key []byte) valueKey {
 }
 
 // changes returns the counter of p: how often its staged data was flushed to Pebble.
-func (c *values) changes(p ring.PartitionID) uint64 {
+func (c *valueCache) changes(p ring.PartitionID) uint64 {
 	if p >= ring.MaxPartitions {
 		return 0
 	}
 	return c.changed[p].Load()
 }
 
-func (c *values) get(key valueKey) (Value, bool) {
+func (c *valueCache) get(key valueKey) (Value, bool) {
 	if c.cache == nil {
 		return Value{}, false
 	}
@@ -91,7 +91,7 @@ func (c *values) get(key valueKey) (Value, bool) {
 
 // fill caches a value that a read has found in Pebble, unless the counter of its partition is no longer equal to
 // changes.
-func (c *values) fill(p ring.PartitionID, key valueKey, v *Value, changes uint64) {
+func (c *valueCache) fill(p ring.PartitionID, key valueKey, v *Value, changes uint64) {
 	if c.cache == nil || p >= ring.MaxPartitions || v.Value == nil || len(v.Value) > maxCachedValue {
 		return
 	}
@@ -108,7 +108,7 @@ func (c *values) fill(p ring.PartitionID, key valueKey, v *Value, changes uint64
 
 // flushed updates the cache after staged data of a partition was flushed to Pebble. records contains the encoded
 // values by key; nil: deleted. If all is set, it also adds the keys that are not cached yet.
-func (c *values) flushed(p ring.PartitionID, generation uint32, records map[string][]byte, all bool) error {
+func (c *valueCache) flushed(p ring.PartitionID, generation uint32, records map[string][]byte, all bool) error {
 	c.counting.Lock()
 	c.changed[p].Add(1)
 	c.counting.Unlock()

@@ -11,7 +11,7 @@ import (
 // TestOldReadsAreNotKept checks that a read does not cache its value if the partition was flushed to Pebble since the
 // read began. That value may be outdated.
 func TestOldReadsAreNotKept(t *testing.T) {
-	var c values
+	var c valueCache
 	c.init(1 << 20)
 	key := borrowed(3, 1, []byte("key"))
 	old := Value{Version: 1, Value: []byte("old")}

@@ -1,0 +1,93 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// This file has what the collector and repairs may do to the pointers in Pebble.
+
+// pointersAtOnce is how many records one iterator reads. An iterator keeps memtables and tables from being freed.
+const pointersAtOnce = 4096
+
+// readPointers reads some D records from the key from on, and calls visit for those with a pointer. visit must not keep
+// the slices. next is where to continue; nil: there are no more.
+func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at pointer)) (next []byte, err error) {
+	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceData + 1}})
+	if err != nil {
+		return nil, dataError(err)
+	}
+	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	var v Value
+	for valid, read := iter.First(), 0; valid; valid, read = iter.Next(), read+1 {
+		if read == pointersAtOnce {
+			return bytes.Clone(iter.Key()), nil
+		}
+		record, err := iter.ValueAndErr()
+		if err != nil {
+			return nil, dataError(err)
+		}
+		if !isSeparated(record) {
+			continue
+		}
+		at, err := decodeRecord(iter.Key(), record, &v)
+		if err != nil {
+			return nil, err
+		}
+		visit(iter.Key(), record, at)
+	}
+	return nil, dataError(iter.Error())
+}
+
+// swapPointers replaces the records that have not changed since they were read. Its locks keep out the two others that
+// change such records: the flush of staged data, and the deletion of a generation.
+func (d *disk) swapPointers(swaps []swap, files []uint64) error {
+	d.flusher.flushing.Lock()
+	defer d.flusher.flushing.Unlock()
+	d.staged.flushing.Lock()
+	defer d.staged.flushing.Unlock()
+	if err := d.log.failure(); err != nil {
+		return err
+	}
+	b := d.db.NewBatch()
+	err := markFiles(b, files)
+	for i := 0; i < len(swaps) && err == nil; i++ {
+		err = d.swapPointer(b, &swaps[i])
+	}
+	if err != nil {
+		return firstError(err, b.Close())
+	}
+	return d.commitStaged(b)
+}
+
+func (d *disk) swapPointer(b *pebble.Batch, s *swap) error {
+	present, closer, err := d.db.Get(s.dataKey)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return dataError(err)
+	}
+	unchanged := bytes.Equal(present, s.record)
+	if err := closer.Close(); err != nil || !unchanged {
+		return dataError(err)
+	}
+	d.sizes.correct(placeOf(s.dataKey), int64(s.to.stored)-int64(s.from.stored))
+	return dataError(b.Set(s.dataKey, appendPointer(headOf(s.record), 0, s.dataKey, s.to), nil))
+}
+
+// unmarkFiles deletes the V records of files. On return, that is durable, and so is whatever has replaced their pointers.
+func (d *disk) unmarkFiles(files []*valueFile) error {
+	b := d.db.NewBatch()
+	for _, file := range files {
+		if err := b.Delete(fileKey(file.number), pebble.NoSync); err != nil {
+			return firstError(dataError(err), b.Close())
+		}
+	}
+	if err := d.commitStaged(b); err != nil {
+		return err
+	}
+	return d.flushData()
+}
