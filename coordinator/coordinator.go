@@ -39,6 +39,7 @@ type Coordinator struct {
 	moves       *plan.Moves
 	planner     plan.Planner
 	slow        slow.Judge
+	sizes       copySizes
 	gatherer    gatherer
 	concerns    concerns
 	colleagues  colleagues

@@ -122,6 +122,7 @@ func (l *leader) endLead() {
 	l.moves.Forget(time.Now())
 	l.planner.Forget()
 	l.slow.Forget()
+	l.sizes.forget()
 	l.concerns.forget()
 	l.metrics.noteMoves(plan.Counts{})
 	l.metrics.ahead.Set(0)

@@ -44,7 +44,7 @@ func (c *Coordinator) planFrom(s *state.State, now time.Time) (*plan.Input, erro
 	// Paused moves will resume later, so the plan includes them.
 	return &plan.Input{
 		Table: s.Table, View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)), Preferred: owners,
-		Rebalance: state.WithDefaults(nil), Bytes: c.beats.copyBytes(s.Table),
+		Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk),
 	}, nil
 }
 
@@ -77,7 +77,6 @@ func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *
 		return nil, kverr.Newf(kverr.Internal, "plan: %v", err)
 	}
 	out := &kringv1.OperationPlan{}
-	sent := map[ring.NodeID]uint64{}
 	for i := range whole.Moves {
 		m := &whole.Moves[i]
 		if len(out.GetMoves()) < maxPlannedMoves {
@@ -88,13 +87,9 @@ func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *
 		if !m.To.IsZero() {
 			out.Copies++
 			out.Bytes += m.Bytes
-			sent[before.Partitions[m.Partition].Primary.Node] += m.Bytes
 		}
 	}
-	rate := c.machine.control().Rebalance.GetNodeBytesPerSecond()
-	for _, bytes := range sent { // the primaries send in parallel
-		out.DurationMillis = max(out.GetDurationMillis(), plan.EtaMillis(bytes, rate))
-	}
+	out.DurationMillis = uint64(leastDuration(whole.Moves, before, c.machine.control().Rebalance, c.moves.GatherFor()).Milliseconds())
 	for i, n := range whole.After {
 		b := whole.Before[i]
 		out.Nodes = append(out.Nodes, &kringv1.NodeBalance{

@@ -44,10 +44,11 @@ func (c *Coordinator) proposeRepeatable(name string, cmd *kringv1.CoordinatorCom
 
 // startOperation first tries the operation on a copy of the state. So it can refuse, plan or count the operation before
 // it is decided. It runs only on the leader.
-func (c *Coordinator) startOperation(_ context.Context, req *kringv1.StartOperationRequest) (*kringv1.StartOperationResponse, error) {
+func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOperationRequest) (*kringv1.StartOperationResponse, error) {
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
+	c.sizes.refresh(ctx)
 	trial := c.machine.times()
 	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)

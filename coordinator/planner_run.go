@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/plan"
-	"github.com/kringdb/kring/ring"
 )
 
 // planMoves takes the next steps of the plan: it proposes changes and requests handovers.
@@ -19,7 +18,7 @@ func (l *leader) planMoves(now time.Time) error {
 	in := &plan.Input{
 		Table: t, View: v, Preferred: l.preferredOf(t),
 		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
-		Rebalance: control.Rebalance, Held: held, Bytes: l.beats.copyBytes(t),
+		Rebalance: control.Rebalance, Held: held, Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk),
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {
@@ -29,6 +28,9 @@ func (l *leader) planMoves(now time.Time) error {
 	if took > 0 {
 		l.cfg.Logger.Debug("planned where copies go", "took", took, "under_way", counts.UnderWay, "to_come", counts.Begun+counts.Waiting,
 			"held", counts.Held)
+	}
+	if counts.UnderWay+counts.Begun+counts.Waiting+counts.Held > 0 {
+		l.sizes.begin(surveyEvery, now)
 	}
 	l.metrics.noteMoves(counts)
 	l.metrics.handovers.Add(float64(l.handovers.RemoveFinished(t, now)))
@@ -44,28 +46,4 @@ func (l *leader) planMoves(now time.Time) error {
 		}
 	}
 	return err
-}
-
-// copyBytes returns a function that estimates the size of one copy of a partition. It is the mean size on the primary's
-// node, or the mean of all nodes if that node has reported none.
-func (h *heartbeats) copyBytes(t *ring.Table) func(ring.PartitionID) uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	means, bytes, copies := map[ring.NodeID]uint64{}, uint64(0), uint64(0)
-	for i := range t.Members {
-		l := h.nodes[t.Members[i].Node].load
-		held := uint64(l.GetPartitionsHeld())
-		if held == 0 {
-			continue
-		}
-		data := l.GetBytesOnDisk() - min(l.GetBytesOnDisk(), l.GetLogBytes())
-		means[t.Members[i].Node] = data / held
-		bytes, copies = bytes+data, copies+held
-	}
-	return func(id ring.PartitionID) uint64 {
-		if mean, ok := means[t.Partitions[id].Primary.Node]; ok {
-			return mean
-		}
-		return bytes / max(copies, 1)
-	}
 }

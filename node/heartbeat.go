@@ -75,6 +75,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
 		RefusingPeers:         n.refusingPeers(),
+		CopySizes:             n.surveyor.report(),
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {
@@ -113,6 +114,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	if resp.GetEmptyStorePermitted() {
 		n.repairer.permitted()
 	}
+	n.surveyor.request(resp.GetSurvey())
 	n.handOver(resp.GetHandovers())
 }
 

@@ -67,6 +67,7 @@ type Node struct {
 	pacer     *pacer
 	checker   *checker
 	repairer  *repairer
+	surveyor  *surveyor
 	arrivals  arrivals
 	catchUp   catchUp
 	pins      pins
@@ -119,7 +120,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log = n.log
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
-	n.checker, n.repairer = newChecker(n), newRepairer(n)
+	n.checker, n.repairer, n.surveyor = newChecker(n), newRepairer(n), newSurveyor(n)
 	var err error
 	n.fullPeers.table = &n.table
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
@@ -228,6 +229,7 @@ func (n *Node) Run(ctx context.Context) error {
 	run(n.dropStrays)
 	forever(n.checker.run)
 	forever(n.repairer.run)
+	forever(n.surveyor.run)
 	run(n.join)
 
 	var err error

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -22,9 +23,6 @@ const (
 	transferStall     = 15 * time.Second       // a transfer without progress for this long is aborted
 	transferAlive     = transferStall / 3      // how often a sender that waits for a limit shows that it is alive
 	transferBusyAfter = 100 * time.Millisecond // sent with Busy
-	// copyCost counts against the limits for each copy, in addition to its bytes. Its connections, files, decisions and
-	// syncs cost as much as sending that many bytes.
-	copyCost = 256 << 10
 )
 
 // Snapshot streams a partition to one of its joiners. This node must be the primary.
@@ -71,7 +69,7 @@ type outgoing struct {
 	joiner ring.Replica
 	stream grpc.ServerStreamingServer[kringv1.SnapshotChunk]
 
-	begun bool // copyCost is counted
+	begun bool // movecost.Copy is counted
 
 	mu    sync.Mutex
 	moved time.Time // time of the last progress
@@ -164,7 +162,7 @@ func (o *outgoing) send(chunk *kringv1.SnapshotChunk) error {
 		alive := func() error { return o.put(new(kringv1.SnapshotChunk), 0) }
 		cost := size
 		if !o.begun {
-			cost, o.begun = size+copyCost, true
+			cost, o.begun = size+movecost.Copy, true
 		}
 		if err := n.pacer.wait(o.stream.Context(), o.id, cost, transferAlive, alive); err != nil {
 			return err

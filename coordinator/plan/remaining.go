@@ -72,8 +72,13 @@ func (l *Remaining) Of(op *kringv1.Operation) Share {
 		}
 	case state.OpReplication:
 		for i := range l.Table.Partitions {
-			if p := &l.Table.Partitions[i]; len(p.InSync) != int(l.Table.Settings.Replicas) || len(p.Joining) > 0 {
-				count(p.ID, l.inTransfer(p))
+			p := &l.Table.Partitions[i]
+			missing := int(l.Table.Settings.Replicas) - len(p.InSync)
+			for n := range max(missing, len(p.Joining)) {
+				count(p.ID, n == 0 && l.inTransfer(p))
+			}
+			if missing < 0 && len(p.Joining) == 0 {
+				s.Copies++ // to delete a copy moves no bytes
 			}
 		}
 	default:

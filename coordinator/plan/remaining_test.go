@@ -47,3 +47,12 @@ func TestRateComesFromTheNodes(t *testing.T) {
 		require.Equal(t, want, l.Progress(op).GetBytesPerSecond(), op)
 	}
 }
+
+func TestBytesOfAnotherNumberOfCopies(t *testing.T) {
+	op := &kringv1.Operation{Kind: state.OpReplication}
+	for replicas, want := range map[uint32]Share{2: {Copies: 16}, 3: {}, 5: {Copies: 32, Bytes: 320}} {
+		l := &Remaining{Table: fiveNodes(t, 16), Bytes: func(ring.PartitionID) uint64 { return 10 }}
+		l.Table.Settings.Replicas = replicas
+		require.Equal(t, want, l.Of(op), replicas)
+	}
+}

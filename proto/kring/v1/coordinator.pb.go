@@ -122,7 +122,7 @@ func (x PartitionProblem_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionProblem_Kind.Descriptor instead.
 func (PartitionProblem_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20, 0}
 }
 
 type RegisterRequest struct {
@@ -290,6 +290,7 @@ type HeartbeatRequest struct {
 	Stalls          []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                             // nodes
 	Delays          *Delays    `protobuf:"bytes,51,opt,name=delays,proto3" json:"delays,omitempty"`                                             // nodes: about once a second
 	RefusingPeers   []string   `protobuf:"bytes,52,rep,name=refusing_peers,json=refusingPeers,proto3" json:"refusing_peers,omitempty"`          // nodes: those of silent_peers whose address refuses connections
+	CopySizes       *CopySizes `protobuf:"bytes,90,opt,name=copy_sizes,json=copySizes,proto3" json:"copy_sizes,omitempty"`                      // nodes; absent: the node cannot measure its copies
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -513,6 +514,74 @@ func (x *HeartbeatRequest) GetRefusingPeers() []string {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetCopySizes() *CopySizes {
+	if x != nil {
+		return x.CopySizes
+	}
+	return nil
+}
+
+// CopySizes answers HeartbeatResponse.survey. It is empty while the node has no answer to the requested survey.
+type CopySizes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Survey        uint64                 `protobuf:"varint,1,opt,name=survey,proto3" json:"survey,omitempty"`
+	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // of which the node is the primary
+	Bytes         []uint64               `protobuf:"varint,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`           // of the keys and values of each of them, uncompressed; estimated if there are many keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopySizes) Reset() {
+	*x = CopySizes{}
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopySizes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopySizes) ProtoMessage() {}
+
+func (x *CopySizes) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopySizes.ProtoReflect.Descriptor instead.
+func (*CopySizes) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CopySizes) GetSurvey() uint64 {
+	if x != nil {
+		return x.Survey
+	}
+	return 0
+}
+
+func (x *CopySizes) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *CopySizes) GetBytes() []uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return nil
+}
+
 // Load contains rates since the previous heartbeat, and the current values of everything else.
 type Load struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -539,7 +608,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +620,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +633,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Load) GetReadsPerSecond() float64 {
@@ -686,13 +755,14 @@ type HeartbeatResponse struct {
 	Clocks              *Clocks     `protobuf:"bytes,40,opt,name=clocks,proto3" json:"clocks,omitempty"`                                                         // nodes; absent: a version that does not compare clocks
 	EmptyStorePermitted bool        `protobuf:"varint,41,opt,name=empty_store_permitted,json=emptyStorePermitted,proto3" json:"empty_store_permitted,omitempty"` // nodes with wants_empty_store: stop now, and register with an empty store
 	Access              *AccessList `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                         // absent: access_version is current
+	Survey              uint64      `protobuf:"varint,90,opt,name=survey,proto3" json:"survey,omitempty"`                                                        // nodes: measure the copies, and report CopySizes with this number; 0: nothing is requested
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +774,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +787,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *HeartbeatResponse) GetTableVersion() uint64 {
@@ -790,6 +860,13 @@ func (x *HeartbeatResponse) GetAccess() *AccessList {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetSurvey() uint64 {
+	if x != nil {
+		return x.Survey
+	}
+	return 0
+}
+
 // Clocks is the time by the clocks of all members when the answer was made, in Unix nanoseconds. Each pair contains the
 // two middle clock values in order, or the middle one twice. So no single member can move a time out of this range.
 type Clocks struct {
@@ -805,7 +882,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +894,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +907,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Clocks) GetWallFrom() int64 {
@@ -881,7 +958,7 @@ type TransferLimits struct {
 
 func (x *TransferLimits) Reset() {
 	*x = TransferLimits{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +970,7 @@ func (x *TransferLimits) String() string {
 func (*TransferLimits) ProtoMessage() {}
 
 func (x *TransferLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +983,7 @@ func (x *TransferLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLimits.ProtoReflect.Descriptor instead.
 func (*TransferLimits) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TransferLimits) GetBytesPerSecond() uint64 {
@@ -950,7 +1027,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1039,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1052,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Handover) GetPartition() uint32 {
@@ -1012,7 +1089,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1101,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1114,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LocateRequest) GetTarget() isLocateRequest_Target {
@@ -1093,7 +1170,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1182,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1195,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LocateResponse) GetPartition() *Partition {
@@ -1159,7 +1236,7 @@ type WatchRingRequest struct {
 
 func (x *WatchRingRequest) Reset() {
 	*x = WatchRingRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1171,7 +1248,7 @@ func (x *WatchRingRequest) String() string {
 func (*WatchRingRequest) ProtoMessage() {}
 
 func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1184,7 +1261,7 @@ func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingRequest.ProtoReflect.Descriptor instead.
 func (*WatchRingRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchRingRequest) GetFromVersion() uint64 {
@@ -1209,7 +1286,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1298,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1311,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 type GetClusterResponse struct {
@@ -1263,7 +1340,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1352,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1365,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetClusterResponse) GetSettings() *Settings {
@@ -1429,7 +1506,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1518,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1531,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Level) GetNow() uint32 {
@@ -1488,7 +1565,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1577,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1590,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RaiseLevelRequest) GetClusterId() string {
@@ -1539,7 +1616,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1628,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1641,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseLevelResponse) GetLevel() *Level {
@@ -1589,7 +1666,7 @@ type CoordinatorInfo struct {
 
 func (x *CoordinatorInfo) Reset() {
 	*x = CoordinatorInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1678,7 @@ func (x *CoordinatorInfo) String() string {
 func (*CoordinatorInfo) ProtoMessage() {}
 
 func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1691,7 @@ func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorInfo.ProtoReflect.Descriptor instead.
 func (*CoordinatorInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CoordinatorInfo) GetId() string {
@@ -1688,7 +1765,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1777,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1790,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeInfo) GetMember() *Member {
@@ -1827,7 +1904,7 @@ type GatewayInfo struct {
 
 func (x *GatewayInfo) Reset() {
 	*x = GatewayInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1916,7 @@ func (x *GatewayInfo) String() string {
 func (*GatewayInfo) ProtoMessage() {}
 
 func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1929,7 @@ func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayInfo.ProtoReflect.Descriptor instead.
 func (*GatewayInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GatewayInfo) GetId() string {
@@ -1901,7 +1978,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +1990,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2003,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PartitionProblem) GetPartition() uint32 {
@@ -1963,7 +2040,7 @@ type ChangePartitionRequest struct {
 
 func (x *ChangePartitionRequest) Reset() {
 	*x = ChangePartitionRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2052,7 @@ func (x *ChangePartitionRequest) String() string {
 func (*ChangePartitionRequest) ProtoMessage() {}
 
 func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2065,7 @@ func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangePartitionRequest) GetClusterId() string {
@@ -2036,7 +2113,7 @@ type ChangePartitionResponse struct {
 
 func (x *ChangePartitionResponse) Reset() {
 	*x = ChangePartitionResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2125,7 @@ func (x *ChangePartitionResponse) String() string {
 func (*ChangePartitionResponse) ProtoMessage() {}
 
 func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2138,7 @@ func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangePartitionResponse) GetDecided() *Partition {
@@ -2089,7 +2166,7 @@ type ChangePartitionsRequest struct {
 
 func (x *ChangePartitionsRequest) Reset() {
 	*x = ChangePartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2178,7 @@ func (x *ChangePartitionsRequest) String() string {
 func (*ChangePartitionsRequest) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2191,7 @@ func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangePartitionsRequest) GetClusterId() string {
@@ -2148,7 +2225,7 @@ type ChangePartitionsResponse struct {
 
 func (x *ChangePartitionsResponse) Reset() {
 	*x = ChangePartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2237,7 @@ func (x *ChangePartitionsResponse) String() string {
 func (*ChangePartitionsResponse) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2250,7 @@ func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangePartitionsResponse) GetResults() []*ChangePartitionsResponse_Result {
@@ -2200,7 +2277,7 @@ type RecoverPartitionsRequest struct {
 
 func (x *RecoverPartitionsRequest) Reset() {
 	*x = RecoverPartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2289,7 @@ func (x *RecoverPartitionsRequest) String() string {
 func (*RecoverPartitionsRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2302,7 @@ func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecoverPartitionsRequest) GetClusterId() string {
@@ -2252,7 +2329,7 @@ type RecoverPartitionsResponse struct {
 
 func (x *RecoverPartitionsResponse) Reset() {
 	*x = RecoverPartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2341,7 @@ func (x *RecoverPartitionsResponse) String() string {
 func (*RecoverPartitionsResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2354,7 @@ func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecoverPartitionsResponse) GetResults() []*RecoverPartitionsResponse_Result {
@@ -2304,7 +2381,7 @@ type GetClusterResponse_MemberIdentity struct {
 
 func (x *GetClusterResponse_MemberIdentity) Reset() {
 	*x = GetClusterResponse_MemberIdentity{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2393,7 @@ func (x *GetClusterResponse_MemberIdentity) String() string {
 func (*GetClusterResponse_MemberIdentity) ProtoMessage() {}
 
 func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2406,7 @@ func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use GetClusterResponse_MemberIdentity.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_MemberIdentity) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *GetClusterResponse_MemberIdentity) GetMember() string {
@@ -2358,7 +2435,7 @@ type GetClusterResponse_Clash struct {
 
 func (x *GetClusterResponse_Clash) Reset() {
 	*x = GetClusterResponse_Clash{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2447,7 @@ func (x *GetClusterResponse_Clash) String() string {
 func (*GetClusterResponse_Clash) ProtoMessage() {}
 
 func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2460,7 @@ func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse_Clash.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_Clash) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12, 1}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13, 1}
 }
 
 func (x *GetClusterResponse_Clash) GetMember() string {
@@ -2418,7 +2495,7 @@ type ChangePartitionsRequest_Change struct {
 
 func (x *ChangePartitionsRequest_Change) Reset() {
 	*x = ChangePartitionsRequest_Change{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2507,7 @@ func (x *ChangePartitionsRequest_Change) String() string {
 func (*ChangePartitionsRequest_Change) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2520,7 @@ func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest_Change.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest_Change) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23, 0}
 }
 
 func (x *ChangePartitionsRequest_Change) GetExpectedEpoch() uint64 {
@@ -2478,7 +2555,7 @@ type ChangePartitionsResponse_Result struct {
 
 func (x *ChangePartitionsResponse_Result) Reset() {
 	*x = ChangePartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2567,7 @@ func (x *ChangePartitionsResponse_Result) String() string {
 func (*ChangePartitionsResponse_Result) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2580,7 @@ func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24, 0}
 }
 
 func (x *ChangePartitionsResponse_Result) GetDecided() *Partition {
@@ -2539,7 +2616,7 @@ type RecoverPartitionsRequest_Item struct {
 
 func (x *RecoverPartitionsRequest_Item) Reset() {
 	*x = RecoverPartitionsRequest_Item{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2628,7 @@ func (x *RecoverPartitionsRequest_Item) String() string {
 func (*RecoverPartitionsRequest_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2641,7 @@ func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
 }
 
 func (x *RecoverPartitionsRequest_Item) GetPartition() uint32 {
@@ -2606,7 +2683,7 @@ type RecoverPartitionsResponse_Result struct {
 
 func (x *RecoverPartitionsResponse_Result) Reset() {
 	*x = RecoverPartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2695,7 @@ func (x *RecoverPartitionsResponse_Result) String() string {
 func (*RecoverPartitionsResponse_Result) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2708,7 @@ func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *RecoverPartitionsResponse_Result) GetDecided() *Partition {
@@ -2670,7 +2747,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\x95\b\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xc9\b\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2703,7 +2780,15 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\bconcerns\x18F \x03(\v2\x11.kring.v1.ConcernR\bconcerns\x12'\n" +
 	"\x06stalls\x18G \x03(\v2\x0f.kring.v1.StallR\x06stalls\x12(\n" +
 	"\x06delays\x183 \x01(\v2\x10.kring.v1.DelaysR\x06delays\x12%\n" +
-	"\x0erefusing_peers\x184 \x03(\tR\rrefusingPeers\"\xb5\x04\n" +
+	"\x0erefusing_peers\x184 \x03(\tR\rrefusingPeers\x122\n" +
+	"\n" +
+	"copy_sizes\x18Z \x01(\v2\x13.kring.v1.CopySizesR\tcopySizes\"Y\n" +
+	"\tCopySizes\x12\x16\n" +
+	"\x06survey\x18\x01 \x01(\x04R\x06survey\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\rR\n" +
+	"partitions\x12\x14\n" +
+	"\x05bytes\x18\x03 \x03(\x04R\x05bytes\"\xb5\x04\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2722,7 +2807,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
 	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
-	"\bchecking\x18\x15 \x01(\bR\bchecking\"\xbf\x03\n" +
+	"\bchecking\x18\x15 \x01(\bR\bchecking\"\xd7\x03\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +
@@ -2734,7 +2819,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x15 \x01(\tR\rleaderAddress\x12(\n" +
 	"\x06clocks\x18( \x01(\v2\x10.kring.v1.ClocksR\x06clocks\x122\n" +
 	"\x15empty_store_permitted\x18) \x01(\bR\x13emptyStorePermitted\x12,\n" +
-	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\"\x8a\x01\n" +
+	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x12\x16\n" +
+	"\x06survey\x18Z \x01(\x04R\x06survey\"\x8a\x01\n" +
 	"\x06Clocks\x12\x1b\n" +
 	"\twall_from\x18\x01 \x01(\x03R\bwallFrom\x12\x17\n" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
@@ -2918,127 +3004,129 @@ func file_kring_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_kring_v1_coordinator_proto_goTypes = []any{
 	(HeartbeatRole)(0),                        // 0: kring.v1.HeartbeatRole
 	(PartitionProblem_Kind)(0),                // 1: kring.v1.PartitionProblem.Kind
 	(*RegisterRequest)(nil),                   // 2: kring.v1.RegisterRequest
 	(*RegisterResponse)(nil),                  // 3: kring.v1.RegisterResponse
 	(*HeartbeatRequest)(nil),                  // 4: kring.v1.HeartbeatRequest
-	(*Load)(nil),                              // 5: kring.v1.Load
-	(*HeartbeatResponse)(nil),                 // 6: kring.v1.HeartbeatResponse
-	(*Clocks)(nil),                            // 7: kring.v1.Clocks
-	(*TransferLimits)(nil),                    // 8: kring.v1.TransferLimits
-	(*Handover)(nil),                          // 9: kring.v1.Handover
-	(*LocateRequest)(nil),                     // 10: kring.v1.LocateRequest
-	(*LocateResponse)(nil),                    // 11: kring.v1.LocateResponse
-	(*WatchRingRequest)(nil),                  // 12: kring.v1.WatchRingRequest
-	(*GetClusterRequest)(nil),                 // 13: kring.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),                // 14: kring.v1.GetClusterResponse
-	(*Level)(nil),                             // 15: kring.v1.Level
-	(*RaiseLevelRequest)(nil),                 // 16: kring.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),                // 17: kring.v1.RaiseLevelResponse
-	(*CoordinatorInfo)(nil),                   // 18: kring.v1.CoordinatorInfo
-	(*NodeInfo)(nil),                          // 19: kring.v1.NodeInfo
-	(*GatewayInfo)(nil),                       // 20: kring.v1.GatewayInfo
-	(*PartitionProblem)(nil),                  // 21: kring.v1.PartitionProblem
-	(*ChangePartitionRequest)(nil),            // 22: kring.v1.ChangePartitionRequest
-	(*ChangePartitionResponse)(nil),           // 23: kring.v1.ChangePartitionResponse
-	(*ChangePartitionsRequest)(nil),           // 24: kring.v1.ChangePartitionsRequest
-	(*ChangePartitionsResponse)(nil),          // 25: kring.v1.ChangePartitionsResponse
-	(*RecoverPartitionsRequest)(nil),          // 26: kring.v1.RecoverPartitionsRequest
-	(*RecoverPartitionsResponse)(nil),         // 27: kring.v1.RecoverPartitionsResponse
-	(*GetClusterResponse_MemberIdentity)(nil), // 28: kring.v1.GetClusterResponse.MemberIdentity
-	(*GetClusterResponse_Clash)(nil),          // 29: kring.v1.GetClusterResponse.Clash
-	(*ChangePartitionsRequest_Change)(nil),    // 30: kring.v1.ChangePartitionsRequest.Change
-	(*ChangePartitionsResponse_Result)(nil),   // 31: kring.v1.ChangePartitionsResponse.Result
-	(*RecoverPartitionsRequest_Item)(nil),     // 32: kring.v1.RecoverPartitionsRequest.Item
-	(*RecoverPartitionsResponse_Result)(nil),  // 33: kring.v1.RecoverPartitionsResponse.Result
-	(*Member)(nil),                            // 34: kring.v1.Member
-	(*TransferProgress)(nil),                  // 35: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),                     // 36: kring.v1.LatencyCounts
-	(*Concern)(nil),                           // 37: kring.v1.Concern
-	(*Stall)(nil),                             // 38: kring.v1.Stall
-	(*Delays)(nil),                            // 39: kring.v1.Delays
-	(*AccessList)(nil),                        // 40: kring.v1.AccessList
-	(*Replica)(nil),                           // 41: kring.v1.Replica
-	(*Partition)(nil),                         // 42: kring.v1.Partition
-	(*Settings)(nil),                          // 43: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 44: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 45: kring.v1.Wait
-	(*Sidelining)(nil),                        // 46: kring.v1.Sidelining
-	(ErrorCode)(0),                            // 47: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 48: kring.v1.WatchRingResponse
+	(*CopySizes)(nil),                         // 5: kring.v1.CopySizes
+	(*Load)(nil),                              // 6: kring.v1.Load
+	(*HeartbeatResponse)(nil),                 // 7: kring.v1.HeartbeatResponse
+	(*Clocks)(nil),                            // 8: kring.v1.Clocks
+	(*TransferLimits)(nil),                    // 9: kring.v1.TransferLimits
+	(*Handover)(nil),                          // 10: kring.v1.Handover
+	(*LocateRequest)(nil),                     // 11: kring.v1.LocateRequest
+	(*LocateResponse)(nil),                    // 12: kring.v1.LocateResponse
+	(*WatchRingRequest)(nil),                  // 13: kring.v1.WatchRingRequest
+	(*GetClusterRequest)(nil),                 // 14: kring.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),                // 15: kring.v1.GetClusterResponse
+	(*Level)(nil),                             // 16: kring.v1.Level
+	(*RaiseLevelRequest)(nil),                 // 17: kring.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),                // 18: kring.v1.RaiseLevelResponse
+	(*CoordinatorInfo)(nil),                   // 19: kring.v1.CoordinatorInfo
+	(*NodeInfo)(nil),                          // 20: kring.v1.NodeInfo
+	(*GatewayInfo)(nil),                       // 21: kring.v1.GatewayInfo
+	(*PartitionProblem)(nil),                  // 22: kring.v1.PartitionProblem
+	(*ChangePartitionRequest)(nil),            // 23: kring.v1.ChangePartitionRequest
+	(*ChangePartitionResponse)(nil),           // 24: kring.v1.ChangePartitionResponse
+	(*ChangePartitionsRequest)(nil),           // 25: kring.v1.ChangePartitionsRequest
+	(*ChangePartitionsResponse)(nil),          // 26: kring.v1.ChangePartitionsResponse
+	(*RecoverPartitionsRequest)(nil),          // 27: kring.v1.RecoverPartitionsRequest
+	(*RecoverPartitionsResponse)(nil),         // 28: kring.v1.RecoverPartitionsResponse
+	(*GetClusterResponse_MemberIdentity)(nil), // 29: kring.v1.GetClusterResponse.MemberIdentity
+	(*GetClusterResponse_Clash)(nil),          // 30: kring.v1.GetClusterResponse.Clash
+	(*ChangePartitionsRequest_Change)(nil),    // 31: kring.v1.ChangePartitionsRequest.Change
+	(*ChangePartitionsResponse_Result)(nil),   // 32: kring.v1.ChangePartitionsResponse.Result
+	(*RecoverPartitionsRequest_Item)(nil),     // 33: kring.v1.RecoverPartitionsRequest.Item
+	(*RecoverPartitionsResponse_Result)(nil),  // 34: kring.v1.RecoverPartitionsResponse.Result
+	(*Member)(nil),                            // 35: kring.v1.Member
+	(*TransferProgress)(nil),                  // 36: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),                     // 37: kring.v1.LatencyCounts
+	(*Concern)(nil),                           // 38: kring.v1.Concern
+	(*Stall)(nil),                             // 39: kring.v1.Stall
+	(*Delays)(nil),                            // 40: kring.v1.Delays
+	(*AccessList)(nil),                        // 41: kring.v1.AccessList
+	(*Replica)(nil),                           // 42: kring.v1.Replica
+	(*Partition)(nil),                         // 43: kring.v1.Partition
+	(*Settings)(nil),                          // 44: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 45: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 46: kring.v1.Wait
+	(*Sidelining)(nil),                        // 47: kring.v1.Sidelining
+	(ErrorCode)(0),                            // 48: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 49: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
-	34, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
+	35, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
 	0,  // 1: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
-	5,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
-	35, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
-	36, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	37, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	38, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	39, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	9,  // 8: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	8,  // 9: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	7,  // 10: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	40, // 11: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	41, // 12: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	42, // 13: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	34, // 14: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	43, // 15: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	18, // 16: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	19, // 17: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	20, // 18: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	21, // 19: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	15, // 20: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	28, // 21: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	29, // 22: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	44, // 23: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	37, // 24: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	45, // 25: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	46, // 26: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	15, // 27: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	34, // 28: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	5,  // 29: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 30: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	42, // 31: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	41, // 32: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	42, // 33: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	41, // 34: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	30, // 35: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	31, // 36: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	32, // 37: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	33, // 38: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	42, // 39: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	42, // 40: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	47, // 41: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	41, // 42: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	42, // 43: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	47, // 44: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 45: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 46: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	10, // 47: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	12, // 48: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	13, // 49: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	22, // 50: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	24, // 51: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	26, // 52: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	16, // 53: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 54: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	6,  // 55: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	11, // 56: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	48, // 57: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	14, // 58: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	23, // 59: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	25, // 60: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	27, // 61: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	17, // 62: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	54, // [54:63] is the sub-list for method output_type
-	45, // [45:54] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	6,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
+	36, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
+	37, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
+	38, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	39, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	40, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	5,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	10, // 9: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	9,  // 10: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	8,  // 11: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	41, // 12: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	42, // 13: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	43, // 14: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	35, // 15: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	44, // 16: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	19, // 17: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	20, // 18: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	21, // 19: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	22, // 20: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	16, // 21: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	29, // 22: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	30, // 23: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	45, // 24: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	38, // 25: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	46, // 26: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	47, // 27: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	16, // 28: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	35, // 29: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	6,  // 30: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 31: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	43, // 32: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	42, // 33: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	43, // 34: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	42, // 35: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	31, // 36: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	32, // 37: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	33, // 38: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	34, // 39: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	43, // 40: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	43, // 41: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	48, // 42: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	42, // 43: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	43, // 44: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	48, // 45: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 46: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 47: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	11, // 48: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	13, // 49: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	14, // 50: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	23, // 51: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	25, // 52: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	27, // 53: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	17, // 54: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 55: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	7,  // 56: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	12, // 57: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	49, // 58: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	15, // 59: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	24, // 60: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	26, // 61: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	28, // 62: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	18, // 63: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	55, // [55:64] is the sub-list for method output_type
+	46, // [46:55] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3053,7 +3141,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
-	file_kring_v1_coordinator_proto_msgTypes[8].OneofWrappers = []any{
+	file_kring_v1_coordinator_proto_msgTypes[9].OneofWrappers = []any{
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),
 	}
@@ -3063,7 +3151,7 @@ func file_kring_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_proto_rawDesc), len(file_kring_v1_coordinator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
