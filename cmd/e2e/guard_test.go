@@ -10,24 +10,31 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// unlimited is a rate in bytes per second that no disk reaches.
-const unlimited = 1 << 40
+// Rates in bytes per second.
+const (
+	unlimited  = 1 << 40 // no disk reaches it
+	narrowLink = 3 << 20 // transfers fill it before they exhaust the cores
+)
 
-// figureGuard measures how a sixth node joins a new cluster. There are three cases: under load with the guard, under
-// the same load without it, and without load or limits. It also measures a plain copy for comparison.
+// figureGuard measures how a sixth node joins a new cluster. There are three cases: under load on a narrow link with the
+// guard, the same without it, and without load or limits. It also measures a plain copy for comparison. It needs root.
 func figureGuard(t *testing.T) {
+	require.NoError(t, netns.Possible())
 	out := newFigures("guard", "a sixth node joins, with and without the guard")
 	defer func() { out.show(t) }()
-	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB", figureKeys(t)))
+	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB", figureKeys(t)),
+		fmt.Sprintf("under load, the link to the new node carries %s a second", mib(narrowLink)))
 	var rate float64
 	grown := grownPeak(t, 6)
 	for _, guarded := range []bool{true, false} {
 		name := map[bool]string{true: "guard on", false: "guard off"}[guarded]
 		t.Run(name, func(t *testing.T) {
-			r := startRebalancing(t, out, 6)
+			r := startRebalancing(t, out, 6, true)
+			require.NoError(t, r.links.Narrow("n6", narrowLink))
 			if rate == 0 { // both runs use the same rate
 				var what string
 				rate, what = r.halfLoad(grown)
@@ -43,7 +50,7 @@ func figureGuard(t *testing.T) {
 		})
 	}
 	t.Run("no load", func(t *testing.T) {
-		r := startRebalancing(t, out, 6)
+		r := startRebalancing(t, out, 6, false)
 		r.calm = 0
 		r.limit(func(l *api.Limits) { l.Guard.Off, l.NodeBytesPerSecond = true, unlimited })
 		o := r.apply(r.sixth())

@@ -35,8 +35,9 @@ type rebalancing struct {
 	calm  time.Duration // how long the load is measured before each step
 }
 
-// startRebalancing starts a cluster of 5 nodes and fills it. The other nodes start later.
-func startRebalancing(t *testing.T, out *figures, nodes int) *rebalancing {
+// startRebalancing starts a cluster of 5 nodes and fills it. The other nodes start later. With networks, each member has a link
+// of its own.
+func startRebalancing(t *testing.T, out *figures, nodes int, networks bool) *rebalancing {
 	t.Helper()
 	var later []string
 	for i := 6; i <= nodes; i++ {
@@ -44,7 +45,7 @@ func startRebalancing(t *testing.T, out *figures, nodes int) *rebalancing {
 	}
 	r := &rebalancing{
 		t: t, out: out, calm: setting(t, "KRING_FIGURES_CALM", 30*time.Second, time.ParseDuration),
-		breakable: startBreakable(t, local.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{later: later}),
+		breakable: startBreakable(t, local.Request{Coordinators: 3, Nodes: nodes, Gateways: 2}, isolation{later: later, networks: networks}),
 	}
 	r.watch = watchMoves(t, r.fixture)
 	r.tr = newTraffic(t, r.breakable, figureKeys(t))
@@ -217,7 +218,7 @@ func figureRebalance(t *testing.T) {
 	out := newFigures("rebalance", "5, 6, 10 and 7 nodes under load")
 	defer func() { out.show(t) }()
 	grown := grownPeak(t, 10)
-	r := startRebalancing(t, out, 10)
+	r := startRebalancing(t, out, 10, false)
 	rate, what := r.halfLoad(grown)
 	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB, %d partitions, %s", len(r.tr.newest), r.Topology().Partitions, what))
 	stop := r.tr.start(t, rate)

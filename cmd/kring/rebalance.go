@@ -92,7 +92,7 @@ const limitsHelp = `Change the limits of transfers, even of running ones. Limits
 command prints the limits.
 
 Rates are in bytes a second: 20M is 20 MiB. The guard slows transfers down while the clients' p99 latency at the
-gateways is above --guard-p99. 0 means 1.3 times the p99 before the transfers began, at least 5 ms. The guard never
+gateways is above --guard-p99. 0 means 3 times the p99 before the transfers began, at least 20 ms. The guard never
 reduces repair of partitions with too few copies below --repair-floor.`
 
 func newLimits() *cobra.Command {

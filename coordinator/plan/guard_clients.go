@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -19,6 +20,24 @@ const (
 	maxLatencyBars  = 8192
 	maxLatencyCount = 1 << 32
 )
+
+// clientWait summarizes the latency of client requests in a period.
+type clientWait struct {
+	requests  uint64
+	perSecond float64
+	errors    float64 // a second
+	p50, p99  time.Duration
+	// late counts the requests that took longer than a threshold, and others counts all requests. Both omit the time
+	// slot with the most late requests: a single disk stall delays all requests at that moment, with or without
+	// transfers.
+	late, others uint64
+}
+
+// slow reports whether more requests were late than a p99 at the threshold explains, by two standard deviations.
+func (w clientWait) slow() bool {
+	expected := float64(w.others) / 100
+	return float64(w.late) > expected+2*math.Sqrt(expected)
+}
 
 // clientWindow merges the gateways' reports of the last guardPatience.
 type clientWindow struct {

@@ -23,14 +23,12 @@ type plant struct {
 	settings *kringv1.Guard
 	requests float64                     // a second
 	p99      func(moved float64) float64 // in milliseconds, for the share of the rate in use
-	capacity float64                     // the highest share that the disks can handle
 	moving   bool
-	used     []float64 // shares in use at the last heartbeats, newest last
 	all      *hdr.Histogram
 }
 
 func newPlant(requests float64, p99 func(float64) float64) *plant {
-	p := &plant{rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_000_000, 0), requests: requests, p99: p99, capacity: 1}
+	p := &plant{rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_000_000, 0), requests: requests, p99: p99}
 	p.all = newClientHistogram()
 	p.window.forget(p.now)
 	return p
@@ -44,11 +42,7 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 		p.now = p.now.Add(beat)
 		moved := 0.0
 		if p.moving {
-			moved = min(told, p.capacity)
-		}
-		p.used = append(p.used, moved)
-		if len(p.used) > 25 {
-			p.used = p.used[1:]
+			moved = told
 		}
 		p.window.add(p.latencies(p.p99(moved), beat), p.now)
 		told = p.guard.share
@@ -56,12 +50,8 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			shares = append(shares, p.guard.share)
 			continue
 		}
-		used := 0.0
-		for _, u := range p.used {
-			used = max(used, u)
-		}
 		p.guard.look(guardLook{
-			now: p.now, settings: p.settings, moving: p.moving, used: used,
+			now: p.now, settings: p.settings, moving: p.moving,
 			recent: p.window.waited(time.Time{}, p.now, 0),
 			fresh:  p.window.waited(p.guard.evidenceFrom(), p.now, p.guard.threshold),
 		})
@@ -99,61 +89,42 @@ func mean(of []float64) float64 {
 func TestGuardConverges(t *testing.T) {
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		calm := 4 + 46*rng.Float64()        // in milliseconds
-		right := 0.06 + 0.74*rng.Float64()  // share at which the p99 is 50% higher
+		calm := 8 + 42*rng.Float64()        // in milliseconds
+		right := 0.06 + 0.74*rng.Float64()  // share at which the p99 reaches the limit
 		power := 1 + 2*rng.Float64()        // steepness
 		requests := 200 + 300*rng.Float64() // a second
 		at := fmt.Sprintf("calm %.1f ms, right %.2f, power %.1f, %.0f requests/s", calm, right, power, requests)
-		p := newPlant(requests, func(moved float64) float64 { return calm * (1 + 0.5*math.Pow(moved/right, power)) })
+		p := newPlant(requests, func(moved float64) float64 { return calm * (1 + (guardTolerance-1)*math.Pow(moved/right, power)) })
 		p.run(time.Minute)
 		require.InEpsilon(t, calm*1000, median(p.guard.calm).Microseconds(), 0.25, at)
 		p.moving = true
 		begun := p.run(time.Minute)
-		require.Less(t, begun[5], 0.05, "moves begin slowly: %s", at)
+		require.Less(t, begun[3], 2*guardBegin, "moves begin slowly: %s", at)
 		p.all.Reset()
 		settled := p.run(2 * time.Minute)
 		require.InDelta(t, 1, mean(settled)/right, 0.5, "the mean is near the right share: %s", at)
-		require.Less(t, float64(p.all.ValueAtQuantile(99)), 2000*calm, "clients' p99 of all this time: %s", at)
+		require.Less(t, float64(p.all.ValueAtQuantile(99)), 1500*guardTolerance*calm, "clients' p99 of all this time: %s", at)
 		slices.Sort(settled)
 		require.Less(t, settled[len(settled)*95/100], 2.2*right, "hardly ever far above: %s", at)
 		require.Greater(t, settled[len(settled)*5/100], right/4, "hardly ever far below: %s", at)
 		p.moving = false
 		p.run(guardPatience)
-		require.InDelta(t, guardFloor, p.guard.share, 1e-9, "the next begin slowly, too: %s", at)
+		require.InDelta(t, guardBegin, p.guard.share, 1e-9, "the next begin slowly, too: %s", at)
 	}
 }
 
-// A share far above the capacity of the disks limits nothing, so the first step down starts from the rate in use.
-func TestGuardBeginsAtWhatIsUsed(t *testing.T) {
-	slow := false
-	p := newPlant(1000, func(float64) float64 {
-		if slow {
-			return 100
-		}
-		return 4
-	})
-	p.capacity = 0.1
-	p.run(30 * time.Second)
-	p.moving = true
-	shares := p.run(2 * time.Minute)
-	require.InDelta(t, 1, shares[len(shares)-1], 1e-9, "no client waits for moves")
-	slow = true
-	shares = p.run(3 * time.Second)
-	require.LessOrEqual(t, shares[len(shares)-1], 0.1*guardDown+1e-9)
-}
-
 func TestGuardFloorAndSettings(t *testing.T) {
-	p := newPlant(1000, func(moved float64) float64 { return 10 + 1000*moved })
+	p := newPlant(1000, func(moved float64) float64 { return 10 + 20_000*moved })
 	p.run(30 * time.Second)
 	p.moving = true
-	p.run(30 * time.Second)
-	require.InDelta(t, 15, float64(p.guard.threshold.Microseconds())/1000, 4)
-	require.InDelta(t, guardFloor, p.guard.share, 0.01, "never below the floor")
+	p.run(10 * time.Second)
+	require.InDelta(t, 30, float64(p.guard.threshold.Microseconds())/1000, 8)
+	require.InDelta(t, guardFloor, p.guard.share, 1e-9, "never below the floor")
 
 	p.settings = &kringv1.Guard{P99Micros: 400_000}
-	p.run(time.Minute)
+	p.run(2 * time.Minute)
 	require.Equal(t, 400*time.Millisecond, p.guard.threshold)
-	require.InDelta(t, 0.39, p.guard.share, 0.15)
+	require.InDelta(t, 0.02, p.guard.share, 0.01)
 
 	p.settings = &kringv1.Guard{Off: true}
 	p.run(time.Second)
@@ -178,17 +149,17 @@ func TestGuardLetsGoWithoutClients(t *testing.T) {
 	require.False(t, p.guard.guarding)
 }
 
-// A leader that is elected during transfers does not know the baseline. It measures it at the lowest share.
+// A leader that is elected during transfers does not know the baseline. It measures it at the first share.
 func TestGuardOfANewLeader(t *testing.T) {
 	p := newPlant(1000, func(moved float64) float64 { return 10 + 100*moved })
 	p.moving = true
 	shares := p.run(guardPatience)
 	for _, s := range shares[5:] {
-		require.InDelta(t, guardFloor, s, 1e-9)
+		require.InDelta(t, guardBegin, s, 1e-9)
 	}
 	p.run(90 * time.Second)
-	require.InDelta(t, 18, float64(p.guard.threshold.Microseconds())/1000, 5)
-	require.Greater(t, p.guard.share, 2*guardFloor)
+	require.InDelta(t, 49, float64(p.guard.threshold.Microseconds())/1000, 10)
+	require.Greater(t, p.guard.share, 2*guardBegin)
 }
 
 // If something else causes the latency, transfers do not stay slow permanently.
@@ -199,11 +170,9 @@ func TestGuardRenewsWhatIsUsual(t *testing.T) {
 	p.moving = true
 	p.run(time.Minute)
 	calm = 40 // the load rises for another reason
-	p.run(40 * time.Second)
+	p.run(20 * time.Second)
 	require.InDelta(t, guardFloor, p.guard.share, 1e-9)
-	p.run(time.Minute)
-	require.InDelta(t, 3*4*guardTolerance, float64(p.guard.threshold.Microseconds())/1000, 6, "not all of it is believed at once")
-	p.run(5 * time.Minute)
+	p.run(2 * time.Minute)
 	require.InDelta(t, 40*guardTolerance, float64(p.guard.threshold.Microseconds())/1000, 15)
 	require.Greater(t, p.guard.share, 0.1)
 }
@@ -222,7 +191,7 @@ func TestGuardForgivesAStallBefore(t *testing.T) {
 	p.run(2 * guardPatience)
 	stalled, p.moving = false, true
 	p.run(2 * time.Second)
-	require.InDelta(t, 15, float64(p.guard.threshold.Microseconds())/1000, 4)
+	require.InDelta(t, 30, float64(p.guard.threshold.Microseconds())/1000, 8)
 }
 
 func TestClientWindow(t *testing.T) {
@@ -265,7 +234,7 @@ func TestGuardIsQuickWhereNobodyWaits(t *testing.T) {
 	for _, share := range p.run(7 * time.Second) {
 		moved += share / 5
 	}
-	require.Greater(t, moved, 0.8)
+	require.Greater(t, moved, 2.0)
 }
 
 // A short latency peak with another cause delays moves by only a few seconds.
@@ -279,7 +248,7 @@ func TestGuardReturnsAfterAFalseAlarm(t *testing.T) {
 	calm = 100
 	p.run(time.Second)
 	calm = 7
-	shares = p.run(6 * time.Second)
+	shares = p.run(20 * time.Second)
 	require.Less(t, slices.Min(shares), 0.6, "the alarm was heard")
-	require.Greater(t, shares[len(shares)-1], guardNear)
+	require.Greater(t, shares[len(shares)-1], 0.9)
 }

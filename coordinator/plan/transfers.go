@@ -41,10 +41,10 @@ type Moves struct {
 
 // movingNode holds the reports of one node.
 type movingNode struct {
-	boot           uint64
-	at             time.Time
-	sent, received meter
-	transfers      map[ring.PartitionID]*transfer
+	boot      uint64
+	at        time.Time
+	received  meter
+	transfers map[ring.PartitionID]*transfer
 }
 
 // transfer is a copy that a node receives.
@@ -85,7 +85,6 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 		m.nodes[id] = n
 	}
 	n.at = now
-	n.sent.add(now, req.GetTransferBytesSent())
 	n.received.add(now, req.GetTransferBytesReceived())
 	told := req.GetTransfers()
 	if len(told) > 0 || req.GetBackingUp() {
@@ -128,17 +127,14 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.looked, m.version, m.settings, m.repairs = now, t.Version, settings, repairs
-	used := 0.0
 	for id, n := range m.nodes {
 		if now.Sub(n.at) > nodeForgets && t.Member(id) == nil {
 			delete(m.nodes, id)
-			continue
 		}
-		used = max(used, n.sent.peak(now)/float64(settings.GetNodeBytesPerSecond()))
 	}
 	m.recent = m.clients.waited(time.Time{}, now, 0)
 	m.guard.look(guardLook{
-		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor, used: used,
+		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
 		recent: m.recent, fresh: m.clients.waited(m.guard.evidenceFrom(), now, m.guard.threshold),
 	})
 }

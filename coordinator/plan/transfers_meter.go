@@ -45,18 +45,6 @@ func (m *meter) perSecond(now time.Time) float64 {
 	return rateBetween(m.samples[0], m.newest)
 }
 
-// peak returns the highest rate between two stored samples.
-func (m *meter) peak(now time.Time) float64 {
-	if m.n == 0 || now.Sub(m.newest.at) > meterStale {
-		return 0
-	}
-	highest := 0.0
-	for i := 1; i < m.n; i++ {
-		highest = max(highest, rateBetween(m.samples[i-1], m.samples[i]))
-	}
-	return highest
-}
-
 // rateBetween returns 0 if the samples are too close in time.
 func rateBetween(from, to meterSample) float64 {
 	took := to.at.Sub(from.at)

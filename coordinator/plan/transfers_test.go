@@ -150,12 +150,9 @@ func TestMeter(t *testing.T) {
 	tick(10, 1000)
 	require.InEpsilon(t, 1000, m.perSecond(now), 0.01)
 	tick(2, 5000)
-	require.InEpsilon(t, 5000, m.peak(now), 0.01)
 	require.Less(t, m.perSecond(now), 4000.0)
 	tick(10, 1000)
-	require.InEpsilon(t, 1000, m.peak(now), 0.01)
 	require.Zero(t, m.perSecond(now.Add(time.Minute)))
-	require.Zero(t, m.peak(now.Add(time.Minute)))
 	total = 0 // a restart
 	tick(0.2, 1000)
 	require.Zero(t, m.perSecond(now))

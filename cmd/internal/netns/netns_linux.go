@@ -246,10 +246,12 @@ func (n *Network) Close() error {
 	return errors.Join(failures...)
 }
 
-func ip(arguments ...string) error {
-	output, err := exec.Command("ip", arguments...).CombinedOutput()
+func ip(arguments ...string) error { return run("ip", arguments...) }
+
+func run(program string, arguments ...string) error {
+	output, err := exec.Command(program, arguments...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("ip %s: %w: %s", strings.Join(arguments, " "), err, output)
+		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(arguments, " "), err, output)
 	}
 	return nil
 }

@@ -33,6 +33,9 @@ func (*Network) Cut(string, string) error { return errNotHere }
 // Impair fails.
 func (*Network) Impair(string, string, time.Duration, float64) error { return errNotHere }
 
+// Narrow fails.
+func (*Network) Narrow(string, int) error { return errNotHere }
+
 // Mend fails.
 func (*Network) Mend(string, string) error { return errNotHere }
 

@@ -1226,9 +1226,8 @@ func (x *Rebalance) GetGuard() *Guard {
 type Guard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Off   bool                   `protobuf:"varint,1,opt,name=off,proto3" json:"off,omitempty"`
-	// 0: 1.3 times the latency from before the moves began, at least 5 ms. The guard measures the latency again if the
-	// earlier one is unknown. It also does so if latency stays above the limit for a minute although moves are at their
-	// slowest.
+	// 0: 3 times the latency from before the moves began, at least 20 ms. The guard measures the latency again if the
+	// earlier one is unknown, and while moves are at their slowest.
 	P99Micros     uint64 `protobuf:"varint,2,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
