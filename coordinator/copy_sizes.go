@@ -121,12 +121,17 @@ func (s *copySizes) awaited(survey uint64, begun time.Time) <-chan struct{} {
 	return nil
 }
 
+// measured returns the reported sizes. The result must not be modified.
+func (s *copySizes) measured() map[ring.PartitionID]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bytes
+}
+
 // estimator returns a function that estimates the size of one copy of a partition. If no primary has measured the partition,
 // that is the mean of the measured ones. Without any, it is the result of onDisk.
 func (s *copySizes) estimator(onDisk func() uint64) func(ring.PartitionID) uint64 {
-	s.mu.Lock()
-	measured := s.bytes
-	s.mu.Unlock()
+	measured := s.measured()
 	usual := sync.OnceValue(func() uint64 {
 		if len(measured) == 0 {
 			return onDisk()

@@ -7,8 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/coordinator/plan"
-	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -43,20 +41,4 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Equal(t, surveyPatience, time.Since(begun), "a silent node is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 	})
-}
-
-func TestLeastDuration(t *testing.T) {
-	table := &ring.Table{Partitions: make([]ring.Partition, 100)}
-	moves := make([]plan.Move, 100)
-	for i := range moves {
-		table.Partitions[i].Primary.Node = []ring.NodeID{"n1", "n2"}[i%2]
-		moves[i] = plan.Move{Partition: ring.PartitionID(i), To: ring.Replica{Node: "n3", Store: 1}, Bytes: 1<<20 - movecost.Copy}
-	}
-	least := func(rate uint64, perNode, all uint32) time.Duration {
-		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
-		return leastDuration(moves, table, limits, 50*time.Millisecond)
-	}
-	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
-	require.Equal(t, time.Second, least(1<<40, 10, 100), "n3 receives ten times ten copies")
-	require.Equal(t, 5*time.Second, least(1<<40, 10, 2))
 }

@@ -76,6 +76,7 @@ type leader struct {
 	setBackSaid    time.Time // when noticeSetBack last logged an error
 	adoptAsked     time.Time // when the nodes were last asked for their records
 	concernsLooked time.Time // when noteConcerns last judged the cluster
+	endsLooked     time.Time // when endOperations last looked at the operations
 	starvation     starvation
 }
 

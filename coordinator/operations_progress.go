@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -44,7 +45,7 @@ func (c *Coordinator) planFrom(s *state.State, now time.Time) (*plan.Input, erro
 	// Paused moves will resume later, so the plan includes them.
 	return &plan.Input{
 		Table: s.Table, View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)), Preferred: owners,
-		Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk),
+		Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk), Measured: c.sizes.measured(),
 	}, nil
 }
 
@@ -67,7 +68,7 @@ func (c *Coordinator) counted(op *kringv1.Operation, trial *state.State, now tim
 }
 
 // preview describes what op would do. It follows the plan to its end.
-func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *state.State, now time.Time) (*kringv1.OperationPlan, error) {
+func (c *Coordinator) preview(op *kringv1.Operation, trial *state.State, now time.Time) (*kringv1.OperationPlan, error) {
 	in, err := c.planFrom(trial, now)
 	if err != nil {
 		return nil, err
@@ -89,7 +90,9 @@ func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *
 			out.Bytes += m.Bytes
 		}
 	}
-	out.DurationMillis = uint64(leastDuration(whole.Moves, before, c.machine.control().Rebalance, c.moves.GatherFor()).Milliseconds())
+	limited := *in
+	limited.Rebalance = c.machine.control().Rebalance
+	out.DurationMillis = uint64(c.moves.LeastDuration(&limited, whole.Moves, movecost.Copy).Milliseconds())
 	for i, n := range whole.After {
 		b := whole.Before[i]
 		out.Nodes = append(out.Nodes, &kringv1.NodeBalance{
@@ -142,6 +145,10 @@ func (l *leader) endOperations(now time.Time) error {
 	if len(open) == 0 || !l.mapFeed.table().Formed() {
 		return nil
 	}
+	if now.Sub(l.endsLooked) < leadEvery {
+		return nil // to list the remaining moves costs too much for every decision
+	}
+	l.endsLooked = now
 	left := l.left(now)
 	for _, op := range left.Control.Open {
 		if op.GetState() == state.OpPaused || !left.Done(op) {

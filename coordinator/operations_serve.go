@@ -63,7 +63,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 		return nil, err
 	}
 	if req.GetDryRun() {
-		plan, err := c.preview(op, before, trial, now)
+		plan, err := c.preview(op, trial, now)
 		if err != nil {
 			return nil, err
 		}

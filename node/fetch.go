@@ -23,10 +23,14 @@ type fetcher struct {
 	node *Node
 	due  chan struct{} // capacity 1: a request waits, or a place is free
 
+	connections fetchConnections
+
 	mu       sync.Mutex
 	waiting  []replica.Fetch // at most one for each partition, because the protocol requests one at a time
 	running  map[ring.PartitionID]*incoming
 	failures map[ring.PartitionID]failures
+	storing  int       // of running: they have arrived and wait for the store, so they take no place
+	started  time.Time // of the newest snapshot
 }
 
 type failures struct {
@@ -40,9 +44,15 @@ const (
 	fetchRetryMax = 5 * time.Second
 )
 
+// storingPerPlace limits the snapshots that wait for the store. The store makes those that wait together durable in one step.
+const storingPerPlace = 8
+
 func newFetcher(n *Node) *fetcher {
 	return &fetcher{
 		node: n, due: make(chan struct{}, 1),
+		connections: fetchConnections{dial: func(address string) (*grpc.ClientConn, error) {
+			return grpc.NewClient(address, append(n.dialOptions(), transferWindows()...)...)
+		}},
 		running: make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
 	}
 }
@@ -57,6 +67,7 @@ func (f *fetcher) add(fetches []replica.Fetch) {
 
 // run fetches snapshots until ctx ends. That also cancels the snapshots in transfer, and run waits for their end.
 func (f *fetcher) run(ctx context.Context) {
+	defer func() { f.connections.closeIdle(0, time.Now()) }()
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	timer := time.NewTimer(0)
@@ -67,6 +78,9 @@ func (f *fetcher) run(ctx context.Context) {
 			return
 		case <-f.due:
 		case <-timer.C:
+		}
+		if f.connections.closeIdle(spareFor, time.Now()) {
+			timer.Reset(spareFor)
 		}
 		for {
 			inCtx, in, after := f.next(ctx, time.Now())
@@ -89,10 +103,14 @@ func (f *fetcher) run(ctx context.Context) {
 func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.running) >= f.node.pacer.atOnce() {
+	places := f.node.pacer.atOnce()
+	if len(f.waiting) == 0 || len(f.running)-f.storing >= places || f.storing >= storingPerPlace*places {
 		return nil, nil, 0
 	}
-	if len(f.waiting) > 0 && f.node.disk().ownPressure() == pressureExhausted {
+	if wait := f.started.Add(f.node.pacer.fetchesApart()).Sub(now); wait > 0 {
+		return nil, nil, wait
+	}
+	if f.node.disk().ownPressure() == pressureExhausted {
 		return nil, nil, fetchRetryMax
 	}
 	for i, fetch := range f.waiting {
@@ -108,7 +126,7 @@ func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Contex
 		f.waiting = append(f.waiting[:i], f.waiting[i+1:]...)
 		in = &incoming{node: f.node, Fetch: fetch}
 		inCtx, in.cancel = context.WithCancel(ctx)
-		f.running[fetch.Partition] = in
+		f.running[fetch.Partition], f.started = in, now
 		return inCtx, in, 0
 	}
 	return nil, nil, after
@@ -137,6 +155,9 @@ func (f *fetcher) fetch(ctx context.Context, in *incoming) {
 	defer n.metrics.receiving.Dec()
 	start := time.Now()
 	err := in.run(ctx)
+	if err == nil {
+		err = f.store(in)
+	}
 	n.metrics.transferred("in", err)
 	n.arrivals.ends(fetch.Partition, err == nil)
 	log := n.log.With("partition", fetch.Partition, "epoch", fetch.Epoch, "from", fetch.From.Node, "bytes", in.bytes,
@@ -172,6 +193,19 @@ func (f *fetcher) fetch(ctx context.Context, in *incoming) {
 	in.abort()
 }
 
+// store makes a received snapshot durable. Meanwhile the next one may use its place.
+func (f *fetcher) store(in *incoming) error {
+	count := func(n int) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.storing += n
+	}
+	count(1)
+	defer count(-1)
+	wake(f.due)
+	return in.install.Finish()
+}
+
 // incoming is one snapshot that this node receives.
 type incoming struct {
 	replica.Fetch
@@ -183,8 +217,8 @@ type incoming struct {
 	bytes   int
 }
 
-// run receives the whole snapshot and makes it durable.
-func (in *incoming) run(ctx context.Context) error {
+// run receives the whole snapshot.
+func (in *incoming) run(ctx context.Context) (err error) {
 	n := in.node
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -192,12 +226,17 @@ func (in *incoming) run(ctx context.Context) error {
 	if address == "" {
 		return kverr.Newf(kverr.Unavailable, "the partition map has no address of %v", in.From)
 	}
-	// The snapshot has its own connection, so that it does not delay entries and beacons.
-	conn, err := grpc.NewClient(address, append(n.dialOptions(), transferWindows()...)...)
+	conn, err := n.fetcher.connections.take(address)
 	if err != nil {
 		return kverr.New(kverr.Unavailable, err.Error())
 	}
-	defer conn.Close()
+	defer func() {
+		if err == nil {
+			n.fetcher.connections.keep(address, conn, time.Now())
+		} else {
+			conn.Close()
+		}
+	}()
 	stall := time.AfterFunc(transferStall, cancel)
 	defer stall.Stop()
 	stream, err := kringv1.NewPeerServiceClient(conn).Snapshot(ctx, &kringv1.SnapshotRequest{
@@ -218,8 +257,7 @@ func (in *incoming) run(ctx context.Context) error {
 			return err
 		}
 	}
-	stall.Stop()
-	return in.install.Finish()
+	return nil
 }
 
 // transferWindow is the most bytes that a sender may have in transfer: a few chunks. The joiner reads the next chunk

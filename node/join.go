@@ -158,28 +158,33 @@ func (n *Node) take(ctx context.Context, t *ring.Table) {
 	if t.Formed() && t.Member(n.cfg.ID) == nil {
 		wake(n.unnamed)
 	}
-	changed := changedPartitions(n.table.Load(), t)
+	changed, retired := changedPartitions(n.table.Load(), t), retiredSince(n.table.Load(), t)
 	if sidelined := sidelinedIn(t); !slices.Equal(sidelined, sidelinedIn(n.table.Load())) {
 		n.engine.step(&replica.Sideline{Nodes: sidelined})
 	}
 	n.table.Store(t)
 	n.keepSettings(t)
 	n.updateLinks(ctx, t)
-	if retired := retiredIn(t); len(retired) > 0 {
+	if len(retired) > 0 {
 		n.engine.step(&replica.Configure{Retired: retired})
 	}
 	n.configure(changed)
 }
 
-// retiredIn returns the in-sync replicas of t whose data directory is no longer that of a member.
-func retiredIn(t *ring.Table) []ring.Replica {
+// retiredSince returns the in-sync replicas of t whose data directory is no longer that of a member. It may omit those that were
+// already retired in old.
+func retiredSince(old, t *ring.Table) []ring.Replica {
+	partitions := t.Partitions
+	if old != nil && slices.Equal(old.Members, t.Members) {
+		partitions = changedPartitions(old, t)
+	}
 	current := make(map[ring.Replica]bool, len(t.Members))
 	for i := range t.Members {
 		current[t.Members[i].Replica()] = true
 	}
 	var retired []ring.Replica
-	for i := range t.Partitions {
-		for _, r := range t.Partitions[i].InSync {
+	for i := range partitions {
+		for _, r := range partitions[i].InSync {
 			if !current[r] && !slices.Contains(retired, r) {
 				retired = append(retired, r)
 			}

@@ -196,6 +196,13 @@ func (p *pacer) atOnce() int {
 	return p.places
 }
 
+// fetchesApart returns the least time between the starts of two snapshots that this node receives.
+func (p *pacer) fetchesApart() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Duration(p.told.GetFetchesApartMicros()) * time.Microsecond
+}
+
 // linkPace applies the limits to what one link sends. It records how long something has to be held back.
 type linkPace struct {
 	pacer *pacer

@@ -1,7 +1,9 @@
 package plan
 
 import (
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"slices"
+
+	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -19,29 +21,56 @@ const (
 	ranks      = rankLevel + 1
 )
 
-// slots counts transfers: those that each node receives, those that it sends as a primary, and the total.
+// A small copy takes only a part of a place among the transfers: one of placeParts for each partBytes. So one decision starts many
+// small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive only TransfersPerNode
+// snapshots at once.
+const (
+	placeParts = 8
+	partBytes  = 1 << 20
+)
+
+// parts returns how many parts of a place a copy of p takes. If an operator has lowered the number of transfers,
+// each copy takes a whole place.
+func (in *Input) parts(p ring.PartitionID) uint32 {
+	r := in.Rebalance
+	if r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
+		return placeParts
+	}
+	bytes, ok := in.Measured[p]
+	if !ok {
+		return placeParts
+	}
+	return uint32(min(bytes/partBytes+1, placeParts))
+}
+
+// slots counts transfers in parts of a place: those that each node receives, those that it sends as a primary, and the total.
 type slots struct {
+	input        *Input
 	perNode, all uint32
 	in, out      map[ring.NodeID]uint32
 	used         uint32
 }
 
-func newSlots(r *kringv1.Rebalance) *slots {
-	return &slots{perNode: r.GetTransfersPerNode(), all: r.GetTransfers(), in: map[ring.NodeID]uint32{}, out: map[ring.NodeID]uint32{}}
+func newSlots(in *Input) *slots {
+	return &slots{
+		input: in, perNode: in.Rebalance.GetTransfersPerNode() * placeParts, all: in.Rebalance.GetTransfers() * placeParts,
+		in: map[ring.NodeID]uint32{}, out: map[ring.NodeID]uint32{},
+	}
 }
 
 // take counts a transfer. After a restart, all copies of a node may catch up at the same time. Only perNode of them
 // count towards the total: the node runs no more at once, so repairs elsewhere need not wait for the others.
-func (s *slots) take(from, to ring.NodeID) {
+func (s *slots) take(p *ring.Partition, to ring.NodeID) {
+	parts := s.input.parts(p.ID)
 	if s.in[to] < s.perNode {
-		s.used++
+		s.used += parts
 	}
-	s.in[to]++
-	s.out[from]++
+	s.in[to] += parts
+	s.out[p.Primary.Node] += parts
 }
 
-func (s *slots) free(from, to ring.NodeID) bool {
-	return s.used < s.all && s.in[to] < s.perNode && s.out[from] < s.perNode
+func (s *slots) free(p *ring.Partition, to ring.NodeID) bool {
+	return s.used < s.all && s.in[to] < s.perNode && s.out[p.Primary.Node] < s.perNode
 }
 
 // choose selects the changes to decide now. Surplus copies leave, and joiners start in the order of their rank, within
@@ -49,7 +78,7 @@ func (s *slots) free(from, to ring.NodeID) bool {
 func (m *Plan) choose(in *Input) {
 	t := in.Table
 	m.changes, m.wishes, m.state = nil, nil, Counts{}
-	used := newSlots(in.Rebalance)
+	used := newSlots(in)
 	var queues [ranks][]ring.PartitionID
 	for i := range m.seen {
 		v := &m.seen[i]
@@ -61,7 +90,7 @@ func (m *Plan) choose(in *Input) {
 		}
 		p := &t.Partitions[i]
 		for _, r := range v.coming {
-			used.take(p.Primary.Node, r.Node)
+			used.take(p, r.Node)
 		}
 		m.state.UnderWay += len(v.coming)
 		if v.wish != (PrimaryWish{}) {
@@ -84,11 +113,27 @@ func (m *Plan) choose(in *Input) {
 		}
 	}
 	for at, queue := range queues {
-		for _, id := range queue {
+		for _, id := range bySenders(t, queue) {
 			m.begin(in, &t.Partitions[id], rank(at), used)
 		}
 	}
 	m.acted = m.acted || len(m.changes) > 0 || len(m.wishes) > 0
+}
+
+// bySenders returns the partitions so that their primaries take turns. Neighbouring partitions often have the same primary, which
+// would otherwise send alone.
+func bySenders(t *ring.Table, queue []ring.PartitionID) []ring.PartitionID {
+	var turns [][]ring.PartitionID
+	taken := map[ring.NodeID]int{}
+	for _, id := range queue {
+		sender := t.Partitions[id].Primary.Node
+		turn := taken[sender]
+		if turn == len(turns) {
+			turns = append(turns, nil)
+		}
+		turns[turn], taken[sender] = append(turns[turn], id), turn+1
+	}
+	return slices.Concat(turns...)
 }
 
 // begin starts the joiners of one partition that are due, within the limits, and counts the others.
@@ -103,7 +148,7 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 			continue
 		case i >= v.begin && v.urgent:
 			continue // only after the partition is out of danger
-		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !used.free(p.Primary.Node, r.Node):
+		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !used.free(p, r.Node):
 			m.state.Waiting++
 			continue
 		}
@@ -112,7 +157,7 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 			m.state.Waiting++
 			continue
 		}
-		used.take(p.Primary.Node, r.Node)
+		used.take(p, r.Node)
 		m.state.Begun++
 		next, reason = joined, why(at, m.reasonOf(p, v, i), r)
 	}
@@ -177,7 +222,7 @@ func (m *Plan) reasonFor(p *ring.Partition, from, to ring.Replica) ring.Reason {
 		return ring.ReasonRepair
 	case c.draining:
 		return ring.ReasonDrain
-	case m.spreads(p, from, to, zoneOf), m.spreads(p, from, to, machineOf):
+	case m.zoned && (m.spreads(p, from, to, zoneOf) || m.spreads(p, from, to, machineOf)):
 		return ring.ReasonSpread
 	}
 	return ring.ReasonBalance

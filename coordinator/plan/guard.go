@@ -32,7 +32,8 @@ const (
 // it does not react twice to the same cause.
 type guard struct {
 	share     float64         // of the rate: guardFloor to 1
-	guarding  bool            // at the last look
+	watching  bool            // at the last look, the guard was on and there were clients
+	guarding  bool            // and there were transfers
 	creeping  bool            // a share was too high during the present transfers
 	stepped   time.Time       // when share was last judged
 	threshold time.Duration   // latency limit at the last look; 0: off or unknown
@@ -55,8 +56,9 @@ func (g *guard) evidenceFrom() time.Time { return g.stepped.Add(guardSettle) }
 // look processes one input and takes a step if one is due.
 func (g *guard) look(l guardLook) {
 	g.learn(l)
+	g.watching = g.watches(l)
 	switch {
-	case !g.watches(l):
+	case !g.watching:
 		g.guarding, g.threshold, g.share = false, 0, 1
 		return
 	case !l.moving:

@@ -31,6 +31,8 @@ type Input struct {
 	// Held are the nodes of paused operations. No move from or to them starts, except repairs.
 	Held  map[ring.NodeID]bool
 	Bytes func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
+	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.
+	Measured map[ring.PartitionID]uint64
 }
 
 // Move is one copy that moves, is re-replicated, or is dropped.
@@ -67,7 +69,8 @@ type Plan struct {
 	settings ring.Settings
 	members  []planMember
 	byNode   map[ring.NodeID]*planMember
-	fit      int // number of fit members
+	fit      int  // number of fit members
+	zoned    bool // a member has a zone or a machine
 	targets  []partitionTarget
 	seen     []verdict // the last verdict on each partition
 	acted    bool      // the plan has requested a change or handover since the targets were computed
@@ -134,6 +137,7 @@ func (m *Plan) look(in *Input) {
 // ones. They are then judged by the new members.
 func (m *Plan) remember(settings ring.Settings, members []planMember) {
 	m.settings, m.members, m.fit = settings, members, 0
+	m.zoned = slices.ContainsFunc(members, func(c planMember) bool { return c.zone != "" })
 	clear(m.byNode)
 	for i := range members {
 		m.byNode[members[i].node] = &members[i]

@@ -32,7 +32,8 @@ type Moves struct {
 	guard    guard
 	moved    time.Time // when a transfer was last reported
 	looked   time.Time
-	version  uint64 // version of the partition map at the last look
+	guarded  time.Time // when the guard last looked
+	version  uint64    // version of the partition map at the last look
 	recent   clientWait
 	settings *kringv1.Rebalance
 	repairs  map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by the node of their primary; sorted
@@ -61,7 +62,7 @@ func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.guard = guard{share: 1}
+	m.guard, m.guarded = guard{share: 1}, time.Time{}
 	m.moved, m.looked, m.version, m.recent, m.settings, m.repairs = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
@@ -132,7 +133,10 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 			delete(m.nodes, id)
 		}
 	}
-	m.recent = m.clients.waited(time.Time{}, now, 0)
+	if now.Sub(m.guarded) < movesEvery {
+		return
+	}
+	m.guarded, m.recent = now, m.clients.waited(time.Time{}, now, 0)
 	m.guard.look(guardLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
 		recent: m.recent, fresh: m.clients.waited(m.guard.evidenceFrom(), now, m.guard.threshold),
@@ -161,6 +165,10 @@ func repairsOf(t *ring.Table, v View) map[ring.NodeID][]uint32 {
 	return repairs
 }
 
+// fetchesApart spreads the small copies that one decision starts, while clients send requests. If a node took them all at once,
+// its writes would wait for a core until the last one is stored.
+const fetchesApart = 7 * time.Millisecond
+
 // Limits returns the transfer limits for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	m.mu.Lock()
@@ -169,7 +177,12 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		return nil
 	}
 	rate := float64(m.settings.GetNodeBytesPerSecond()) * m.guard.share
+	var apart time.Duration
+	if m.guard.watching {
+		apart = fetchesApart
+	}
 	return &kringv1.TransferLimits{
+		FetchesApartMicros:   uint32(apart.Microseconds()),
 		BytesPerSecond:       max(uint64(rate), 1), // 0 would mean no limit
 		RepairBytesPerSecond: max(uint64(rate), m.settings.GetRepairFloorBytesPerSecond(), 1),
 		Transfers:            m.settings.GetTransfersPerNode(),
@@ -258,11 +271,10 @@ func phaseText(p kringv1.TransferProgress_Phase) string {
 // A majority of the coordinators syncs every decision. Then every node and gateway receives it and builds a new
 // partition map. Without batching, transfers caused 80 decisions a second, which took more CPU time than the transfers
 // themselves. So changes that can wait (ring.CanWait) are decided together, and the planner's steps have the same
-// interval. The interval is usually too short to notice. While clients send requests, it is longer. It then also spreads
-// small copies evenly: a node receives only a few of them (TransfersPerNode) in each interval.
+// interval. The interval is usually too short to notice. While clients send requests, it is longer.
 const (
 	gatherFor        = 20 * time.Millisecond
-	GatherForClients = 80 * time.Millisecond
+	GatherForClients = 200 * time.Millisecond
 )
 
 // GatherFor returns the interval between decisions about moves.

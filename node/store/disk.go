@@ -71,6 +71,7 @@ type disk struct {
 	reclaimer reclaimer
 	collector collector
 	sweeper   sweeper
+	ingester  ingester
 	files     valueFiles
 	sizes     valueSizes
 	space     space
@@ -159,6 +160,7 @@ func newDisk(dir string, options Options) *disk {
 	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, due: make(chan struct{}, 1)}
 	d.sweeper.due, d.sweeper.excuse = make(chan struct{}, 1), d.unlessConfined
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
+	d.ingester.ingest = d.ingestTables
 	d.sizes.init()
 	d.damage.init()
 	d.files.onMissing, d.repairer.disk = d.damage.noteFile, d

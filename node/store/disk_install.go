@@ -261,7 +261,10 @@ func (n *diskInstall) flushRest() error {
 		return err
 	}
 	if n.tables != nil {
-		if err := n.tables.ingest(); err != nil {
+		n.disk.mu.Lock()
+		alone := len(n.disk.installs) == 1
+		n.disk.mu.Unlock()
+		if err := n.tables.ingest(alone); err != nil {
 			return err
 		}
 	}

@@ -1,13 +1,14 @@
 package store
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	iofs "io/fs"
 	"strings"
+	"sync"
 
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -20,6 +21,8 @@ const (
 	// tableSyncBytes is how much of a table is written between syncs. If all of it were synced at the end, the log's
 	// syncs would have to wait for that.
 	tableSyncBytes = 512 << 10
+	// tableBufferBytes is how much of a table is written at once.
+	tableBufferBytes = 256 << 10
 	// tablePrefix begins the names of tables that Pebble has not ingested yet. Pebble ignores them, and New deletes
 	// those that it finds.
 	tablePrefix = "incoming-"
@@ -82,8 +85,7 @@ func (w *tableWriter) open() error {
 	d.space.ask()
 	w.paths = append(w.paths, path)
 	file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes, NoSyncOnClose: true})
-	w.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(file),
-		d.dataOptions.MakeWriterOptions(lowestLevel, d.db.TableFormat()))
+	w.writer = sstable.NewWriter(newTableOutput(file), d.dataOptions.MakeWriterOptions(lowestLevel, d.db.TableFormat()))
 	return nil
 }
 
@@ -97,22 +99,64 @@ func (w *tableWriter) end() error {
 	return dataError(err)
 }
 
-// ingest adds the tables to Pebble. All records are durable on return. No context can cancel it: Pebble only has to
-// link the files and record them, and a canceled attempt would look like a failed disk.
-func (w *tableWriter) ingest() error {
+// ingest adds the tables to Pebble. All records are durable on return. alone means that no other install is in progress.
+func (w *tableWriter) ingest(alone bool) error {
 	if err := w.end(); err != nil {
 		return err
 	}
-	stats, err := w.disk.db.IngestWithStats(context.Background(), w.paths)
+	if err := w.disk.ingester.add(w.paths, alone); err != nil {
+		return err
+	}
+	w.paths = nil // Pebble has taken the files
+	return nil
+}
+
+// ingestTables passes tables to Pebble. No context can cancel it: Pebble only has to link the files and record them, and a
+// canceled attempt would look like a failed disk.
+func (d *disk) ingestTables(paths []string) error {
+	stats, err := d.db.IngestWithStats(context.Background(), paths)
 	if err != nil {
 		return dataError(err)
 	}
 	if stats.MemtableOverlappingFiles > 0 {
-		w.disk.options.Logger.Error("tables of a snapshot overlap with what is being applied, which they never should",
-			"partition", w.partition, "tables", stats.MemtableOverlappingFiles)
+		d.options.Logger.Error("tables of a snapshot overlap with what is being applied, which they never should",
+			"tables", stats.MemtableOverlappingFiles)
 	}
-	w.paths = nil // Pebble has taken the files
 	return nil
+}
+
+// tableOutput writes a table to its file in large pieces. Pebble's own buffer takes one system call for each block.
+type tableOutput struct {
+	file   vfs.File
+	buffer *bufio.Writer
+}
+
+var tableBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, tableBufferBytes) }}
+
+func newTableOutput(file vfs.File) *tableOutput {
+	o := &tableOutput{file: file, buffer: tableBuffers.Get().(*bufio.Writer)}
+	o.buffer.Reset(file)
+	return o
+}
+
+// Write, Finish and Abort implement objstorage.Writable.
+func (o *tableOutput) Write(b []byte) error {
+	_, err := o.buffer.Write(b)
+	return err
+}
+
+func (o *tableOutput) Finish() error {
+	err := o.buffer.Flush()
+	if err == nil {
+		err = o.file.Sync()
+	}
+	tableBuffers.Put(o.buffer)
+	o.buffer = nil
+	return firstError(err, o.file.Close())
+}
+
+func (o *tableOutput) Abort() {
+	_ = o.file.Close() // Pebble aborts after an error, which it returns
 }
 
 // remove deletes the tables that are not ingested.

@@ -952,6 +952,7 @@ type TransferLimits struct {
 	RepairBytesPerSecond uint64                 `protobuf:"varint,2,opt,name=repair_bytes_per_second,json=repairBytesPerSecond,proto3" json:"repair_bytes_per_second,omitempty"` // for partitions that lack copies; 0: no limit
 	Transfers            uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                       // snapshots sent at once; 0: the node's own default
 	Repairs              []uint32               `protobuf:"varint,4,rep,packed,name=repairs,proto3" json:"repairs,omitempty"`                                                    // partitions of this node that count as repair; sorted
+	FetchesApartMicros   uint32                 `protobuf:"varint,90,opt,name=fetches_apart_micros,json=fetchesApartMicros,proto3" json:"fetches_apart_micros,omitempty"`        // least time between the starts of two snapshots that this node receives
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1012,6 +1013,13 @@ func (x *TransferLimits) GetRepairs() []uint32 {
 		return x.Repairs
 	}
 	return nil
+}
+
+func (x *TransferLimits) GetFetchesApartMicros() uint32 {
+	if x != nil {
+		return x.FetchesApartMicros
+	}
+	return 0
 }
 
 // Handover asks a partition's primary to hand the partition over to another in-sync replica. Every answer contains it
@@ -2826,12 +2834,13 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
 	"\tkept_from\x18\x03 \x01(\x03R\bkeptFrom\x12\x17\n" +
 	"\akept_to\x18\x04 \x01(\x03R\x06keptTo\x12\x14\n" +
-	"\x05early\x18\x05 \x01(\bR\x05early\"\xa9\x01\n" +
+	"\x05early\x18\x05 \x01(\bR\x05early\"\xdb\x01\n" +
 	"\x0eTransferLimits\x12(\n" +
 	"\x10bytes_per_second\x18\x01 \x01(\x04R\x0ebytesPerSecond\x125\n" +
 	"\x17repair_bytes_per_second\x18\x02 \x01(\x04R\x14repairBytesPerSecond\x12\x1c\n" +
 	"\ttransfers\x18\x03 \x01(\rR\ttransfers\x12\x18\n" +
-	"\arepairs\x18\x04 \x03(\rR\arepairs\"a\n" +
+	"\arepairs\x18\x04 \x03(\rR\arepairs\x120\n" +
+	"\x14fetches_apart_micros\x18Z \x01(\rR\x12fetchesApartMicros\"a\n" +
 	"\bHandover\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12!\n" +

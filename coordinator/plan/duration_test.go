@@ -1,0 +1,65 @@
+package plan
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+func TestLeastDuration(t *testing.T) {
+	table := &ring.Table{Partitions: make([]ring.Partition, 100)}
+	moves := make([]Move, 100)
+	for i := range moves {
+		table.Partitions[i].Primary = ring.Replica{Node: []ring.NodeID{"n1", "n2"}[i%2], Store: 1}
+		moves[i] = Move{Partition: ring.PartitionID(i), To: ring.Replica{Node: "n3", Store: 1}, Bytes: 768 << 10}
+	}
+	m := NewMoves()
+	least := func(rate uint64, perNode, all uint32) time.Duration {
+		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
+		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10)
+	}
+	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
+	require.Equal(t, 10*2*gatherFor, least(1<<40, 10, 100), "n3 receives ten times ten copies")
+	require.Equal(t, 50*2*gatherFor, least(1<<40, 10, 2))
+
+	m.guard.watching = true
+	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
+	require.Equal(t, 100*fetchesApart, least(1<<40, 200, 200))
+
+	for i := range moves {
+		moves[i].From, moves[i].Reason = table.Partitions[0].Primary, ring.ReasonDrain
+	}
+	require.Equal(t, 12*handoversEvery, least(1<<40, 200, 200), "n1 hands over 50 partitions")
+}
+
+// One decision starts many small copies, from all primaries.
+func TestSmallCopiesSharePlaces(t *testing.T) {
+	table := joined(fiveNodes(t, 1024), "n6")
+	begun := func(bytes uint64, measured bool, limits *kringv1.Rebalance) (copies, senders int) {
+		in := inputOf(table, viewOf(table, Healthy), nil)
+		in.Rebalance, in.Measured = state.WithDefaults(limits), map[ring.PartitionID]uint64{}
+		for i := 0; measured && i < len(table.Partitions); i++ {
+			in.Measured[ring.PartitionID(i)] = bytes
+		}
+		m, err := Make(in)
+		require.NoError(t, err)
+		from := map[string]bool{}
+		for _, change := range m.changes {
+			from[change.GetDesired().GetPrimary().GetNodeId()] = true
+		}
+		return m.state.Begun, len(from)
+	}
+	for bytes, want := range map[uint64]int{0: 64, 200 << 10: 64, 3 << 20: 16, 1 << 30: 8} {
+		copies, senders := begun(bytes, true, nil)
+		require.Equal(t, []int{want, 5}, []int{copies, senders}, "%d bytes", bytes)
+	}
+	copies, _ := begun(0, false, nil)
+	require.Equal(t, 8, copies, "a copy of unknown size")
+	copies, _ = begun(0, true, &kringv1.Rebalance{TransfersPerNode: 1})
+	require.Equal(t, 1, copies, "an operator has lowered the limit")
+}

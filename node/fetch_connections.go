@@ -1,0 +1,58 @@
+package node
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// spareFor is how long a connection waits for the next snapshot.
+const spareFor = 2 * time.Second
+
+// fetchConnections lets the next snapshot from a node use the connection of the last one. For a small copy, a new connection
+// costs more than the data. A connection carries one snapshot at a time, so that it delays no other snapshot, entry or beacon.
+type fetchConnections struct {
+	dial func(address string) (*grpc.ClientConn, error)
+
+	mu    sync.Mutex
+	spare []spareConnection // oldest first; to each node at most as many as snapshots are fetched at once
+}
+
+type spareConnection struct {
+	conn    *grpc.ClientConn
+	address string
+	since   time.Time
+}
+
+// take returns a connection. The caller must close it or pass it to keep.
+func (c *fetchConnections) take(address string) (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, s := range slices.Backward(c.spare) {
+		if s.address == address {
+			c.spare = slices.Delete(c.spare, i, i+1)
+			return s.conn, nil
+		}
+	}
+	return c.dial(address)
+}
+
+// keep takes back a connection that has delivered a whole snapshot.
+func (c *fetchConnections) keep(address string, conn *grpc.ClientConn, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.spare = append(c.spare, spareConnection{conn, address, now})
+}
+
+// closeIdle closes the connections that have been spare for idle. It reports whether others remain.
+func (c *fetchConnections) closeIdle(idle time.Duration, now time.Time) (remain bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.spare) > 0 && now.Sub(c.spare[0].since) >= idle {
+		c.spare[0].conn.Close()
+		c.spare = slices.Delete(c.spare, 0, 1)
+	}
+	return len(c.spare) > 0
+}
