@@ -12,7 +12,7 @@ package ring
 //	4  nodes serve watches and backups, and change the TTL of a key
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
-//	7  coordinators sideline slow nodes; snapshots carry lost values
+//	7  coordinators sideline slow nodes; snapshots carry lost values; gateways store trees
 const NewestLevel = 7
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -49,3 +49,6 @@ const SidelineLevel = 7
 // RepairLevel is the cluster level from which a snapshot may contain a key whose value is damaged on all replicas. Below
 // it, such a key stops the transfer of its partition. All other repairs need no level.
 const RepairLevel = 7
+
+// TreeLevel is the cluster level from which gateways store streams and large collections of Redis as trees.
+const TreeLevel = 7

@@ -14,3 +14,10 @@ const Messages = ".redis/{pubsub}/"
 
 // Cursors is the prefix of the keys at which Redis's SCANs continue.
 const Cursors = ".redis/cursors/"
+
+// Pages and Anchors are the prefixes of the keys that hold large collections; see package tree. They are data of users, but
+// only together with the key of their collection.
+const (
+	Pages   = ".redis/pages/"
+	Anchors = ".redis/trees/"
+)

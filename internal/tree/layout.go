@@ -1,0 +1,90 @@
+package tree
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"strconv"
+	"strings"
+
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/ring"
+)
+
+// This file has the names of the stored keys, and the anchor. All are a stored format.
+
+// ContentTypePrefix begins the content type of a head. The name of Redis's type follows: hash, set, zset, list or stream.
+const ContentTypePrefix = "application/vnd.kring.tree."
+
+// IsHead reports whether a value with this content type is the head of a tree.
+func IsHead(contentType string) bool { return strings.HasPrefix(contentType, ContentTypePrefix) }
+
+// Name identifies the pages of one tree. It has the form {TAG}ID, and is never used again.
+type Name string
+
+// NewName returns a name whose keys are in the partition of key, unless the hash tag of key cannot be repeated.
+func NewName(key string) Name {
+	const idBytes, maxTagBytes = 20, 256
+	id, tag := rand.Text()[:idBytes], string(ring.HashedPart([]byte(key)))
+	if tag == "" || len(tag) > maxTagBytes || strings.Contains(tag, "}") {
+		tag = id
+	}
+	return Name("{" + tag + "}" + id)
+}
+
+// PagePrefix begins the keys of all pages.
+func (n Name) PagePrefix() string { return ownkeys.Pages + string(n) + "/" }
+
+// PageKey returns the key of a page.
+func (n Name) PageKey(number uint64) string { return n.PagePrefix() + strconv.FormatUint(number, 10) }
+
+// AnchorKey returns the key of the anchor.
+func (n Name) AnchorKey() string { return ownkeys.Anchors + string(n) }
+
+// MarkKey returns the key whose existence says that a page and all pages below it are garbage.
+func (n Name) MarkKey(number uint64) string { return n.AnchorKey() + "/" + strconv.FormatUint(number, 10) }
+
+// ParseKey splits the key of a page, an anchor or a mark. The number of an anchor is 0.
+func ParseKey(key string) (name Name, number uint64, ok bool) {
+	rest, isPage := strings.CutPrefix(key, ownkeys.Pages)
+	if !isPage {
+		if rest, ok = strings.CutPrefix(key, ownkeys.Anchors); !ok {
+			return "", 0, false
+		}
+	}
+	tag, rest, closed := strings.Cut(rest, "}")
+	id, digits, numbered := strings.Cut(rest, "/")
+	if !closed || !strings.HasPrefix(tag, "{") || id == "" {
+		return "", 0, false
+	}
+	name = Name(tag + "}" + id)
+	if !numbered {
+		return name, 0, !isPage
+	}
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return name, number, err == nil && number > 0 && digits[0] != '0'
+}
+
+// Anchor says which key owns a tree. A gateway refuses a head at any other key, so a copy of a head reaches no pages. A sweeper
+// lists the anchors to find the trees whose head is gone. An empty value in place of an anchor says that a sweeper has begun.
+type Anchor struct {
+	Stamp uint64
+	// Until is a Unix time in milliseconds. Before it, sweepers spare the tree, because its head is still to be written.
+	Until int64
+	Key   string
+}
+
+// Encode returns the stored form.
+func (a Anchor) Encode() []byte {
+	return append(binary.AppendUvarint(binary.BigEndian.AppendUint64(nil, a.Stamp), uint64(a.Until)), a.Key...)
+}
+
+// ParseAnchor is the inverse of Encode.
+func ParseAnchor(value string) (Anchor, bool) {
+	d := decoder{rest: value}
+	a := Anchor{Stamp: d.stamp(), Until: int64(d.number())}
+	a.Key = d.rest
+	return a, !d.failed && a.Key != ""
+}
+
+// StampOf returns the stamp of a stored page or anchor, or 0 if it has none.
+func StampOf(value string) uint64 { return (&decoder{rest: value}).stamp() }

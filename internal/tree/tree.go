@@ -1,0 +1,183 @@
+package tree
+
+import (
+	"errors"
+)
+
+// PageBytes is the usual size at which a page splits. A leaf with one item can be larger.
+const PageBytes = 4 << 10
+
+// Page names one state of a page or an anchor.
+type Page struct {
+	Key   string
+	Stamp uint64
+}
+
+// Host does a tree's I/O, and bounds its work. An error of a method ends the enclosing Try.
+type Host interface {
+	// Read returns the values of the keys, with "" for an absent one. It may return an older value that has the page's stamp.
+	Read(pages []Page) ([]string, error)
+	// Charge says how the writes of the next Flush have grown: in keys, and in the bytes of values. Both can be negative.
+	Charge(keys, bytes int) error
+	// Take says that the tree needs more memory.
+	Take(bytes int) error
+}
+
+var (
+	// ErrChanged says that a page does not belong to the head. Usually the head has changed since it was read. If it has
+	// not, a page is lost.
+	ErrChanged = errors.New("a page of the collection is missing or of another version")
+	// ErrInvalid says that a head or a page is not in the stored format.
+	ErrInvalid = errors.New("the value is not a valid tree")
+	// ErrForeign says that a head is a copy of another key's head.
+	ErrForeign = errors.New("the pages of the collection belong to another key")
+)
+
+type fault struct{ error }
+
+// Fail ends the enclosing Try with an error.
+func Fail(err error) { panic(fault{err}) }
+
+func must(err error) {
+	if err != nil {
+		Fail(err)
+	}
+}
+
+// Try runs f, which may use trees. It returns the error that has ended f.
+func Try(f func()) (err error) {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case fault:
+			err = r.error
+		default:
+			panic(r)
+		}
+	}()
+	f()
+	return nil
+}
+
+// Tree is a collection with its changes since it was read. It is for one goroutine.
+type Tree struct {
+	Head
+	host      Host
+	pageBytes int
+	owner     string // the key that the anchor names
+	top       ref    // of the root, which always counts as changed
+
+	read      map[uint64]*node // unchanged pages, by number
+	readBytes int
+
+	changedBytes   int
+	freed, dropped []uint64 // pages to delete, and subtrees to mark
+	taken          int      // of the host's memory
+}
+
+// New returns an empty tree. Its pages split at pageBytes.
+func New(host Host, pageBytes int) *Tree {
+	root := &node{}
+	return &Tree{Head: Head{root: root}, host: host, pageBytes: pageBytes, top: ref{changed: root}}
+}
+
+// Open returns the tree whose head is stored at key. It must run within Try.
+func Open(key, head string, host Host, pageBytes int) *Tree {
+	h, ok := ParseHead(head)
+	if !ok {
+		Fail(ErrInvalid)
+	}
+	t := &Tree{Head: h, host: host, pageBytes: pageBytes, owner: key, top: ref{changed: h.root}}
+	t.top.count, t.top.weight = h.root.totals()
+	if h.Name == "" {
+		return t
+	}
+	values, err := host.Read([]Page{{h.Name.AnchorKey(), h.AnchorStamp}})
+	must(err)
+	switch a, ok := ParseAnchor(values[0]); {
+	case !ok || a.Stamp != h.AnchorStamp:
+		Fail(ErrChanged)
+	case a.Key != key:
+		Fail(ErrForeign)
+	}
+	return t
+}
+
+// Len returns the number of items.
+func (t *Tree) Len() int { return t.top.count }
+
+// HeadBytes returns at least the length of the head that Flush would return.
+func (t *Tree) HeadBytes() int { return t.bytes() }
+
+// A tree keeps maxReadBytes of unchanged pages. It reads at most maxBatchBytes at once, or one page.
+const (
+	maxReadBytes  = 1 << 20
+	maxBatchBytes = maxReadBytes / 2
+	maxBatchPages = 256
+)
+
+// node returns the child of a ref, which has the given height.
+func (t *Tree) node(r *ref, height int) *node {
+	if r.changed != nil {
+		return r.changed
+	}
+	if t.read[r.number] == nil {
+		t.load([]*ref{r}, height)
+	}
+	n := t.read[r.number]
+	if count, weight := n.totals(); n.height != height || count != r.count || weight != r.weight {
+		Fail(ErrInvalid)
+	}
+	return n
+}
+
+func (t *Tree) has(r *ref) bool { return r.changed != nil || t.read[r.number] != nil }
+
+// load reads, in one request, as many of the first refs as fit into a batch. It returns how many it has passed.
+func (t *Tree) load(refs []*ref, height int) (passed int) {
+	var pages []Page
+	var numbers []uint64
+	for bytes := 0; passed < len(refs) && len(pages) < maxBatchPages; passed++ {
+		r, size := refs[passed], t.pageBytes
+		if t.has(r) {
+			continue
+		}
+		if height == 0 {
+			size = r.weight
+		}
+		bytes += size
+		if bytes > maxBatchBytes && len(pages) > 0 {
+			break
+		}
+		pages, numbers = append(pages, Page{t.Name.PageKey(r.number), r.stamp}), append(numbers, r.number)
+	}
+	if len(pages) == 0 {
+		return passed
+	}
+	values, err := t.host.Read(pages)
+	must(err)
+	if t.read == nil || t.readBytes > maxReadBytes {
+		t.read, t.readBytes = map[uint64]*node{}, 0
+	}
+	for i, value := range values {
+		d := decoder{rest: value}
+		if d.stamp() != pages[i].Stamp || d.failed {
+			Fail(ErrChanged)
+		}
+		n := d.node()
+		if n == nil {
+			Fail(ErrInvalid)
+		}
+		t.read[numbers[i]], t.readBytes = n, t.readBytes+n.size
+	}
+	t.reserve()
+	return passed
+}
+
+// reserve takes the memory for the pages that the tree holds: their stored form, their entries, and their next stored form.
+func (t *Tree) reserve() {
+	if needed := 2*t.readBytes + 3*t.changedBytes - t.taken; needed > 0 {
+		t.taken += needed
+		must(t.host.Take(needed))
+	}
+}
