@@ -241,7 +241,7 @@ func TestManyKeysBesideHotKeys(t *testing.T) {
 	c := newCluster(t, 3, anyKeys)
 	cl := c.client()
 	var keys [][]byte
-	for i := range client.MaxAtomicOps + 1 {
+	for i := range client.MaxAtomicOpsAt(anyKeys.Level) + 1 {
 		keys = append(keys, fmt.Appendf(nil, "key-%d", i))
 	}
 	_, err := cl.Atomic(t.Context(), puts("", keys...))

@@ -42,13 +42,17 @@ func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kve
 	r.setIdempotency(req)
 	logged := e
 	if len(propose.Others) > 0 {
-		logged = &entry.Entry{Op: entry.OpDecide, Idempotency: e.Idempotency, Run: &entry.Run{Votes: make([]entry.Vote, 1)}}
+		largest := &entry.Run{Votes: make([]entry.Vote, len(propose.Others)), Forgotten: mostForgotten[:]}
+		logged = &entry.Entry{Op: entry.OpDecide, Idempotency: e.Idempotency, Parts: e.Parts, Run: largest}
 	}
 	if err := logged.Validate(); err != nil {
 		return kverr.New(kverr.BadRequest, err.Error())
 	}
 	return nil
 }
+
+// mostForgotten stands for the slots that a decision may forget. Only its length matters.
+var mostForgotten [entry.MaxForgotten]uint32
 
 // checkParts checks the number, the keys and the kinds of a transaction's parts.
 func checkParts(parts []*kringv1.Request_Part) *kverr.Error {
@@ -168,6 +172,8 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 	level := n.level()
 	needs, what := uint32(0), ""
 	switch {
+	case len(req.Parts) > entry.MaxPartsAtLevel6 && level < ring.LargeTransactionLevel:
+		needs, what = ring.LargeTransactionLevel, "transactions of so many keys need"
 	case level >= ring.AnyKeysLevel:
 		return nil
 	case req.Op == kringv1.Op_OP_TOUCH && level < ring.TouchLevel:

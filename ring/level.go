@@ -12,7 +12,7 @@ package ring
 //	4  nodes serve watches and backups, and change the TTL of a key
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
-//	7  coordinators sideline slow nodes; snapshots carry lost values
+//	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys
 const NewestLevel = 7
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -49,3 +49,6 @@ const SidelineLevel = 7
 // RepairLevel is the cluster level from which a snapshot may contain a key whose value is damaged on all replicas. Below
 // it, such a key stops the transfer of its partition. All other repairs need no level.
 const RepairLevel = 7
+
+// LargeTransactionLevel is the cluster level from which a transaction may have more than 1,024 keys.
+const LargeTransactionLevel = 7

@@ -115,7 +115,7 @@ func testTransactionLimits(t *testing.T, f *fixture) {
 	require.True(t, transact(largest, "largest")[0].Replayed)
 
 	_, err := f.rest[0].Atomic(t.Context(), lines(client.MaxAtomicOps+1, "delete", ""), "")
-	require.ErrorContains(t, err, "at most 1024 operations")
+	require.ErrorContains(t, err, "at most 10000 operations")
 	_, err = f.rest[0].Atomic(t.Context(), lines(client.MaxAtomicOps, "put", `,"value":"w`+value+`"`), "")
 	require.ErrorContains(t, err, "more than 16777216 bytes")
 	for _, a := range transact(lines(client.MaxAtomicOps, "get", ""), "") {

@@ -19,8 +19,8 @@ import (
 //	votes      2 bytes of count, then partition in 4 bytes and seq in 8 bytes
 //	forgotten  2 bytes of count, then each slot in 4 bytes
 //
-// Run.Held takes the place of the parts. These entries have no key and no attributes, so the largest Run fits within
-// MaxEncodedBytes.
+// Run.Held takes the place of the parts. These entries have no key and no attributes, which leaves room within
+// MaxEncodedBytes for 1,023 votes. Further votes take room from the parts.
 const (
 	runHeaderBytes = 4 + 2*8 + 4 + 2*8 + 2*2
 	voteBytes      = 4 + 8
@@ -125,6 +125,9 @@ func (e *Entry) validateRun() error {
 	}
 	if err := validateParts(e.encodedParts(), e.Op == OpPrepare); err != nil {
 		return err
+	}
+	if n := e.EncodedBytes(); n > MaxEncodedBytes {
+		return fmt.Errorf("entry: decision of %d bytes, at most %d", n, MaxEncodedBytes)
 	}
 	return e.Idempotency.validate()
 }

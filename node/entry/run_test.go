@@ -65,8 +65,13 @@ func TestLargestDecisionFits(t *testing.T) {
 	e := entry.Entry{
 		Op: entry.OpDecide, Parts: []entry.Entry{part},
 		Idempotency: &entry.Idempotency{Key: make([]byte, entry.MaxIdempotencyKeyBytes), Hash: make([]byte, entry.MaxIdempotencyHashBytes)},
-		Run:         &entry.Run{Votes: make([]entry.Vote, entry.MaxParts-1), Forgotten: make([]uint32, entry.MaxForgotten)},
+		Run:         &entry.Run{Votes: make([]entry.Vote, entry.MaxPartsAtLevel6-1), Forgotten: make([]uint32, entry.MaxForgotten)},
 	}
+	require.NoError(t, entry.Decode(entry.Encode(nil, &e), new(entry.Entry)))
+
+	e.Run.Votes = make([]entry.Vote, entry.MaxParts-1)
+	require.ErrorContains(t, e.Validate(), "decision of")
+	e.Parts[0].Value = part.Value[:len(part.Value)-32*entry.MaxParts] // a client counts 32 bytes for each operation
 	require.NoError(t, entry.Decode(entry.Encode(nil, &e), new(entry.Entry)))
 }
 

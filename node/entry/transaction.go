@@ -19,7 +19,10 @@ import (
 const partHeaderBytes = 9
 
 // MaxParts is the largest number of parts of a transaction. All of them together may take MaxValueBytes.
-const MaxParts = 1024
+const MaxParts = 10000
+
+// MaxPartsAtLevel6 is MaxParts at cluster level 6. Earlier releases cannot decode larger transactions.
+const MaxPartsAtLevel6 = 1024
 
 // MaxPartsOfOneTag is MaxParts below cluster level 6. Earlier releases cannot decode larger transactions.
 const MaxPartsOfOneTag = 128

@@ -96,6 +96,7 @@ type tailEntry struct {
 	bytes    []byte
 	token    Token // nil: no request waits
 	deadline Time
+	parts    map[string]*entry.Entry // by key; nil until changeOf needs it
 }
 
 // wait is a request that logs nothing. It may be answered once every in-sync member has acked barrier and entry seq is

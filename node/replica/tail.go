@@ -40,7 +40,7 @@ func (p *partition) inTail(key []byte) *entry.Entry {
 	if !ok || seq <= p.tailBase {
 		return nil
 	}
-	if e := p.tail.at(int(seq - p.tailBase - 1)).entry.ChangeOf(key); e != nil {
+	if e := p.tail.at(int(seq - p.tailBase - 1)).changeOf(key); e != nil {
 		return e
 	}
 	return p.scanTail(key)
@@ -48,9 +48,27 @@ func (p *partition) inTail(key []byte) *entry.Entry {
 
 func (p *partition) scanTail(key []byte) *entry.Entry {
 	for i := p.tail.len() - 1; i >= 0; i-- {
-		if e := p.tail.at(i).entry.ChangeOf(key); e != nil {
+		if e := p.tail.at(i).changeOf(key); e != nil {
 			return e
 		}
 	}
 	return nil
+}
+
+const fewParts = 16 // up to this number, the parts of an entry are scanned
+
+// changeOf is Entry.ChangeOf. It indexes the parts of a large transaction on first use. Otherwise a transaction would compare
+// each of its keys with each key of the one before it.
+func (t *tailEntry) changeOf(key []byte) *entry.Entry {
+	parts := t.entry.Parts
+	if len(parts) <= fewParts {
+		return t.entry.ChangeOf(key)
+	}
+	if t.parts == nil {
+		t.parts = make(map[string]*entry.Entry, len(parts))
+		for i := range parts {
+			t.parts[string(parts[i].Key)] = &parts[i]
+		}
+	}
+	return t.parts[string(key)]
 }

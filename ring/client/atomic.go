@@ -14,16 +14,28 @@ import (
 
 // Limits of Atomic.
 const (
-	MaxAtomicOps = 1024 // below cluster level 6: 128
+	MaxAtomicOps = 10000 // below cluster level 7: see MaxAtomicOpsAt
 	// MaxAtomicBytes bounds the keys, values, attributes and conditions of all operations, with 32 more bytes for each
 	// operation. It also bounds the values that a transaction reads.
 	MaxAtomicBytes = 16 << 20
 )
 
 const (
-	maxOpsOfOneTag = 128 // below ring.AnyKeysLevel
-	bytesOfOp      = 32  // at least what the log adds to each operation
+	maxOpsOfOneTag = 128  // below ring.AnyKeysLevel
+	maxOpsAtLevel6 = 1024 // below ring.LargeTransactionLevel
+	bytesOfOp      = 32   // at least what the log adds to each operation
 )
+
+// MaxAtomicOpsAt returns the largest number of operations of a transaction at a cluster level.
+func MaxAtomicOpsAt(level uint32) int {
+	switch {
+	case level >= ring.LargeTransactionLevel:
+		return MaxAtomicOps
+	case level >= ring.AnyKeysLevel:
+		return maxOpsAtLevel6
+	}
+	return maxOpsOfOneTag
+}
 
 // Atomic runs all ops or none of them. Together with all other calls for keys, transactions are strictly serializable: no
 // other client sees a state in between. The keys must be different.
@@ -98,6 +110,9 @@ func otherTag(ops []Op) []byte {
 func (c *Client) checkLevelFor(q *call, other []byte) error {
 	const raise = "once all members run this release, run 'kring level raise'"
 	switch {
+	case len(q.parts) > maxOpsAtLevel6 && !c.HasLevel(ring.LargeTransactionLevel):
+		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: more than %d need cluster level %d: %s",
+			len(q.parts), maxOpsAtLevel6, ring.LargeTransactionLevel, raise)
 	case c.HasLevel(ring.AnyKeysLevel):
 		return nil
 	case other != nil:

@@ -60,9 +60,14 @@ func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialO
 	return n, nil
 }
 
+// manyParts is the largest number of parts of a transaction on the stream for small requests. A node handles the frames of a
+// stream in order, so other requests would wait while it checks and reads thousands of keys.
+const manyParts = 256
+
 // do sends w on the stream for its size; see batchStream.do.
 func (n *node) do(ctx context.Context, w *waiter) {
-	if len(w.request.Value) >= n.limits.largeValue || len(w.request.Parts) > 0 && w.bytes >= n.limits.largeValue {
+	parts := len(w.request.Parts)
+	if len(w.request.Value) >= n.limits.largeValue || parts > 0 && w.bytes >= n.limits.largeValue || parts > manyParts {
 		n.largeStart.Do(func() { n.start(n.large) })
 		n.large.do(ctx, w)
 		return

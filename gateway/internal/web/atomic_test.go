@@ -91,7 +91,7 @@ func TestAtomicRefusals(t *testing.T) {
 		"line 2":                      good + `{"key":"{o}b"}`,
 		"line 3":                      good + "\n" + `{"op":"write","key":"{o}b"}`,
 		"the body is empty":           "\n",
-		"at most 1024 operations":     strings.Repeat(good, client.MaxAtomicOps+1),
+		"at most 10000 operations":    strings.Repeat(good, client.MaxAtomicOps+1),
 		"at most 16 MiB of keys":      good + strings.Repeat(`{"key":"b","value":"`+strings.Repeat("v", 1<<20)+`"}`+"\n", 16),
 		"line 1: the line is not UTF": "\xff",
 	} {

@@ -196,7 +196,7 @@ type Request struct {
 	TtlMillis       uint64 `protobuf:"varint,15,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`
 	IdempotencyKey  []byte `protobuf:"bytes,16,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`    // mutations: at most 255 bytes; the first answer is kept for 10 minutes. Absent: none
 	IdempotencyHash []byte `protobuf:"bytes,17,opt,name=idempotency_hash,json=idempotencyHash,proto3" json:"idempotency_hash,omitempty"` // of all that the caller asked for; 8 to 32 bytes with idempotency_key
-	// transact: 1 to 1,024 parts with different keys. Either all are gets, or none is. Request.key is the key of the first
+	// transact: 1 to 10,000 parts with different keys. Either all are gets, or none is. Request.key is the key of the first
 	// part. Below cluster level 6, there are at most 128 parts, and their keys belong to one partition.
 	Parts []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
 	// A random number; 0: none. A transaction of gets reserves its keys under this number for at most 50 ms. Any other

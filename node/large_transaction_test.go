@@ -1,0 +1,58 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+func numberedKeys(format string, n int) (keys [][]byte) {
+	for i := range n {
+		keys = append(keys, fmt.Appendf(nil, format, i))
+	}
+	return keys
+}
+
+func atLevel(settings ring.Settings, level uint32) ring.Settings {
+	settings.Level = level
+	return settings
+}
+
+// TestMostKeys writes, reads and updates as many keys as a transaction may have, in one partition and in all.
+func TestMostKeys(t *testing.T) {
+	c := newCluster(t, 3, atLevel(anyKeys, ring.LargeTransactionLevel))
+	cl := c.client()
+	for _, format := range []string{"key-%d", "{tag}key-%d"} {
+		keys := numberedKeys(format, client.MaxAtomicOps)
+		_, err := cl.Atomic(t.Context(), puts(string(bytes.Repeat([]byte("v"), 1024)), keys...))
+		require.NoError(t, err)
+		require.NoError(t, cl.Update(t.Context(), keys, func(read []client.OpResult) ([]client.Op, error) {
+			return puts(fmt.Sprint(len(read[len(read)-1].Value.Value)), keys...), nil
+		}))
+		for _, value := range valuesOf(t, cl, keys...) {
+			require.Equal(t, "1024", value)
+		}
+	}
+	c.nothingPending()
+}
+
+// TestManyKeysNeedTheirLevel: a member of an earlier release cannot decode an entry with more than 1,024 keys.
+func TestManyKeysNeedTheirLevel(t *testing.T) {
+	c := newCluster(t, 3, atLevel(anyKeys, ring.AnyKeysLevel))
+	keys := numberedKeys("{tag}key-%d", 1025)
+	_, err := c.client().Atomic(t.Context(), puts("v", keys...))
+	require.ErrorContains(t, err, "more than 1024 need cluster level 7")
+
+	request := &kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Key: keys[0], RequestId: []byte("too many")}
+	for _, key := range keys {
+		request.Parts = append(request.Parts, &kringv1.Request_Part{Op: kringv1.Op_OP_PUT, Key: key})
+	}
+	require.Equal(t, kverr.UpgradeFirst, c.request(request).GetCode())
+}
