@@ -8,7 +8,7 @@ import (
 )
 
 // A transaction within a partition is one entry of the log (entry.OpTransaction). So replication, truncation, retries and
-// snapshots treat it like any other entry, and no failover can apply half of it. across.go has the other transactions.
+// snapshots treat it like any other entry, and no failover can apply half of it. txn_host.go has the other transactions.
 
 // MaxReadBytes is the largest sum of the values that a transaction reads.
 const MaxReadBytes = txn.MaxReadBytes
