@@ -18,8 +18,9 @@ import (
 
 // engine runs the protocol. It passes events to the protocol under one lock, and carries out the output.
 type engine struct {
-	store store.Store
-	now   func() replica.Time
+	store  store.Store
+	reader diskReader
+	now    func() replica.Time
 
 	mu    sync.Mutex
 	core  *replica.Core
@@ -41,6 +42,7 @@ type engine struct {
 	expiryRounds int         // rounds that found expired keys; guarded by expiring
 
 	feeds feeds
+	loads loadQueue
 
 	tickAt replica.Time  // guarded by mu; when the next tick is due
 	hurry  chan struct{} // capacity 1: tickAt has become earlier
@@ -53,7 +55,9 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 	disk := reader.store
 	e := &engine{
 		store:   disk,
+		reader:  reader,
 		now:     clock,
+		loads:   loadQueue{due: make(chan struct{}, 1)},
 		links:   make(map[ring.Replica]*link),
 		applies: make(chan struct{}, 1),
 		hurry:   make(chan struct{}, 1),
@@ -61,6 +65,7 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 	}
 	at := clock()
 	e.clock.offset = time.Duration(wallclock.UnixNano(time.Now())) - time.Duration(at)
+	cfg.DefersReads = true
 	core, err := replica.New(cfg, reader, e.clock.millis, disk.Recovered(), at)
 	e.core = core
 	return e, err
@@ -85,13 +90,13 @@ func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (repli
 }
 
 // states reads the keys of a transaction. It stops where their values are too large, which the protocol refuses.
-func (d diskReader) states(p ring.PartitionID, checks []replica.Check) ([]replica.State, error) {
+func (d diskReader) states(p ring.PartitionID, checks []replica.Check, limit int) ([]replica.State, error) {
 	states := make([]replica.State, len(checks))
 	size := 0
 	for i := range checks {
 		s, err := d.State(p, checks[i].Key, checks[i].WithValue)
 		size += len(s.Value)
-		if err != nil || size > replica.MaxReadBytes {
+		if err != nil || size > replica.MaxReadBytes || limit > 0 && size > limit {
 			return nil, err
 		}
 		states[i] = s
@@ -162,6 +167,7 @@ func (e *engine) drain() []replica.Answer {
 			e.changes.add(r)
 		}
 	}
+	e.startLoads()
 	if len(out.Fetches) > 0 {
 		e.fetches.add(out.Fetches)
 	}
@@ -250,6 +256,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 			if e.backup.hold == 0 {
 				batch, err = e.core.TakeApplies(batch, applyBytes)
 			}
+			e.startLoads()
 			millis := e.clock.millis(e.now())
 			e.mu.Unlock()
 			if err == nil && len(batch) == 0 {

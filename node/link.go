@@ -267,6 +267,7 @@ func (l *link) count(frame *replica.Frame) {
 func (e *engine) collect(to ring.Replica, f *replica.Frame) (more bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	defer e.startLoads()
 	return e.core.Collect(e.now(), to, f)
 }
 

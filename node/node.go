@@ -217,6 +217,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	run(func(context.Context) error { return server.Serve(n.cfg.Listener) })
 	forever(n.engine.applyLoop)
+	forever(n.engine.loadLoop)
 	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickEvery) })
 	forever(n.changer.run)
 	forever(n.joins.run)

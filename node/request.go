@@ -219,6 +219,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Touch:          req.Op == kringv1.Op_OP_TOUCH,
 		TTLMillis:      req.TtlMillis,
 		Reservation:    req.Reservation,
+		ReadLimit:      int(req.ReadLimit),
 
 		Checks: checks,
 		TTLs:   ttls,
@@ -381,7 +382,7 @@ func (n *Node) readAhead(p *replica.Propose) (err error) {
 	disk := n.disk()
 	switch {
 	case len(p.Checks) > 0:
-		p.Ahead.States, err = disk.states(p.Partition, p.Checks)
+		p.Ahead.States, err = disk.states(p.Partition, p.Checks, p.ReadLimit)
 	case p.Judged():
 		p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.NeedsValue())
 	}

@@ -560,7 +560,7 @@ func TestCollectKeepsWhatIsDueWhenTheDiskFails(t *testing.T) {
 	clear(r.cut)
 	c := r.nodes[0].core
 	d := &failingDisk{Disk: c.disk, err: errors.New("the disk is on fire")}
-	c.disk = d
+	c.loader.disk = d
 	p := c.partitions[0]
 	m := p.member(c.peer(r.nodes[2].replica))
 	m.next, m.probing, m.inFlight = 2, false, false

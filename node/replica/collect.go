@@ -9,7 +9,7 @@ import (
 
 // Collect fills f with what is due to a peer, with about Config.MaxFrameBytes of entries and messages at most. It reports whether
 // more is left, apart from what f.Pace holds back. Call it when a frame can go out at once, because f.SentAt becomes
-// the current time. If nothing is due, f stays empty.
+// the current time. If nothing is due, f stays empty. Collect may add to Output.Loads.
 func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err error) {
 	if now > c.now {
 		c.now = now
@@ -45,7 +45,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			continue // nothing is sent before the jump; jumpIfReady marks the message as due again
 		}
 		allowance, paced := c.allowance(p, m, f.Pace)
-		if allowance == 0 && m.knows {
+		if allowance == 0 && m.knows || !q.hasEntries(&c.loader, p, m, allowance) {
 			m.due = true
 			q.due = append(q.due, p)
 			held++
@@ -75,6 +75,12 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	}
 	clear(due)
 	q.spare = due[:0]
+	if room > 0 {
+		q.log.ready = nil // no member needs the rest
+	}
+	if len(q.log.wanted) > 0 {
+		q.log.load(&c.loader, c.cfg.MaxFrameBytes, func() { c.wakePeer(q) })
+	}
 	q.collectMessages(f, room)
 	q.messagesFirst = q.messages.len() > 0 && len(f.Messages) == 0
 	return len(q.due) > held || q.messages.len() > 0, nil
@@ -115,6 +121,20 @@ func (c *Core) collectAcks(q *peer, f *Frame) {
 	q.acks = q.acks[:0]
 }
 
+// lastAllowed returns the last entry that may go to m now.
+func (m *member) lastAllowed(p *partition, allowance uint64) uint64 {
+	if allowance < p.last-min(m.next-1, p.last) {
+		return m.next - 1 + allowance
+	}
+	return p.last
+}
+
+// hasEntries reports whether the next message to m needs no read from the disk.
+func (q *peer) hasEntries(l *loader, p *partition, m *member, allowance uint64) bool {
+	to := min(m.lastAllowed(p, allowance), p.tailBase)
+	return m.next > to || m.inFlight || m.windowShut() || q.log.has(l, p, m.next, to)
+}
+
 // collectAppend puts everything that m was not sent yet into one message. While it is not known how far m's log agrees,
 // m gets one message at a time.
 func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowance uint64) (used int, err error) {
@@ -137,11 +157,7 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 		config := p.config
 		a.Configuration = &config
 	}
-	last := p.last
-	if allowance < last-min(m.next-1, last) {
-		last = m.next - 1 + allowance
-	}
-	if used, err = c.entriesFor(p, m, &a, last, room); err != nil {
+	if used, err = c.entriesFor(p, m, &a, m.lastAllowed(p, allowance), room); err != nil {
 		return 0, err
 	}
 	m.next += uint64(len(a.Entries))
@@ -179,7 +195,7 @@ func (c *Core) entriesFor(p *partition, m *member, a *Append, last uint64, room 
 		}
 		return used, nil
 	}
-	encoded, err := c.disk.Entries(p.id, m.next, min(last, p.tailBase), room)
+	encoded, err := m.peer.log.take(&c.loader, p, m.next, min(last, p.tailBase), room)
 	if errors.Is(err, ErrTrimmed) {
 		// Only joiners fetch snapshots. Trimmed entries are committed, so an in-sync member needs one only if it has
 		// lost committed entries (see settingBackBlocks).

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/kringdb/kring/node/entry"
 )
@@ -191,7 +192,7 @@ func (c *Core) applySoon(p *partition) {
 
 // TakeApplies returns committed entries that it has not returned before, in order within each partition, up to about
 // maxBytes. The caller must hand them back with Applied, in the same order, before the next call. An error comes from
-// reading the log.
+// reading the log. TakeApplies may add to Output.Loads.
 func (c *Core) TakeApplies(batch []Apply, maxBytes int) ([]Apply, error) {
 	for len(c.applies) > 0 && maxBytes > 0 {
 		p := c.applies[0]
@@ -226,7 +227,13 @@ func (c *Core) takeFrom(p *partition, batch []Apply, maxBytes int) ([]Apply, int
 		}
 		// The entry is on the disk only, for example after a restart.
 		to := min(p.committed, p.tailBase)
-		encoded, err := c.disk.Entries(p.id, p.queued+1, to, maxBytes)
+		if !c.applyLog.has(&c.loader, p, p.queued+1, to) {
+			if len(c.applyLog.wanted) > 0 {
+				c.applyLog.load(&c.loader, maxBytes, func() { c.Out.Applies = true })
+			}
+			break
+		}
+		encoded, err := c.applyLog.take(&c.loader, p, p.queued+1, to, maxBytes)
 		if err != nil {
 			return batch, maxBytes, err
 		}
@@ -246,11 +253,15 @@ func (c *Core) takeFrom(p *partition, batch []Apply, maxBytes int) ([]Apply, int
 
 // appliedBatch releases the applied entries from memory and answers the requests that waited for them.
 func (c *Core) appliedBatch(batch []Apply) {
+	var loggedAt Time
 	for i := range batch {
 		p := c.partitions[batch[i].Partition]
 		e := batch[i].Entry
 		p.applied = e.Seq
 		p.noteExpiry(e)
+		if len(p.pins) > 0 {
+			p.pins.noteApplied(e, c.millis())
+		}
 		if e.Seq <= p.tailBase {
 			continue
 		}
@@ -262,6 +273,7 @@ func (c *Core) appliedBatch(batch []Apply) {
 		p.forgetIdempotent(e)
 		c.tailBytes -= len(t.bytes)
 		p.tailBase++
+		loggedAt = max(loggedAt, t.loggedAt)
 		if e.Run != nil && p.table != nil {
 			p.table.Applied(e)
 		}
@@ -270,6 +282,9 @@ func (c *Core) appliedBatch(batch []Apply) {
 				Token: t.token, Verdict: OK, Version: e.Seq, Existed: e.Existed, Number: e.Number(), Committed: p.committed,
 			})
 		}
+	}
+	if loggedAt != 0 {
+		c.transactions.NoteCommit(time.Duration(c.now - loggedAt))
 	}
 	for i := range batch {
 		p := c.partitions[batch[i].Partition]

@@ -35,6 +35,9 @@ type Config struct {
 	MaxRequests int
 	MaxAttempts int // retried requests that are remembered; at the limit, further retries get Busy. Default 262,144
 
+	// DefersReads makes the core ask for reads from the disk through Output.Loads. Otherwise Step waits for them.
+	DefersReads bool
+
 	// Settings of the cluster. Configure sets them if they are not known at start. The primary requests no removal that
 	// would leave fewer than MinInSync replicas in sync, and takes no writes with fewer (rule 30). While MinInSync is 0, it
 	// is not known, and the primary requests no removal.

@@ -45,7 +45,8 @@ type Core struct {
 	local        fifo[*txn.Message]         // for partitions of this node; empty between two steps
 	relay        int                        // index in order of the peer that nextRelay checked last
 
-	readBytes int // of the values that the present step has read from the disk
+	loader loader
+
 	heldCount int // requests in partition.held, of all partitions
 	tailBytes int // bytes of the entries in memory, of all partitions
 
@@ -70,8 +71,9 @@ type Core struct {
 	sidelined []ring.NodeID // see Sideline
 	ownDelay  ownDelay
 
-	applies []*partition // have committed entries that TakeApplies has not returned yet
-	active  []*partition // have waiting requests or other work for each tick; see isActive
+	applies  []*partition // have committed entries that TakeApplies has not returned yet
+	applyLog logReader    // for those that are not in memory
+	active   []*partition // have waiting requests or other work for each tick; see isActive
 }
 
 // New returns a Core with the state that the disk had at start. Keys expire by clock, which returns the Unix
@@ -88,6 +90,7 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 		attempts:   make(map[entry.RequestID]attemptMark),
 		routes:     make(map[ring.PartitionID]route),
 	}
+	c.loader = loader{disk: disk, out: &c.Out, deferred: cfg.DefersReads}
 	c.transactions = txn.New(transactionHost{c})
 	for i := range recovered {
 		p, err := c.load(&recovered[i])
@@ -153,7 +156,6 @@ func (c *Core) Step(now Time, ev Event) {
 	if now > c.now {
 		c.now = now
 	}
-	c.readBytes = 0
 	switch ev := ev.(type) {
 	case *Read:
 		c.read(ev)
@@ -165,6 +167,8 @@ func (c *Core) Step(now Time, ev Event) {
 		c.syncedTo(ev.Position)
 	case *Applied:
 		c.appliedBatch(ev.Batch)
+	case *Load:
+		ev.done()
 	case *Tick:
 		c.tick()
 	case *Configure:

@@ -62,6 +62,16 @@ type Propose struct {
 	// Reservation is the ID under which a transaction of gets reserves its keys. Any other proposal passes that reservation
 	// and ends it. 0: none.
 	Reservation uint64
+	// ReadLimit lowers MaxReadBytes for a transaction of gets within this partition. 0: no other limit.
+	ReadLimit int
+}
+
+// readLimit returns the largest sum of the values that ev may read.
+func (ev *Propose) readLimit() int {
+	if ev.ReadLimit <= 0 {
+		return MaxReadBytes
+	}
+	return min(ev.ReadLimit, MaxReadBytes)
 }
 
 // Condition must hold in the newest state, or the mutation is not logged.
@@ -81,7 +91,7 @@ func (ev *Propose) Judged() bool {
 // NeedsValue reports whether the proposal's entry is made from the key's current value.
 func (ev *Propose) NeedsValue() bool { return ev.Increment || ev.Touch }
 
-// Ahead is what the caller has read for a proposal, so that Step need not read the disk. The caller first gets the mark
+// Ahead is what the caller has read for a proposal, so that it need not wait for a Load. The caller first gets the mark
 // from AppliedMark. If the proposal is Judged, it then reads the key, with the value if NeedsValue. It also reads
 // the idempotency key, if there is one. The core uses Ahead only if nothing was applied to the partition since the
 // mark.
@@ -309,6 +319,7 @@ type Output struct {
 	Applies bool            // there is something to apply
 	Changes []ChangeRequest // to be requested from the coordinators; the core repeats a request that stays undecided
 	Fetches []Fetch         // snapshots to be fetched
+	Loads   []*Load         // to be run, in any order; only with Config.DefersReads
 	SetBack []SetBack       // to be logged and counted
 	TickAt  Time            // a Tick is due then, unless one comes earlier; 0: the regular ones are enough
 }
@@ -346,7 +357,8 @@ func (o *Output) Reset() {
 	clear(o.Changes)
 	o.Records, o.Answers, o.Wake, o.Applies = o.Records[:0], o.Answers[:0], o.Wake[:0], false
 	o.Changes, o.Fetches, o.SetBack = o.Changes[:0], o.Fetches[:0], o.SetBack[:0]
-	o.TickAt = 0
+	clear(o.Loads)
+	o.Loads, o.TickAt = o.Loads[:0], 0
 }
 
 // Frame is one message from one node to another.

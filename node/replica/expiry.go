@@ -23,7 +23,7 @@ func (c *Core) millis() uint64 { return c.clock(c.now) }
 
 // current returns the same as newest. If the key has expired, it first logs the expiry.
 func (c *Core) current(p *partition, key []byte, read *State, withValue bool) (s State, pending uint64, err error) {
-	s, pending, err = c.newest(p, key, read, withValue)
+	s, pending, err = p.newest(key, read, withValue)
 	if err != nil || !s.Exists || !s.Attributes.Expired(c.millis()) {
 		return s, pending, err
 	}
@@ -31,25 +31,6 @@ func (c *Core) current(p *partition, key []byte, read *State, withValue bool) (s
 		Op: entry.OpExpire, Key: bytes.Clone(key), Attributes: entry.Attributes{ExpiresMillis: s.Attributes.ExpiresMillis},
 	}, nil, 0)
 	return State{}, p.last, nil
-}
-
-// readExpired answers a read of a key that had expired when it was read. The answer is the key's newest state. Usually
-// the key is gone, and the answer waits until that is committed.
-func (c *Core) readExpired(p *partition, ev *Read) {
-	if refusal, refused := c.cannotLog(p); refused {
-		refusal.Token, refusal.Committed = ev.Token, p.committed
-		ev.Answer, ev.Result = refusal, ReadRefused
-		return
-	}
-	s, pending, err := c.current(p, ev.Key, nil, true)
-	if err != nil {
-		ev.Answer, ev.Result = Answer{Token: ev.Token, Verdict: Failed, Err: err, Committed: p.committed}, ReadRefused
-		return
-	}
-	ev.Result = ReadWaits
-	c.answerWithoutLogging(p, pending, ev.Deadline, Answer{
-		Token: ev.Token, Verdict: OK, Read: &s, TTLMillis: c.ttl(s.Attributes.ExpiresMillis),
-	})
 }
 
 // ttl returns the milliseconds until an expiry, at least 1; 0 if the key does not expire.
@@ -130,7 +111,6 @@ const (
 	expirySweep     = 256              // partitions checked per call of ExpiryDue
 	expiryAgain     = time.Second      // until a retry, if the expiry could not be logged
 	expiryFollowers = 30 * time.Second // until a retry, if this node is not an open primary
-	expiryReads     = 8                // keys read from the disk per event, if the caller's reads are outdated
 )
 
 // ExpiryDue returns at most limit partitions whose applied state may hold expired keys. The caller searches them and
@@ -154,41 +134,51 @@ func (c *Core) ExpiryDue(limit int) (due []ring.PartitionID, before uint64) {
 	return due, before
 }
 
-// expireKeys logs the expiry of keys that are still past it. It uses at most half of a partition's queue and leaves the
-// rest to clients.
+// expireKeys logs the expiry of keys that are still past it. If the partition has changed since the caller read them, they
+// are read again first.
 func (c *Core) expireKeys(ev *Expire) {
 	p := c.partitions[ev.Partition]
 	if p == nil {
 		return
 	}
-	now := c.millis()
-	again := func(after time.Duration) { p.expiresFrom = min(p.expiresFrom, now+uint64(after.Milliseconds())) }
 	if ev.Next != 0 {
 		p.expiresFrom = min(p.expiresFrom, ev.Next)
 	}
-	for i, k := range ev.Keys {
+	if len(ev.Keys) > 0 && p.role == rolePrimary && ev.Mark != p.queued {
+		p.host.queueExpire(ev)
+		return
+	}
+	c.logExpiries(p, ev)
+}
+
+// searchAgain makes the partition due for a search of expired keys.
+func (p *partition) searchAgain(millis uint64, after time.Duration) {
+	p.expiresFrom = min(p.expiresFrom, millis+uint64(after.Milliseconds()))
+}
+
+// logExpiries uses at most half of a partition's queue, and leaves the rest to clients. If ev.Mark is outdated, the keys must be
+// pinned.
+func (c *Core) logExpiries(p *partition, ev *Expire) {
+	now := c.millis()
+	for _, k := range ev.Keys {
 		if p.role != rolePrimary || p.closing != nil {
-			again(expiryFollowers)
+			p.searchAgain(now, expiryFollowers)
 			return
 		}
 		if _, refused := c.cannotLog(p); refused || p.last-p.applied >= uint64(c.cfg.MaxTail/2) {
-			again(expiryAgain)
+			p.searchAgain(now, expiryAgain)
 			return
 		}
 		if p.table.Locked(k.Key) {
-			again(0)
+			p.searchAgain(now, 0)
 			continue
-		}
-		if ev.Mark != p.queued && i >= expiryReads {
-			again(0) // the caller reads the keys again, because reads here block all other events
-			return
 		}
 		var read *State
 		if ev.Mark == p.queued {
 			read = &State{Exists: true, Attributes: entry.Attributes{ExpiresMillis: k.Millis}}
 		}
 		if _, _, err := c.current(p, k.Key, read, false); err != nil {
-			again(expiryAgain)
+			p.searchAgain(now, expiryAgain)
 			return // a failed disk stops the node elsewhere
 		}
 		p.expiring = p.last

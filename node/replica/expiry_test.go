@@ -29,30 +29,32 @@ func expired(t *testing.T, keys int) (r *rig, ev *Expire) {
 	return r, ev
 }
 
-// TestExpiryReadsLittleItself checks that the core uses what the caller has read, if no entry was applied since.
-// Otherwise the core reads only a few keys itself, because everything else waits meanwhile. It leaves the rest to the
-// next round.
-func TestExpiryReadsLittleItself(t *testing.T) {
+// TestExpiryReadsInTheBackground checks that the core uses what the caller has read, if no entry was applied since.
+// Otherwise it has the keys read again.
+func TestExpiryReadsInTheBackground(t *testing.T) {
 	for _, outdated := range []bool{false, true} {
 		r, ev := expired(t, 100)
 		c := r.nodes[0].core
+		c.loader.deferred = true
 		p := c.partitions[0]
 		due, _ := c.ExpiryDue(16)
 		require.Equal(t, []ring.PartitionID{0}, due)
-		want := 100
 		ev.Mark = p.queued
 		if outdated {
 			ev.Mark--
-			want = expiryReads
 		}
 		before := p.last
 		c.Step(r.now, ev)
-		require.EqualValues(t, want, p.last-before)
+		require.Equal(t, outdated, len(c.Out.Loads) > 0)
+		require.Equal(t, outdated, p.last == before)
+		for _, l := range c.Out.Loads {
+			l.Run(r.nodes[0].disk)
+			c.Step(r.now, l)
+		}
+		require.EqualValues(t, 100, p.last-before)
+		require.Empty(t, p.pins)
 		due, _ = c.ExpiryDue(16)
 		require.Empty(t, due, "not before what was logged is applied")
-		r.settle()
-		due, _ = c.ExpiryDue(16)
-		require.Equal(t, outdated, len(due) == 1, "the rest")
 	}
 }
 
@@ -114,7 +116,7 @@ func TestHybridTimeDecidesNoExpiry(t *testing.T) {
 	require.True(t, found, "of two seconds ago")
 
 	c := r.nodes[1].core
-	c.disk = keptDisk{c.disk, Kept{Version: 2, Millis: c.millis() - entry.AnswersKeptMillis/2, Hash: []byte("hash one")}}
+	c.loader.disk = keptDisk{c.disk, Kept{Version: 2, Millis: c.millis() - entry.AnswersKeptMillis/2, Hash: []byte("hash one")}}
 	r.told(1)
 	r.once(1, "again", "a", "hash one", 2)
 	r.settle()

@@ -29,7 +29,7 @@ func (c *Core) replay(p *partition, ev *Propose) (done bool, err error) {
 		}
 		return true, nil
 	}
-	kept, err := c.kept(p, ev)
+	kept, err := p.kept(ev)
 	if err != nil || kept == nil || kept.Millis+entry.AnswersKeptMillis <= c.millis() {
 		return false, err
 	}
@@ -43,15 +43,16 @@ func (c *Core) replay(p *partition, ev *Propose) (done bool, err error) {
 	return true, nil
 }
 
-func (c *Core) kept(p *partition, ev *Propose) (*Kept, error) {
+// kept returns the stored answer for the idempotency key of ev; nil if there is none.
+func (p *partition) kept(ev *Propose) (*Kept, error) {
 	if ev.Ahead.usable(p) {
 		return ev.Ahead.Kept, nil
 	}
-	kept, ok, err := c.disk.Kept(p.id, ev.Entry.Idempotency.Key)
-	if !ok {
+	k, err := p.pinned(pinKey{string(ev.Entry.Idempotency.Key), true}, whole)
+	if err != nil {
 		return nil, err
 	}
-	return &kept, err
+	return k.kept, nil
 }
 
 // noteIdempotent records that an idempotent request is in the tail.

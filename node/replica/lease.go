@@ -1,6 +1,9 @@
 package replica
 
-import "github.com/kringdb/kring/ring"
+import (
+	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/ring"
+)
 
 // leaseHolds reports whether this primary may answer reads alone. It needs an unexpired grant from every other in-sync
 // member (rule 14). If it is alone in the set, it needs none. After a release, it uses no lease in this epoch (reopen).
@@ -37,11 +40,9 @@ func (c *Core) read(ev *Read) {
 		ev.Result = ReadRefused
 		return
 	}
-	if len(ev.Key) > 0 && c.readAtLock(p, ev) {
-		return
-	}
-	if ev.ExpiresMillis != 0 && c.millis() >= ev.ExpiresMillis {
-		c.readExpired(p, ev)
+	expired := ev.ExpiresMillis != 0 && c.millis() >= ev.ExpiresMillis
+	if expired || len(ev.Key) > 0 && (p.table.Locked(ev.Key) || p.table.ReleasedSince(txn.Time(ev.ReadAt))) {
+		p.host.queueRead(ev)
 		return
 	}
 	ev.TTLMillis = c.ttl(ev.ExpiresMillis)

@@ -68,8 +68,9 @@ type partition struct {
 
 	// As primary, open or opening.
 	members     []member
-	openSeq     uint64 // the no-op that opens the epoch
-	asksEnds    bool   // opening: nothing is appended until the members have reported where their logs end
+	pending     *pendingRead // opening; nil: not begun
+	openSeq     uint64       // the no-op that opens the epoch
+	asksEnds    bool         // opening: nothing is appended until the members have reported where their logs end
 	asksSince   Time
 	old         bool   // a member has proved that this log lacks committed entries, and that was reported
 	openedAt    Time   // when role became rolePrimary; entries up to openSeq were applied before
@@ -84,7 +85,9 @@ type partition struct {
 
 	// As open primary.
 	table   *txn.Table
-	deletes *txn.Deletes // nil until a transaction needs them
+	host    *partitionLog // of table
+	deletes *txn.Deletes  // nil until a transaction needs them
+	pins    pins          // nil: none
 
 	fetch *fetch // as a joiner; nil: none
 	since Time   // see Status.Since
@@ -96,6 +99,7 @@ type tailEntry struct {
 	bytes    []byte
 	token    Token // nil: no request waits
 	deadline Time
+	loggedAt Time                    // 0: another primary has logged it
 	parts    map[string]*entry.Entry // by key; nil until changeOf needs it
 }
 

@@ -39,6 +39,8 @@ type peer struct {
 	beaconNumber uint64
 	beacons      [outstandingBeacons]sentBeacon // index: number modulo outstandingBeacons
 	reply        *BeaconAck
+
+	log logReader // for members that are far behind
 }
 
 // outstandingBeacons is how many beacons are remembered until their answers arrive. An answer to an older one grants

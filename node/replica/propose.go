@@ -13,10 +13,25 @@ import (
 // propose processes a mutation: it checks, evaluates and logs it.
 func (c *Core) propose(ev *Propose) {
 	p := c.partitions[ev.Partition]
-	if c.turnsAway(p, ev) || !p.table.Idle() && c.waitsForKeys(p, ev) {
-		return
+	switch {
+	case c.turnsAway(p, ev):
+	case p.table.Idle() && ev.isReadAhead(p, c.mayHoldExpired(p)):
+		c.evaluate(p, ev)
+	default:
+		p.host.queueProposal(ev)
 	}
-	c.evaluate(p, ev)
+}
+
+// isReadAhead reports whether evaluate needs no other stored state than those in ev.Ahead.
+func (ev *Propose) isReadAhead(p *partition, mayHoldExpired bool) bool {
+	usable := ev.Ahead.usable(p)
+	switch {
+	case mayHoldExpired && (!usable || ev.Ahead.Replaced == nil) && len(ev.Replaces()) > 0:
+		return false
+	case !usable:
+		return !ev.Judged() && ev.Entry.Idempotency == nil
+	}
+	return len(ev.Checks) == 0 || ev.Ahead.States != nil
 }
 
 // turnsAway holds or refuses a proposal that this node cannot take now, and reports whether it has.
@@ -33,7 +48,7 @@ func (c *Core) turnsAway(p *partition, ev *Propose) bool {
 // attempt that it has seen.
 func (c *Core) evaluate(p *partition, ev *Propose) {
 	if ev.Reservation != 0 {
-		defer c.useReservation(p, ev)
+		defer p.host.useReservation(ev)
 	}
 	if c.once(p, ev) {
 		return
@@ -45,7 +60,7 @@ func (c *Core) evaluate(p *partition, ev *Propose) {
 	}
 	done, err := c.replay(p, ev)
 	if !done && err == nil && len(ev.Others) > 0 {
-		c.begin(p, ev)
+		p.host.begin(ev)
 		return
 	}
 	if !done && err == nil && ev.Judged() {
@@ -163,7 +178,7 @@ func (c *Core) judge(p *partition, ev *Propose) (done bool, err error) {
 	switch {
 	case ev.Touch && !s.Exists:
 		refused.Verdict = NotFound
-	case !c.holds(p, ev.Entry.Key, ev.Condition, &s):
+	case !p.holds(ev.Entry.Key, ev.Condition, &s):
 		refused.Verdict = PreconditionFailed
 	case ev.Entry.Op == entry.OpDelete && !s.Exists && ev.Entry.Idempotency == nil:
 		refused.Verdict = OK
@@ -178,21 +193,20 @@ func (c *Core) judge(p *partition, ev *Propose) (done bool, err error) {
 	return true, nil
 }
 
-// newest returns a key's state after every entry of the log. read is the applied state, or nil if it must be read.
+// newest returns a key's state after every entry of the log. read is the applied state, or nil if the key is pinned.
 // pending is the entry that led to the returned state, or 0 if that is applied.
-func (c *Core) newest(p *partition, key []byte, read *State, withValue bool) (s State, pending uint64, err error) {
+func (p *partition) newest(key []byte, read *State, withValue bool) (s State, pending uint64, err error) {
 	if e := p.inTail(key); e != nil {
-		if e.Op != entry.OpPut {
-			return State{}, e.Seq, nil
-		}
-		return State{Exists: true, Version: e.Seq, Attributes: e.Attributes, Value: e.Value}, e.Seq, nil
+		return stateAfter(e), e.Seq, nil
 	}
 	if read != nil {
 		return *read, 0, nil
 	}
-	s, err = c.disk.State(p.id, key, withValue)
-	c.readBytes += len(s.Value)
-	return s, 0, err
+	k, err := p.pinned(pinKey{key: string(key)}, detailOf(withValue))
+	if err != nil {
+		return State{}, 0, err
+	}
+	return k.state, 0, nil
 }
 
 // increment turns ev into a put of the sum of s's number and Delta, so that the log holds the result. It returns false
@@ -255,7 +269,7 @@ func expiryAfter(millis, ttl uint64) uint64 {
 func (c *Core) append(p *partition, e *entry.Entry, token Token, deadline Time) {
 	p.hybrid = max(p.hybrid+1, c.millis()<<16)
 	e.Place(p.last+1, p.config.Epoch, p.hybrid)
-	c.push(p, tailEntry{entry: e, bytes: entry.Encode(make([]byte, 0, e.EncodedBytes()), e), token: token, deadline: deadline})
+	c.push(p, tailEntry{entry: e, bytes: entry.Encode(make([]byte, 0, e.EncodedBytes()), e), token: token, deadline: deadline, loggedAt: c.now})
 	if p.deletes != nil {
 		p.deletes.Note(e)
 	}

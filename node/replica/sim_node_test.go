@@ -100,9 +100,13 @@ func (n *simNode) start() {
 		cfg.EndPatience = time.Hour // longer than any run, so that the entries that a set-back disk lacks are not lost
 	}
 	cfg.RequestsFor, cfg.MaxRequests = n.w.profile.remembers, n.w.profile.requests
+	cfg.DefersReads = n.w.slowReads()
 	core, err := New(cfg, n.disk, func(Time) uint64 { return n.wall() }, n.disk.recovered(), n.clock())
 	if err != nil {
 		n.w.fail("%s does not start: %v", n.replica.Node, err)
+	}
+	if cfg.DefersReads {
+		core.disk, core.loader.disk = unreadDisk{n.disk}, unreadDisk{n.disk}
 	}
 	n.core = core
 	n.assumed = n.clock().add(core.cfg.grant())
@@ -278,6 +282,7 @@ func (n *simNode) drain() {
 	for i := range o.Fetches {
 		n.fetch(o.Fetches[i])
 	}
+	n.startLoads()
 	if o.Applies {
 		n.applySoon()
 	}
@@ -361,6 +366,7 @@ func (n *simNode) apply() {
 	if err != nil {
 		n.w.fail("%s: applies: %v", n.replica.Node, err)
 	}
+	n.startLoads()
 	if len(batch) == 0 {
 		n.applying = false
 		return
@@ -409,6 +415,7 @@ func (n *simNode) send(to *simNode) {
 	if err != nil {
 		n.w.fail("%s: collect for %s: %v", n.replica.Node, to.replica.Node, err)
 	}
+	n.startLoads()
 	n.w.without.collected(n, &f)
 	if f.Empty() && !more {
 		n.sending[to.index] = false

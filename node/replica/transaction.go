@@ -23,7 +23,7 @@ func (c *Core) judgeTransaction(p *partition, ev *Propose) (done bool, err error
 	if ev.Ahead.usable(p) {
 		read = ev.Ahead.States
 	}
-	j, err := c.judgeChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0)
+	j, err := c.judgeChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0, ev.readLimit())
 	if err != nil {
 		return false, err
 	}
@@ -46,25 +46,21 @@ type judgement struct {
 }
 
 // judgeChecks checks keys against the newest state, including the log's tail. Nothing is logged in between, except for
-// expiries. So all states are of the same moment. read has the applied states, or is nil. If absences is set, each absent key
-// gets its State.Absence.
-func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences bool) (judgement, error) {
+// expiries. So all states are of the same moment. read has the applied states, or is nil if they are pinned.
+// maxBytes bounds the values. If absences is set, each absent key gets its State.Absence.
+func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences bool, maxBytes int) (judgement, error) {
 	j := judgement{states: make([]State, len(checks)), holds: true}
 	var size txn.ReadSize
 	for i := range checks {
 		check := &checks[i]
-		var applied *State
-		if read != nil {
-			applied = &read[i]
-		}
-		s, pending, err := c.current(p, check.Key, applied, check.WithValue)
+		s, pending, err := c.current(p, check.Key, stateAt(read, i), check.WithValue)
 		if err != nil {
 			return judgement{}, err
 		}
 		if s.Exists {
 			s.TTLMillis = c.ttl(s.Attributes.ExpiresMillis)
 		} else if absences {
-			s.Absence = max(c.deleteMark(p, check.Key), p.applied)
+			s.Absence = max(p.deleteMark(check.Key), p.applied)
 			if s.Absence > p.applied {
 				pending = max(pending, s.Absence) // after a failover, another entry could have this seq
 			}
@@ -72,10 +68,11 @@ func (c *Core) judgeChecks(p *partition, checks []Check, read []State, absences 
 		if !check.WithValue {
 			s.Value, s.Attributes = nil, entry.Attributes{}
 		}
-		if !size.Add(&s) {
+		maxBytes -= len(s.Value)
+		if !size.Add(&s) || maxBytes < 0 {
 			return judgement{}, ErrReadTooLarge
 		}
-		s.Failed = !c.holds(p, check.Key, check.Condition, &s)
+		s.Failed = !p.holds(check.Key, check.Condition, &s)
 		j.states[i], j.holds, j.pending = s, j.holds && !s.Failed, max(j.pending, pending)
 	}
 	return j, nil

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,17 +10,18 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Package txn has the rules of transactions across partitions. This file connects it with the protocol: requests wait for
-// its locks, and it uses the logs of the open primaries. messages.go carries its messages.
+// Package txn has the rules of transactions across partitions. This file connects it with the protocol: it uses the logs of
+// the open primaries. txn_queue.go lets requests wait in its queues, and messages.go carries its messages.
 
-// openTable gives a partition that is about to open its locks and decisions. It returns false if they cannot be read. The
-// node then stops, or repairs them before a later tick.
+// openTable gives a partition that is about to open its locks and decisions. It returns false until they are read. If
+// they cannot be read, the node stops, or repairs them before a later tick.
 func (c *Core) openTable(p *partition) bool {
-	pending, err := c.disk.Pending(p.id)
-	if err != nil {
+	pending, ok := p.pendingEntries(&c.loader, func() { c.openIfReady(p) })
+	if !ok {
 		return false
 	}
-	p.table = c.transactions.Open(p.id, p.config.Epoch, &partitionLog{c, p}, pending)
+	p.host = &partitionLog{c, p}
+	p.table = c.transactions.Open(p.id, p.config.Epoch, p.host, pending)
 	return true
 }
 
@@ -29,7 +29,7 @@ func (c *Core) closeTable(p *partition) {
 	if p.table != nil {
 		p.table.Close()
 	}
-	p.table, p.deletes = nil, nil
+	p.table, p.deletes, p.pending = nil, nil, nil
 }
 
 // Transactions returns the counters and the state of this node's transactions across partitions.
@@ -57,79 +57,8 @@ func (ev *Propose) reserves() bool {
 // gets reports whether ev is a transaction of gets.
 func (ev *Propose) gets() bool { return len(ev.Checks) > 0 && ev.Checks[0].WithValue }
 
-// waitsForKeys queues a proposal whose keys are locked or reserved, and reports whether it has.
-func (c *Core) waitsForKeys(p *partition, ev *Propose) bool {
-	w := txn.Waiter{Request: ev, Token: ev.Token, Access: txn.Read, Reservation: ev.Reservation, Deadline: txn.Time(ev.Deadline)}
-	switch {
-	case ev.writes():
-		w.Access = txn.Write
-	case ev.reserves():
-		w.Access = txn.Reserve
-	}
-	if e := ev.Entry; e.Op != entry.OpTransaction {
-		w.Keys, w.Bytes = [][]byte{e.Key}, len(e.Key)+len(e.Value)
-		return p.table.Wait(&w)
-	}
-	own := ev.share()
-	w.Keys, w.Bytes = own.Keys(), own.Bytes()
-	for i := range ev.Others {
-		w.Bytes += ev.Others[i].Bytes()
-	}
-	return p.table.Wait(&w)
-}
-
-// useReservation makes or ends the reservation of a proposal that was evaluated.
-func (c *Core) useReservation(p *partition, ev *Propose) {
-	if own := ev.share(); ev.reserves() {
-		p.table.Reserve(ev.Reservation, own.Keys())
-	} else if len(ev.Others) == 0 {
-		p.table.Release(ev.Reservation)
-	}
-}
-
-// begin passes a new transaction across partitions to the table of its home.
-func (c *Core) begin(p *partition, ev *Propose) {
-	e := ev.Entry
-	p.table.Begin(&txn.Request{
-		Token: ev.Token, ID: e.Request, Attempt: e.Attempt, Idempotency: e.Idempotency, Reservation: ev.Reservation,
-		Deadline: txn.Time(ev.Deadline), Shares: append([]txn.Share{ev.share()}, ev.Others...),
-	})
-}
-
-// readAtLock handles a read whose key is locked, or may have been when the caller read it. It returns false if neither is
-// the case.
-func (c *Core) readAtLock(p *partition, ev *Read) bool {
-	if !p.table.Locked(ev.Key) && !p.table.ReleasedSince(txn.Time(ev.ReadAt)) {
-		return false
-	}
-	ev.Result = ReadWaits
-	kept := *ev // the caller uses ev again
-	w := txn.Waiter{Request: &kept, Token: ev.Token, Keys: [][]byte{ev.Key}, Bytes: len(ev.Key), Deadline: txn.Time(ev.Deadline)}
-	if !p.table.Wait(&w) {
-		c.readAgain(p, &kept)
-	}
-	return true
-}
-
-// readAgain answers a read with the applied state of a key that is not locked.
-func (c *Core) readAgain(p *partition, ev *Read) {
-	s, err := c.disk.State(p.id, ev.Key, true)
-	c.readBytes += len(s.Value)
-	switch {
-	case err != nil:
-		c.answerFor(p, Answer{Token: ev.Token, Verdict: Failed, Err: err})
-	case s.Exists && s.Attributes.Expired(c.millis()):
-		c.readExpired(p, ev)
-		if ev.Result == ReadRefused {
-			c.answer(ev.Answer)
-		}
-	default:
-		c.answerWithoutLogging(p, 0, ev.Deadline, Answer{Token: ev.Token, Verdict: OK, Read: &s, TTLMillis: c.ttl(s.Attributes.ExpiresMillis)})
-	}
-}
-
 // deleteMark returns an entry after which key was not deleted.
-func (c *Core) deleteMark(p *partition, key []byte) uint64 {
+func (p *partition) deleteMark(key []byte) uint64 {
 	if p.deletes == nil {
 		p.deletes = txn.NewDeletes(p.applied)
 		for i := range p.tail.len() {
@@ -140,11 +69,11 @@ func (c *Core) deleteMark(p *partition, key []byte) uint64 {
 }
 
 // holds reports whether a key in state s, its newest, meets a condition.
-func (c *Core) holds(p *partition, key []byte, k *Condition, s *State) bool {
+func (p *partition) holds(key []byte, k *Condition, s *State) bool {
 	if !k.Holds(s.Version, s.Exists) {
 		return false
 	}
-	return k == nil || k.AbsentSince == 0 || c.deleteMark(p, key) <= k.AbsentSince && k.AbsentSince <= p.applied
+	return k == nil || k.AbsentSince == 0 || p.deleteMark(key) <= k.AbsentSince && k.AbsentSince <= p.applied
 }
 
 // transactionHost is the core as a txn.Host.
@@ -199,13 +128,18 @@ func (l *partitionLog) refuser(s *txn.Share) ring.NodeID {
 	return ""
 }
 
+// Load implements txn.Loader.
+func (l *partitionLog) Load(s *txn.Share) txn.Stored {
+	n := l.c.newNeeds(l.p)
+	n.addProposal(&Propose{Entry: &entry.Entry{Op: entry.OpTransaction, Parts: s.Writes}, Checks: s.Checks})
+	return n
+}
+
 func (l *partitionLog) Judge(s *txn.Share) txn.Result {
-	j, err := l.c.judgeChecks(l.p, s.Checks, nil, s.Reads())
+	j, err := l.c.judgeChecks(l.p, s.Checks, nil, s.Reads(), MaxReadBytes)
 	switch {
-	case errors.Is(err, ErrReadTooLarge):
-		return txn.Result{Outcome: txn.TooLarge}
 	case err != nil:
-		return txn.Result{Outcome: txn.Unavailable, Reason: err.Error()}
+		return refusalOf(err)
 	case !j.holds:
 		return txn.Result{Outcome: txn.ConditionFailed, States: j.states, Seq: j.pending}
 	}
@@ -264,35 +198,5 @@ func (l *partitionLog) Answer(token any, deadline txn.Time, r txn.Result) {
 		l.answerLeased(r.Seq, Time(deadline), a)
 	} else {
 		l.c.answerFor(l.p, a)
-	}
-}
-
-// maxServedBytes bounds the values that one step reads for requests that have waited. Thousands of them may have waited for
-// one large value. The others are retried, so that the caller reads and counts their values.
-const maxServedBytes = 4 << 20
-
-// Serve processes a request again. The partition may have a new epoch by now, or be in a handover.
-func (l *partitionLog) Serve(request any) {
-	c, p := l.c, l.p
-	retry := func(token Token) {
-		c.answerFor(p, Answer{Token: token, Verdict: Unavailable, Reason: "many requests have waited for a large value"})
-	}
-	switch ev := request.(type) {
-	case *Propose:
-		if c.readBytes >= maxServedBytes && (ev.NeedsValue() || ev.gets()) {
-			retry(ev.Token)
-		} else if !c.turnsAway(p, ev) {
-			c.evaluate(p, ev)
-		}
-	case *Read:
-		switch a, refused := c.misrouted(p, ev.Epoch); {
-		case refused:
-			a.Token = ev.Token
-			c.answer(a)
-		case c.readBytes >= maxServedBytes:
-			retry(ev.Token)
-		default:
-			c.readAgain(p, ev)
-		}
 	}
 }

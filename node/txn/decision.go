@@ -11,29 +11,23 @@ import (
 
 // decideWhenFree decides r once the home's keys are free. During a pause, a later tick calls it again.
 func (t *Table) decideWhenFree(r *run) {
-	if r.waiter != nil && !r.waiter.left || !t.mayDecide(r) {
+	if r.waiter != nil && !r.waiter.left && !r.waiter.granted || !t.mayDecide(r) {
 		return
 	}
-	keys := r.Shares[0].Keys()
-	w := &waiter{
-		access: deciding, keys: keys, age: r.age, until: t.host.Now().add(waitFor),
+	t.leave(r.waiter) // its turn
+	r.waiter = &waiter{
+		access: deciding, keys: r.Shares[0].Keys(), age: r.age, until: t.after(waitFor), stored: r.Stored, keepsStored: true,
 		serve: func() { t.decide(r) },
+		fail: func(result Result) {
+			if result.Outcome != Conflict {
+				t.refuse(r, 0, result)
+				return
+			}
+			t.restart(r, t.id)
+			t.awaitHomeTurn(r)
+		},
 	}
-	w.fail = func(result Result) {
-		if result.Outcome != Conflict {
-			t.refuse(r, 0, result)
-			return
-		}
-		t.restart(r, t.id)
-		r.waiter = &waiter{
-			access: Read, keys: keys, age: r.age, until: t.host.Now().add(waitFor),
-			serve: func() { t.start(r) },
-			fail:  func(result Result) { t.refuse(r, 0, result) },
-		}
-		t.acquire(r.waiter)
-	}
-	r.waiter = w
-	t.acquire(w)
+	t.acquire(r.waiter)
 }
 
 // mayDecide reports whether r may be decided now. During a handover, it ends r. The successor would not know the run, and a slow
@@ -53,10 +47,7 @@ func (t *Table) decide(r *run) {
 		return
 	}
 	own := &r.Shares[0]
-	result := t.log.Refusal(own)
-	if result.Outcome == OK {
-		result = t.log.Judge(own)
-	}
+	result := t.judge(own, r.Stored)
 	switch {
 	case result.Outcome != OK:
 		t.refuse(r, 0, result)
@@ -82,7 +73,8 @@ func (t *Table) decide(r *run) {
 		e.Run.Votes[i] = entry.Vote{Partition: r.participants[i].partition, Seq: r.participants[i].seq}
 	}
 	t.appendForgetting(e)
-	r.seq, r.Shares = e.Seq, nil
+	r.Stored.Release()
+	r.seq, r.Shares, r.Stored = e.Seq, nil, nil
 	t.machine.decisions++
 	t.machine.counters.Committed++
 	t.enter(r, decided)

@@ -21,6 +21,7 @@ type Request struct {
 	Deadline    Time
 	// Shares begins with the home's share. The others are sorted by partition. The states of a Result are in the same order.
 	Shares []Share
+	Stored Stored // of the home's share; nil: it needs none. The Table releases it
 }
 
 type runState uint8
@@ -29,7 +30,7 @@ const (
 	probing    runState = iota // waits for a sign from participants that were offline
 	voting                     // waits for votes
 	voted                      // waits for the home's keys, or for the end of a pause
-	restarting                 // has given up its locks after a conflict, and waits until the keys are free
+	restarting                 // has given up its locks after a conflict, and waits for its turn
 	reading                    // has all states of a transaction without writes, and waits until they are applied
 	decided                    // the OpDecide is logged
 	committing                 // the OpDecide is applied; waits for confirmations
@@ -53,6 +54,8 @@ type run struct {
 	missing      int           // votes or confirmations
 	size         ReadSize      // of the states in the votes
 	waiter       *waiter       // in the home's queue; nil: none
+	place        place         // in the queue of a participant
+	gate         int           // the index of the only participant that has got its Prepare; -1: all have
 	result       Result        // while reading
 
 	seq, forgetSeq uint64 // of the OpDecide, and of the entry that forgets it; 0: not logged
@@ -66,6 +69,7 @@ type participant struct {
 	states    []entry.State
 	confirmed bool
 	heardAt   Time
+	logged    bool // it has reported that its Prepare is logged
 }
 
 // participant returns the index of a partition in r.participants, or -1.
@@ -97,18 +101,33 @@ func (t *Table) InProgress(idempotencyKey []byte) bool {
 // Log.Answer follows for each token.
 func (t *Table) Begin(request *Request) {
 	r := &run{Request: *request, giveUpAt: t.giveUpAt(request.Deadline)}
-	bytes := 0
+	if r.Stored == nil {
+		r.Stored = inMemory{}
+	}
+	bytes, keys := 0, 0
 	for i := range r.Shares {
-		r.writes, bytes = r.writes || len(r.Shares[i].Writes) > 0, bytes+r.Shares[i].Bytes()
+		s := &r.Shares[i]
+		r.writes, bytes, keys = r.writes || len(s.Writes) > 0, bytes+s.Bytes(), keys+max(len(s.Writes), len(s.Checks))
 	}
 	if r.Shares[0].Reads() {
 		bytes += MaxReadBytes
 	}
-	r.patience = votePatience + votePatience*time.Duration(bytes)/bytesPerPatience
+	r.patience = votePatience + votePatience*time.Duration(bytes)/bytesPerPatience + votePatience*time.Duration(keys)/keysPerPatience +
+		t.machine.slack()
 	r.age = entry.Age{Millis: t.host.Millis(), Home: t.id, Number: t.lastRun + 1}
+	if r.writes {
+		t.extend(r.Reservation, t.after(ReserveFor))
+	}
 	t.track(r)
 	t.host.TickAt(r.giveUpAt)
-	t.start(r)
+	switch {
+	case r.Reservation != 0 || t.Idle() || !t.obstacleOf(t.homeTurn(r)).blocked:
+		t.start(r)
+	case !t.hopeless(r):
+		t.lastRun++ // no other request gets the same age
+		t.enter(r, restarting)
+		t.awaitHomeTurn(r)
+	}
 	t.wake()
 }
 
@@ -139,7 +158,6 @@ func (t *Table) enter(r *run, state runState) {
 
 // start begins a new run of r, which holds no locks.
 func (t *Table) start(r *run) {
-	t.leave(r.waiter)
 	delete(t.runs, r.id)
 	t.lastRun++
 	r.id = entry.RunID{Home: t.id, Epoch: t.epoch, Number: t.lastRun}
@@ -148,6 +166,7 @@ func (t *Table) start(r *run) {
 	for i := range r.participants {
 		r.participants[i] = participant{partition: r.Shares[i+1].Partition, heardAt: t.host.Now()}
 	}
+	r.gate = -1
 	t.enter(r, probing)
 	switch {
 	case t.hopeless(r):
@@ -155,16 +174,43 @@ func (t *Table) start(r *run) {
 		t.remind(r)
 	default:
 		t.enter(r, voting)
-		for i := range r.participants {
+		t.sendFirstPrepares(r)
+	}
+}
+
+// sendFirstPrepares asks all participants to lock their keys. If r has a hot key and no turn, it asks only the partition of
+// that key. The Remind makes that partition answer before its Prepare is committed.
+func (t *Table) sendFirstPrepares(r *run) {
+	if r.place.run.Number == 0 && len(r.participants) > 1 {
+		r.gate = t.machine.hot.first(r.Shares[1:], t.host.Now())
+	}
+	r.place = place{} // the Prepare takes it
+	if r.gate < 0 {
+		t.sendOtherPrepares(r)
+		return
+	}
+	t.sendPrepare(r, r.gate)
+	t.remind(r)
+}
+
+// sendOtherPrepares sends a Prepare to each participant that has not got one yet.
+func (t *Table) sendOtherPrepares(r *run) {
+	for i := range r.participants {
+		if i != r.gate {
+			r.participants[i].heardAt = t.host.Now()
 			t.sendPrepare(r, i)
 		}
 	}
+	r.gate = -1
 }
 
 // hopeless ends r if one of the home's conditions fails already. That spares the participants their locks.
 func (t *Table) hopeless(r *run) bool {
 	own := &r.Shares[0]
 	if len(own.Checks) == 0 || own.Reads() || !t.log.Serving() || slices.ContainsFunc(own.Checks, t.checksLocked) {
+		return false
+	}
+	if !r.Stored.Ready() || r.Stored.Refusal().Outcome != OK {
 		return false
 	}
 	result := t.log.Judge(own)
@@ -192,7 +238,7 @@ func (t *Table) awaits(r *run, p *participant) bool {
 	if r.state == probing {
 		return t.machine.offline[p.partition]
 	}
-	return p.seq == 0
+	return p.seq == 0 && (r.gate < 0 || p == &r.participants[r.gate])
 }
 
 func (t *Table) remind(r *run) {
@@ -210,11 +256,11 @@ func (t *Table) receiveAsHome(m *Message) {
 	holdsLock := m.Kind == Ask || m.Kind == Vote && m.Outcome == OK
 	if r == nil || r.state == restarting || r.state == complete {
 		switch {
-		case holdsLock && t.log.Serving():
+		case !holdsLock && r != nil && r.state == restarting && r.place.run == m.Run && r.place.partition == m.From:
+			t.receiveInQueue(r, m)
+		case (holdsLock || m.Kind == Free) && t.log.Serving():
 			// This run can never commit, or a late Prepare has locked the keys again (rule 9).
 			t.log.SendLeased(t.message(Abort, m.From, m.Run), 0)
-		case m.Kind == Free && r != nil && r.state == restarting:
-			t.start(r)
 		}
 		return
 	}
@@ -223,7 +269,10 @@ func (t *Table) receiveAsHome(m *Message) {
 		return
 	}
 	p := &r.participants[i]
-	p.heardAt = t.host.Now()
+	// A participant that has logged its Prepare has the time of one patience to commit it. Its messages prove no progress.
+	if !p.logged || r.state != voting {
+		p.heardAt, p.logged = t.host.Now(), m.Kind == Pending && m.Seq != 0
+	}
 	switch {
 	case r.state == probing && !t.needsOffline(r):
 		t.start(r)
@@ -240,12 +289,16 @@ func (t *Table) receiveAsHome(m *Message) {
 func (t *Table) receiveBeforeVote(r *run, i int, m *Message) {
 	share := &r.Shares[i+1]
 	withStates := m.Outcome == ConditionFailed || m.Outcome == OK && !r.writes
+	if i == r.gate && (m.Kind == Pending || m.Kind == Vote && m.Outcome == OK) {
+		t.sendOtherPrepares(r)
+	}
 	switch {
 	case m.Kind == Missing:
+		r.participants[i].heardAt, r.participants[i].logged = t.host.Now(), false
 		t.sendPrepare(r, i)
 	case m.Kind != Vote:
 	case m.Outcome == Conflict:
-		t.restart(r, m.From)
+		t.awaitTurn(r, share)
 	case withStates && len(m.States) != len(share.Checks): // a new primary has taken over the lock
 		t.restart(r, t.id)
 		t.start(r)
@@ -278,6 +331,7 @@ func (r *run) fits(states []entry.State) bool {
 func (t *Table) restart(r *run, conflict ring.PartitionID) {
 	t.machine.counters.Restarts++
 	t.abort(r, conflict, 0)
+	t.leave(r.waiter)
 	t.enter(r, restarting)
 }
 
@@ -288,7 +342,7 @@ func (t *Table) abort(r *run, except ring.PartitionID, reservation uint64) {
 		return
 	}
 	for i := range r.participants {
-		if p := &r.participants[i]; p.partition != except {
+		if p := &r.participants[i]; p.partition != except && (reservation != 0 || r.gate < 0 || i == r.gate) {
 			m := t.message(Abort, p.partition, r.id)
 			m.Reservation = reservation
 			t.host.Send(m)
@@ -324,6 +378,8 @@ func (t *Table) drop(r *run, result Result) {
 	t.abort(r, t.id, reservation)
 	t.answer(r, result)
 	t.leave(r.waiter)
+	t.leavePlace(r)
+	r.Stored.Release()
 	t.release(reservation)
 	t.untrack(r)
 	delete(t.runs, r.id)
@@ -367,7 +423,9 @@ func (t *Table) tickRun(r *run) {
 	switch {
 	case r.state == voted:
 		t.decideWhenFree(r)
-	case r.state == restarting && due, r.state == probing && !t.needsOffline(r):
+	case r.state == restarting:
+		t.keepPlace(r)
+	case r.state == probing && !t.needsOffline(r):
 		t.start(r)
 	case r.state > voting:
 	case t.noticeOffline(r):

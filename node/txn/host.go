@@ -47,6 +47,29 @@ type Log interface {
 	Serve(request any)
 }
 
+// Stored stands for the stored states that a request needs. The host reads them from the disk in the background, and keeps
+// them up to date until Release. When a read ends, the host calls Table.Wake.
+type Stored interface {
+	// Ready reports whether the request can be judged without a read from the disk. It starts the reads that are missing.
+	Ready() bool
+	// Refusal returns why the states could not be read. Its Outcome is OK if no read has failed.
+	Refusal() Result
+	// Release ends the use of the states. Further calls do nothing.
+	Release()
+}
+
+// Loader is a Log whose Judge and Writes need stored states. For any other Log, all states are ready at once.
+type Loader interface {
+	Load(s *Share) Stored
+}
+
+// inMemory is the Stored of a request that needs no read.
+type inMemory struct{}
+
+func (inMemory) Ready() bool     { return true }
+func (inMemory) Refusal() Result { return Result{} }
+func (inMemory) Release()        {}
+
 // Outcome is how a request, or a participant's share of it, has ended. The values are sent between nodes.
 type Outcome uint8
 

@@ -13,18 +13,23 @@ import (
 const (
 	maxWaiting       = 2048     // requests and Prepares that wait for keys
 	maxWaitingBytes  = 16 << 20 // of those; a single one may exceed it
+	maxLoading       = 1 << 15  // requests and Prepares that wait only for the disk
+	maxLoadingBytes  = 64 << 20
 	maxLockedBytes   = 64 << 20 // of the keys and values that locks hold; each lock counts at least leastLockBytes
 	leastLockBytes   = 1 << 10
 	maxDecisions     = 1 << 16 // that are not forgotten
 	maxReservedKeys  = 1 << 16 // further reservations have no effect
 	bytesPerPatience = 8 << 20 // a participant gets one more votePatience for so many bytes of a transaction
+	keysPerPatience  = 8192    // and for so many keys
 )
 
-// Timing. Machine.Tick is due at least every 100 ms.
+// Timing. Machine.Tick is due at least every 100 ms. On slow disks, votePatience, waitFor and ReserveFor are longer by
+// Machine.slack.
 const (
-	resendAfter  = 200 * time.Millisecond // until Remind, Commit or Ask is repeated, and until a run restarts without Free
+	resendAfter  = 200 * time.Millisecond // until Remind, Commit or Ask is repeated
+	turnFor      = 3 * resendAfter        // how long a participant and a home keep a place in the queue without a message from each other
 	votePatience = time.Second            // a participant that sends nothing for so long counts as offline
-	waitFor      = time.Second            // how long a request waits for keys; it does not wait for a lock of this age
+	waitFor      = time.Second            // how long a run that holds locks waits; nothing waits for a lock that stands still for so long
 	forgetAfter  = 500 * time.Millisecond // how long a complete decision waits for an OpDecide that forgets it
 	answerMargin = 50 * time.Millisecond  // a request is refused so long before its deadline, so that the refusal arrives
 	// ReserveFor is how long a reservation lasts at most.
@@ -40,7 +45,11 @@ type Machine struct {
 	offline     map[ring.PartitionID]bool
 	pausedUntil Time // see Pause
 
+	hot     hotKeys
+	commits commitTimes
+
 	waiting, waitingBytes int
+	loading, loadingBytes int
 	lockedBytes           int
 	decisions             int
 	reservedKeys          int

@@ -21,9 +21,9 @@ const (
 	Abort                   // unlock the run's keys
 
 	Vote    // Result; if it is OK, entry Seq has locked the keys
-	Pending // to Remind: the vote will follow
+	Pending // to Remind: the vote will follow; if Seq is set, that entry is the Prepare
 	Missing // to Remind: the participant knows nothing of the run
-	Free    // after a vote of Conflict: the keys are free now
+	Free    // after a vote of Conflict: it is the request's turn
 	Confirm // to Commit
 	Ask     // the participant still has a lock of the run
 )
@@ -39,7 +39,7 @@ type Message struct {
 	From, To  ring.PartitionID
 	Forwarded bool // a node that is not the primary has passed it on
 	Run       entry.RunID
-	Seq       uint64 // of Vote and Commit
+	Seq       uint64 // of Vote, Pending and Commit
 
 	// Of Prepare.
 	Share       *Share

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/kringdb/kring/node/entry"
@@ -9,15 +10,16 @@ import (
 // lock holds the keys of one run in a participant. It lasts from logging the OpPrepare until applying the OpResolve (rule 3),
 // and never times out (rule 9).
 type lock struct {
-	run    entry.RunID
-	age    entry.Age
-	seq    uint64 // of the OpPrepare
-	slot   uint32
-	held   []entry.Entry // as entry.Run.Held
-	states []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
-	bytes  int           // in Machine.lockedBytes
-	since  Time
-	askAt  Time
+	run     entry.RunID
+	age     entry.Age
+	seq     uint64 // of the OpPrepare
+	slot    uint32
+	held    []entry.Entry // as entry.Run.Held
+	states  []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
+	bytes   int           // in Machine.lockedBytes
+	since   Time
+	askAt   Time
+	stuckAt Time // from then on, no request waits for it; each step of the lock moves this time
 
 	resolving bool // the OpResolve is logged
 	committed bool // by a Commit
@@ -29,12 +31,37 @@ func (t *Table) receivePrepare(m *Message) {
 	if t.repeatVote(m) {
 		return
 	}
+	if t.log.Applied() < t.stalled {
+		t.host.Send(t.voteOf(m, Result{Outcome: Unavailable, Reason: fmt.Sprintf("partition %d has a key of the transaction, and commits nothing", t.id)}))
+		return
+	}
+	keys, stored := m.Share.Keys(), t.load(m.Share)
+	t.takeTurn(keys[0], m.Age)
 	t.acquire(&waiter{
-		access: preparing, keys: m.Share.Keys(), age: m.Age, reservation: m.Reservation, bytes: m.Share.Bytes(),
-		until: t.host.Now().add(waitFor), run: m.Run,
-		serve: func() { t.prepare(m) },
+		access: preparing, keys: keys, age: m.Age, reservation: m.Reservation, bytes: m.Share.Bytes(), stored: stored,
+		until: t.after(waitFor), run: m.Run,
+		serve: func() { t.prepare(m, stored) },
 		fail:  func(r Result) { t.refusePrepare(m, r) },
 	})
+}
+
+// load returns the stored states that a share needs.
+func (t *Table) load(s *Share) Stored {
+	if loader, ok := t.log.(Loader); ok {
+		return loader.Load(s)
+	}
+	return inMemory{}
+}
+
+// judge returns why the partition cannot take a share, or else the result of its checks. stored must be ready.
+func (t *Table) judge(s *Share, stored Stored) Result {
+	if r := t.log.Refusal(s); r.Outcome != OK {
+		return r
+	}
+	if r := stored.Refusal(); r.Outcome != OK {
+		return r
+	}
+	return t.log.Judge(s)
 }
 
 func (t *Table) receiveRemind(m *Message) {
@@ -51,16 +78,23 @@ func (t *Table) repeatVote(m *Message) bool {
 		return false
 	case l != nil && l.seq <= t.log.Applied():
 		t.vote(l)
-	case l != nil || w.access == preparing:
+	case l != nil:
+		pending := t.message(Pending, m.From, m.Run)
+		pending.Seq = l.seq
+		t.host.Send(pending)
+	case w.access == preparing:
 		t.host.Send(t.message(Pending, m.From, m.Run))
+	case w.granted:
+		t.host.Send(t.message(Free, m.From, m.Run))
 	default:
+		w.until = t.host.Now().add(turnFor)
 		t.host.Send(t.voteOf(m, Result{Outcome: Conflict}))
 	}
 	return true
 }
 
 // prepare checks the conditions of a share whose keys are free, and locks all its keys (rule 2).
-func (t *Table) prepare(m *Message) {
+func (t *Table) prepare(m *Message, stored Stored) {
 	if !t.log.Serving() {
 		return // the home reminds the next primary
 	}
@@ -68,10 +102,7 @@ func (t *Table) prepare(m *Message) {
 	if !s.Reads() {
 		t.release(m.Reservation)
 	}
-	r := t.log.Refusal(s)
-	if r.Outcome == OK {
-		r = t.log.Judge(s)
-	}
+	r := t.judge(s, stored)
 	if r.Outcome == ConditionFailed {
 		t.log.SendLeased(t.voteOf(m, r), r.Seq)
 		return
@@ -100,21 +131,9 @@ func (t *Table) prepare(m *Message) {
 // refusePrepare votes against a run that did not get its keys. After a conflict, it tells the home when they are free.
 func (t *Table) refusePrepare(m *Message, r Result) {
 	t.host.Send(t.voteOf(m, r))
-	if r.Outcome != Conflict {
-		return
+	if r.Outcome == Conflict {
+		t.offerTurn(m)
 	}
-	free := t.message(Free, m.From, m.Run)
-	keys := m.Share.Keys()
-	bytes := 0
-	for i, key := range keys {
-		keys[i], bytes = slices.Clone(key), bytes+len(key) // the copy does not keep the values in memory
-	}
-	t.acquire(&waiter{
-		access: notifying, keys: keys, age: m.Age, reservation: m.Reservation, bytes: bytes,
-		until: t.host.Now().add(2 * resendAfter), run: m.Run,
-		serve: func() { t.host.Send(free) },
-		fail:  func(Result) {}, // the home restarts after resendAfter
-	})
 }
 
 // voteOf returns the vote against a Prepare.
@@ -129,7 +148,7 @@ func (t *Table) lock(e *entry.Entry, bytes int) *lock {
 	now := t.host.Now()
 	l := &lock{
 		run: e.Run.ID, age: e.Run.Age, seq: e.Seq, slot: e.Run.Slot, held: e.Run.Held, bytes: bytes,
-		since: now, askAt: now.add(resendAfter),
+		since: now, askAt: now.add(resendAfter), stuckAt: t.after(waitFor),
 	}
 	for i := range l.held {
 		put(&t.locked, string(l.held[i].Key), l)
@@ -189,7 +208,7 @@ func (t *Table) receiveAbort(m *Message) {
 
 // resolve logs the end of a lock. The entry repeats the values, so that readers of the log need no earlier entry.
 func (t *Table) resolve(l *lock, writes []entry.Entry) {
-	l.resolving = true
+	l.resolving, l.stuckAt, t.changed = true, t.after(waitFor), true
 	t.log.Append(&entry.Entry{Op: entry.OpResolve, Run: &entry.Run{ID: l.run, Slot: l.slot}, Parts: writes})
 }
 

@@ -14,7 +14,9 @@ import (
 // A Prepare or a Decide belongs to a run that holds locks elsewhere. Such a run waits only for younger runs. If an older
 // request holds a key that it needs, it gives up its locks and restarts (wait-die, Rosenkrantz et al., 1978; rule 5). So no
 // cycle of waits can form. A Prepare also restarts if an older request waits for one of its keys. So every request gets its
-// keys once it is the oldest.
+// keys once it is the oldest. turn.go has the waits of runs that hold no locks.
+//
+// A request also waits in the queue while the host reads its stored states from the disk.
 
 // Access is what a request does with its keys. It decides what the request waits for.
 type Access uint8
@@ -24,7 +26,8 @@ const (
 	Read      Access = iota // waits for locks
 	Write                   // also waits for reservations
 	Reserve                 // also waits for older requests that wait for one of its keys
-	notifying               // the same, for the message Free
+	notifying               // like Reserve, for a turn in a participant; it ignores locks that are about to end
+	homing                  // the same for a turn in the home; several runs may have that at once, because a decision locks nothing
 	deciding                // like Read, but restarts if an older run holds a key
 	preparing               // like Reserve, but restarts instead of waiting for an older request
 )
@@ -38,6 +41,7 @@ type Waiter struct {
 	Reservation uint64   // 0: none
 	Bytes       int      // of memory that the request holds
 	Deadline    Time
+	Stored      Stored // nil: the request needs none. If Wait returns true, the Table releases it
 }
 
 // waiter is a place in the queue.
@@ -48,8 +52,13 @@ type waiter struct {
 	reservation uint64
 	bytes       int
 	since       Time
-	until       Time // when the wait ends with a refusal
-	left        bool // it is no longer in the queue
+	until       Time   // when the wait ends with a refusal
+	left        bool   // it is no longer in the queue
+	granted     bool   // it has its turn, and stays in the queue until its run uses the keys
+	loading     bool   // it has joined the queue only to wait for the disk, and counts against those limits
+	contends    bool   // it has waited for another request since then, and that wait is not counted yet
+	stored      Stored // nil: it needs none
+	keepsStored bool   // its run releases stored
 
 	token any          // of a client's request
 	run   entry.RunID  // with which it is in Table.prepares; zero: it is not
@@ -59,24 +68,27 @@ type waiter struct {
 
 // obstacle is what keeps a waiter from its keys.
 type obstacle struct {
-	blocked bool
+	blocked bool  // by another request
+	loading bool  // its stored states are not ready
 	older   bool  // the waiter would wait for an older request
-	lock    *lock // the oldest lock on its keys; nil: none
+	lock    *lock // the lock on its keys that has stood still for the longest time; nil: none
 }
+
+func (o obstacle) exists() bool { return o.blocked || o.loading }
 
 // Wait returns false if the keys of a request are free, so that the caller may process it now. Otherwise, the Table takes
 // the request. It later calls either Log.Serve or Log.Answer.
 func (t *Table) Wait(r *Waiter) bool {
 	probe := waiter{
-		access: r.Access, keys: r.Keys, reservation: r.Reservation, bytes: r.Bytes, token: r.Token,
+		access: r.Access, keys: r.Keys, reservation: r.Reservation, bytes: r.Bytes, token: r.Token, stored: r.Stored,
 		age: entry.Age{Millis: t.host.Millis(), Number: math.MaxUint64},
 	}
 	o := t.obstacleOf(&probe)
-	if !o.blocked {
+	if !o.exists() {
 		return false
 	}
 	w, request := probe, r.Request
-	w.until = min(t.host.Now().add(waitFor), t.giveUpAt(r.Deadline))
+	w.until = t.giveUpAt(r.Deadline)
 	w.serve = func() { t.log.Serve(request) }
 	w.fail = func(result Result) { t.log.Answer(w.token, 0, result) }
 	t.enqueue(&w, o)
@@ -91,28 +103,45 @@ func (t *Table) giveUpAt(deadline Time) Time {
 
 // acquire serves w now if its keys are free. Otherwise w fails or waits.
 func (t *Table) acquire(w *waiter) {
-	if o := t.obstacleOf(w); o.blocked {
+	if o := t.obstacleOf(w); o.exists() {
 		t.enqueue(w, o)
 		return
 	}
 	w.left = true
 	w.serve()
+	w.releaseStored()
+}
+
+func (w *waiter) releaseStored() {
+	if w.stored != nil && !w.keepsStored {
+		w.stored.Release()
+	}
+}
+
+// takesTurn reports whether w waits for a turn, and not for the keys themselves.
+func (w *waiter) takesTurn() bool { return w.access == notifying || w.access == homing }
+
+// yieldsTo reports whether w lets another waiter for the same key go first.
+func (w *waiter) yieldsTo(other *waiter) bool {
+	return other.age.Before(w.age) && (w.access != homing || other.access != homing && other.access != deciding)
 }
 
 // obstacleOf looks at the locks, the reservations and the other waiters of w's keys.
 func (t *Table) obstacleOf(w *waiter) (o obstacle) {
+	o.loading = w.stored != nil && !w.stored.Ready()
 	for _, key := range w.keys {
-		if l := t.locked[string(key)]; l != nil {
-			// A lock whose Resolve is logged waits for no other run, so any run may wait for it.
+		// A lock whose Resolve is logged waits for no other run, so any run may wait for it. The next turn begins at once: its
+		// run locks its other keys meanwhile.
+		if l := t.locked[string(key)]; l != nil && (!l.resolving || !w.takesTurn()) {
 			o.blocked, o.older = true, o.older || !l.resolving && !w.age.Before(l.age)
-			if o.lock == nil || l.since < o.lock.since {
+			if o.lock == nil || l.stuckAt < o.lock.stuckAt {
 				o.lock = l
 			}
 		}
 		// A write with a reservation has had its turn. If it waited for the next reservation after its own has run out, its
 		// other keys would hold up that one, and every reservation in the queue would run out.
 		// A decision has had its turn when its request began, and the owner of the reservation may wait for its locks.
-		if w.access == Read || w.access == deciding || w.reservation != 0 && w.access != Reserve {
+		if w.access == Read || w.access == deciding || w.reservation != 0 && (w.access == Write || w.access == preparing) {
 			continue
 		}
 		if r := t.reserved[string(key)]; r != nil && t.host.Now() < r.until {
@@ -122,8 +151,7 @@ func (t *Table) obstacleOf(w *waiter) (o obstacle) {
 			o.blocked = true
 			t.host.TickAt(r.until)
 		}
-		yields := w.access == Reserve || w.access == notifying || w.access == preparing
-		if yields && slices.ContainsFunc(t.awaited[string(key)], func(other *waiter) bool { return other.age.Before(w.age) }) {
+		if w.access != Write && slices.ContainsFunc(t.awaited[string(key)], w.yieldsTo) {
 			o.blocked, o.older = true, true
 		}
 	}
@@ -134,9 +162,11 @@ func (t *Table) obstacleOf(w *waiter) (o obstacle) {
 func (t *Table) refusal(w *waiter, o obstacle) Result {
 	now := t.host.Now()
 	switch {
-	case o.lock != nil && (now >= o.lock.since.add(waitFor) || now >= w.until):
+	case o.lock != nil && (now >= o.lock.stuckAt || now >= w.until):
 		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("a transaction has locked a key of partition %d for %v, and waits for partition %d",
 			t.id, time.Duration(now-o.lock.since).Round(time.Millisecond), o.lock.run.Home)}
+	case now >= w.until && !o.blocked && o.loading:
+		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("the disk of partition %d did not read the keys in time", t.id)}
 	case now >= w.until:
 		return Result{Outcome: Unavailable, Reason: fmt.Sprintf("too many requests need the same key of partition %d", t.id)}
 	case o.older && w.access >= deciding:
@@ -147,18 +177,24 @@ func (t *Table) refusal(w *waiter, o obstacle) Result {
 
 // enqueue lets w wait for o, or fails it.
 func (t *Table) enqueue(w *waiter, o obstacle) {
-	m := t.machine
+	w.loading = !o.blocked && o.loading
+	count, bytes := t.machine.usage(w)
 	refusal := t.refusal(w, o)
-	if refusal.Outcome == OK && (m.waiting >= maxWaiting || m.waitingBytes > 0 && m.waitingBytes+w.bytes > maxWaitingBytes) {
+	switch {
+	case refusal.Outcome != OK:
+	case w.loading && (*count >= maxLoading || *bytes > 0 && *bytes+w.bytes > maxLoadingBytes):
+		refusal = Result{Outcome: Busy, Reason: "too many requests wait for the disk"}
+	case !w.loading && (*count >= maxWaiting || *bytes > 0 && *bytes+w.bytes > maxWaitingBytes):
 		refusal = Result{Outcome: Busy, Reason: "too many requests wait for keys that transactions have locked"}
 	}
 	if refusal.Outcome != OK {
 		w.left = true
+		w.releaseStored()
 		t.fail(w, refusal)
 		return
 	}
-	w.since = t.host.Now()
-	m.waiting, m.waitingBytes = m.waiting+1, m.waitingBytes+w.bytes
+	w.since, w.contends = t.host.Now(), o.blocked
+	*count, *bytes = *count+1, *bytes+w.bytes
 	t.queue = append(t.queue, w)
 	for _, key := range w.keys {
 		put(&t.awaited, string(key), append(t.awaited[string(key)], w))
@@ -170,6 +206,14 @@ func (t *Table) enqueue(w *waiter, o obstacle) {
 	t.activate()
 }
 
+// usage returns the counts that include w while it is in a queue.
+func (m *Machine) usage(w *waiter) (count, bytes *int) {
+	if w.loading {
+		return &m.loading, &m.loadingBytes
+	}
+	return &m.waiting, &m.waitingBytes
+}
+
 // fail refuses w, which is not in the queue. A conflict only restarts a run, and so does a missing Free.
 func (t *Table) fail(w *waiter, refusal Result) {
 	if refusal.Outcome != Conflict && w.access != notifying {
@@ -178,16 +222,20 @@ func (t *Table) fail(w *waiter, refusal Result) {
 	w.fail(refusal)
 }
 
-// leave ends the wait of w, unless it is nil or has ended. The next wake removes it from Table.queue.
+// leave ends the wait of w, unless it is nil or has ended.
 func (t *Table) leave(w *waiter) {
-	if w == nil || w.left {
-		return
+	if w != nil && !w.left {
+		t.dequeue(w)
+		w.releaseStored()
 	}
+}
+
+// dequeue takes w out of the queue, and keeps its stored states. The next wake removes it from Table.queue.
+func (t *Table) dequeue(w *waiter) {
 	w.left, t.changed = true, true
-	m := t.machine
-	m.waiting, m.waitingBytes = m.waiting-1, m.waitingBytes-w.bytes
-	m.counters.Waits++
-	m.counters.Waited += time.Duration(t.host.Now() - w.since)
+	count, bytes := t.machine.usage(w)
+	*count, *bytes = *count-1, *bytes-w.bytes
+	t.countWait(w)
 	for _, key := range w.keys {
 		others := slices.DeleteFunc(t.awaited[string(key)], func(other *waiter) bool { return other == w })
 		if len(others) == 0 {
@@ -197,6 +245,21 @@ func (t *Table) leave(w *waiter) {
 		}
 	}
 	delete(t.prepares, w.run)
+}
+
+// countWait adds the time that w has waited for other requests to the counters.
+func (t *Table) countWait(w *waiter) {
+	if w.contends {
+		w.contends = false
+		t.machine.counters.Waits++
+		t.machine.counters.Waited += time.Duration(t.host.Now() - w.since)
+	}
+}
+
+// Wake serves the requests whose stored states have become ready.
+func (t *Table) Wake() {
+	t.changed = true
+	t.wake()
 }
 
 // wake serves the waiters whose keys have become free, and fails those that may no longer wait.
@@ -218,16 +281,34 @@ func (t *Table) wake() {
 }
 
 func (t *Table) wakeOne(w *waiter) {
-	o := t.obstacleOf(w)
-	if !o.blocked {
-		t.leave(w)
-		w.serve()
+	if w.granted {
+		if t.host.Now() >= w.until {
+			t.leave(w)
+		}
 		return
 	}
+	o := t.obstacleOf(w)
+	switch {
+	case o.exists():
+		t.keepWaiting(w, o)
+	case w.takesTurn():
+		t.grantTurn(w)
+	default:
+		t.dequeue(w)
+		w.serve()
+		w.releaseStored()
+	}
+}
+
+// keepWaiting fails w if it may no longer wait for o.
+func (t *Table) keepWaiting(w *waiter, o obstacle) {
 	if refusal := t.refusal(w, o); refusal.Outcome != OK {
 		t.leave(w)
 		t.fail(w, refusal)
 		return
+	}
+	if o.blocked && !w.contends {
+		w.since, w.contends = t.host.Now(), true
 	}
 	t.host.TickAt(w.until)
 }

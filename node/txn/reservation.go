@@ -16,7 +16,7 @@ func (t *Table) Reserve(id uint64, keys [][]byte) {
 	if t.machine.reservedKeys+len(keys) > maxReservedKeys {
 		return
 	}
-	r := &reservation{id: id, until: t.host.Now().add(ReserveFor)}
+	r := &reservation{id: id, until: t.after(ReserveFor)}
 	for _, key := range keys {
 		if t.reserved[string(key)] == nil {
 			r.keys = append(r.keys, string(key))
@@ -29,6 +29,15 @@ func (t *Table) Reserve(id uint64, keys [][]byte) {
 		t.activate()
 	}
 	t.wake()
+}
+
+// extend gives a reservation the time for the decision of the write that has arrived for it. That write locks no key in its home.
+func (t *Table) extend(id uint64, until Time) {
+	for _, r := range t.reservations {
+		if r.id == id && t.host.Now() < r.until {
+			r.until = max(r.until, until)
+		}
+	}
 }
 
 // Release ends the reservations with this ID, and serves the requests that have waited for them.

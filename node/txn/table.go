@@ -27,6 +27,7 @@ type Table struct {
 	locks      map[entry.RunID]*lock
 	lockOrder  []*lock // may contain released locks until the next tick
 	releasedAt Time
+	stalled    uint64 // a Prepare that was not applied in time; until it is, the partition refuses other Prepares
 
 	// As a home.
 	lastRun    uint64
@@ -55,8 +56,8 @@ func put[K comparable, V any](m *map[K]V, key K, value V) {
 	(*m)[key] = value
 }
 
-// Idle reports whether no key is locked or reserved. No request has to wait then.
-func (t *Table) Idle() bool { return len(t.locked) == 0 && len(t.reserved) == 0 }
+// Idle reports whether no key is locked, reserved or awaited. No request has to wait for another one then.
+func (t *Table) Idle() bool { return len(t.locked) == 0 && len(t.reserved) == 0 && len(t.awaited) == 0 }
 
 // Locked reports whether a transaction has locked key. The key may then not be read, written or expired (rule 3).
 func (t *Table) Locked(key []byte) bool { return len(t.locked) > 0 && t.locked[string(key)] != nil }
@@ -87,7 +88,9 @@ func (t *Table) Receive(m *Message) {
 func (t *Table) Applied(e *entry.Entry) {
 	switch e.Op {
 	case entry.OpPrepare:
-		t.vote(t.locks[e.Run.ID])
+		l := t.locks[e.Run.ID]
+		l.stuckAt = t.after(waitFor)
+		t.vote(l)
 	case entry.OpResolve:
 		t.unlock(t.locks[e.Run.ID])
 	case entry.OpDecide:
@@ -143,6 +146,9 @@ func (t *Table) tick() {
 	t.lockOrder = slices.DeleteFunc(t.lockOrder, func(l *lock) bool { return l.released })
 	for _, l := range t.lockOrder {
 		t.askIfDue(l)
+		if l.seq > t.log.Applied() && t.host.Now() >= l.since.add(votePatience+t.machine.slack()) {
+			t.stalled = max(t.stalled, l.seq)
+		}
 	}
 	t.runOrder = slices.DeleteFunc(t.runOrder, func(r *run) bool { return r.state == ended })
 	for _, r := range t.runOrder {

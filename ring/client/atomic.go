@@ -55,6 +55,11 @@ func MaxAtomicOpsAt(level uint32) int {
 //
 // Once applies to the whole transaction. A repeat must have the same first key.
 func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResult, error) {
+	return c.atomic(ctx, ops, opts, true)
+}
+
+// atomic is Atomic. retries is as for readAcross.
+func (c *Client) atomic(ctx context.Context, ops []Op, opts []Option, retries bool) ([]OpResult, error) {
 	q := call{op: kringv1.Op_OP_TRANSACT}
 	if err := q.addParts(ops); err != nil {
 		return nil, err
@@ -70,7 +75,7 @@ func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResu
 	var results []OpResult
 	var err error
 	if other != nil && !q.mutation {
-		results, err = c.readAcross(ctx, &q)
+		results, err = c.readAcross(ctx, &q, retries)
 	} else {
 		results, err = c.transact(ctx, &q)
 	}

@@ -3,9 +3,11 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -15,17 +17,27 @@ import (
 // A transaction without writes needs no log entry, even if its keys are in several partitions. The client reads all
 // partitions, and then confirms that no key has changed. Both rounds wait for locks. So all keys had these states at one
 // moment between the rounds (rule 12 in node/txn/README.md).
+//
+// If a partition has changed, the next try reads it alone between the rounds, and does not confirm it. That read is then the
+// moment. So the keys of one partition may change all the time, and the reader still delays no writer.
 
 const (
-	// readsWithoutLocks is how often the client tries both rounds. After that, the partition of the first key locks all keys.
-	readsWithoutLocks = 2
+	// The client tries without locks at least minTries times. It continues up to maxTries times, for at most triesFor. After
+	// that, the partition of the first key locks all keys.
+	minTries = 3
+	maxTries = 16
+	triesFor = 100 * time.Millisecond
 	// reservedInOrder is the largest number of partitions that a read reserves one after the other. Two such reads never wait
 	// for each other. With more partitions, the first reservation could end before the last one begins.
 	reservedInOrder = 8
-	// readAtOnce is the largest number of partitions that the first round reads at a time. It bounds the values in transit when a
-	// read turns out to be too large.
+	// readAtOnce is the largest number of partitions that the first round reads at a time. They share MaxAtomicBytes.
 	readAtOnce = 64
+	// confirmAtOnce is the same for the second round, whose answers have no values.
+	confirmAtOnce = 256
 )
+
+// errChanged ends a read that may not try again.
+var errChanged = errors.New("a key has changed during the read")
 
 // share is the parts of a transaction that belong to one partition.
 type share struct {
@@ -33,6 +45,7 @@ type share struct {
 	places    []int // of the parts in the transaction
 	parts     []*kringv1.Request_Part
 	results   []OpResult // of the first round
+	large     bool       // its values exceed its part of MaxAtomicBytes, so it is read alone
 }
 
 // sharesOf splits parts by partition. The shares are sorted by partition.
@@ -52,30 +65,50 @@ func sharesOf(parts []*kringv1.Request_Part, partitions int) []share {
 	return shares
 }
 
-// readAcross runs a transaction of gets, or of checks, whose keys have different hash tags.
-func (c *Client) readAcross(ctx context.Context, q *call) ([]OpResult, error) {
-	shares := sharesOf(q.parts, len(c.Table().Partitions))
-	if len(shares) == 1 {
+// acrossRead is a transaction of gets, or of checks, whose keys are in several partitions.
+type acrossRead struct {
+	client *Client
+	call   *call
+	shares []share
+	slot   sharedSlot
+	size   atomic.Int64 // of the values that the present try has read
+}
+
+// readAcross runs a transaction of gets, or of checks, whose keys have different hash tags. Unless retries is set, a change
+// during the read ends it with errChanged.
+func (c *Client) readAcross(ctx context.Context, q *call, retries bool) ([]OpResult, error) {
+	r := &acrossRead{client: c, call: q, shares: sharesOf(q.parts, len(c.Table().Partitions)), slot: sharedSlot{waiting: c.waiting}}
+	if len(r.shares) == 1 {
 		return c.transact(ctx, q)
 	}
+	defer r.slot.leave()
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	reservation := q.reservation
-	for range readsWithoutLocks {
-		switch failed, err := c.readShares(ctx, q, shares, reservation); {
+	reservation, confirmed, began := q.reservation, len(r.shares), time.Now()
+	for try := 0; try < minTries || try < maxTries && time.Since(began) < triesFor; try++ {
+		switch failed, err := r.read(ctx, confirmed, reservation); {
 		case kverr.CodeOf(err) == kverr.PreconditionFailed:
-			return mergeShares(len(q.parts), shares[failed:failed+1]), err
+			return mergeShares(len(q.parts), r.shares[failed:failed+1]), err
 		case err != nil:
 			return nil, err
 		}
-		switch err := c.confirmShares(ctx, q, shares); {
+		changed, err := r.confirm(ctx, r.shares[:confirmed])
+		switch {
 		case err == nil:
-			return mergeShares(len(q.parts), shares), nil
+			return mergeShares(len(q.parts), r.shares), nil
 		case kverr.CodeOf(err) != kverr.PreconditionFailed:
 			return nil, err
+		case !retries:
+			for _, part := range r.shares[changed].parts {
+				c.contended.note(part.GetKey())
+			}
+			return nil, errChanged
 		}
+		confirmed = len(r.shares) - 1
+		r.shares[changed], r.shares[confirmed] = r.shares[confirmed], r.shares[changed]
 		reservation = 0 // one has run out; waiting for it again would hold up the keys of the others
 	}
+	q.slot = &r.slot
 	return c.transact(ctx, q)
 }
 
@@ -87,32 +120,60 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 	return context.WithTimeout(ctx, c.cfg.Timeout)
 }
 
-// round returns the request of q to one partition.
-func (q *call) round(parts []*kringv1.Request_Part, reservation Reservation) *call {
-	return &call{op: q.op, key: parts[0].GetKey(), parts: parts, reservation: reservation, reserved: q.reservation != 0}
-}
-
-// readShares runs the first round. If it returns an error, failed is the share that has caused it.
-func (c *Client) readShares(ctx context.Context, q *call, shares []share, reservation Reservation) (failed int, err error) {
-	var size atomic.Uint64
-	atOnce := readAtOnce
-	if reservation != 0 && len(shares) <= reservedInOrder {
-		atOnce = 1
+// round returns the request to one partition.
+func (r *acrossRead) round(parts []*kringv1.Request_Part, reservation Reservation) *call {
+	return &call{
+		op: r.call.op, key: parts[0].GetKey(), parts: parts, reservation: reservation, reserved: r.call.reservation != 0, slot: &r.slot,
 	}
-	return eachShare(ctx, shares, atOnce, func(ctx context.Context, s *share) (err error) {
-		s.results, err = c.transact(ctx, q.round(s.parts, reservation))
-		for i := range s.results {
-			if size.Add(s.results[i].Size) > MaxAtomicBytes {
-				return kverr.Newf(kverr.ValueTooLarge, "the values together are too large for one transaction: at most %d bytes", MaxAtomicBytes)
-			}
-		}
-		return err
-	})
 }
 
-// confirmShares runs the second round. If a key has changed since the first one, it fails with kverr.PreconditionFailed.
-func (c *Client) confirmShares(ctx context.Context, q *call, shares []share) error {
-	_, err := eachShare(ctx, shares, len(shares), func(ctx context.Context, s *share) error {
+// read reads the first shares together, and then the others in order. If it returns an error, failed is the share that has
+// caused it.
+//
+// The partitions that it reads together share the limit of bytes. A partition that needs more is read again alone, with what
+// is left of the limit. So the client receives at most about twice the limit for a read that is too large.
+func (r *acrossRead) read(ctx context.Context, together int, reservation Reservation) (failed int, err error) {
+	r.size.Store(0)
+	if reservation != 0 && len(r.shares) <= reservedInOrder {
+		together = 0
+	}
+	if together > 0 {
+		failed, err = eachShare(ctx, r.shares[:together], readAtOnce, func(ctx context.Context, s *share) error {
+			if s.large {
+				return nil
+			}
+			err := r.readShare(ctx, s, reservation, MaxAtomicBytes/min(together, readAtOnce))
+			s.large = kverr.CodeOf(err) == kverr.ValueTooLarge && r.size.Load() <= MaxAtomicBytes
+			if s.large {
+				return nil
+			}
+			return err
+		})
+	}
+	for i := 0; i < len(r.shares) && err == nil; i++ {
+		if s := &r.shares[i]; s.large || i >= together {
+			failed, err = i, r.readShare(ctx, s, reservation, max(MaxAtomicBytes-int(r.size.Load()), 1))
+		}
+	}
+	return failed, err
+}
+
+func (r *acrossRead) readShare(ctx context.Context, s *share, reservation Reservation, limit int) (err error) {
+	q := r.round(s.parts, reservation)
+	q.readLimit = limit
+	s.results, err = r.client.transact(ctx, q)
+	for i := range s.results {
+		if r.size.Add(int64(s.results[i].Size)) > MaxAtomicBytes {
+			return kverr.Newf(kverr.ValueTooLarge, "the values together are too large for one transaction: at most %d bytes", MaxAtomicBytes)
+		}
+	}
+	return err
+}
+
+// confirm runs the second round. If a key has changed since the first one, it fails with kverr.PreconditionFailed, and returns
+// the index of its share.
+func (r *acrossRead) confirm(ctx context.Context, shares []share) (changed int, err error) {
+	return eachShare(ctx, shares, confirmAtOnce, func(ctx context.Context, s *share) error {
 		checks := make([]*kringv1.Request_Part, len(s.parts))
 		for i, part := range s.parts {
 			same := &kringv1.Condition{AbsentSince: uint64(s.results[i].Absence)}
@@ -121,10 +182,9 @@ func (c *Client) confirmShares(ctx context.Context, q *call, shares []share) err
 			}
 			checks[i] = &kringv1.Request_Part{Key: part.GetKey(), Condition: same}
 		}
-		_, err := c.do(ctx, q.round(checks, 0))
+		_, err := r.client.do(ctx, r.round(checks, 0))
 		return err
 	})
-	return err
 }
 
 // eachShare calls do for all shares in order, with at most atOnce calls in progress. The first error ends the other calls.

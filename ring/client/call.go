@@ -31,6 +31,8 @@ type call struct {
 	parts           []*kringv1.Request_Part // of a transaction
 	reservation     Reservation             // 0: none
 	reserved        bool                    // it is a later round of a read with a reservation
+	readLimit       int                     // of the values that a transaction reads; 0: MaxAtomicBytes
+	slot            *sharedSlot             // of the read that this call is a part of; nil: none
 
 	// State of the attempts.
 	partition ring.PartitionID
@@ -137,6 +139,7 @@ func (c *Client) fill(w *waiter, q *call) {
 		c.newRequestID(q, w)
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
+	r.ReadLimit = uint32(q.readLimit)
 	r.Parts, w.reserved = q.parts, q.reservation != 0 || q.reserved
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()
@@ -310,7 +313,10 @@ func (c *Client) takePlace(q *call, o *outcome, d time.Duration) error {
 	if q.waits || q.doubt {
 		return nil
 	}
-	if c.waiting.enter(q.node) {
+	if q.slot != nil && q.slot.enter(q.node) {
+		return nil
+	}
+	if q.slot == nil && c.waiting.enter(q.node) {
 		q.waits, q.waitsFor = true, q.node
 		return nil
 	}

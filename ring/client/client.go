@@ -29,6 +29,7 @@ type Client struct {
 	preferred    preferredCache
 	committed    committed // by partition; made by Open
 	waiting      *waiting
+	contended    contendedKeys
 	feeds        *feeds
 
 	random   [8]byte // first half of every request ID of this client

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -28,30 +29,68 @@ func (c *Client) Update(ctx context.Context, keys [][]byte, change func(read []O
 		gets[i] = Op{Kind: OpGet, Key: key}
 	}
 	opts = onceByKeys(opts, keys)
-	var reservation Reservation // the first try reserves nothing, so that keys without conflicts pay nothing
+	var reservation Reservation // keys without conflicts pay for none
+	if c.contended.hasAny(keys) {
+		reservation = NewReservation()
+	}
 	for {
-		read, err := c.Atomic(ctx, gets, Reserve(reservation))
-		if err != nil {
-			return err
-		}
-		ops := make([]Op, len(keys))
-		for i, key := range keys { // before change, which may modify read
-			ops[i] = Op{Kind: OpCheck, Key: key, Options: []Option{IfUnchanged(&read[i])}}
-		}
-		writes, err := change(read)
-		if err != nil || len(writes) == 0 {
-			return err
-		}
-		if ops, err = addWrites(ops, writes); err != nil {
-			return err
-		}
-		if _, err = c.Atomic(ctx, ops, append(slices.Clip(opts), Reserve(reservation))...); !errors.Is(err, ErrPreconditionFailed) {
+		conflict, err := c.tryUpdate(ctx, gets, change, opts, reservation)
+		if !conflict {
 			return err
 		}
 		if reservation == 0 {
 			reservation = NewReservation()
 		}
 	}
+}
+
+// tryUpdate is one try of Update.
+func (c *Client) tryUpdate(ctx context.Context, gets []Op, change func([]OpResult) ([]Op, error), opts []Option, reservation Reservation,
+) (conflict bool, err error) {
+	read, err := c.atomic(ctx, gets, []Option{Reserve(reservation)}, reservation != 0)
+	if errors.Is(err, errChanged) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	ops := make([]Op, len(gets))
+	for i := range gets { // before change, which may modify read
+		ops[i] = Op{Kind: OpCheck, Key: gets[i].Key, Options: []Option{IfUnchanged(&read[i])}}
+	}
+	writes, err := change(read)
+	if err != nil || len(writes) == 0 {
+		c.endReservation(ctx, gets, reservation)
+		return false, err
+	}
+	ops, err = addWrites(ops, writes)
+	if err != nil {
+		return false, err
+	}
+	results, err := c.Atomic(ctx, ops, append(slices.Clip(opts), Reserve(reservation))...)
+	for i := range results {
+		if results[i].Err != nil {
+			c.contended.note(ops[i].Key)
+		}
+	}
+	return errors.Is(err, ErrPreconditionFailed), err
+}
+
+// endReservation passes the keys of a read to the next caller. It ignores errors, because a reservation also ends by itself.
+func (c *Client) endReservation(ctx context.Context, gets []Op, reservation Reservation) {
+	if reservation == 0 {
+		return
+	}
+	checks := make([]*kringv1.Request_Part, len(gets))
+	for i := range gets {
+		checks[i] = &kringv1.Request_Part{Key: gets[i].Key, Condition: &kringv1.Condition{IfExists: true}}
+	}
+	ctx, cancel := context.WithTimeout(ctx, reservedFor)
+	defer cancel()
+	_, _ = eachShare(ctx, sharesOf(checks, len(c.Table().Partitions)), confirmAtOnce, func(ctx context.Context, s *share) error {
+		_, _ = c.do(ctx, &call{op: kringv1.Op_OP_TRANSACT, key: s.parts[0].GetKey(), parts: s.parts[:1], reservation: reservation, reserved: true})
+		return nil
+	})
 }
 
 // addWrites merges writes into checks. A write of a checked key takes the place and the condition of the check.

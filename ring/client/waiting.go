@@ -55,3 +55,29 @@ func (w *waiting) now() int {
 	defer w.mu.Unlock()
 	return w.held
 }
+
+// sharedSlot is one slot for all calls of a read of several partitions. Otherwise a few such reads would take all slots.
+type sharedSlot struct {
+	waiting *waiting
+
+	mu   sync.Mutex
+	held bool
+	node ring.NodeID
+}
+
+// enter is waiting.enter, unless an earlier call has taken the slot.
+func (s *sharedSlot) enter(node ring.NodeID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.held {
+		s.held, s.node = s.waiting.enter(node), node
+	}
+	return s.held
+}
+
+// leave returns the slot after all calls have ended.
+func (s *sharedSlot) leave() {
+	if s.held {
+		s.waiting.leave(s.node)
+	}
+}

@@ -201,8 +201,11 @@ type Request struct {
 	Parts []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
 	// A random number; 0: none. A transaction of gets reserves its keys under this number for at most 50 ms. Any other
 	// transaction or mutation passes that reservation and ends it. From cluster level 6 on.
-	Reservation   uint64 `protobuf:"fixed64,19,opt,name=reservation,proto3" json:"reservation,omitempty"`
-	NoDefaultTtl  bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
+	Reservation  uint64 `protobuf:"fixed64,19,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	NoDefaultTtl bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
+	// A transaction of gets within one partition fails with VALUE_TOO_LARGE if its values exceed this many bytes. 0: only the
+	// limit of 16 MiB applies. Nodes of earlier releases ignore it.
+	ReadLimit     uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,6 +378,13 @@ func (x *Request) GetNoDefaultTtl() bool {
 		return x.NoDefaultTtl
 	}
 	return false
+}
+
+func (x *Request) GetReadLimit() uint32 {
+	if x != nil {
+		return x.ReadLimit
+	}
+	return 0
 }
 
 // Attributes are stored with a value and returned with it.
@@ -1653,7 +1663,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xac\a\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xcb\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1679,7 +1689,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x10idempotency_hash\x18\x11 \x01(\fR\x0fidempotencyHash\x12,\n" +
 	"\x05parts\x18\x12 \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x12 \n" +
 	"\vreservation\x18\x13 \x01(\x06R\vreservation\x12$\n" +
-	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x1a\xfa\x01\n" +
+	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x12\x1d\n" +
+	"\n" +
+	"read_limit\x18P \x01(\rR\treadLimit\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +

@@ -228,6 +228,13 @@ func (m *Request) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ReadLimit != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReadLimit))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.NoDefaultTtl {
 		i--
 		if m.NoDefaultTtl {
@@ -1666,6 +1673,9 @@ func (m *Request) SizeVT() (n int) {
 	if m.NoDefaultTtl {
 		n += 3
 	}
+	if m.ReadLimit != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.ReadLimit))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3061,6 +3071,25 @@ func (m *Request) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.NoDefaultTtl = bool(v != 0)
+		case 80:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ReadLimit", wireType)
+			}
+			m.ReadLimit = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ReadLimit |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6992,6 +7021,25 @@ func (m *Request) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.NoDefaultTtl = bool(v != 0)
+		case 80:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ReadLimit", wireType)
+			}
+			m.ReadLimit = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ReadLimit |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

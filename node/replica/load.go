@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// While the core reads the disk, its node does nothing else: it acks no entry and sends no heartbeat. So after New, the core
+// asks its caller for every read (Output.Loads). stored.go has the reads of keys. This file has those of the log and of locks.
+
+// Load is a read from the disk that the core needs. The caller calls Run, and then passes the Load to Step.
+type Load struct {
+	run  func(Disk)
+	done func()
+}
+
+func (*Load) event() {}
+
+// Run reads the disk. It does not use the Core, so any goroutine may call it during a Step.
+func (l *Load) Run(disk Disk) { l.run(disk) }
+
+// loader starts the loads of a node, and counts them.
+type loader struct {
+	disk     Disk
+	out      *Output
+	deferred bool // see Config.DefersReads
+	keys     int  // in loads that have not returned
+	bytes    int  // see maxLoadedBytes
+}
+
+// start passes a read to the caller, or runs it now. done is called in the core when it has ended.
+func (l *loader) start(run func(Disk), done func()) {
+	if l.deferred {
+		l.out.Loads = append(l.out.Loads, &Load{run: run, done: done})
+		return
+	}
+	run(l.disk)
+	done()
+}
+
+// logRead is a read of the entries from..to of a partition. It is valid while no part of that log is replaced.
+type logRead struct {
+	partition ring.PartitionID
+	rewrites  uint64
+	from, to  uint64
+
+	entries [][]byte
+	err     error
+}
+
+const maxLogReads = 64 // in one load
+
+// logReader reads entries that are no longer in memory, for one peer or for TakeApplies. It has one load at a time.
+type logReader struct {
+	wanted  []logRead // for the next load
+	loading bool
+	ready   []logRead // of the last load
+}
+
+func (r *logReader) find(p *partition, from uint64) int {
+	return slices.IndexFunc(r.ready, func(read logRead) bool {
+		return read.partition == p.id && read.rewrites == p.rewrites && read.from == from
+	})
+}
+
+// has reports whether take can return entry from. If not, the next load may read it.
+func (r *logReader) has(l *loader, p *partition, from, to uint64) bool {
+	if !l.deferred || r.find(p, from) >= 0 {
+		return true
+	}
+	if !r.loading && len(r.wanted) < maxLogReads {
+		r.wanted = append(r.wanted, logRead{partition: p.id, rewrites: p.rewrites, from: from, to: to})
+	}
+	return false
+}
+
+// take is Disk.Entries for entries that r has.
+func (r *logReader) take(l *loader, p *partition, from, to uint64, maxBytes int) ([][]byte, error) {
+	if !l.deferred {
+		return l.disk.Entries(p.id, from, to, maxBytes)
+	}
+	i := r.find(p, from)
+	read := r.ready[i]
+	r.ready = slices.Delete(r.ready, i, i+1)
+	return read.entries[:min(uint64(len(read.entries)), to-from+1)], read.err
+}
+
+// load reads about maxBytes of the wanted entries, and then calls done.
+func (r *logReader) load(l *loader, maxBytes int, done func()) {
+	reads := r.wanted
+	r.wanted, r.loading = nil, true
+	l.start(func(disk Disk) {
+		n := 0
+		for ; n < len(reads) && maxBytes > 0; n++ {
+			read := &reads[n]
+			read.entries, read.err = disk.Entries(read.partition, read.from, read.to, maxBytes)
+			for _, b := range read.entries {
+				maxBytes -= len(b)
+			}
+		}
+		reads = reads[:n]
+	}, func() {
+		r.ready, r.loading = reads, false
+		done()
+	})
+}
+
+// pendingRead is the read of the locks and decisions of a partition that opens. Nothing is applied meanwhile.
+type pendingRead struct {
+	done    bool
+	entries []*entry.Entry
+	err     error
+}
+
+// pendingEntries returns the result of Disk.Pending once it is read. If it has to wait for a load, it calls loaded afterwards.
+// After an error, the next call reads again.
+func (p *partition) pendingEntries(l *loader, loaded func()) (entries []*entry.Entry, ok bool) {
+	if p.pending == nil {
+		read, id := new(pendingRead), p.id
+		p.pending = read
+		l.start(func(disk Disk) { read.entries, read.err = disk.Pending(id) }, func() {
+			read.done = true
+			if l.deferred && p.pending == read && read.err == nil {
+				loaded()
+			}
+		})
+	}
+	read := p.pending
+	if !read.done {
+		return nil, false
+	}
+	p.pending = nil
+	return read.entries, read.err == nil
+}
