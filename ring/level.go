@@ -12,7 +12,7 @@ package ring
 //	4  nodes serve watches and backups, and change the TTL of a key
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
-//	7  coordinators sideline slow nodes; snapshots carry lost values; gateways store trees
+//	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
 const NewestLevel = 7
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -52,3 +52,6 @@ const RepairLevel = 7
 
 // TreeLevel is the cluster level from which gateways store streams and large collections of Redis as trees.
 const TreeLevel = 7
+
+// LargeTransactionLevel is the cluster level from which a transaction may have more than 1,024 keys.
+const LargeTransactionLevel = 7
