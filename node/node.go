@@ -40,6 +40,7 @@ type Node struct {
 
 	inFlight      atomic.Int64
 	inFlightBytes atomic.Int64
+	overload      overload
 	warmers       atomic.Int64  // goroutines of warm.go
 	reads, writes atomic.Uint64 // passed to the protocol since the start
 	failures      atomic.Uint64 // requests that failed because of this node, since the start

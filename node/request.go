@@ -32,6 +32,7 @@ type request struct {
 	withoutValue bool // a read that returns only the length of the value
 
 	arrived replica.Time // 0: the latency of this request is not measured
+	ahead   int64        // requests that the node had in flight when this one arrived
 }
 
 // mutation is what the node asks the protocol to log.
@@ -55,7 +56,7 @@ type sink interface {
 //     cannot use up the limit that all clients share.
 //
 // The limits are in Config: by default 4,096 requests on a stream, and 16,384 or 64 MiB on the node.
-func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kverr.Error {
+func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at replica.Time) *kverr.Error {
 	n := s.node
 	r.bytes = sizeOf(req)
 	onStream := s.inFlight.Add(1)
@@ -84,8 +85,12 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kv
 	if full := n.disk().lacksRoom(r, req); full != "" {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)
 	}
+	if err := n.overload.check(s, req, at, onStream); err != nil {
+		return err
+	}
 	r.counted = true
 	requests, bytes := n.inFlight.Add(1), n.inFlightBytes.Add(int64(r.bytes))
+	r.ahead = requests - 1
 	if requests > int64(n.cfg.MaxInFlight) || bytes > int64(n.cfg.MaxInFlightBytes) && requests > 1 {
 		return kverr.Retry(kverr.Busy, busyRetryAfter, "this node has too much in flight")
 	}

@@ -48,13 +48,14 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 	s := &session{node: n, caller: callerOf(ctx)}
 	r := &request{sink: one, mutation: new(mutation)}
 	r.response.Id = req.Id
-	if refusal := s.admit(r, req, n.partitionCount()); refusal != nil {
+	at := n.cfg.Clock()
+	if refusal := s.admit(r, req, n.partitionCount(), at); refusal != nil {
 		n.discharge(r)
 		fillRefusal(&r.response, refusal)
 		return &r.response, nil
 	}
 	var work frameWork
-	n.prepare(&work, r, req, n.cfg.Clock())
+	n.prepare(&work, r, req, at)
 	n.ask(&work)
 	select {
 	case <-one.done:

@@ -149,7 +149,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 			r.mutation, mutated = &mutated[0], mutated[1:]
 		}
 		r.sink, r.response.Id = s, req.Id
-		if refusal := s.admit(r, req, partitions); refusal != nil {
+		if refusal := s.admit(r, req, partitions, at); refusal != nil {
 			fillRefusal(&r.response, refusal)
 			s.respond(r)
 			continue

@@ -30,7 +30,11 @@ func (w *waits) count(took time.Duration) {
 // measure counts an answered request: its latency if that is measured, and whether it failed because of this node.
 func (n *Node) measure(r *request) {
 	if r.arrived != 0 {
-		n.waits.count(time.Duration(n.cfg.Clock() - r.arrived))
+		now := n.cfg.Clock()
+		n.waits.count(time.Duration(now - r.arrived))
+		if r.mutation != nil && r.response.Code == 0 {
+			n.overload.backlog.Observe(time.Duration(now), time.Duration(now-r.arrived), r.ahead)
+		}
 	}
 	switch r.response.Code {
 	case kverr.Internal, kverr.Busy, kverr.Unavailable, kverr.OutcomeUnknown, kverr.Deadline, kverr.DiskFull, kverr.Corrupt:

@@ -195,6 +195,11 @@ func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
 	if err := n.admit(w.bytes); err != nil {
 		return outcome{err: err, full: true}
 	}
+	ticket, err := n.enter(ctx, q, w)
+	if err != nil {
+		n.release(w.bytes)
+		return outcome{err: err, full: true}
+	}
 	q.attempts++
 	c.attempts.Add(1)
 	w.request.Partition, w.request.Epoch = uint32(q.partition), uint64(p.Epoch)
@@ -206,6 +211,7 @@ func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
 	} else {
 		n.do(ctx, w)
 	}
+	leave(&ticket, w)
 	n.release(w.bytes)
 	if w.err == nil {
 		c.committed.learn(q.partition, w.response)

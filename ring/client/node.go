@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -26,13 +27,14 @@ const busyAfter = 50 * time.Millisecond
 // node is one storage node at one address. Its connection has one stream for small requests and one for large values,
 // so that small requests never wait behind large ones.
 type node struct {
-	id           ring.NodeID
-	address      string
-	via          ring.NodeID // the node that relays the connection; empty: it is direct
-	limits       limits
-	conn         *grpc.ClientConn
-	client       kringv1.DataServiceClient
-	small, large *batchStream
+	id            ring.NodeID
+	address       string
+	via           ring.NodeID // the node that relays the connection; empty: it is direct
+	limits        limits
+	conn          *grpc.ClientConn
+	client        kringv1.DataServiceClient
+	small, large  *batchStream
+	reads, writes *admission.Gate
 
 	// What callers wait for now, within limits.
 	requests, bytes atomic.Int64
@@ -55,6 +57,7 @@ func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialO
 	n := &node{
 		id: m.Node, address: m.Address, limits: l, conn: conn, client: client,
 		small: newBatchStream(m.Node, conn, l.silent, frames), large: newBatchStream(m.Node, conn, l.silent, frames),
+		reads: admission.NewGate(), writes: admission.NewGate(),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil

@@ -53,9 +53,12 @@ const (
 	Slow      Kind = "slow"      // a node holds up the others, and cannot be sidelined
 )
 
+// Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
+const Overload Kind = "overload"
+
 var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload}
 )
 
 // Kinds returns all kinds of this release.

@@ -85,6 +85,9 @@ func (c *Caller) Admin() error {
 // Anonymous reports whether the caller has no secret.
 func (c *Caller) Anonymous() bool { return c.token.Secret == "" }
 
+// Secret returns the caller's secret; empty: it is anonymous.
+func (c *Caller) Secret() string { return c.token.Secret }
+
 // Name returns the name of the caller's token, for logs.
 func (c *Caller) Name() string { return c.core.access.Load().NameOf(c.token.Secret) }
 

@@ -66,6 +66,7 @@ type Core struct {
 	Log      *slog.Logger
 	Registry *prometheus.Registry
 
+	Admission   *Admission
 	Requests    *Budget // in flight, at most Limits.MaxInFlight
 	Bodies      *Budget // bytes of requests in memory, at most Limits.MaxBodyBytes
 	Answers     *Budget // bytes of values being sent, at most Limits.MaxAnswerBytes
@@ -95,6 +96,7 @@ func New(config Config) (*Core, error) {
 		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
 		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
 
+		Admission:   newAdmission(),
 		Requests:    newBudget(int64(config.MaxInFlight), "requests in flight"),
 		Bodies:      newBudget(config.MaxBodyBytes, "bytes for values that it receives"),
 		Answers:     newBudget(config.MaxAnswerBytes, "bytes for values that it sends"),

@@ -21,7 +21,7 @@ func (c *Core) register() error {
 	}, []string{"result"})
 	var errs []error
 	for _, collector := range []prometheus.Collector{
-		c.Panics, c.Anonymous, c.heartbeats, newStatsCollector(c.Client),
+		c.Panics, c.Anonymous, c.heartbeats, c.Admission, newStatsCollector(c.Client),
 		// These names are released. Despite "http", they count all doors.
 		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.Requests),
 		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.Bodies),

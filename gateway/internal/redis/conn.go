@@ -48,6 +48,7 @@ type conn struct {
 	pipeline   pipeline
 	backlog    backlog
 	closing    bool
+	admitted
 }
 
 // request is a command with its memory.

@@ -36,9 +36,13 @@ func (c *conn) enqueue(t *task, bytes int) {
 // runPipeline runs the waiting tasks, and answers them.
 func (c *conn) runPipeline() {
 	tasks := c.pipeline.tasks
-	switch {
-	case len(tasks) == 0:
+	if len(tasks) == 0 {
 		return
+	}
+	defer c.ticket.Leave()
+	switch err := c.enter(tasks, c.pipeline.keys, c.pipeline.bytes); {
+	case err != nil:
+		c.refuse(tasks, err, core.NoLatency)
 	case c.config.KeyOrder && len(tasks) > 1:
 		c.runByKey(tasks)
 	default:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -60,9 +61,12 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 	if id := r.Header.Get("Idempotency-Key"); id != "" {
 		options = append(options, client.Once(id))
 	}
-	ctx, cancel := srv.limit(r, timeout)
-	defer cancel()
 	x.waits = time.Now()
+	ctx, cancel, err := srv.enter(x, r, timeout, admission.Cost(len(ops), len(body)))
+	if err != nil {
+		return err
+	}
+	defer cancel()
 	results, err := srv.transact(ctx, ops, options)
 	x.node = time.Since(x.waits)
 	if err != nil {

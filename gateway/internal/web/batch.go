@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -137,7 +138,8 @@ func (b *batch) serve(r *http.Request) error {
 	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
 	// until checkClient finds that the client has left.
 	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
-	err := inorder.Run(context.WithoutCancel(r.Context()), limit, b.tasks,
+	patient := admission.Caller{Client: callerOf(r).Client, Patient: true}
+	err := inorder.Run(admission.WithCaller(context.WithoutCancel(r.Context()), patient), limit, b.tasks,
 		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
 		func() error {
 			if err := b.checkClient(); err != nil || !source.silent(batchSilence) {
@@ -192,12 +194,23 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 			task.Run = func(context.Context) batchAnswer { return failedLine(number, kverr.As(err), false) }
 		} else {
 			task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
-			task.Run = func(ctx context.Context) batchAnswer { return b.run(ctx, number, op) }
+			task.Run = func(ctx context.Context) batchAnswer { return b.runInTurn(ctx, number, op) }
 		}
 		if !yield(task) {
 			return
 		}
 	}
+}
+
+// runInTurn waits for the turn of a line, and runs it.
+func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) batchAnswer {
+	r := admission.Request{Caller: admission.CallerOf(ctx), Cost: admission.Cost(1, len(op.value))}
+	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
+	if err != nil {
+		return failedLine(number, kverr.As(err), op.kind == client.OpGet)
+	}
+	defer ticket.Leave()
+	return b.run(ctx, number, op)
 }
 
 // run runs the operation of one line.

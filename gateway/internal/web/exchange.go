@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 // exchange is one request and its answer. Handlers get it as their http.ResponseWriter. Exchanges are pooled, so
@@ -30,6 +31,7 @@ type exchange struct {
 	requestID string        // from the client; empty: created from number
 	number    uint64
 	body      bodyState
+	ticket    admission.Ticket
 	held      int64 // counted in Core.Answers
 	largeBody bool  // the body may exceed MaxBodyBytes, if the gateway holds no other one
 	streams   bool  // an event stream: its duration is not measured
@@ -68,6 +70,7 @@ func (x *exchange) WriteHeader(status int) {
 		return
 	}
 	x.status = status
+	x.ticket.Leave()
 	header := x.Header()
 	if x.body != bodyDone {
 		x.leaveBody(header)

@@ -72,7 +72,10 @@ func (srv *Server) read(x *exchange, r *http.Request, call readCall) (v client.V
 			return v, false, err
 		}
 	}
-	ctx, cancel := srv.limit(r, timeout)
+	ctx, cancel, err := srv.enter(x, r, timeout, 1)
+	if err != nil {
+		return v, false, err
+	}
 	defer cancel()
 	v, err = call(ctx, key)
 	x.node = time.Since(x.started)

@@ -23,6 +23,7 @@ const (
 	maxPageKeys   = 10_000
 	maxPageBytes  = 8 << 20 // of keys and values
 	listTimeout   = 10 * time.Second
+	listCost      = 16               // for admission: a page asks every node
 	streamWrites  = 32 << 10         // bytes that are sent at a time
 	streamPatient = 10 * time.Second // for the client to receive one write
 	listPatience  = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
@@ -75,7 +76,10 @@ func (srv *Server) listKeys(x *exchange, r *http.Request) error {
 	if timeout == 0 {
 		timeout = listTimeout
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	ctx, cancel, err := srv.enter(x, r, timeout, listCost)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	if counts {
 		return x.sendCount(ctx, l)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -55,9 +56,12 @@ func (srv *Server) putKey(x *exchange, r *http.Request) error {
 		h.attributes(&attributes)
 		h.bytes(body)
 	})
-	ctx, cancel := srv.limit(r, m.timeout)
-	defer cancel()
 	x.waits = time.Now()
+	ctx, cancel, err := srv.enter(x, r, m.timeout, admission.Cost(1, len(body)))
+	if err != nil {
+		return err
+	}
+	defer cancel()
 	answered, err := srv.refusedByLock(ctx, x, &m)
 	if answered || err != nil {
 		return err
@@ -87,7 +91,10 @@ func (srv *Server) deleteKey(x *exchange, r *http.Request) error {
 		return err
 	}
 	m.identify(r, func(*fingerprint) {})
-	ctx, cancel := srv.limit(r, m.timeout)
+	ctx, cancel, err := srv.enter(x, r, m.timeout, 1)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	result, err := srv.core.Client.Delete(ctx, m.key, m.options...)
 	x.node = time.Since(x.started)
@@ -129,7 +136,10 @@ func (srv *Server) postKey(x *exchange, r *http.Request) error {
 			h.number(int64(ttl))
 		}
 	})
-	ctx, cancel := srv.limit(r, m.timeout)
+	ctx, cancel, err := srv.enter(x, r, m.timeout, 1)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	number, result, err := srv.core.Client.Incr(ctx, m.key, delta, m.options...)
 	x.node = time.Since(x.started)

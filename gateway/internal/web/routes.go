@@ -154,6 +154,9 @@ func (srv *Server) serve(x *exchange, r *http.Request) {
 		x.fail(r, err)
 		return
 	}
+	if srv.refuseEarly(x, r) {
+		return
+	}
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
 		if err := srv.core.Requests.Take(1); err != nil {
 			x.fail(r, err)
@@ -180,6 +183,7 @@ func (srv *Server) finish(x *exchange) {
 			problem = nil
 		}
 	}
+	x.ticket.Skip()
 	if x.held > 0 {
 		srv.core.Answers.Release(x.held)
 	}

@@ -75,7 +75,10 @@ func (srv *Server) changeLock(x *exchange, r *http.Request) error {
 	if locks && id == "" || len(body) > 0 && err != nil {
 		return kverr.Newf(kverr.BadRequest, `%s takes a JSON object with the ID of the holder, such as {"ID":"7f9c24e5","Who":"ann"}`, r.Method)
 	}
-	ctx, cancel := srv.limit(r, m.timeout)
+	ctx, cancel, err := srv.enter(x, r, m.timeout, 1)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	for range lockAttempts {
 		l, err := srv.readLock(ctx, m.key)

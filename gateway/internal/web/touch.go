@@ -23,7 +23,10 @@ func (srv *Server) touchKey(x *exchange, r *http.Request) error {
 		return err
 	}
 	m.identify(r, func(h *fingerprint) { h.number(int64(ttl)) })
-	ctx, cancel := srv.limit(r, m.timeout)
+	ctx, cancel, err := srv.enter(x, r, m.timeout, 1)
+	if err != nil {
+		return err
+	}
 	defer cancel()
 	result, err := srv.core.Client.Touch(ctx, m.key, ttl, m.options...)
 	x.node = time.Since(x.started)

@@ -1,0 +1,235 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Why a request was not admitted. Nothing of it was done.
+var (
+	ErrOverload = errors.New("more requests arrive than can be served")
+	ErrLate     = errors.New("the request has spent its time waiting for its turn")
+	ErrGone     = errors.New("the caller has left")
+)
+
+const (
+	tickEvery = 25 * time.Millisecond
+	lookEvery = 100 * time.Millisecond // at the trend
+
+	// manyCallers is how many requests may wait while their number grows, unless their callers give up.
+	manyCallers = 2048
+	// mostWaiting bounds the queues, whatever the trend is.
+	mostWaiting = 1 << 16
+	// longestWait is the wait of a request without a deadline.
+	longestWait = 30 * time.Second
+	// leastGaveUp is how many callers must give up to show that the wait is too long.
+	leastGaveUp = 4
+	// shortQueue is how many requests of a client may wait also while it is shed.
+	shortQueue = 32
+	// shedFor is how long a client is shed after its last refusal. It is shorter than the second for which a refused caller
+	// should pause. So a closed loop that was mistaken for an open one can return.
+	shedFor = 750 * time.Millisecond
+)
+
+// Request describes what wants to pass a Gate.
+type Request struct {
+	Caller
+	Cost int // see Cost
+	// Deadline is when the caller stops waiting. Zero: that of the context, if it has one.
+	Deadline time.Time
+	// Gone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
+	Gone func() bool
+}
+
+// Gate admits requests. It runs a timer only while requests wait. It is safe for concurrent use.
+type Gate struct {
+	start     time.Time
+	shedUntil atomic.Int64 // the latest shedUntil of all clients
+	refused   atomic.Uint64
+
+	mu      sync.Mutex
+	limit   limit
+	slots   slots
+	queues  queues
+	trend   trend
+	inside  int // admitted requests that have not left
+	ticking bool
+	looked  time.Duration
+}
+
+// NewGate returns an open gate.
+func NewGate() *Gate {
+	return &Gate{start: time.Now(), limit: newLimit(), queues: queues{clients: map[Caller]*client{}}}
+}
+
+func (g *Gate) now() time.Duration { return time.Since(g.start) }
+
+// Ticket is the place of an admitted request. The zero Ticket has none.
+type Ticket struct {
+	gate     *Gate
+	cost     int
+	step     int64
+	round    uint32 // 0: the request did not wait, so its latency says nothing about the limit
+	admitted time.Duration
+}
+
+// Enter waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
+// package, and that of ctx.
+func (g *Gate) Enter(ctx context.Context, r Request) (Ticket, error) {
+	now := g.now()
+	g.mu.Lock()
+	if !g.ticking {
+		g.limit.rest(now)
+	}
+	g.slots.expire(now, g.limit.lease())
+	if g.queues.waiting == 0 && g.slots.held < g.limit.value {
+		t := g.admit(now, r.Cost)
+		g.mu.Unlock()
+		return t, nil
+	}
+	if g.refuses(now, r.Caller) {
+		g.mu.Unlock()
+		return Ticket{}, ErrOverload
+	}
+	w := g.enqueue(ctx, now, r)
+	g.mu.Unlock()
+	select {
+	case <-w.done:
+		return w.ticket, w.err
+	case <-ctx.Done():
+	}
+	g.mu.Lock()
+	if w.place != nil {
+		g.giveUp(g.now(), w, nil)
+	}
+	g.mu.Unlock()
+	w.ticket.Skip()
+	return Ticket{}, ctx.Err()
+}
+
+// Refuses reports whether Enter would refuse a request of this caller at once. That counts as a refusal. A server asks
+// before it spends anything on a request.
+func (g *Gate) Refuses(c Caller) bool {
+	now := g.now()
+	if now >= time.Duration(g.shedUntil.Load()) {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.refuses(now, c)
+}
+
+func (g *Gate) refuses(now time.Duration, caller Caller) bool {
+	if g.queues.waiting >= mostWaiting {
+		g.refused.Add(1)
+		return true
+	}
+	c := g.queues.clients[caller]
+	if c == nil || now >= c.shedUntil || c.waiters.Len() < shortQueue || c.cost < g.limit.value/2 {
+		return false
+	}
+	g.refused.Add(1)
+	g.shed(now, c)
+	return true
+}
+
+func (g *Gate) shed(now time.Duration, c *client) {
+	c.shedUntil = now + shedFor
+	g.shedUntil.Store(int64(c.shedUntil))
+}
+
+func (g *Gate) admit(now time.Duration, cost int) Ticket {
+	g.inside++
+	t := Ticket{gate: g, cost: cost, step: g.slots.take(now, cost)}
+	g.limit.peak = max(g.limit.peak, g.slots.held)
+	return t
+}
+
+func (g *Gate) enqueue(ctx context.Context, now time.Duration, r Request) *waiter {
+	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, done: make(chan struct{})}
+	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
+		r.Deadline = d
+	}
+	if !r.Deadline.IsZero() {
+		w.deadline = r.Deadline.Sub(g.start)
+	}
+	g.queues.push(w)
+	if !g.ticking {
+		g.ticking, g.looked, g.trend = true, now, trend{}
+		if g.limit.samples.count == 0 {
+			g.limit.begin(now, g.limit.value)
+		}
+		time.AfterFunc(tickEvery, g.tick)
+	}
+	return w
+}
+
+// Leave ends a request that the cluster has worked on. Further calls do nothing.
+func (t *Ticket) Leave() { t.leave(true) }
+
+// Skip ends a request whose duration says nothing about the cluster: it was refused there, or it begins to wait for an
+// event. Further calls of Skip and Leave do nothing.
+func (t *Ticket) Skip() { t.leave(false) }
+
+func (t *Ticket) leave(served bool) {
+	g := t.gate
+	if g == nil {
+		return
+	}
+	t.gate = nil
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.inside--
+	g.slots.release(t.step, t.cost)
+	if served {
+		g.limit.served += t.cost
+		g.trend.served++
+	}
+	if t.round == 0 && g.queues.waiting == 0 {
+		return
+	}
+	now := g.now()
+	if served && t.round == g.limit.round {
+		g.limit.samples.add(now - t.admitted)
+	}
+	g.fill(now)
+}
+
+// fill admits waiting requests up to the limit. While the callers grow, the newest come first: the callers of the oldest
+// are the most likely to give up.
+func (g *Gate) fill(now time.Duration) {
+	g.slots.expire(now, g.limit.lease())
+	for g.queues.waiting > 0 && g.slots.held < g.limit.value {
+		w := g.queues.next(g.trend.growing() && g.limit.saturated)
+		if err := g.hopeless(now, w, true); err != nil {
+			g.giveUp(now, w, err)
+			continue
+		}
+		w.ticket = g.admit(now, w.Cost)
+		w.ticket.round, w.ticket.admitted = g.limit.round, now
+		g.end(w, nil)
+	}
+}
+
+func (g *Gate) end(w *waiter, err error) {
+	g.queues.remove(w)
+	w.err = err
+	close(w.done)
+}
+
+// Stats describes a Gate at one moment.
+type Stats struct {
+	Limit   int    // the cost that may be in progress
+	Waiting int    // requests
+	Refused uint64 // requests, since the start
+}
+
+// Stats returns the present figures.
+func (g *Gate) Stats() Stats {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return Stats{Limit: g.limit.value, Waiting: g.queues.waiting, Refused: g.refused.Load()}
+}

@@ -1,0 +1,31 @@
+package admission
+
+// trend tells a growing number of callers from a fixed one.
+//
+// A caller of a closed loop sends its next request after an answer, so the number of requests at the gate stops growing.
+// In an open loop above the capacity, it reaches a new peak again and again. Callers that have given up still count,
+// because new ones take their places.
+type trend struct {
+	peak   int // of the requests at the gate, plus gaveUp
+	gaveUp int // requests that have left the queue without a turn
+	served int // requests that have ended since the last look
+	score  int // rises with each look that finds a new peak, and falls with the others
+}
+
+const (
+	growingScore = 3
+	mostScore    = 6
+)
+
+// look notes how many requests wait or are in progress. While nothing is answered, the cluster is stuck and not overloaded.
+func (t *trend) look(present int) {
+	callers := present + t.gaveUp
+	if t.served > 0 && callers > t.peak+t.served/20 {
+		t.score = min(t.score+2, mostScore)
+	} else {
+		t.score = max(t.score-1, 0)
+	}
+	t.peak, t.served = max(t.peak, callers), 0
+}
+
+func (t *trend) growing() bool { return t.score > growingScore }
