@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -14,8 +15,10 @@ import (
 
 // ClusterEvent is something that happened in a cluster, such as the failure of a node.
 type ClusterEvent struct {
-	Time time.Time `json:"time"` // by the clock of the coordinators
-	Text string    `json:"text"`
+	Time  time.Time `json:"time"` // by the clock of the coordinators
+	Text  string    `json:"text"`
+	Type  string    `json:"type,omitempty"`  // as in the REST API; only the steps of a rebalance need one
+	Count int       `json:"count,omitempty"` // of the partitions that it concerns
 }
 
 // ClusterEvents is the answer of an EventSource.
@@ -48,10 +51,14 @@ type eventFollower struct {
 	recorded int
 	lost     bool
 	err      error // of the last request
+
+	moving     bool // copies may be moving
+	askedMoves time.Time
 }
 
 // begin finds the newest event before the run.
 func (f *eventFollower) begin(ctx context.Context) {
+	f.moving = true
 	f.pollBriefly(ctx, nil)
 	if !f.placed {
 		f.asked = time.Now()
@@ -70,6 +77,7 @@ func (f *eventFollower) run(ctx context.Context, to *Recorder) (stop func()) {
 			select {
 			case <-ticker.C:
 				f.poll(polling, to)
+				f.askProgress(polling, to)
 			case <-polling.Done():
 				return
 			}
@@ -102,6 +110,9 @@ func (f *eventFollower) poll(ctx context.Context, to *Recorder) {
 	for _, e := range answer.Events {
 		switch {
 		case to == nil, !f.placed && e.Time.Before(f.asked):
+		case e.Type == typeMoves || e.Type == typeHandover:
+			f.moving = true
+			to.progress(func(s *Second) { s.Moved += max(e.Count, 1) })
 		case f.recorded == maxEvents:
 			f.lost = true
 		default:
@@ -156,7 +167,10 @@ func (t *Client) Events(ctx context.Context, after uint64) (ClusterEvents, error
 	err := t.client.Coordinators().WatchEvents(ctx, request, func(r *kringv1.WatchEventsResponse) error {
 		events.Newest, events.Lost = r.GetNewestId(), events.Lost || r.GetLost()
 		for _, e := range r.GetEvents() {
-			events.Events = append(events.Events, ClusterEvent{Time: time.UnixMilli(e.GetUnixMillis()), Text: e.GetText()})
+			events.Events = append(events.Events, ClusterEvent{
+				Time: time.UnixMilli(e.GetUnixMillis()), Text: e.GetText(), Count: int(e.GetCount()),
+				Type: strings.ToLower(strings.TrimPrefix(e.GetType().String(), "TYPE_")),
+			})
 		}
 		complete = !r.GetMore()
 		if complete {

@@ -69,6 +69,9 @@ func (l *Live) lines(s Second) []string {
 		fmt.Sprintf("under way %d, late %d, skipped %d", s.Outstanding, s.Late, s.Skipped),
 		fmt.Sprintf("failed so far %d: %s", l.failed, formatErrors(l.errors)),
 	}
+	if moves := s.movesText(); moves != "" {
+		lines[0] += "; " + moves
+	}
 	for i := range lines {
 		lines[i] = l.cut(lines[i])
 	}

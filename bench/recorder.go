@@ -30,6 +30,10 @@ type Second struct {
 	Late        uint64            `json:"late"`             // slots started more than LateAfter late
 	Skipped     uint64            `json:"skipped"`          // slots never started
 	Events      []Event           `json:"events,omitempty"` // since the last Second
+	// Moved counts the steps of a rebalance: changes of a partition's copies or primary. MovesLeft counts the copies that must
+	// still move.
+	Moved     int `json:"partition_changes,omitempty"`
+	MovesLeft int `json:"moves_left,omitempty"`
 }
 
 // sample is one finished operation.
@@ -54,7 +58,8 @@ type Recorder struct {
 	total    counts
 	seconds  []Second
 	events   []Event
-	reported int // number of events that are already in a Second
+	reported int    // number of events that are already in a Second
+	moves    Second // only Moved and MovesLeft, for the next Second
 }
 
 type shard struct {
@@ -152,6 +157,7 @@ func (r *Recorder) tick(now time.Time, outstanding int) (Second, bool) {
 		s.PerSecond = float64(s.Operations) / s.Length
 	}
 	s.Outstanding = outstanding
+	s.Moved, s.MovesLeft, r.moves.Moved = r.moves.Moved, r.moves.MovesLeft, 0
 	s.Events = append(s.Events, r.events[r.reported:]...)
 	r.reported, r.lastTick = len(r.events), now
 	if s.Length == 0 && s.Operations == 0 && len(s.Errors) == 0 && len(s.Events) == 0 {

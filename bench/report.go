@@ -53,6 +53,9 @@ func (p *Printer) Second(s Second) {
 	if s.Skipped > 0 {
 		failed = fmt.Sprintf("%s; %s not sent: the target does not hold the rate", failed, formatCount(float64(s.Skipped)))
 	}
+	if moves := s.movesText(); moves != "" {
+		failed += "   (" + moves + ")"
+	}
 	p.printf("%7.1f %9.0f %9s %9s %9s %9s  %s\n", s.At, s.PerSecond, formatMicros(s.P50), formatMicros(s.P99),
 		formatMicros(s.P999), formatMicros(s.Max), failed)
 }

@@ -159,6 +159,7 @@ func (r *Runner) result(ctx context.Context, stopped time.Time, u usage) (*Resul
 		}
 	}
 	res.Generator.blame(members, u.elapsed.Seconds())
+	res.Notes = append(res.Notes, r.silences.notes()...)
 	if r.events != nil {
 		res.Notes = append(res.Notes, r.events.notes()...)
 	}

@@ -129,6 +129,7 @@ type Runner struct {
 	recorder *Recorder
 	meter    *meter         // nil if no process is measured
 	events   *eventFollower // nil if no events are recorded
+	silences *silenceWatch
 
 	succeeded   []uint64      // operations of the measured part, by worker; each worker writes its own when it ends
 	claimed     atomic.Uint64 // number of claimed slots, or of operations in a closed loop
@@ -160,6 +161,7 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 		r.events = &eventFollower{source: r.config.Events}
 		r.events.begin(ctx)
 	}
+	r.silences = newSilenceWatch(r.config.Target)
 	r.begin = time.Now()
 	r.start = r.begin.Add(r.config.WarmUp)
 	if r.config.Duration > 0 {
@@ -216,6 +218,9 @@ func (r *Runner) watch(ctx context.Context, done <-chan struct{}) (usage, time.T
 }
 
 func (r *Runner) second(now time.Time) {
+	for _, label := range r.silences.look() {
+		r.recorder.event(now, label)
+	}
 	s, some := r.recorder.tick(now, int(r.outstanding.Load()))
 	if some && r.config.OnSecond != nil {
 		r.config.OnSecond(s)

@@ -81,7 +81,7 @@ func (s *Survey) add(k storedKey) {
 	size, fixed := s.mix.Sizes.Fixed()
 	switch {
 	case !s.mix.Reads() || k.number >= s.mix.Keys.Count:
-	case k.size < MinValueSize && s.mix.Verifies():
+	case k.size < MinValueSize && s.mix.Verifies() && k.version != 0: // without a version, it cannot be replaced safely
 		s.gaps, s.Missing = append(s.gaps, gap{first: k.number, count: 1, version: k.version}), s.Missing+1
 	case fixed && k.size != uint64(size):
 		s.OtherSize++

@@ -9,6 +9,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 // Sweep searches for the knee of throughput against latency: the highest rate of an open loop that the target holds.
@@ -25,7 +27,9 @@ type Sweep struct {
 	Steps  int     // maximum number of steps with a growing rate; default 20
 	Refine int     // number of halvings; default 3, negative for none
 	// Limit is the highest allowed p99. 0 means ten times the p99 of the first step.
-	Limit  time.Duration
+	Limit time.Duration
+	// Beyond continues past the knee with doubling rates, up to this multiple of it. 0: the sweep ends at the knee.
+	Beyond float64
 	OnStep func(SweepStep)
 
 	// measure runs one step. Tests replace it.
@@ -51,7 +55,8 @@ type SweepStep struct {
 	P99        float64 `json:"p99_us"`
 	P999       float64 `json:"p999_us"`
 	Failed     uint64  `json:"failed"`
-	Unsent     uint64  `json:"unsent"` // including skipped slots
+	Unknown    uint64  `json:"outcome_unknown,omitempty"` // among Failed
+	Unsent     uint64  `json:"unsent"`                    // including skipped slots
 	CPUShare   float64 `json:"generator_cpu_share"`
 	Bottleneck bool    `json:"generator_bottleneck"`
 	Held       bool    `json:"held"`
@@ -118,6 +123,8 @@ func (s *Sweep) setDefaults() error {
 	switch {
 	case !(s.Growth > 1) || math.IsInf(s.Growth, 0):
 		return fmt.Errorf("rates that grow by %g: it must be above 1, such as 1.5", s.Growth)
+	case s.Beyond != 0 && !(s.Beyond > 1), math.IsInf(s.Beyond, 0):
+		return fmt.Errorf("a sweep up to %g times the knee: it must be above 1, such as 3", s.Beyond)
 	case s.Limit < 0:
 		return errors.New("the limit of p99 must not be negative")
 	case s.Duration <= 0 || s.Operations > 0:
@@ -173,7 +180,34 @@ func (s *Sweep) search(ctx context.Context, r *SweepResult) error {
 			missed = rate
 		}
 	}
+	return s.overload(ctx, r, held, missed)
+}
+
+// overload offers multiples of the knee. Each rate gets one step, because the target is not expected to hold it.
+func (s *Sweep) overload(ctx context.Context, r *SweepResult, knee, missed float64) error {
+	for times := 1.5; knee > 0 && missed > 0 && s.Beyond > 0; times *= 2 {
+		p := s.Pace
+		p.Rate = min(min(times, s.Beyond)*knee, maxRate)
+		if p.Rate > missed {
+			step, err := s.step(ctx, r, p)
+			if err != nil {
+				return err
+			}
+			step.judge(r.LimitP99)
+			s.report(r, step)
+		}
+		if times >= s.Beyond || p.Rate == maxRate {
+			break
+		}
+	}
 	return nil
+}
+
+func (s *Sweep) report(r *SweepResult, step SweepStep) {
+	r.Steps = append(r.Steps, step)
+	if s.OnStep != nil {
+		s.OnStep(step)
+	}
 }
 
 // add runs one step of an open loop, and adds it to the result.
@@ -201,10 +235,7 @@ func (s *Sweep) add(ctx context.Context, r *SweepResult, rate float64) (SweepSte
 			break
 		}
 	}
-	r.Steps = append(r.Steps, step)
-	if s.OnStep != nil {
-		s.OnStep(step)
-	}
+	s.report(r, step)
 	return step, nil
 }
 
@@ -217,13 +248,15 @@ func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (SweepStep, er
 	if err := ctx.Err(); err != nil { // an incomplete step says nothing
 		return SweepStep{}, fmt.Errorf("the sweep was cut short: %w", err)
 	}
-	if err := res.Err(); err != nil {
+	// Above a rate that was measured, a step in which everything fails is a result.
+	if err := res.Err(); err != nil && (len(r.Steps) == 0 || res.Errors[kverr.Name(kverr.Corrupt)] > 0) {
 		return SweepStep{}, err
 	}
 	r.Target, r.Settings, r.Machine, r.Versions = res.Target, res.Settings, res.Machine, res.Versions
 	return SweepStep{
 		Rate: p.Rate, Throughput: res.Throughput, P50: res.Latency.P50, P99: res.Latency.P99, P999: res.Latency.P999, Failed: res.Failed,
 		Unsent: res.Generator.Skipped + res.Generator.Unsent, CPUShare: res.Generator.CPUShare, Bottleneck: res.Generator.Bottleneck,
+		Unknown: res.Errors[kverr.Name(kverr.OutcomeUnknown)],
 	}, nil
 }
 
@@ -297,6 +330,9 @@ func (p *Printer) Step(s SweepStep) {
 	held := "yes"
 	if !s.Held {
 		held = "no: " + s.Why
+	}
+	if s.Unknown > 0 {
+		held += fmt.Sprintf("; %d outcomes unknown", s.Unknown)
 	}
 	p.printf("%9.0f %9.0f %9s %9s %9s %9d %8.0f%%  %s\n", s.Rate, s.Throughput, formatMicros(s.P50), formatMicros(s.P99), formatMicros(s.P999),
 		s.Failed, 100*s.CPUShare, held)

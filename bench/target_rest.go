@@ -90,6 +90,8 @@ func (t *REST) Describe() Description {
 	return Description{Name: "rest", Endpoints: t.config.Addresses}
 }
 
+func (t *REST) addresses() []*restHost { return t.hosts }
+
 // Close implements Target.
 func (t *REST) Close() error {
 	for _, h := range t.hosts {

@@ -19,12 +19,13 @@ import (
 
 // restHost is the fixed set of connections to one address. A connection is either in idle or used by one exchange.
 type restHost struct {
-	address string // HOST:PORT to dial
-	name    []byte // of the Host header
-	config  RESTConfig
-	secure  *tls.Config // nil: plain connections
-	token   string      // the value of the Authorization header
-	idle    chan *restConn
+	address  string // HOST:PORT to dial
+	name     []byte // of the Host header
+	config   RESTConfig
+	secure   *tls.Config // nil: plain connections
+	token    string      // the value of the Authorization header
+	idle     chan *restConn
+	silences silences
 }
 
 // restConn is one connection with the buffers of the request that uses it.
@@ -33,6 +34,7 @@ type restConn struct {
 	reader   *bufio.Reader
 	writer   *bufio.Writer
 	lastUsed time.Time
+	fresh    bool // Redis's protocol: the connection is not authenticated yet
 	request  fasthttp.Request
 	response fasthttp.Response
 	uri      []byte
@@ -88,6 +90,35 @@ func (c *restConn) disconnect() {
 
 // exchange sends the request that fill builds on one of the connections, and passes the response to read.
 func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restConn), read func(*fasthttp.Response) error) error {
+	var answer error
+	err := h.use(ctx, mutates, func(c *restConn) (sent bool, err error) {
+		c.request.Reset()
+		c.response.Reset()
+		c.request.Header.SetNoDefaultContentType(true)
+		c.request.Header.SetHostBytes(h.name)
+		if h.token != "" {
+			c.request.Header.Set(fasthttp.HeaderAuthorization, h.token)
+		}
+		fill(c)
+		c.response.SkipBody = c.request.Header.IsHead() // the length in the answer is that of GET
+		if err := c.roundTrip(h.config.MaxValueBytes); err != nil {
+			return true, err
+		}
+		if c.response.ConnectionClose() {
+			c.disconnect()
+		}
+		answer = read(&c.response)
+		return true, nil
+	})
+	if err != nil {
+		return err
+	}
+	return answer
+}
+
+// use calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no answer. sent
+// says that bytes of its request may have left.
+func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (sent bool, err error)) error {
 	deadline := time.Now().Add(h.config.Timeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -97,28 +128,19 @@ func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restCo
 		return err
 	}
 	defer h.release(c)
-	if err := h.connect(ctx, c, deadline); err != nil {
-		return err
+	sent, err := false, h.connect(ctx, c, deadline)
+	if err == nil {
+		sent, err = c.talk(ctx, deadline, talk)
 	}
-	c.request.Reset()
-	c.response.Reset()
-	c.request.Header.SetNoDefaultContentType(true)
-	c.request.Header.SetHostBytes(h.name)
-	if h.token != "" {
-		c.request.Header.Set(fasthttp.HeaderAuthorization, h.token)
+	if err == nil {
+		c.lastUsed = time.Now()
+		return nil
 	}
-	fill(c)
-	c.response.SkipBody = c.request.Header.IsHead() // the length in the answer is that of GET
-	sent, err := c.roundTrip(ctx, deadline, h.config.MaxValueBytes)
-	if err != nil {
-		c.disconnect()
-		return lost(ctx, err, mutates && sent)
+	c.disconnect()
+	if ctx.Err() == nil {
+		h.silences.note(err)
 	}
-	if c.response.ConnectionClose() {
-		c.disconnect()
-	}
-	c.lastUsed = time.Now()
-	return read(&c.response)
+	return lost(ctx, err, mutates && sent)
 }
 
 // acquire waits for an idle connection. If there is one already, acquire takes it without setting a timer.
@@ -164,16 +186,16 @@ func (h *restHost) connect(ctx context.Context, c *restConn, deadline time.Time)
 	defer cancel()
 	conn, err := dial(dialing, h.address)
 	if err != nil {
-		return lost(ctx, err, false)
+		return err
 	}
 	if h.secure != nil {
 		secured := tls.Client(conn, h.secure)
 		if err := secured.HandshakeContext(dialing); err != nil {
-			return lost(ctx, errors.Join(err, conn.Close()), false)
+			return errors.Join(err, conn.Close())
 		}
 		conn = secured
 	}
-	c.net = conn
+	c.net, c.fresh = conn, true
 	if c.reader == nil {
 		c.reader, c.writer = bufio.NewReaderSize(conn, connBufferBytes), bufio.NewWriterSize(conn, connBufferBytes)
 	}
@@ -205,8 +227,8 @@ func quiet(conn net.Conn) bool {
 	return err == nil && nothing
 }
 
-// roundTrip writes the request and reads the response. sent is true if bytes of the request may have left.
-func (c *restConn) roundTrip(ctx context.Context, deadline time.Time, maxBody int) (sent bool, err error) {
+// talk calls do, whose reads and writes end at the deadline or with ctx.
+func (c *restConn) talk(ctx context.Context, deadline time.Time, do func(*restConn) (bool, error)) (sent bool, err error) {
 	if err := c.net.SetDeadline(deadline); err != nil {
 		return false, err
 	}
@@ -216,20 +238,24 @@ func (c *restConn) roundTrip(ctx context.Context, deadline time.Time, maxBody in
 		// A deadline in the past ends reads and writes at once. An error means that the connection is already closed.
 		_ = conn.SetDeadline(time.Unix(1, 0))
 	})
-	defer func() {
-		if !stop() && err == nil {
-			// The function above has changed the deadline, or is about to. The answer is good, but the connection
-			// cannot be used again.
-			c.response.SetConnectionClose()
-		}
-	}()
+	sent, err = do(c)
+	if !stop() {
+		// The function above has changed the deadline, or is about to. The answer may be good, but the connection
+		// cannot be used again.
+		c.disconnect()
+	}
+	return sent, err
+}
+
+// roundTrip writes the request and reads the response.
+func (c *restConn) roundTrip(maxBody int) error {
 	if err := c.request.Write(c.writer); err != nil {
-		return true, err
+		return err
 	}
 	if err := c.writer.Flush(); err != nil {
-		return true, err
+		return err
 	}
-	return true, c.response.ReadLimitBody(c.reader, maxBody)
+	return c.response.ReadLimitBody(c.reader, maxBody)
 }
 
 // lost returns the error of a call that got no answer.

@@ -56,7 +56,7 @@ func (k Keys) Append(dst []byte, i uint64) []byte {
 
 // MixConfig describes a Mix.
 type MixConfig struct {
-	Workload     string // one of WorkloadNames
+	Workload     string // one of WorkloadNames, or "reads:80%" for a share of reads and otherwise updates
 	Keys         Keys   // keys that exist at the start; inserts continue after them
 	Distribution Distribution
 	Hot          Hot   // of Hotspot; the zero value means DefaultHot
@@ -118,12 +118,33 @@ func WorkloadNames() []string {
 	return []string{"a", "b", "c", "d", "e", "f", "get", "put", workloadIncr, workloadPage, workloadList, workloadTransfer, workloadPair, workloadWide}
 }
 
+func mixKindOf(name string) (mixKind, error) {
+	text, isShare := strings.CutPrefix(name, "reads:")
+	if !isShare {
+		kind, ok := mixes[name]
+		if !ok {
+			return kind, fmt.Errorf("unknown workload %q: write one of %s", name, strings.Join(WorkloadNames(), ", "))
+		}
+		return kind, nil
+	}
+	number, isPercent := strings.CutSuffix(text, "%")
+	reads, err := strconv.ParseFloat(number, 64)
+	if isPercent {
+		reads /= 100
+	}
+	if inRange := reads >= 0 && reads <= 1; err != nil || !inRange {
+		return mixKind{}, fmt.Errorf("the share of reads is %q: write one from 0%% to 100%%, such as 80%% or 0.8", text)
+	}
+	shares := slices.DeleteFunc([]share{{OpGet, reads}, {OpPut, 1 - reads}}, func(s share) bool { return s.part == 0 })
+	return mixKind{shares, Uniform}, nil
+}
+
 // NewMix returns the workload that c names. If Distribution is empty, it uses the workload's own distribution.
 func NewMix(c MixConfig) (*Mix, error) {
 	c.Workload = strings.ToLower(c.Workload)
-	base, ok := mixes[c.Workload]
-	if !ok {
-		return nil, fmt.Errorf("unknown workload %q: write one of %s", c.Workload, strings.Join(WorkloadNames(), ", "))
+	base, err := mixKindOf(c.Workload)
+	if err != nil {
+		return nil, err
 	}
 	if least := transactionKeys[c.Workload]; c.Keys.Count < least {
 		return nil, fmt.Errorf("the workload %s needs at least %d keys", c.Workload, least)

@@ -194,6 +194,9 @@ func (n *Node) gauges() []prometheus.Collector {
 		counter("kring_node_log_syncs_total", "Syncs of the log.", func(s store.Stats) uint64 { return s.Syncs }),
 		counter("kring_node_cache_hits_total", "Reads answered from the value cache.", func(s store.Stats) uint64 { return s.CacheHits }),
 		counter("kring_node_cache_misses_total", "Reads that went to the data.", func(s store.Stats) uint64 { return s.CacheMisses }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "kring_node_overload_refused_total", Help: "Writes refused because the node could not have answered them in time.",
+		}, func() float64 { return float64(n.overload.refused.Load()) }),
 		gauge("kring_node_in_flight_requests", "Requests in progress.", func() float64 { return float64(n.inFlight.Load()) }),
 		gauge("kring_node_in_flight_bytes", "Keys and values of requests in progress.", func() float64 { return float64(n.inFlightBytes.Load()) }),
 		gauge("kring_node_partitions_primary", "Partitions of which this node is the open primary.", func() float64 {

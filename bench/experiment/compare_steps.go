@@ -27,6 +27,8 @@ type Step struct {
 	// HotWrites: other callers write a few of the keys meanwhile. Kill: a server is killed, and stays down.
 	HotWrites bool `json:"hot_writes,omitempty"`
 	Kill      bool `json:"kill,omitempty"`
+	// Timeout is when a caller gives up a write, and the most that it may start late; 0: the system's own timeout.
+	Timeout time.Duration `json:"timeout_ns,omitempty"`
 
 	// halfOf names the steps that determine Rate: half of the highest throughput that the reference reached in them.
 	halfOf []string

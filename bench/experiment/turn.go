@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"time"
 
 	"github.com/kringdb/kring/bench"
 )
@@ -23,6 +24,8 @@ type Setup struct {
 	Seed      uint64 `json:"seed"`
 	// Baseline is the other build of kring, for the system BaselineServers.
 	Baseline string `json:"baseline,omitempty"`
+	// Connections is the most that a client of REST may open; 0: 64.
+	Connections int `json:"connections,omitempty"`
 }
 
 // Info describes a system.
@@ -161,8 +164,24 @@ func (r *Running) measure(ctx context.Context, setup Setup, s Step) (*bench.Resu
 	}
 	d.prefix, d.Keys = cmp.Or(s.Prefix, d.prefix), cmp.Or(s.Keys, d.Keys)
 	end := r.disturb(ctx, d, s)
+	target := r.Target
+	if s.Timeout > 0 {
+		target = impatient{target, s.Timeout}
+	}
 	result, err := d.run(ctx, s.Workload, r.Processes, bench.Config{
-		Target: r.Target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}, Unverified: r.Unverified,
+		Target: target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers, MaxLag: s.Timeout}, Unverified: r.Unverified,
 	})
 	return result, errors.Join(err, end())
+}
+
+// impatient is a Target whose writes end after a timeout.
+type impatient struct {
+	bench.Target
+	timeout time.Duration
+}
+
+func (t impatient) Put(ctx context.Context, key, value []byte) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	return t.Target.Put(ctx, key, value)
 }

@@ -279,6 +279,23 @@ func knee(r *bench.SweepResult) chart {
 	return c
 }
 
+// goodput draws what succeeds against what is offered. Past the knee, it shows whether the target keeps its throughput.
+func goodput(r *bench.SweepResult) chart {
+	c := chart{
+		title: "What succeeds against what is offered", note: "Past the knee, a level line means that overload costs no throughput.",
+		xName: "operations a second that were offered", xFormat: count, yFormat: count,
+	}
+	succeeded, most := series{name: "succeeded a second", class: "c1"}, 0.
+	for _, s := range r.Steps {
+		most = max(most, s.Rate)
+		succeeded.points = append(succeeded.points, point{x: s.Rate, y: s.Throughput, text: fmt.Sprintf(
+			"offered %s/s: %s/s succeeded; %d failed, %d of them with an unknown outcome", count(s.Rate), count(s.Throughput), s.Failed, s.Unknown)})
+	}
+	c.series = []series{succeeded}
+	c.x, c.y = linear(most*1.05), linear(highest(c.series)*1.05)
+	return c
+}
+
 // cost draws the CPU seconds that each process needs for one million operations.
 func cost(r *bench.Result) chartView {
 	var all []bar

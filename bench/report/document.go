@@ -172,6 +172,7 @@ func (v *view) sweep(r *bench.SweepResult) {
 	v.Verdict, v.Warnings = verdictOfSweep(r), r.Notes
 	v.events(r.Events)
 	v.chart(knee(r))
+	v.chart(goodput(r))
 	t := Table{Title: "Steps", Header: []string{"rate", "throughput", "p50", "p99", "p99.9", "failed", "unsent", "generator's CPU", "held"}}
 	for _, s := range r.Steps {
 		held := "yes"

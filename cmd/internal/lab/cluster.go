@@ -58,8 +58,8 @@ func openMeasuredClient(ctx context.Context, t *local.Topology) (bench.Target, e
 	return bench.OpenClient(opening, client.Config{Seeds: seeds, Timeout: measuredTimeout})
 }
 
-func openMeasuredREST(t *local.Topology) (bench.Target, error) {
-	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.First(local.Gateway).Endpoint()}, Timeout: measuredTimeout})
+func openMeasuredREST(t *local.Topology, connections int) (bench.Target, error) {
+	return bench.NewREST(bench.RESTConfig{Addresses: []string{t.First(local.Gateway).Endpoint()}, Connections: connections, Timeout: measuredTimeout})
 }
 
 // startBareHandler starts kring bench handler in a process of its own. A key's URL is url followed by the key.
@@ -126,7 +126,7 @@ func measuredClusters(dir string) experiment.Start {
 			return nil, err
 		}
 		closers = append(closers, c.Client.Close)
-		if c.REST, err = openMeasuredREST(processes.Topology()); err != nil {
+		if c.REST, err = openMeasuredREST(processes.Topology(), 0); err != nil {
 			return nil, err
 		}
 		closers = append(closers, c.REST.Close)

@@ -80,7 +80,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	}}
 	if s.System == experiment.KringREST {
 		running.Info.Client = "HTTP/1.1, 64 connections (fasthttp)"
-		running.Target, err = openMeasuredREST(c.Topology())
+		running.Target, err = openMeasuredREST(c.Topology(), s.Connections)
 	} else {
 		running.Info.Servers, running.Info.Client = "3 nodes and 1 coordinator", "the Go client, one for all callers"
 		running.Connect = func(ctx context.Context) (experiment.WatchClient, error) { return openWatchClient(ctx, c.Topology()) }

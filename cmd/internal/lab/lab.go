@@ -4,6 +4,7 @@ package lab
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,18 +34,28 @@ func NewCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
-	cmd.AddCommand(newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff(), newRatio(), newHandler(),
-		newCompare(), newCompareTurn(), newStandard(), newCost(), newVolume())
+	addGroup(cmd, "users", "Measure and check your cluster:", newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
+	addGroup(cmd, "developers", "For Kring's developers:", newRatio(), newHandler(), newCompare(), newCompareTurn(), newStandard(), newCost(),
+		newVolume(), newOverload())
 	return cmd
+}
+
+func addGroup(parent *cobra.Command, id, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, c := range commands {
+		c.GroupID = id
+		parent.AddCommand(c)
+	}
 }
 
 const (
 	targetREST   = "rest"
 	targetClient = "client"
+	targetRedis  = "redis"
 )
 
 // Targets returns the values of --target.
-func Targets() []string { return []string{targetREST, targetClient} }
+func Targets() []string { return []string{targetREST, targetClient, targetRedis} }
 
 // Workloads returns the values of --workload.
 func Workloads() []string { return bench.WorkloadNames() }
@@ -63,10 +74,10 @@ type targetFlags struct {
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.kind, "target", targetREST, "rest: through gateways; client: the Go client, straight to the nodes")
-	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "rest: gateways, used in turn")
+	cmd.Flags().StringVar(&f.kind, "target", targetREST, "rest: through gateways; client: the Go client, straight to the nodes; redis: Redis's port")
+	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn; redis: redis://HOST:PORT or rediss://HOST:PORT")
 	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil, "client: the coordinators' gRPC addresses, as kring dev prints them")
-	cmd.Flags().IntVar(&f.connections, "connections", 64, "rest: connections to each gateway")
+	cmd.Flags().IntVar(&f.connections, "connections", 64, "rest, redis: connections to each gateway")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "of one request")
 	cli.SecretFlags(cmd, &f.ca, &f.token)
 }
@@ -92,6 +103,13 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 		}
 		t, err := bench.NewREST(bench.RESTConfig{Addresses: urls, Connections: f.connections, Timeout: f.timeout, TLS: secure, Token: options.Token})
 		return t, exit.With(exit.Usage, err)
+	case targetRedis:
+		secure, err := options.TLS()
+		if err != nil {
+			return nil, exit.With(exit.Usage, err)
+		}
+		t, err := bench.NewRedis(bench.RESTConfig{Addresses: f.redisURLs(), Connections: f.connections, Timeout: f.timeout, TLS: secure, Token: options.Token})
+		return t, exit.With(exit.Usage, err)
 	case targetClient:
 		if len(f.coordinators) == 0 {
 			return nil, exit.Usagef("--target client needs --coordinators: their gRPC addresses, such as " + cli.CoordinatorListen +
@@ -104,7 +122,18 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 			Security: client.Security{CAFile: options.CA, Token: func() string { return options.Token }},
 		})
 	}
-	return nil, exit.Usagef("--target %q: write rest or client", f.kind)
+	return nil, exit.Usagef("--target %q: write rest, client or redis", f.kind)
+}
+
+// redisURLs returns the addresses, of which those without a scheme are plain.
+func (f *targetFlags) redisURLs() (urls []string) {
+	for _, a := range f.addresses {
+		if !strings.Contains(a, "://") {
+			a = "redis://" + a
+		}
+		urls = append(urls, a)
+	}
+	return urls
 }
 
 // with opens the target, calls do with it, and closes it. A signal ends the context of do.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +34,8 @@ Workloads, those of one letter as in YCSB, with its zipfian keys unless said oth
   page  lists 100 keys at a time
   list  lists all keys at a time
 
+--reads 80% takes any share of reads instead, with uniform keys.
+
 Workloads of transactions, with uniform keys. They need cluster level 6:
   transfer  reads two keys, and writes both if they are unchanged; after a
             conflict, it starts again
@@ -48,6 +51,7 @@ thresholds that is interrupted before its --duration ends. Without thresholds, a
 
 --sweep runs one open loop after the other, faster each time, until p99 or the throughput says that the rate is not held;
 then it halves the gap to find the knee. If the generator was what gave up, it says so: the knee is then a lower bound.
+--sweep-beyond 3 continues up to three times the knee, and --html plots what succeeds against what is offered.
 
 On a terminal the run is drawn over itself each second; --lines prints a line a second as elsewhere. CPU, memory and disk of the
 members are measured where kring dev runs them; --process names others.
@@ -63,6 +67,7 @@ const runExamples = `  kring bench run
   kring bench run --workload put --closed 64 --json put.json --csv put.csv
   kring bench run --workload d --rate 2000 --value-size uniform:16-1024
   kring bench run --workload b --sweep --duration 5s --p99-limit 20ms
+  kring bench run --target redis --addr redis://127.0.0.1:6379 --reads 80%
   kring bench run --target client --coordinators ` + cli.CoordinatorListen + ` \
       --workload put --closed 64             (kring dev prints its coordinators)`
 
@@ -70,6 +75,7 @@ type runFlags struct {
 	target       targetFlags
 	keys         benchKeys
 	workload     string
+	reads        string
 	distribution string
 	hot          bench.Hot
 	sweep        sweepFlags
@@ -100,6 +106,7 @@ func newRun() *cobra.Command {
 	flags := cmd.Flags()
 	f.keys.register(cmd)
 	flags.StringVar(&f.workload, "workload", "a", strings.Join(bench.WorkloadNames(), ", "))
+	flags.StringVar(&f.reads, "reads", "", "instead of --workload: this share of reads, such as 80%; the rest are updates")
 	flags.StringVar(&f.distribution, "distribution", "", "of keys: uniform, zipfian, latest, hotspot (the workload's own unless given)")
 	flags.Float64Var(&f.hot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys")
 	flags.Float64Var(&f.hot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations that they get")
@@ -128,14 +135,22 @@ func (f *runFlags) newWorkload() (*bench.Mix, error) {
 	if err != nil {
 		return nil, err
 	}
+	name := f.workload
+	if f.reads != "" {
+		name = "reads:" + f.reads
+	}
 	return bench.NewMix(bench.MixConfig{
-		Workload: f.workload, Keys: f.keys.Keys, Distribution: bench.Distribution(f.distribution), Hot: f.hot, Sizes: sizes, Seed: f.keys.seed,
+		Workload: name, Keys: f.keys.Keys, Distribution: bench.Distribution(f.distribution), Hot: f.hot, Sizes: sizes, Seed: f.keys.seed,
 	})
 }
 
 // check returns an error for flags that contradict each other.
-func (f *runFlags) check() error {
+func (f *runFlags) check(cmd *cobra.Command) error {
 	switch {
+	case f.reads != "" && cmd.Flags().Changed("workload"):
+		return exit.Usagef("--reads and --workload: give one of them")
+	case f.target.kind == targetRedis && slices.Contains([]string{"e", "page", "list", "transfer", "pair", "wide"}, strings.ToLower(f.workload)):
+		return exit.Usagef("--workload %s lists keys or runs transactions: use --target rest or client", f.workload)
 	case f.pace.Rate > 0 && f.closed > 0:
 		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")
 	case f.repeat < 1 || f.repeat > 1 && (f.sweep.on || f.outputs.html+f.outputs.csv+f.outputs.histograms != ""):
@@ -149,7 +164,7 @@ func (f *runFlags) check() error {
 }
 
 func (f *runFlags) run(cmd *cobra.Command) error {
-	if err := f.check(); err != nil {
+	if err := f.check(cmd); err != nil {
 		return err
 	}
 	thresholds, err := f.thresholds.parse(f.pace.Rate, f.sweep.on)

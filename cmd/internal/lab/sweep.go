@@ -16,6 +16,7 @@ import (
 type sweepFlags struct {
 	on     bool
 	growth float64
+	beyond float64
 	refine int
 	limit  time.Duration
 }
@@ -25,21 +26,25 @@ func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.on, "sweep", false, "find the knee: open loops of --duration each at rising rates, from --rate on "+
 		"(unless given, a tenth of what a closed loop reaches)")
 	flags.Float64Var(&f.growth, "sweep-growth", 1.5, "sweep: each rate is so many times the last")
+	flags.Float64Var(&f.beyond, "sweep-beyond", 0, "sweep: continue into overload, up to so many times the knee")
 	flags.IntVar(&f.refine, "sweep-refine", 3, "sweep: how often the gap around the knee is halved; 0: never")
 	flags.DurationVar(&f.limit, "p99-limit", 0, "sweep: a rate with a higher p99 is not held (ten times the first rate's unless given)")
 }
 
 // check returns an error for a sweep that cannot run, before any key is loaded.
 func (f *sweepFlags) check(c bench.Config) error {
+	if !f.on && f.beyond != 0 {
+		return exit.Usagef("--sweep-beyond continues a sweep: add --sweep")
+	}
 	if !f.on {
 		return nil
 	}
-	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growth, Limit: f.limit}.Check())
+	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growth, Limit: f.limit, Beyond: f.beyond}.Check())
 }
 
 // run carries out the sweep. It prints the result except for the verdict, which it returns.
 func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) (verdict string, err error) {
-	s := bench.Sweep{Config: c, Growth: f.growth, Refine: f.refine, Limit: f.limit}
+	s := bench.Sweep{Config: c, Growth: f.growth, Refine: f.refine, Limit: f.limit, Beyond: f.beyond}
 	if s.Refine == 0 {
 		s.Refine = -1
 	}

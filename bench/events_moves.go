@@ -1,0 +1,80 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// A rebalance has several events for each copy. A run leaves them out of its timeline, and shows the progress in each Second.
+
+// The types of the events that are steps of a rebalance, in the words of the REST API.
+const (
+	typeMoves    = "moves"
+	typeHandover = "handover"
+)
+
+// movesSource is an EventSource that knows how many copies must still move.
+type movesSource interface {
+	movesLeft(ctx context.Context) (int, error)
+}
+
+// movesPause is the time between two questions for the progress.
+const movesPause = 900 * time.Millisecond
+
+// askProgress records the progress of a rebalance. It asks at the start of a run, and from then on only while copies move.
+// Without an answer, the seconds show only the steps.
+func (f *eventFollower) askProgress(ctx context.Context, to *Recorder) {
+	source, ok := f.source.(movesSource)
+	if !ok || !f.moving || time.Since(f.askedMoves) < movesPause {
+		return
+	}
+	f.askedMoves = time.Now()
+	left, err := source.movesLeft(ctx)
+	if err != nil {
+		left = 0
+	}
+	f.moving = left > 0
+	to.progress(func(s *Second) { s.MovesLeft = left })
+}
+
+// progress changes the figures about moves that the next Second gets.
+func (r *Recorder) progress(change func(*Second)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(&r.moves)
+}
+
+// movesText returns the progress of a rebalance for the line of a second; empty: nothing moves.
+func (s *Second) movesText() string {
+	switch {
+	case s.MovesLeft > 0:
+		return fmt.Sprintf("copies to move: %d", s.MovesLeft)
+	case s.Moved > 0:
+		return fmt.Sprintf("changes of partitions: %d", s.Moved)
+	}
+	return ""
+}
+
+func (t *REST) movesLeft(ctx context.Context) (int, error) {
+	a, err := t.Send(ctx, Request{Method: http.MethodGet, Path: "/v1/cluster/rebalance"})
+	if err != nil {
+		return 0, err
+	}
+	var rebalance struct {
+		MovesLeft int `json:"moves_left"`
+	}
+	if err := json.Unmarshal(a.Body, &rebalance); err != nil {
+		return 0, kverr.Newf(kverr.BadRequest, "the answer does not describe a rebalance: %v", err)
+	}
+	return rebalance.MovesLeft, nil
+}
+
+func (t *Client) movesLeft(ctx context.Context) (int, error) {
+	resp, err := t.client.Coordinators().GetRebalance(ctx)
+	return int(resp.GetMovesLeft()), err
+}

@@ -1,0 +1,81 @@
+package lab
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+type overloadReport struct {
+	Started time.Time `json:"started"`
+	Cores   int       `json:"cores"`
+	experiment.Data
+	Systems []overloadSystem `json:"systems"`
+}
+
+type overloadSystem struct {
+	Title    string         `json:"title"`
+	Version  string         `json:"version"`
+	Capacity float64        `json:"capacity"` // writes a second
+	Steps    []overloadStep `json:"steps"`
+}
+
+// overloadStep has the figures of one offered rate. Rates are for one second.
+type overloadStep struct {
+	Times     float64 `json:"times_the_capacity"`
+	Sent      float64 `json:"sent"`
+	Succeeded float64 `json:"succeeded"`
+	P99       float64 `json:"p99_ms"`  // of the successful writes, from their real start
+	Refused   float64 `json:"refused"` // share of the sent writes that failed and had no effect
+	Unknown   float64 `json:"unknown"` // share with an unknown outcome
+}
+
+func overloadStepOf(times float64, r *bench.Result) overloadStep {
+	sent, unknown := float64(max(r.Operations+r.Failed, 1)), float64(r.Errors[kverr.Name(kverr.OutcomeUnknown)])
+	return overloadStep{
+		Times: times, Sent: sent / r.Settings.Duration, Succeeded: r.Throughput, P99: r.Kinds[bench.OpPut.String()].Service.P99 / 1000,
+		Refused: (float64(r.Failed) - unknown) / sent, Unknown: unknown / sent,
+	}
+}
+
+// sentence states the worst figures of the overloads.
+func (s *overloadSystem) sentence() string {
+	least, p99, unknown := s.Steps[0].Succeeded, 0.0, 0.0
+	for _, step := range s.Steps {
+		if step.Times > 1 {
+			least, p99, unknown = min(least, step.Succeeded), max(p99, step.P99), max(unknown, step.Unknown)
+		}
+	}
+	return fmt.Sprintf("**%s**: in each overload, at least %.0f%% of the capacity succeeds, with a p99 of at most %.0f ms. "+
+		"At most %.1f%% of the writes have an unknown outcome.", s.Title, 100*least/s.Capacity, p99, 100*unknown)
+}
+
+func (r *overloadReport) WriteText(w io.Writer) error { return r.WriteMarkdown(w, "") }
+
+func (r *overloadReport) WriteMarkdown(w io.Writer, _ string) error {
+	var sentences, rows strings.Builder
+	for _, s := range r.Systems {
+		fmt.Fprintf(&sentences, "- %s\n", s.sentence())
+		fmt.Fprintf(&rows, "| %s (%s) | %d callers | | %.0f | 100%% | | | |\n", s.Title, s.Version, overloadCallers, s.Capacity)
+		for _, step := range s.Steps {
+			fmt.Fprintf(&rows, "| | %g × | %.0f | %.0f | %.0f%% | %.0f | %.1f%% | %.1f%% |\n", step.Times, step.Sent, step.Succeeded,
+				100*step.Succeeded/s.Capacity, step.P99, 100*step.Refused, 100*step.Unknown)
+		}
+	}
+	_, err := fmt.Fprintf(w, "%s\nTaken on %s: %d cores, values of %d bytes, %s a step.\n\n"+
+		"| system | offered | sent a second | succeed a second | of the capacity | p99 ms | refused | outcome unknown |\n"+
+		"|---|---|---|---|---|---|---|---|\n%s", &sentences, r.Started.Format(time.DateOnly), r.Cores, r.ValueSize, r.Duration, &rows)
+	return err
+}
+
+func (r *overloadReport) WriteJSON(w io.Writer) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	return e.Encode(r)
+}

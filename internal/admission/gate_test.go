@@ -1,0 +1,241 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// cluster is a model on virtual time: one queue with a capacity, and then a delay.
+type cluster struct {
+	gate     *Gate
+	capacity int
+	delay    func(n int) time.Duration // of the nth request; nil: none
+
+	mu   sync.Mutex
+	free time.Time // when the queue is empty
+	n    int
+}
+
+func newCluster(capacity int) *cluster { return &cluster{gate: NewGate(), capacity: capacity} }
+
+// tally has the results of one client.
+type tally struct {
+	mu               sync.Mutex
+	latencies        []time.Duration
+	refused, unknown int
+}
+
+func (t *tally) p99() time.Duration {
+	slices.Sort(t.latencies)
+	return t.latencies[len(t.latencies)*99/100]
+}
+
+// request counts a timeout as an unknown outcome wherever it happens, as a client of HTTP must.
+func (c *cluster) request(caller Caller, patience time.Duration, to *tally) {
+	began := time.Now()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer time.AfterFunc(patience, cancel).Stop()
+	defer cancel()
+	ticket, err := c.gate.Enter(ctx, Request{Caller: caller, Cost: 1})
+	if err == nil {
+		select {
+		case <-time.After(c.take()):
+		case <-ctx.Done():
+		}
+		ticket.Leave()
+	}
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	switch {
+	case ctx.Err() != nil:
+		to.unknown++
+	case err != nil:
+		to.refused++
+	default:
+		to.latencies = append(to.latencies, time.Since(began))
+	}
+}
+
+func (c *cluster) take() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.n++
+	c.free = time.Now().Add(max(time.Until(c.free), 0) + time.Second/time.Duration(c.capacity))
+	if c.delay == nil {
+		return time.Until(c.free)
+	}
+	return time.Until(c.free) + c.delay(c.n)
+}
+
+func (c *cluster) open(caller Caller, rate int, length, patience time.Duration) *tally {
+	var all sync.WaitGroup
+	t, ticker := &tally{}, time.NewTicker(time.Second/time.Duration(rate))
+	defer ticker.Stop()
+	for range rate * int(length/time.Second) {
+		<-ticker.C
+		all.Go(func() { c.request(caller, patience, t) })
+	}
+	all.Wait()
+	return t
+}
+
+// closed starts the callers evenly within ramp.
+func (c *cluster) closed(caller Caller, callers int, ramp, length time.Duration) *tally {
+	var all sync.WaitGroup
+	t, end := &tally{}, time.Now().Add(length)
+	for i := range callers {
+		all.Go(func() {
+			<-time.After(ramp * time.Duration(i) / time.Duration(callers))
+			for time.Now().Before(end) {
+				c.request(caller, 10*time.Second, t)
+				<-time.After(time.Millisecond)
+			}
+		})
+	}
+	all.Wait()
+	return t
+}
+
+func virtual(t *testing.T, name string, test func(t *testing.T)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			test(t)
+			<-time.After(2 * shedFor) // the gate's timer ends
+		})
+	})
+}
+
+func TestOverloadKeepsTheCapacity(t *testing.T) {
+	for _, load := range []struct {
+		capacity, rate int
+		patience       time.Duration
+	}{{500, 750, time.Second}, {500, 1500, time.Second}, {500, 5000, time.Second}, {2000, 6000, time.Second}, {1000, 4000, time.Minute}} {
+		virtual(t, fmt.Sprint(load), func(t *testing.T) {
+			c := newCluster(load.capacity)
+			got := c.open(Caller{}, load.rate, 8*time.Second, load.patience)
+			t.Log(len(got.latencies), got.refused, got.unknown, got.p99())
+			assert.Greater(t, len(got.latencies), load.capacity*8*9/10)
+			assert.Less(t, got.unknown, load.rate*8/100)
+			assert.Less(t, got.p99(), 500*time.Millisecond)
+			after := c.open(Caller{}, load.capacity/2, time.Second, time.Second)
+			assert.Zero(t, after.refused+after.unknown)
+		})
+	}
+}
+
+func TestFloodSparesOtherClients(t *testing.T) {
+	virtual(t, "modest and patient", func(t *testing.T) {
+		c := newCluster(1000)
+		var modest, loop, stream *tally
+		var others sync.WaitGroup
+		others.Go(func() { modest = c.open(Caller{Client: "modest"}, 100, 5*time.Second, time.Second) })
+		others.Go(func() { loop = c.closed(Caller{Client: "loop"}, 512, 0, 5*time.Second) })
+		others.Go(func() { stream = c.closed(Caller{Client: "flood", Patient: true}, 256, 0, 5*time.Second) })
+		flood := c.open(Caller{Client: "flood"}, 4000, 5*time.Second, time.Second)
+		others.Wait()
+		assert.Greater(t, flood.refused, 10000)
+		for _, got := range []*tally{modest, loop, stream} {
+			assert.Zero(t, got.refused+got.unknown)
+		}
+	})
+}
+
+func TestClosedLoopIsOnlySlowed(t *testing.T) {
+	for _, loop := range []struct {
+		callers int
+		ramp    time.Duration
+	}{{1024, 0}, {1024, 2 * time.Second}, {2000, time.Second}, {4000, 50 * time.Millisecond}} {
+		virtual(t, fmt.Sprint(loop), func(t *testing.T) {
+			got := newCluster(800).closed(Caller{}, loop.callers, loop.ramp, 8*time.Second)
+			assert.Zero(t, got.refused+got.unknown)
+			assert.Greater(t, len(got.latencies), 800*8*9/10)
+		})
+	}
+}
+
+// TestTroubleIsNoOverload offers half the capacity. After 1 s, the cluster gets slow or stuck.
+func TestTroubleIsNoOverload(t *testing.T) {
+	for name, delay := range map[string]func(n int, since time.Duration) time.Duration{
+		"slow disk":                  func(n int, _ time.Duration) time.Duration { return time.Duration(150+n*37%150) * time.Millisecond },
+		"failover of all partitions": func(_ int, since time.Duration) time.Duration { return max(2*time.Second-since, 0) },
+		"failover of most": func(n int, since time.Duration) time.Duration {
+			return time.Duration(min(n%3, 1)) * max(2*time.Second-since, 0)
+		},
+	} {
+		virtual(t, name, func(t *testing.T) {
+			c, start := newCluster(6000), time.Now().Add(time.Second)
+			c.delay = func(n int) time.Duration {
+				if time.Now().Before(start) {
+					return 0
+				}
+				return delay(n, time.Since(start))
+			}
+			got := c.open(Caller{}, 3000, 6*time.Second, 5*time.Second)
+			t.Log(got.p99())
+			assert.Zero(t, got.refused+got.unknown)
+		})
+	}
+}
+
+func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
+	virtual(t, "full gate", func(t *testing.T) {
+		g := NewGate()
+		first, err := g.Enter(t.Context(), Request{Cost: mostLimit})
+		require.NoError(t, err)
+		_, err = g.Enter(t.Context(), Request{Cost: 1, Gone: func() bool { return true }})
+		require.ErrorIs(t, err, ErrGone)
+		_, err = g.Enter(t.Context(), Request{Cost: 1, Deadline: time.Now().Add(tickEvery)})
+		require.ErrorIs(t, err, ErrLate)
+
+		first.Skip()
+		first.Leave()
+		began := time.Now()
+		_, err = g.Enter(t.Context(), Request{Cost: 1})
+		require.NoError(t, err)
+		assert.Zero(t, time.Since(began), "a request that blocks has given up its place")
+		assert.Equal(t, 1, g.slots.held)
+	})
+}
+
+func TestBacklog(t *testing.T) {
+	var b Backlog
+	observe := func(from, took time.Duration) {
+		for i := range 11 {
+			b.Observe(from+time.Duration(i)*10*time.Millisecond, took, 1000)
+		}
+	}
+	observe(0, 20*time.Millisecond)
+	assert.Zero(t, b.Wait(100*time.Millisecond, 5000), "many requests that are answered quickly")
+	observe(time.Second, 395*time.Millisecond)
+	assert.Equal(t, 800*time.Millisecond, b.Wait(1100*time.Millisecond, 2000))
+	assert.Zero(t, b.Wait(1100*time.Millisecond, 10), "few requests")
+	assert.Zero(t, b.Wait(3*time.Second, 2000), "no answers: the node is stuck")
+}
+
+func TestReportOutlastsAShortOverload(t *testing.T) {
+	var r Report
+	now := time.Now()
+	assert.Zero(t, r.Read(now, 0))
+	assert.InDelta(t, 250, r.Read(now.Add(2*time.Second), 500), 0.1)
+	assert.InDelta(t, 250, r.Read(now.Add(reportFor), 500), 0.1)
+	assert.Zero(t, r.Read(now.Add(2*reportFor), 500))
+}
+
+func BenchmarkOpenGate(b *testing.B) {
+	g := NewGate()
+	for b.Loop() {
+		ticket, err := g.Enter(b.Context(), Request{Cost: 1})
+		if err != nil {
+			b.Fatal(err)
+		}
+		ticket.Leave()
+	}
+}
