@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -100,6 +101,79 @@ func TestWatch(t *testing.T) {
 	p.expect("watch present => -UNAVAILABLE offline", "multi => +OK", "set present unguarded => +QUEUED", "exec => *nil")
 }
 
+// awaitJobs waits until so many jobs have the turn of a key, or wait for it.
+func (d *door) awaitJobs(key string, n int) {
+	await.Until(d.t, "the command to wait", func() bool {
+		d.turns.mu.Lock()
+		defer d.turns.mu.Unlock()
+		jobs := 0
+		for _, r := range d.turns.queues[key] {
+			jobs += len(r.jobs)
+		}
+		return jobs == n
+	})
+}
+
+// holdWrite makes the next write wait. started is closed when it does.
+func (m *memory) holdWrite() (started <-chan struct{}, release func()) {
+	writing, released := make(chan struct{}), make(chan struct{})
+	m.once(anyWrite, func() {
+		close(writing)
+		<-released
+	})
+	return writing, func() { close(released) }
+}
+
+func TestJobsWithAnyCommonKeyShareOneWrite(t *testing.T) {
+	d := open(t, newMemory())
+	writing, release := d.store.holdWrite()
+	var peers []*peer
+	for i := range 10 {
+		p := d.dial()
+		p.send([]string{"eval", "redis.call('set', KEYS[1], 1) return redis.call('incr', KEYS[2])", "2", "own" + strconv.Itoa(i), "shared"})
+		<-writing
+		d.awaitJobs("shared", i+1)
+		peers = append(peers, p)
+	}
+	d.dial().expect("set unrelated 1 => +OK")
+	release()
+	for i, p := range peers {
+		require.Equal(t, ":"+strconv.Itoa(i+1), p.read().String())
+	}
+	require.Equal(t, 3, d.store.writeCount())
+}
+
+func TestJobThatFailsInARoundFailsAlone(t *testing.T) {
+	d := open(t, newMemory())
+	first, bad, good := d.dial(), d.dial(), d.dial()
+	writing, release := d.store.holdWrite()
+	first.send([]string{"append", "shared", "a"})
+	<-writing
+	bad.send([]string{"mset", "shared", "b", "full", "b"})
+	d.awaitJobs("shared", 2)
+	good.send([]string{"append", "shared", "c"})
+	d.awaitJobs("shared", 3)
+	d.store.intercept(func(_ context.Context, ops []client.Op) error {
+		if slices.ContainsFunc(ops, func(op client.Op) bool { return string(op.Key) == "full" }) {
+			return kverr.New(kverr.DiskFull, "why")
+		}
+		return nil
+	})
+	release()
+	require.Equal(t, []string{":1", "-OOM why", ":2"}, []string{first.read().String(), bad.read().String(), good.read().String()})
+}
+
+func TestUndeclaredKeysAreReadTogether(t *testing.T) {
+	d := open(t, newMemory())
+	p := d.dial()
+	require.Equal(t, "+OK", p.do(numbered("mset", 3000, "job:#", "lock:#", "lock:#", "1")...))
+	before := d.store.counts()
+	require.Equal(t, ":3000", p.do("eval", `local n = 0
+		for i = 0, 2999 do n = n + redis.call('del', redis.call('get', 'job:' .. i) or 'none') end return n`, "0"))
+	require.Less(t, d.store.counts()[0]-before[0], 8, "reads")
+	p.expect("dbsize => :3000")
+}
+
 func TestWaitingCommandsShareOneWrite(t *testing.T) {
 	d := open(t, newMemory())
 	peers := make([]*peer, 20)
@@ -114,11 +188,7 @@ func TestWaitingCommandsShareOneWrite(t *testing.T) {
 	for i, p := range peers {
 		p.send([]string{"hincrby", "h", "n", "1"})
 		<-writing
-		await.Until(t, "the command to wait", func() bool {
-			d.turns.mu.Lock()
-			defer d.turns.mu.Unlock()
-			return len(d.turns.queues["h"]) == i
-		})
+		d.awaitJobs("h", i+1)
 	}
 	close(release)
 	for i, p := range peers {
@@ -179,7 +249,7 @@ func TestFailuresOfTheCluster(t *testing.T) {
 	p.expect("set a 3 => -UNCERTAIN why", "set bad 1 => -UNCERTAIN why")
 
 	d.store.mu.Lock()
-	d.store.level--
+	d.store.level = ring.AnyKeysLevel - 1
 	d.store.mu.Unlock()
 	p.expect("ping => +PONG", "get a => -LIMIT Redis commands need cluster level 6, and this cluster has level 5…")
 }

@@ -1,8 +1,10 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -17,28 +19,12 @@ import (
 // A view without changes also confirms its keys, unless one request has read them all. Its answers could otherwise come
 // from different moments. That includes errors, because a script can fail on a state that never existed.
 func (v *view) commit(watched map[string]client.Condition) error {
-	ops, writes := make([]client.Op, 0, v.operations()), len(v.messages) > 0
-	for key, s := range v.slots {
-		if key == emptyKey {
-			continue
-		}
-		op := s.operation(key)
-		condition, isWatched := watched[key]
-		switch {
-		case isWatched && s.fetched && s.version != versionOf(&condition):
-			return errWatchFailed
-		case isWatched:
-			op.Options = append(op.Options, client.If(condition))
-		case s.used:
-			op.Options = append(op.Options, client.IfVersion(s.version))
-		case op.Kind == client.OpCheck && (!s.fetched || v.reservation == 0):
-			continue
-		case op.Kind == client.OpCheck: // only to end the key's reservation
-			op.Options = append(op.Options, client.IfVersion(s.version))
-		}
-		ops, writes = append(ops, op), writes || op.Kind != client.OpCheck
+	var pages flushed
+	ops, writes, err := v.changes(watched, &pages)
+	if err != nil {
+		return err
 	}
-	var err error
+	ops = pages.operations(ops)
 	switch {
 	case len(v.messages) > 0 && len(ops) == 0:
 		v.first, err = v.publisher.publish(v.messages, v.bytes)
@@ -50,10 +36,47 @@ func (v *view) commit(watched map[string]client.Condition) error {
 	default:
 		err = v.writeIf(ops, watched)
 	}
+	if err == nil && writes {
+		v.afterCommit(&pages)
+	}
 	if !writes && !errors.Is(err, errWatchFailed) {
 		return ofRead(err)
 	}
 	return err
+}
+
+// changes returns the operations on the view's keys, and adds their pages to f. A reserved key comes first, because the first
+// key's partition holds no lock while it waits for the others.
+func (v *view) changes(watched map[string]client.Condition, f *flushed) (ops []client.Op, writes bool, err error) {
+	ops, writes = make([]client.Op, 0, v.operations()), len(v.messages) > 0
+	reserved := make(map[string]bool, len(v.reserved))
+	for _, key := range v.reserved {
+		reserved[key] = true
+	}
+	for key, s := range v.slots {
+		if key == emptyKey {
+			continue
+		}
+		op := s.operation(key, f)
+		condition, isWatched := watched[key]
+		switch {
+		case isWatched && s.fetched && s.version != versionOf(&condition):
+			return nil, false, errWatchFailed
+		case isWatched:
+			op.Options = append(op.Options, client.If(condition))
+		case s.used:
+			op.Options = append(op.Options, client.IfVersion(s.version))
+		case op.Kind == client.OpCheck && (!s.fetched || !reserved[key]):
+			continue
+		case op.Kind == client.OpCheck: // only to end the key's reservation
+			op.Options = append(op.Options, client.IfVersion(s.version))
+		}
+		ops, writes = append(ops, op), writes || op.Kind != client.OpCheck
+		if reserved[key] {
+			ops[0], ops[len(ops)-1] = op, ops[0]
+		}
+	}
+	return ops, writes, nil
 }
 
 // writeIf is write, and tells a changed key of WATCH from other conflicts.
@@ -62,11 +85,30 @@ func (v *view) writeIf(ops []client.Op, watched map[string]client.Condition) err
 	if kverr.CodeOf(err) != kverr.PreconditionFailed {
 		return err
 	}
+	var changed []string
 	for i := range results {
-		if _, isWatched := watched[resp.Text(ops[i].Key)]; isWatched && results[i].Err != nil {
+		key := resp.Text(ops[i].Key)
+		if _, isWatched := watched[key]; isWatched && results[i].Err != nil {
 			return errWatchFailed
 		}
+		if results[i].Err != nil {
+			changed = append(changed, key)
+		}
 	}
+	return v.conflict(changed...)
+}
+
+// conflict notes that other writers have changed keys, and returns errConflict. These writers could win every time, so the next
+// try reserves the keys. For a second, the other views of this gateway do so too.
+func (v *view) conflict(keys ...string) error {
+	const most = 64
+	for _, key := range keys[:min(len(keys), most)] {
+		v.hot.add(strings.Clone(key))
+		v.lessons.contested = append(v.lessons.contested, key)
+	}
+	v.lessons.used = append(v.lessons.used, v.undeclared...)
+	slices.Sort(v.lessons.used)
+	v.lessons.used = slices.Compact(v.lessons.used)
 	return errConflict
 }
 
@@ -78,19 +120,63 @@ func versionOf(c *client.Condition) uint64 {
 	return c.IfVersions[0]
 }
 
+// lateCommit is the error of a commit that continues after its view's time. Only blocking commands wait for its outcome.
+type lateCommit struct {
+	done    chan struct{}
+	results []client.OpResult
+	err     error
+}
+
+var errLate = kverr.New(kverr.OutcomeUnknown, "the cluster has not confirmed the write in time")
+
+func (*lateCommit) Error() string { return errLate.Error() }
+func (*lateCommit) Unwrap() error { return errLate }
+
+// awaitCommit returns the final outcome of a view that has ended with err.
+func awaitCommit(err error) error {
+	late, ok := errors.AsType[*lateCommit](err)
+	if !ok {
+		return err
+	}
+	<-late.done
+	if kverr.CodeOf(late.err) == kverr.PreconditionFailed {
+		return errConflict
+	}
+	return late.err
+}
+
 func (v *view) write(ops []client.Op) ([]client.OpResult, error) {
+	if !v.takes {
+		return v.send(v.ctx, ops)
+	}
+	late := &lateCommit{done: make(chan struct{})}
+	v.background.Go(func() {
+		defer close(late.done)
+		ctx, cancel := context.WithTimeout(v.Server.ctx, blockingPatience)
+		defer cancel()
+		late.results, late.err = v.send(ctx, ops)
+	})
+	select {
+	case <-late.done:
+		return late.results, late.err
+	case <-v.ctx.Done():
+		return nil, late
+	}
+}
+
+func (v *view) send(ctx context.Context, ops []client.Op) ([]client.OpResult, error) {
 	op := &ops[0]
 	if len(ops) > 1 || op.Kind == client.OpCheck {
-		return v.Client.Atomic(v.ctx, ops, client.Reserve(v.reservation))
+		return v.Client.Atomic(ctx, ops, client.Reserve(v.reservation))
 	}
 	if v.reservation != 0 {
 		op.Options = append(op.Options, client.Reserve(v.reservation))
 	}
 	var err error
 	if op.Kind == client.OpPut {
-		_, err = v.Client.Put(v.ctx, op.Key, op.Value, op.Options...)
+		_, err = v.Client.Put(ctx, op.Key, op.Value, op.Options...)
 	} else {
-		_, err = v.Client.Delete(v.ctx, op.Key, op.Options...)
+		_, err = v.Client.Delete(ctx, op.Key, op.Options...)
 	}
 	if err != nil {
 		return []client.OpResult{{Err: err}}, err
@@ -98,8 +184,8 @@ func (v *view) write(ops []client.Op) ([]client.OpResult, error) {
 	return nil, nil
 }
 
-// operation returns what the commit does with a key, without its condition.
-func (s *slot) operation(key string) client.Op {
+// operation returns what the commit does with a key, without its condition. It adds the pages of a tree to f.
+func (s *slot) operation(key string, f *flushed) client.Op {
 	op, e := client.Op{Kind: client.OpCheck, Key: resp.Bytes(key)}, s.entry
 	if !s.changed {
 		return op
@@ -108,12 +194,19 @@ func (s *slot) operation(key string) client.Op {
 		op.Kind = client.OpDelete
 		return op
 	}
-	op.Kind, op.Value = client.OpPut, e.Value()
-	attributes := client.Attributes{ContentType: e.Type.ContentType()}
+	if t := e.Tree(); t != nil && t.LeavesGarbage() {
+		f.garbage = append(f.garbage, t.Name)
+	}
+	value, pages := e.Flush(key)
+	op.Kind, op.Value, f.writes = client.OpPut, value, append(f.writes, pages...)
+	var attributes client.Attributes
 	if origin, ok := e.Origin.(*client.Attributes); ok {
 		// The key keeps what a REST client has stored with it. A default TTL applies only to a new value.
 		attributes, op.Options = *origin, append(op.Options, client.NoDefaultTTL())
 		attributes.Expires = time.Time{}
+	}
+	if e.Type != command.String {
+		attributes.ContentType = e.ContentType()
 	}
 	switch {
 	case e.Expiry.Relative:

@@ -20,7 +20,7 @@ const (
 	maxReadAheadBytes = 4 << 20
 )
 
-// conn is one client. One goroutine reads its commands and runs them. Only out and subscriber are shared.
+// conn is one client. One goroutine reads its commands and runs them. Only out, subscriber and shown are shared.
 type conn struct {
 	*Server
 	id       int64
@@ -49,6 +49,9 @@ type conn struct {
 	backlog    backlog
 	closing    bool
 	admitted
+
+	lastCommand, library, libraryVersion string
+	shown                                shown
 }
 
 // request is a command with its memory.
@@ -64,6 +67,8 @@ func newConn(s *Server, accepted net.Conn) *conn {
 	}
 	c.reader = resp.NewReader(c)
 	c.reader.Admit = c.admit
+	c.shown.opened = time.Now()
+	c.showProfile(false)
 	return c
 }
 
@@ -197,6 +202,7 @@ func (c *conn) run(requests []request) {
 		c.dispatch(&requests[i])
 	}
 	c.runPipeline()
+	c.showProfile(false)
 	for i := range requests {
 		c.memory.release(requests[i].bytes)
 	}

@@ -1,11 +1,14 @@
 package redis
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"hash/maphash"
 	"strconv"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -17,7 +20,8 @@ const (
 	maxCursorBytes = 1 << 20
 )
 
-// cursors stores the keys at which SCANs continue. Clients parse a cursor as a number, some as a float64. So the cursor cannot
+// cursors stores the keys at which SCANs continue, and the members at which HSCAN and its relatives do.
+// Clients parse a cursor as a number, some as a float64. So the cursor cannot
 // hold the key itself.
 //
 // The number is a hash of the token's name and the key, so a repeated SCAN stores nothing new. For a token that may not
@@ -60,7 +64,21 @@ func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder
 	}
 	value, err := c.server.Client.Get(ctx, []byte(cursorKey(cursor)))
 	if kverr.CodeOf(err) == kverr.NotFound || err == nil && rights.Read(value.Value) != nil {
-		return nil, kverr.New(kverr.BadRequest, "invalid cursor: a cursor is valid for at most one hour, so begin again with 0")
+		return nil, errCursor
 	}
 	return value.Value, err
+}
+
+var errCursor = kverr.New(kverr.BadRequest, command.ErrCursor.Error())
+
+// memberCursor returns what the cursor of HSCAN and its relatives stores. It begins with the key, so it needs the right to that.
+func memberCursor(key, name string) []byte { return []byte(key + "\x00" + name) }
+
+func (c *cursors) loadMember(ctx context.Context, cursor uint64, key string, rights *access.Holder) (string, error) {
+	next, err := c.load(ctx, cursor, rights)
+	name, ok := bytes.CutPrefix(next, memberCursor(key, ""))
+	if errors.Is(err, errCursor) || err == nil && !ok {
+		return "", command.ErrCursor
+	}
+	return string(name), ofRead(err)
 }

@@ -135,7 +135,11 @@ func (c *conn) dispatch(r *request) {
 		began := time.Now()
 		t := c.newTask(call) // may read a script from the cluster
 		c.noteAnswer(t.answer, time.Since(began))
-		c.enqueue(t, r.bytes)
+		if s := t.single(); s != nil && s.spec.Blocks {
+			c.runBlocking(t, r.bytes)
+		} else {
+			c.enqueue(t, r.bytes)
+		}
 	}
 }
 
@@ -169,12 +173,15 @@ func (c *conn) check(r *request) (out call, refusal resp.Value) {
 		return out, c.unknown(r.Args[0])
 	case !command.Fits(out.arity, len(r.Args)):
 		return out, command.WrongArity(out.name)
+	case out.spec.CheckSubcommand(r.Args).Failed():
+		return out, out.spec.CheckSubcommand(r.Args)
 	case c.subscriber != nil && c.protocol == 2 && out.traits&subscribed == 0:
 		return out, resp.Errorf("ERR Can't execute '%s': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
 			out.name)
 	}
 	c.metrics.commands.WithLabelValues(out.name).Inc()
 	c.commands.Add(1)
+	c.lastCommand = out.name
 	if out.traits&beforeAuth != 0 {
 		return out, resp.Null
 	}

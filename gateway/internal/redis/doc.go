@@ -9,10 +9,12 @@
 //   - dispatch.go checks a command and its rights. A command on keys, a script or a MULTI becomes a task (task.go).
 //   - pipeline.go joins the consecutive tasks of a connection into a job. backlog.go drops them after a timeout, or if the
 //     client has left.
-//   - rounds.go lets one job at a time write a key. The jobs that have waited for the same keys run together as a round.
+//   - turns.go lets one round at a time write a key. The jobs that wait for any common key form a round, which rounds.go runs.
 //   - view.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
 //     request, on the condition that no key that was read has changed. After a conflict, the tasks run again.
+//   - fetch.go reads the keys of a view, and pages.go the pages of large collections. sweeper.go deletes unused pages.
 //   - direct.go skips the view where one call of the client does the same.
+//   - blocking.go makes a command that has found nothing a waiter (waiters.go). A later view runs it again (serve.go).
 //
 // Only the condition of the commit makes a task atomic. Rounds and reservations just make conflicts rare.
 //

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/proto/kverr"
@@ -39,12 +40,19 @@ func limitf(format string, args ...any) *limitError {
 func isLimit(err error) bool {
 	_, own := errors.AsType[*limitError](err)
 	_, ofScript := errors.AsType[script.LimitError](err)
-	return own || ofScript || kverr.CodeOf(err) == kverr.ValueTooLarge
+	_, ofTree := errors.AsType[command.TooLargeError](err)
+	return own || ofScript || ofTree || kverr.CodeOf(err) == kverr.ValueTooLarge
 }
 
 // uncertain reports whether a write that failed with err may have been applied.
 func uncertain(err error) bool {
 	return !isLimit(err) && kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.Unknown
+}
+
+// passing reports whether nothing was written, and the same command may succeed soon.
+func passing(err error) bool {
+	code := kverr.CodeOf(err)
+	return err != nil && !isLimit(err) && !uncertain(err) && kverr.Retryable(code) && code != kverr.DiskFull
 }
 
 // Codes that Redis does not have. Its TRYAGAIN and LOADING would be wrong here: after those, some clients send a whole
@@ -90,7 +98,8 @@ func ofRead(err error) error {
 // codeOf returns the first word of an error answer. Scripts can invent codes, so those count as "other".
 func codeOf(answer resp.Value) string {
 	switch code, _, _ := strings.Cut(answer.Text, " "); code {
-	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", codeUnavailable, codeUncertain, codeLimit:
+	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", "NOGROUP", "BUSYGROUP", "UNBLOCKED",
+		codeUnavailable, codeUncertain, codeLimit:
 		return code
 	}
 	return "other"

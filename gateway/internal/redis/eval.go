@@ -2,11 +2,14 @@ package redis
 
 import (
 	"errors"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 // evalForm describes EVAL or one of its relatives.
@@ -99,8 +102,14 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 		return h.v.publish(h.task, args)
 	case verb.inView != nil:
 		return verb.inView(h.v, h.task, args)
+	case verb.name == "keys" || verb.name == "scan":
+		return h.list(args)
 	case verb.traits&listing != 0:
 		return resp.Null, limitf("Kring cannot run %s atomically with other commands: send it outside the script", strings.ToUpper(verb.name))
+	case verb.spec != nil && verb.spec.Blocks && verb.name[0] == 'b' && !strings.HasSuffix(verb.name, "mpop"):
+		return resp.Error("ERR This Redis command is not allowed from script"), nil
+	case verb.spec != nil && command.ReadsWithBlock(verb.name, args):
+		return resp.Errorf("ERR %s command is not allowed with BLOCK option from scripts", verb.name), nil
 	case verb.spec == nil:
 		return resp.Errorf("ERR This Redis command is not allowed from script: Kring cannot run %s atomically with other commands",
 			strings.ToUpper(verb.name)), nil
@@ -112,5 +121,48 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 	case err != nil:
 		return answerOf(err), nil
 	}
-	return h.v.apply(verb.spec, args, h.db, uses)
+	result, err := h.v.apply(operation{verb.spec, args, h.db, rights, uses}, nil)
+	return result.Answer, err
+}
+
+// list runs KEYS or SCAN. They show the script's own changes, but other writers can add and delete keys until the script commits.
+func (h *scriptHost) list(args []string) (resp.Value, error) {
+	m := matches{db: h.db, memory: allowance{budget: h.v.Answers}}
+	defer func() { m.memory.release(m.memory.used) }()
+	o, refusal := command.ScanOptions{Pattern: args[1]}, command.CheckPattern(args[1])
+	isScan := strings.EqualFold(args[0], "scan")
+	if isScan {
+		o, refusal = command.ParseScan(args[1:], true)
+	}
+	if refusal.Failed() {
+		return refusal, nil
+	}
+	var next uint64
+	var err error
+	m.pattern = o.Pattern
+	if isScan {
+		next, err = h.v.scanPage(h.v.ctx, o, h.step.rights, &m)
+	} else {
+		err = h.v.listAll(h.v.ctx, h.step.rights, &m)
+	}
+	if code := kverr.CodeOf(err); code == kverr.Forbidden || code == kverr.BadRequest {
+		return answerOf(err), nil
+	} else if err != nil {
+		return resp.Null, ofRead(err)
+	}
+	keys := slices.DeleteFunc(m.keys, func(key string) bool {
+		s := h.v.slots[h.db.nameOf(key)]
+		return s != nil && s.changed && (s.entry == nil || next == 0)
+	})
+	for stored, s := range h.v.slots {
+		key, ok := strings.CutPrefix(stored, string(h.db))
+		if ok && next == 0 && s.changed && s.entry != nil && (h.db != "" || !strings.HasPrefix(key, reservedPrefix)) &&
+			command.Match(o.Pattern, key) && (o.Type == "" || o.Type == s.entry.Type.String()) {
+			keys = append(keys, key)
+		}
+	}
+	if isScan {
+		return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), resp.Bulks(keys)), nil
+	}
+	return resp.Bulks(keys), nil
 }

@@ -56,6 +56,7 @@ func open(t *testing.T, store *memory, change ...func(*core.Config, *Config)) *d
 		require.Zero(t, testutil.ToFloat64(d.Panics))
 		require.Equal(t, []int64{0, 0, 0}, []int64{d.Requests.Used(), d.Bodies.Used(), d.Answers.Used()}, "requests, bodies, answers")
 		require.Empty(t, d.turns.queues)
+		require.Zero(t, d.waiters.count.Load())
 	}
 	t.Cleanup(d.stop)
 	return d

@@ -76,6 +76,21 @@ func (h *hub) size() int {
 	return len(h.subscribers)
 }
 
+// countTopics returns the numbers of the subscriptions of s, which may be nil.
+func (h *hub) countTopics(s *subscriber) (channels, patterns int) {
+	if s == nil {
+		return 0, 0
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for t := range s.topics {
+		if t.pattern {
+			patterns++
+		}
+	}
+	return len(s.topics) - patterns, patterns
+}
+
 func (h *hub) topicsOf(pattern bool) map[string]audience {
 	if pattern {
 		return h.patterns

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"fmt"
 	"maps"
 	"math"
 	runtimemetrics "runtime/metrics"
@@ -18,14 +19,21 @@ import (
 
 func (c *conn) info(call *call) resp.Value {
 	uptime := int(time.Since(c.Started).Seconds())
+	memory := heapBytes()
+	peak := max(memory, c.peakMemory.Load())
+	c.peakMemory.Store(peak)
 	sections := [][]string{
 		{
 			"Server", "redis_version:" + script.RedisVersion, "redis_mode:standalone", "arch_bits:64", "server_name:kring",
 			"kring_version:" + c.Version, "kring_gateway:" + c.ID, "uptime_in_seconds:" + strconv.Itoa(uptime),
 			"uptime_in_days:" + strconv.Itoa(uptime/(24*3600)),
 		},
-		{"Clients", "connected_clients:" + strconv.Itoa(c.connections()), "maxclients:" + strconv.Itoa(c.maxConnections()), "blocked_clients:0"},
-		{"Memory", "used_memory:" + strconv.FormatUint(heapBytes(), 10), "maxmemory:0", "maxmemory_policy:noeviction"},
+		{
+			"Clients", "connected_clients:" + strconv.Itoa(c.connections()), "maxclients:" + strconv.Itoa(c.maxConnections()),
+			"blocked_clients:" + strconv.FormatInt(c.waiters.count.Load(), 10),
+		},
+		slices.Concat([]string{"Memory"}, bytesField("used_memory", memory), bytesField("used_memory_peak", peak),
+			[]string{"maxmemory:0", "maxmemory_human:0B", "maxmemory_policy:noeviction"}),
 		{"Persistence", "loading:0"},
 		{
 			"Stats", "total_connections_received:" + strconv.FormatInt(c.lastID.Load(), 10),
@@ -49,6 +57,10 @@ func (c *conn) info(call *call) resp.Value {
 		}
 	}
 	return resp.Value{Kind: resp.KindVerbatim, Text: strings.Join(text, "\r\n")}
+}
+
+func bytesField(name string, bytes uint64) []string {
+	return []string{fmt.Sprintf("%s:%d", name, bytes), fmt.Sprintf("%s_human:%.2fM", name, float64(bytes)/(1<<20))}
 }
 
 // heapBytes returns the memory of the gateway's objects.
@@ -130,7 +142,9 @@ func (v *verb) describe() resp.Value {
 	default:
 		flags.Items = []resp.Value{resp.Status("readonly")}
 	}
-	if v.spec != nil {
+	if v.spec != nil && v.spec.Movable {
+		flags.Items = append(flags.Items, resp.Status("movablekeys"))
+	} else if v.spec != nil {
 		first, last, step = v.spec.First, v.spec.Last, v.spec.Step
 	}
 	// The last four are ACL categories, tips, key specifications and subcommands.

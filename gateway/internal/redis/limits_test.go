@@ -16,7 +16,7 @@ import (
 )
 
 func TestLimitsOfKeysAndValues(t *testing.T) {
-	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
+	d := open(t, atLevel6(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
 	p, long := d.dial(), strings.Repeat("x", 60)
 	p.requireAnswer("-LIMIT the key is empty…", p.do("set", "", "v"))
 	p.requireAnswer("-LIMIT the key has 4097 bytes…", p.do("get", strings.Repeat("k", 4097)))
@@ -35,7 +35,12 @@ func TestLimitsOfKeysAndValues(t *testing.T) {
 }
 
 func TestLimitsOfATransaction(t *testing.T) {
-	d := open(t, newMemory())
+	newest := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 }).dial()
+	require.Equal(t, "+OK", newest.do(numbered("mset", client.MaxAtomicOps, "k#", "v")...))
+	newest.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…", newest.do(numbered("mset", 10_001, "k#", "v")...))
+	newest.requireAnswer("-LIMIT an element has 101 bytes…", newest.do("rpush", "l", strings.Repeat("x", 101)))
+
+	d := open(t, atLevel6())
 	p, large := d.dial(), strings.Repeat("x", 1<<20)
 	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do(numbered("mset", 1025, "k#", "v")...))
 	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do("eval", "for i = 1, 2000 do redis.call('set', i, i) end", "0"))
@@ -134,7 +139,7 @@ func TestRefusalsOfKringBeginWithLimit(t *testing.T) {
 	p, long := open(t, newMemory()).dial(), strings.Repeat("x", 300<<10)
 	for _, args := range [][]string{
 		{"eval", "--" + long, "0"}, {"script", "load", "--" + long}, {"keys", long}, {"subscribe", long}, {"publish", long, "m"},
-		{"eval", "redis.call('set', 'k', 1) redis.call('keys', '*')", "0"}, {"eval", "redis.call('set', 'k', 1) redis.call('set', ARGV[1], 1)", "0", long},
+		{"eval", "redis.call('set', 'k', 1) redis.call('dbsize')", "0"}, {"eval", "redis.call('set', 'k', 1) redis.call('set', ARGV[1], 1)", "0", long},
 		{"eval", "redis.call('setrange', 'k', 1e8, 'x')", "0"}, {"eval", "while true do end", "0"}, {"client", "setname", long},
 	} {
 		p.requireAnswer("-LIMIT …", p.do(args...), args[0])

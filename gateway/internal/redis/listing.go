@@ -85,19 +85,27 @@ func (c *conn) keys(call *call) resp.Value {
 	if refusal := command.CheckPattern(m.pattern); refusal.Failed() {
 		return refusal
 	}
-	ranges, err := c.db.ranges(command.LiteralPrefix(m.pattern), call.rights)
-	if err != nil {
+	if err := c.listAll(c.ctx, call.rights, &m); err != nil {
 		return answerOf(c.explain(err))
 	}
-	for item, err := range c.list(c.ctx, ranges, nil, 0) {
+	return resp.Bulks(m.keys)
+}
+
+// listAll collects all keys that match.
+func (s *Server) listAll(ctx context.Context, rights *access.Holder, m *matches) error {
+	ranges, err := m.db.ranges(command.LiteralPrefix(m.pattern), rights)
+	if err != nil {
+		return err
+	}
+	for item, err := range s.list(ctx, ranges, nil, 0) {
 		if err == nil {
 			err = m.add(&item)
 		}
 		if err != nil {
-			return answerOf(err)
+			return err
 		}
 	}
-	return resp.Bulks(m.keys)
+	return nil
 }
 
 func (c *conn) scan(call *call) resp.Value {
@@ -110,9 +118,6 @@ func (c *conn) scan(call *call) resp.Value {
 	ctx, cancel := c.command()
 	defer cancel()
 	next, err := c.scanPage(ctx, o, call.rights, &m)
-	if err == nil && o.Type != "" {
-		err = c.keepType(ctx, o.Type, &m)
-	}
 	if err != nil {
 		return answerOf(c.explain(ofRead(err)))
 	}
@@ -121,6 +126,14 @@ func (c *conn) scan(call *call) resp.Value {
 
 // scanPage collects the keys after a cursor, and returns the next cursor.
 func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
+	next, err = s.scanKeys(ctx, o, rights, m)
+	if err == nil && o.Type != "" {
+		err = s.keepType(ctx, o.Type, m)
+	}
+	return next, err
+}
+
+func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
 	ranges, err := m.db.ranges(command.LiteralPrefix(o.Pattern), rights)
 	if err != nil {
 		return 0, err

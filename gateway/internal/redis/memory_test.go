@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -27,7 +28,8 @@ type memory struct {
 	version  uint64
 	values   map[string]client.Value
 	deleted  map[string]uint64
-	messages []*client.Change
+	changes  []*client.Change
+	reads    int
 	changed  chan struct{}
 	writes   int
 	// before runs before each call, without the lock. Its error fails the call.
@@ -35,7 +37,7 @@ type memory struct {
 }
 
 func newMemory() *memory {
-	return &memory{level: ring.AnyKeysLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, changed: make(chan struct{})}
+	return &memory{level: ring.NewestLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, changed: make(chan struct{})}
 }
 
 func (m *memory) Table() *ring.Table {
@@ -96,6 +98,7 @@ func (m *memory) remove(key []byte) {
 	if _, ok := m.values[string(key)]; ok {
 		m.deleted[string(key)] = m.version
 		delete(m.values, string(key))
+		m.announce(&client.Change{Kind: client.ChangeDelete, Item: client.Item{Key: bytes.Clone(key), Version: m.version}})
 	}
 }
 
@@ -108,19 +111,23 @@ func (m *memory) put(key, value []byte, asked *client.Asked) {
 		v.Attributes.Expires = time.Now().Add(asked.TTL)
 	}
 	m.values[string(key)] = v
+	change := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: bytes.Clone(key), Version: m.version}}
 	if string(key) == messagesKey {
-		m.announce(&client.Change{Kind: client.ChangePut, Item: client.Item{Version: m.version, Value: v.Value}})
+		change.Value = v.Value
+	}
+	if !strings.HasPrefix(string(key), ownkeys.Pages) {
+		m.announce(change)
 	}
 }
 
 func (m *memory) announce(change *client.Change) {
-	m.messages = append(m.messages, change)
+	m.changes = append(m.changes, change)
 	close(m.changed)
 	m.changed = make(chan struct{})
 }
 
 func (m *memory) Atomic(ctx context.Context, ops []client.Op, _ ...client.Option) ([]client.OpResult, error) {
-	if len(ops) == 0 || len(ops) > client.MaxAtomicOps {
+	if len(ops) == 0 || len(ops) > client.MaxAtomicOpsAt(m.Table().Settings.Level) {
 		return nil, kverr.Newf(kverr.BadRequest, "%d operations", len(ops))
 	}
 	if err := m.begin(ctx, ops...); err != nil {
@@ -145,6 +152,7 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, _ ...client.Option
 		return nil, kverr.New(kverr.ValueTooLarge, "the transaction is too large")
 	}
 	if !slices.ContainsFunc(ops, writes) {
+		m.reads++
 		return results, nil
 	}
 	m.version++
@@ -230,7 +238,7 @@ func (m *memory) items(r client.Range) (items []client.Item) {
 			continue
 		}
 		if v, err := m.get([]byte(key)); err == nil && (r.Limit == 0 || len(items) < r.Limit) {
-			items = append(items, client.Item{Key: []byte(key), Value: v.Value, Attributes: v.Attributes})
+			items = append(items, client.Item{Key: []byte(key), Version: v.Version, Value: v.Value, Attributes: v.Attributes})
 		}
 	}
 	return items
@@ -260,12 +268,18 @@ func (m *memory) DeletePrefix(ctx context.Context, prefix []byte, _ func(uint64)
 	return deleted, nil
 }
 
-// WatchBatches watches messagesKey, whatever the range is.
-func (m *memory) WatchBatches(ctx context.Context, _ client.Range, _ client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+// WatchBatches watches one key. Only messagesKey has values. A change without a key reaches all watches.
+func (m *memory) WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+	since := func(i int) []*client.Change {
+		return slices.DeleteFunc(slices.Clone(m.changes[i:]), func(c *client.Change) bool { return c.Key != nil && !bytes.Equal(c.Key, r.Prefix) })
+	}
 	return func(yield func([]*client.Change, error) bool) {
 		m.mu.Lock()
-		sent, changed := len(m.messages), m.changed
-		batch := append(slices.Clone(m.messages[max(sent-1, 0):]), &client.Change{Kind: client.ChangeSynced})
+		sent, changed, batch := len(m.changes), m.changed, []*client.Change{{Kind: client.ChangeSynced}}
+		if o.Initial {
+			earlier := since(0)
+			batch = append(earlier[max(len(earlier)-1, 0):], batch...)
+		}
 		m.mu.Unlock()
 		for yield(batch, nil) {
 			select {
@@ -275,8 +289,27 @@ func (m *memory) WatchBatches(ctx context.Context, _ client.Range, _ client.Watc
 				return
 			}
 			m.mu.Lock()
-			batch, sent, changed = m.messages[sent:], len(m.messages), m.changed
+			batch, sent, changed = since(sent), len(m.changes), m.changed
 			m.mu.Unlock()
 		}
 	}
+}
+
+// counts returns the number of reads and of writes.
+func (m *memory) counts() [2]int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return [2]int{m.reads, m.writes}
+}
+
+// ofTrees returns the number of pages, anchors and marks.
+func (m *memory) ofTrees() int {
+	return len(m.items(client.Range{Prefix: []byte(ownkeys.Pages)})) + len(m.items(client.Range{Prefix: []byte(ownkeys.Anchors)}))
+}
+
+// atLevel6 returns a cluster without trees, whose transactions have at most 1,024 keys.
+func atLevel6() *memory {
+	m := newMemory()
+	m.level = ring.AnyKeysLevel
+	return m
 }

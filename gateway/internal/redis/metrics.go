@@ -9,6 +9,7 @@ type metrics struct {
 	commands, errors *prometheus.CounterVec
 	pieces, repeats  prometheus.Counter
 	dropped          prometheus.Counter
+	pageReads, swept prometheus.Counter
 }
 
 func newMetrics(s *Server) *metrics {
@@ -21,9 +22,13 @@ func newMetrics(s *Server) *metrics {
 		func() float64 { return float64(s.connections()) })
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "subscribers", Help: "Redis connections with a subscription."},
 		func() float64 { return float64(s.hub.size()) })
+	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "blocked_clients", Help: "Redis connections that wait in a blocking command."},
+		func() float64 { return float64(s.waiters.count.Load()) })
 	return &metrics{
-		commands: register.NewCounterVec(counter("commands_total", "Redis commands, without those of scripts."), []string{"command"}),
-		errors:   register.NewCounterVec(counter("errors_total", "Error answers to Redis commands, by their first word."), []string{"code"}),
+		pageReads: register.NewCounter(counter("page_reads_total", "Pages of large collections that the gateway's cache did not have.")),
+		swept:     register.NewCounter(counter("swept_pages_total", "Pages of deleted or trimmed collections that the gateway has deleted.")),
+		commands:  register.NewCounterVec(counter("commands_total", "Redis commands, without those of scripts."), []string{"command"}),
+		errors:    register.NewCounterVec(counter("errors_total", "Error answers to Redis commands, by their first word."), []string{"code"}),
 		pieces: register.NewCounter(counter("divided_commands_total",
 			"MGET, EXISTS, TOUCH, DEL and UNLINK that exceeded a transaction and ran in pieces.")),
 		repeats: register.NewCounter(counter("conflicts_total", "Times that Redis commands ran again because another writer changed their keys.")),

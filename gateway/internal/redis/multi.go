@@ -205,8 +205,8 @@ func (c *conn) addWatches(call *call) error {
 	}
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
-	if len(keys)+len(c.watch.keys) > client.MaxAtomicOps {
-		return errTooManyKeys
+	if len(keys)+len(c.watch.keys) > c.maxKeys() {
+		return c.tooManyKeys()
 	}
 	ctx, cancel := c.command()
 	defer cancel()

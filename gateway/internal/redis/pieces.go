@@ -3,7 +3,6 @@ package redis
 import (
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring/client"
 )
 
 // divisible reports whether a task may run in pieces if it exceeds a transaction. Programs give these commands thousands
@@ -22,7 +21,7 @@ func divisible(t *task) bool {
 func (s *Server) performInPieces(t *task) {
 	whole := t.steps[0]
 	var total resp.Value
-	size, done, bytes := min(len(whole.uses), client.MaxAtomicOps), 0, 0
+	size, done, bytes := min(len(whole.uses), s.maxKeys()), 0, 0
 	for done < len(whole.uses) {
 		end := min(done+size, len(whole.uses))
 		part := whole

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/inorder"
-	"github.com/kringdb/kring/ring/client"
 )
 
 // pipeline holds the tasks of a connection that have not begun.
@@ -22,8 +21,8 @@ type pipeline struct {
 	keys, bytes int
 }
 
-// maxPipelineKeys leaves room in a transaction for the keys that scripts do not declare.
-const maxPipelineKeys = client.MaxAtomicOps / 2
+// maxPipelineKeys leaves room in a round for other pipelines.
+const maxPipelineKeys = maxRoundKeys / 2
 
 func (c *conn) enqueue(t *task, bytes int) {
 	p := &c.pipeline
@@ -81,7 +80,7 @@ func (c *conn) runInOrder(tasks []*task) {
 		return
 	}
 	size := 1
-	if isLimit(err) {
+	if isLimit(err) || errors.Is(err, errConflict) {
 		size = (len(tasks) + 1) / 2
 	}
 	for group := range slices.Chunk(tasks, size) {

@@ -87,8 +87,8 @@ func (v *view) publish(t *task, args []string) (resp.Value, error) {
 		bytes += len(messagesKey) + opBytes + parcelBytes
 	}
 	switch {
-	case len(v.slots) >= client.MaxAtomicOps:
-		return resp.Null, errTooManyKeys
+	case len(v.messages) == 0 && v.operations() >= v.keyLimit:
+		return resp.Null, v.tooManyKeys()
 	case v.bytes+bytes > client.MaxAtomicBytes && v.bytes > 0:
 		return resp.Null, errTooManyBytes
 	}

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
 )
 
 const (
@@ -19,8 +23,9 @@ const (
 	// clientTimeout is how long a client may pause within a command, or neither read its answers nor send commands.
 	clientTimeout = 30 * time.Second
 	// maxCommandBytes bounds a command and a queued MULTI. maxAnswerBytes bounds an answer.
-	maxCommandBytes = 64 << 20
-	maxAnswerBytes  = 64 << 20
+	maxCommandBytes   = 64 << 20
+	maxAnswerBytes    = 64 << 20
+	maxPageCacheBytes = 256 << 20
 )
 
 // Config has the settings of the door.
@@ -28,7 +33,9 @@ type Config struct {
 	AllowFlush bool // FLUSHALL, and FLUSHDB in database 0, which also has the keys of REST applications
 	KeyOrder   bool // a pipeline keeps only the order of each key
 
-	commandTimeout, clientTimeout time.Duration // tests shorten them; 0: the constants
+	// Tests change these; 0: the constants.
+	commandTimeout, clientTimeout, sweepEvery time.Duration
+	pageBytes                                 int
 }
 
 // Server serves Redis's protocol. It is a core.Door.
@@ -43,13 +50,22 @@ type Server struct {
 	cursors        *cursors
 	publisher      publisher
 	hub            *hub
+	waiters        waiters
+	pages          pageCache
+	sweeper        sweeper
+	hot            recent[string]           // keys whose views have conflicted
+	silent         recent[ring.PartitionID] // partitions whose reads have timed out
 
-	ctx      context.Context // ends when Shutdown stops waiting
-	cancel   context.CancelFunc
-	stopping atomic.Bool
-	commands atomic.Int64 // since the start
-	lastID   atomic.Int64
-	running  sync.WaitGroup // connections
+	ctx        context.Context // ends when Shutdown stops waiting
+	cancel     context.CancelFunc
+	stopping   atomic.Bool
+	stopped    chan struct{} // closed with stopping
+	sweeping   sync.Once
+	background sync.WaitGroup // goroutines that end with ctx
+	peakMemory atomic.Uint64  // that INFO has seen
+	commands   atomic.Int64   // since the start
+	lastID     atomic.Int64
+	running    sync.WaitGroup // connections
 
 	mu        sync.Mutex
 	listeners []net.Listener
@@ -59,13 +75,18 @@ type Server struct {
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
+	config.sweepEvery, config.pageBytes = cmp.Or(config.sweepEvery, sweepEvery), cmp.Or(config.pageBytes, tree.PageBytes)
 	s := &Server{
-		Core: c, config: config, turns: turns{queues: map[string][]*job{}},
+		Core: c, config: config, turns: turns{queues: map[string][]*round{}}, stopped: make(chan struct{}),
+		pages: pageCache{maxBytes: min(int(c.Answers.Limit())/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
+		hot:   recent[string]{lifetime: time.Second}, silent: recent[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
 	s.census.server, s.metrics = s, newMetrics(s)
+	s.waiters.server, s.waiters.keys = s, map[string]*awaited{}
+	s.sweeper.server, s.sweeper.suspects, s.sweeper.trees = s, make(chan tree.Name, maxSuspects), map[string]tree.Name{}
 	return s
 }
 
@@ -75,6 +96,9 @@ func (s *Server) Serve(l net.Listener) error {
 	defer l.Close()
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
+	if !s.stopping.Load() {
+		s.sweeping.Do(func() { s.background.Go(func() { s.sweeper.run(s.ctx) }) })
+	}
 	s.mu.Unlock()
 	for !s.stopping.Load() {
 		socket, err := l.Accept()
@@ -119,7 +143,9 @@ func (s *Server) start(socket net.Conn) {
 // Shutdown lets each connection answer the commands that it has started, and then closes it.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
-	s.stopping.Store(true)
+	if !s.stopping.Swap(true) {
+		close(s.stopped)
+	}
 	for _, l := range s.listeners {
 		l.Close()
 	}
@@ -139,6 +165,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.hub.close()
 	s.cancel()
 	s.census.running.Wait()
+	s.background.Wait()
 	if !stop() {
 		return ctx.Err()
 	}
@@ -148,6 +175,19 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // maxCommand and maxAnswer are lower at a gateway with little memory.
 func (s *Server) maxCommand() int { return min(maxCommandBytes, int(s.Bodies.Limit())) }
 func (s *Server) maxAnswer() int  { return min(maxAnswerBytes, int(s.Answers.Limit())) }
+
+// level returns the cluster level, or 0 while it is unknown.
+func (s *Server) level() uint32 {
+	level, _ := s.Client.Level()
+	return level
+}
+
+// maxKeys returns the most keys of a transaction. The door serves no command below ring.AnyKeysLevel.
+func (s *Server) maxKeys() int { return client.MaxAtomicOpsAt(max(s.level(), ring.AnyKeysLevel)) }
+
+func (s *Server) tooManyKeys() error {
+	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", s.maxKeys()), ofView: true}
+}
 
 func (s *Server) answerTooLarge() error {
 	return limitf("the answer would have more than %d MiB: ask for less", s.maxAnswer()>>20)

@@ -101,8 +101,13 @@ func (c *conn) client(call *call) resp.Value {
 		return resp.Bulk(c.name)
 	case word == "id" && n == 2:
 		return resp.Int(c.id)
-	case word == "setinfo" && n == 4: // only CLIENT LIST and CLIENT INFO would show it
-		return resp.OK
+	case word == "setinfo" && n == 4:
+		return c.setInfo(call)
+	case word == "list":
+		return c.listClients(call)
+	case word == "info" && n == 2:
+		c.showProfile(false)
+		return resp.Value{Kind: resp.KindVerbatim, Text: c.describe(new(c.profile()))}
 	case word == "tracking":
 		return resp.Error("ERR unknown subcommand 'tracking': Kring sends no invalidations, so turn off the client's cache")
 	}

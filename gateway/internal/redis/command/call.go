@@ -1,9 +1,12 @@
 package command
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // Keys is the database that a command runs on.
@@ -12,6 +15,9 @@ type Keys interface {
 	Get(key string) *Entry
 	// Put says that a command has created or changed an entry. A nil entry deletes the key.
 	Put(key string, e *Entry)
+	// StoreCursor returns a cursor for the name at which the scan of a key continues. LoadCursor is its inverse.
+	StoreCursor(key, name string) (uint64, error)
+	LoadCursor(key string, cursor uint64) (name string, err error)
 }
 
 // Env is what commands need besides their keys.
@@ -19,6 +25,19 @@ type Env struct {
 	Now       int64 // Unix milliseconds
 	MaxValue  int   // bytes; only commands that could allocate far more than their arguments check it
 	MaxAnswer int   // bytes; likewise
+	PageBytes int   // of trees; 0: the cluster level allows none
+	Host      tree.Host
+}
+
+func (env *Env) pageBytes() int { return cmp.Or(env.PageBytes, tree.PageBytes) }
+
+// Result is the outcome of a command.
+type Result struct {
+	Answer resp.Value
+	// Wait is set if a blocking command has found nothing. Answer is then what it returns where it cannot wait.
+	Wait *Wait
+	// Undo is a command that gives back what a blocking command has removed, if only the answer has that.
+	Undo []string
 }
 
 // call is one run of a command.
@@ -30,6 +49,11 @@ type call struct {
 	keys Keys
 	name string
 	args []string
+
+	ready  *string // the key for which a waiting command runs again; nil: it is the first run
+	result Result
+	// changed says that a command has changed a tree, and continues with a part that reserve could refuse.
+	changed bool
 }
 
 type refusal string
@@ -45,18 +69,60 @@ const (
 	errOverflow  = refusal("ERR increment or decrement would overflow")
 )
 
-// Run applies a command whose arguments fit its arity. If the answer is an error, no key has changed.
-func (s *Spec) Run(env Env, keys Keys, args []string) (answer resp.Value) {
+// Run applies a command whose arguments fit its arity. If the answer is an error, no key has changed. If Run returns an error,
+// the pages of a tree could not be read or changed, and the entries of all keys of the command are unusable.
+func (s *Spec) Run(env Env, keys Keys, args []string) (Result, error) {
+	return s.call(&call{Env: env, keys: keys, name: s.Name, args: args})
+}
+
+// Resume is Run for the arguments of a Wait, after one of its keys may have changed. It looks at no other of those keys.
+func (s *Spec) Resume(env Env, keys Keys, args []string, ready string) (Result, error) {
+	return s.call(&call{Env: env, keys: keys, name: s.Name, args: args, ready: &ready})
+}
+
+func (s *Spec) call(c *call) (result Result, err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
 		case refusal:
-			answer = resp.Error(string(r))
+			result = Result{Answer: resp.Error(string(r))}
 		default:
 			panic(r)
 		}
 	}()
-	return s.run(&call{Env: env, keys: keys, name: s.Name, args: args})
+	if refusal := s.CheckSubcommand(c.args); refusal.Failed() {
+		return Result{Answer: refusal}, nil
+	}
+	err = tree.Try(func() { c.result.Answer = s.run(c) })
+	return c.result, err
+}
+
+// TooLargeError is an error of Run for a command that has reached a limit after its first change.
+type TooLargeError string
+
+func (e TooLargeError) Error() string { return string(e) }
+
+// must ends the command with an error of its host.
+func must(err error) {
+	if err != nil {
+		tree.Fail(err)
+	}
+}
+
+// reserve takes the memory for so many elements with so many bytes, before the command reads them. It refuses more than an
+// answer can hold.
+func (c *call) reserve(elements, bytes int) {
+	const free = 64 << 10 // the caller counts a small answer afterwards
+	size := elements*resp.ItemBytes + bytes
+	if size > c.MaxAnswer {
+		why := fmt.Sprintf("the command needs more than the %d MiB that this gateway allows for an answer: ask for a smaller range, or scan",
+			c.MaxAnswer>>20)
+		require(c.changed, refusal("LIMIT "+why))
+		tree.Fail(TooLargeError(why))
+	}
+	if size > free {
+		must(c.Host.Take(size))
+	}
 }
 
 // require ends the command with an error unless ok is true.
@@ -103,11 +169,15 @@ func (c *call) find(i int, t Type) *Entry {
 		return nil
 	}
 	require(e.Type == t, errWrongType)
-	if !e.open() {
-		panic(refusal("ERR the value has the content type " + t.ContentType() + ", but it is not a " + t.String() +
+	c.open(e)
+	return e
+}
+
+func (c *call) open(e *Entry) {
+	if !e.open(&c.Env) {
+		panic(refusal("ERR the value has the content type " + e.ContentType() + ", but it is not a " + e.Type.String() +
 			" in RESP: delete the key, or store it with another content type"))
 	}
-	return e
 }
 
 // collection is find, but returns an empty collection for an absent key.
@@ -118,10 +188,14 @@ func (c *call) collection(i int, t Type) *Entry {
 	return newCollection(t)
 }
 
-// store writes the key in argument i. It deletes an empty collection.
+// store writes the key in argument i. It deletes an empty collection, and converts one that has become large.
 func (c *call) store(i int, e *Entry) {
-	if e != nil && e.opened && e.count() == 0 {
+	switch {
+	case e == nil || !e.opened || e.Type == Stream:
+	case e.count() == 0:
 		e = nil
+	case e.outgrown(&c.Env):
+		e.convert(&c.Env)
 	}
 	c.keys.Put(c.args[i], e)
 }
@@ -147,4 +221,25 @@ func span(start, stop int64, n int) (from, to int) {
 		return 0, 0
 	}
 	return int(start), int(stop) + 1
+}
+
+// requireElements refuses an argument, from argument i on, that is too long for an element of a collection.
+func (c *call) requireElements(i int) {
+	for _, arg := range c.args[i:] {
+		c.requireElement(arg)
+	}
+}
+
+func (c *call) requireElement(element string) {
+	if len(element) > c.MaxValue {
+		panic(refusal(fmt.Sprintf("LIMIT an element has %d bytes, and this gateway allows %d (--max-value-bytes)", len(element), c.MaxValue)))
+	}
+}
+
+// keyCount returns argument i, which is the number of the keys that follow it.
+func (c *call) keyCount(i int) int {
+	const errKeys = refusal("ERR numkeys should be greater than 0")
+	keys := c.integerOr(i, errKeys)
+	require(keys > 0, errKeys)
+	return int(min(keys, int64(len(c.args))))
 }

@@ -13,12 +13,15 @@ func contains(t Type) func(*call) resp.Value {
 }
 
 func listAll(t Type, kind resp.Kind, columns ...func(*member) resp.Value) func(*call) resp.Value {
-	return func(c *call) resp.Value { return listing(kind, c.collection(1, t).members.all(), columns...) }
+	return func(c *call) resp.Value {
+		m := c.collection(1, t).members
+		return c.list(kind, m, 0, m.len(), false, columns...)
+	}
 }
 
 func lookUp(e *Entry, name string, column func(*member) resp.Value) resp.Value {
 	if m := e.members.find(name); m != nil {
-		return column(m)
+		return column(new(m.detached()))
 	}
 	return resp.Null
 }
@@ -26,8 +29,13 @@ func lookUp(e *Entry, name string, column func(*member) resp.Value) resp.Value {
 func lookUpAll(t Type, column func(*member) resp.Value) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		e, values := c.collection(1, t), make([]resp.Value, len(c.args)-2)
-		for i, name := range c.args[2:] {
+		bytes := 0
+		for i, name := range expected(e.members, c.args[2:], 1) {
 			values[i] = lookUp(e, name, column)
+			bytes += len(values[i].Text)
+			if bytes > c.MaxAnswer {
+				c.reserve(0, bytes)
+			}
 		}
 		return resp.Array(values...)
 	}
@@ -36,7 +44,7 @@ func lookUpAll(t Type, column func(*member) resp.Value) func(*call) resp.Value {
 func removeFrom(t Type) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		e, removed := c.collection(1, t), 0
-		for _, name := range c.args[2:] {
+		for _, name := range expected(e.members, c.args[2:], 1) {
 			if e.members.remove(name) {
 				removed++
 			}

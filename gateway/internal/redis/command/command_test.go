@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	check "github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // strictKeys fails if a command uses a key in a way that its Spec does not declare.
@@ -24,6 +26,49 @@ func (k strictKeys) Put(key string, e *Entry) {
 	k.entries[key] = e
 }
 
+func (strictKeys) StoreCursor(string, string) (uint64, error) { return 1, nil }
+func (strictKeys) LoadCursor(string, uint64) (string, error)  { return "", ErrCursor }
+
+// noPages is a host whose pages are all absent.
+type noPages struct{}
+
+func (noPages) Read(pages []tree.Page) ([]string, error) { return make([]string, len(pages)), nil }
+func (noPages) Charge(int, int) error                    { return nil }
+func (noPages) Take(int) error                           { return nil }
+
+// FuzzTrees runs commands on any head. A REST client can store one.
+func FuzzTrees(f *testing.F) {
+	env := Env{Now: 1e12, MaxValue: 1000, MaxAnswer: 100_000, PageBytes: 1000, Host: noPages{}}
+	run := func(t *testing.T, entries map[string]*Entry, commands string) {
+		for line := range strings.Lines(commands) {
+			args := strings.Fields(line)
+			if len(args) == 0 || specs[args[0]] == nil || !Fits(specs[args[0]].Arity, len(args)) {
+				continue
+			}
+			keys := strictKeys{t, entries, map[string]Access{}}
+			for key, access := range specs[args[0]].Keys(args) {
+				keys.declared[key] |= access
+			}
+			if _, err := specs[args[0]].Run(env, keys, args); err != nil {
+				check.Contains(t, []error{tree.ErrInvalid, tree.ErrChanged}, err)
+				return
+			}
+		}
+	}
+	for kind := range typeNames {
+		seed := tree.New(noPages{}, 1000)
+		seed.Meta = packed(1, 1, 1, 0, 0, 0)
+		for _, item := range []tree.Item{tree.ByName("a", 1), tree.ByScore("a", 1), {Key: "gg", Value: packed(0, 0, 0)}, {Key: "x" + packed(1, 0), Value: "*0\r\n"}} {
+			seed.Put(item.Key, item.Value)
+		}
+		head, _ := seed.Flush("k")
+		f.Add(uint8(kind), string(head), "xreadgroup group g c streams k >\nxinfo stream k full\nxtrim k minid 5\nzpopmin k 9\nlrem k 0 a\nspop k\nhscan k 0")
+	}
+	f.Fuzz(func(t *testing.T, kind uint8, head, commands string) {
+		run(t, map[string]*Entry{"k": Stored("k", tree.ContentTypePrefix+typeNames[int(kind)%len(typeNames)], head, Expiry{}, nil)}, commands)
+	})
+}
+
 // FuzzCommands runs commands on any stored value. The door relies on three things: a command uses only declared keys, an
 // error changes nothing, and Size is exact.
 func FuzzCommands(f *testing.F) {
@@ -37,12 +82,13 @@ func FuzzCommands(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, kind uint8, stored, commands string) {
-		entries := map[string]*Entry{"k": Stored(contentTypes[int(kind)%len(contentTypes)], stored, Expiry{}, nil)}
+		entries := map[string]*Entry{"k": Stored("k", contentTypes[int(kind)%len(contentTypes)], stored, Expiry{}, nil)}
 		state := func() map[string]string {
 			values := map[string]string{}
 			for key, e := range entries {
-				if e = e.Clone(); e != nil && e.open() {
-					values[key] = string(e.Value())
+				if e = e.Clone(); e != nil && e.open(&Env{}) {
+					value, _ := e.Flush(key)
+					values[key] = string(value)
 					check.Len(t, values[key], e.Size())
 				}
 			}
@@ -57,8 +103,9 @@ func FuzzCommands(f *testing.F) {
 			for key, access := range spec.Keys(args) {
 				keys.declared[key] |= access
 			}
-			answer := spec.Run(Env{Now: 1e12, MaxValue: 1000, MaxAnswer: 100_000}, keys, args)
-			if after := state(); answer.Failed() || !spec.Writes() {
+			result, err := spec.Run(Env{Now: 1e12, MaxValue: 1000, MaxAnswer: 100_000, Host: noPages{}}, keys, args)
+			check.NoError(t, err)
+			if after := state(); result.Answer.Failed() || !spec.Writes() {
 				check.Equal(t, before, after)
 			}
 		}

@@ -3,8 +3,10 @@ package command
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // Type is the type of a key.
@@ -17,11 +19,12 @@ const (
 	Set
 	SortedSet
 	List
+	Stream
 )
 
-var typeNames = [...]string{"string", "hash", "set", "zset", "list"}
+var typeNames = [...]string{"string", "hash", "set", "zset", "list", "stream"}
 
-// contentTypes mark collections. They are a stored format.
+// contentTypes mark flat collections. They are a stored format.
 var contentTypes = [...]string{
 	"", "application/vnd.kring.hash", "application/vnd.kring.set", "application/vnd.kring.zset", "application/vnd.kring.list",
 }
@@ -29,11 +32,13 @@ var contentTypes = [...]string{
 // String returns the name that TYPE answers.
 func (t Type) String() string { return typeNames[t] }
 
-// ContentType returns the content type of a collection, or "" for a string.
-func (t Type) ContentType() string { return contentTypes[t] }
-
 // TypeOf returns the type of a value with this content type.
-func TypeOf(contentType string) Type { return Type(max(slices.Index(contentTypes[:], contentType), 0)) }
+func TypeOf(contentType string) Type {
+	if name, ok := strings.CutPrefix(contentType, tree.ContentTypePrefix); ok {
+		return Type(max(slices.Index(typeNames[:], name), 0))
+	}
+	return Type(max(slices.Index(contentTypes[:], contentType), 0))
+}
 
 // Expiry says when a key ends, in milliseconds. The zero value means never.
 type Expiry struct {
@@ -45,47 +50,124 @@ type Expiry struct {
 
 // Entry is the state of a key that exists.
 //
-// A collection is stored as one value: a RESP array of bulk strings. A hash has fields and values in turns, in the order
-// of insertion. A sorted set has members and scores in turns, in the order of scores.
+// A small collection is flat: one value that is a RESP array of bulk strings. A hash has fields and values in turns, in the order
+// of insertion. A sorted set has members and scores in turns, in the order of scores. A large collection and a stream are a tree.
 type Entry struct {
 	Type   Type
 	Expiry Expiry
 	// Origin belongs to the caller. A command that changes a key keeps it. An entry that a command creates has none.
 	Origin any
 
-	text    string // a string, or the stored form of a collection until a command opens it
-	opened  bool
+	text       string // a string, or the stored form of a collection until a command opens it
+	storedAt   string // the key from which a tree's head was read
+	storedSize int
+	paged      bool // it is a tree
+	opened     bool
+
+	// Of an opened collection.
 	members members  // of a hash, set or sorted set
-	list    []string // of a list
-	bytes   int      // of the stored form of list's elements
+	list    sequence // of a list
+	tree    *tree.Tree
 }
 
-// Stored returns the entry of a stored value.
-func Stored(contentType, value string, expiry Expiry, origin any) *Entry {
-	return &Entry{Type: TypeOf(contentType), text: value, Expiry: expiry, Origin: origin}
+// Stored returns the entry of the value that is stored at a key.
+func Stored(key, contentType, value string, expiry Expiry, origin any) *Entry {
+	t := TypeOf(contentType)
+	return &Entry{
+		Type: t, text: value, Expiry: expiry, Origin: origin, storedAt: key, storedSize: len(value), paged: t != String && tree.IsHead(contentType),
+	}
 }
 
-func newCollection(t Type) *Entry { return &Entry{Type: t, opened: true, members: members{of: t}} }
+func newCollection(t Type) *Entry {
+	if t == List {
+		return &Entry{Type: t, opened: true, list: &flatList{}}
+	}
+	return &Entry{Type: t, opened: true, members: &flatMembers{of: t}}
+}
+
+// ContentType returns the content type of a collection, or "" for a string.
+func (e *Entry) ContentType() string {
+	if e.paged {
+		return tree.ContentTypePrefix + e.Type.String()
+	}
+	return contentTypes[e.Type]
+}
+
+// Paged reports whether the entry is a tree. No command on it can be undone. It is false for nil.
+func (e *Entry) Paged() bool { return e != nil && e.paged }
+
+// Tree returns the tree of an entry that a command has opened, or nil.
+func (e *Entry) Tree() *tree.Tree {
+	if e == nil {
+		return nil
+	}
+	return e.tree
+}
 
 // open decodes a collection. It reports whether the stored form is valid: a REST client can store anything.
-func (e *Entry) open() bool {
-	if e.opened || e.Type == String {
+func (e *Entry) open(env *Env) bool {
+	switch {
+	case e.opened || e.Type == String:
 		return true
-	}
-	texts, ok := resp.ParseStrings(e.text)
-	if !ok {
-		return false
-	}
-	if e.Type == List {
-		e.setList(texts)
-	} else if e.members, ok = decodeMembers(e.Type, texts); !ok {
-		return false
+	case e.paged:
+		e.setTree(tree.Open(e.storedAt, e.text, env.Host, env.pageBytes()))
+	default:
+		texts, ok := resp.ParseStrings(e.text)
+		if ok && e.Type == List {
+			e.list = &flatList{elements: texts, bytes: sizeOf(texts)}
+		} else if ok {
+			e.members, ok = decodeMembers(e.Type, texts)
+		}
+		if !ok {
+			return false
+		}
 	}
 	e.opened, e.text = true, ""
 	return true
 }
 
-func (e *Entry) setList(list []string) { e.list, e.bytes = list, sizeOf(list) }
+func (e *Entry) setTree(t *tree.Tree) {
+	e.tree, e.paged = t, true
+	switch e.Type {
+	case List:
+		e.list = treeList{t}
+	case Hash, Set:
+		e.members = treeMembers{t}
+	case SortedSet:
+		e.members = treeScores{t}
+	}
+}
+
+// outgrown reports whether a flat collection should become a tree. A change that makes it smaller never converts it, because
+// that change must work on a full disk. A hash with few fields is a record, whose commands mostly need all of it.
+func (e *Entry) outgrown(env *Env) bool {
+	const recordFields = 32
+	if env.PageBytes == 0 || e.paged || !e.opened {
+		return false
+	}
+	most := min(env.MaxValue, flatPages*env.PageBytes)
+	if e.Type == Hash && e.count() <= recordFields*env.PageBytes/tree.PageBytes {
+		most = env.MaxValue
+	}
+	size := e.Size()
+	return size > most && size >= e.storedSize
+}
+
+// flatPages is the size of the largest flat collection, in pages.
+const flatPages = 8
+
+// convert makes a flat collection a tree.
+func (e *Entry) convert(env *Env) {
+	list, members, n := e.list, e.members, e.count()
+	e.setTree(tree.New(env.Host, env.PageBytes))
+	if e.Type == List {
+		e.list.splice(0, 0, slices.Collect(list.between(0, n, false))...)
+		return
+	}
+	for m := range members.between(0, n, false) {
+		e.members.put(m)
+	}
+}
 
 func sizeOf(texts []string) (bytes int) {
 	for _, s := range texts {
@@ -94,10 +176,15 @@ func sizeOf(texts []string) (bytes int) {
 	return bytes
 }
 
-// count returns the number of elements of an opened collection.
-func (e *Entry) count() int { return len(e.list) + e.members.len() }
+// count returns the number of elements of an opened collection that is no stream.
+func (e *Entry) count() int {
+	if e.Type == List {
+		return e.list.len()
+	}
+	return e.members.len()
+}
 
-// texts returns the number of strings in the stored form of an opened collection.
+// texts returns the number of strings in the stored form of an opened flat collection.
 func (e *Entry) texts() int {
 	if e.Type == Hash || e.Type == SortedSet {
 		return 2 * e.count()
@@ -105,48 +192,68 @@ func (e *Entry) texts() int {
 	return e.count()
 }
 
-// Size returns the length of Value.
+// Size returns the length of the stored value. For the head of a tree, it is an upper bound.
 func (e *Entry) Size() int {
-	if !e.opened {
+	switch {
+	case !e.opened:
 		return len(e.text)
+	case e.paged:
+		return e.tree.HeadBytes()
 	}
-	return len("*\r\n") + len(strconv.Itoa(e.texts())) + e.bytes + e.members.bytes
+	header := len("*\r\n") + len(strconv.Itoa(e.texts()))
+	if e.Type == List {
+		return header + e.list.(*flatList).bytes
+	}
+	return header + e.members.(*flatMembers).bytes
 }
 
-// Value returns the stored form. The caller must not change it.
-func (e *Entry) Value() []byte {
-	if !e.opened {
-		return resp.Bytes(e.text)
+// Flush returns the value to store at a key, and the other writes of a tree. The caller must not change them.
+func (e *Entry) Flush(key string) ([]byte, []tree.Write) {
+	switch {
+	case !e.opened:
+		return resp.Bytes(e.text), nil
+	case e.paged:
+		return e.tree.Flush(key)
 	}
 	b := make([]byte, 0, e.Size())
 	if e.Type == List {
-		return resp.AppendStrings(b, e.list)
+		return resp.AppendStrings(b, e.list.(*flatList).elements), nil
 	}
 	b = resp.AppendHeader(b, '*', int64(e.texts()))
-	for _, m := range e.members.all() {
+	for _, m := range e.members.(*flatMembers).all() {
 		b = resp.AppendBulk(b, m.name)
 		if e.Type != Set {
 			b = resp.AppendBulk(b, m.value)
 		}
 	}
-	return b
+	return b, nil
 }
 
-// Clone returns a copy that later commands do not change. The copy of nil is nil.
+// Clone returns a copy that later commands do not change. The entry must be no tree. The copy of nil is nil.
 func (e *Entry) Clone() *Entry {
 	if e == nil {
 		return nil
 	}
 	c := *e
-	c.list, c.members.items, c.members.index = slices.Clone(e.list), slices.Clone(e.members.items), nil
+	if l, ok := e.list.(*flatList); ok {
+		c.list = &flatList{elements: slices.Clone(l.elements), bytes: l.bytes}
+	}
+	if m, ok := e.members.(*flatMembers); ok {
+		own := *m
+		own.items, own.index = slices.Clone(m.items), nil
+		c.members = &own
+	}
 	return &c
 }
 
 // MemoryOf estimates the memory of a stored value after a command has opened it.
 func MemoryOf(contentType, value string) int {
 	const perText = 64 // the string's header, and its share of a member and of the index
-	if TypeOf(contentType) == String {
+	switch {
+	case TypeOf(contentType) == String:
 		return len(value)
+	case tree.IsHead(contentType):
+		return 3 * len(value)
 	}
 	digits := 1
 	for digits < len(value) && value[digits] != '\r' {

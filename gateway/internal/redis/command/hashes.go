@@ -8,29 +8,30 @@ import (
 )
 
 func init() {
-	define("hset", -4, update, hset)
-	define("hmset", -4, update, hset)
-	define("hsetnx", 4, update, hsetIfAbsent)
-	define("hget", 3, read, func(c *call) resp.Value { return lookUp(c.collection(1, Hash), c.args[2], valueOf) })
-	define("hmget", -3, read, lookUpAll(Hash, valueOf))
-	define("hdel", -3, update, removeFrom(Hash))
+	define("hset", -4, update, hset).names = 2
+	define("hmset", -4, update, hset).names = 2
+	define("hsetnx", 4, update, hsetIfAbsent).names = 2
+	define("hget", 3, read, func(c *call) resp.Value { return lookUp(c.collection(1, Hash), c.args[2], valueOf) }).names = 2
+	define("hmget", -3, read, lookUpAll(Hash, valueOf)).names = 2
+	define("hdel", -3, update, removeFrom(Hash)).names = 2
 	define("hlen", 2, read, countOf(Hash))
-	define("hstrlen", 3, read, func(c *call) resp.Value { return resp.Int(len(lookUp(c.collection(1, Hash), c.args[2], valueOf).Text)) })
-	define("hexists", 3, read, contains(Hash))
+	define("hstrlen", 3, read, func(c *call) resp.Value { return resp.Int(len(lookUp(c.collection(1, Hash), c.args[2], valueOf).Text)) }).names = 2
+	define("hexists", 3, read, contains(Hash)).names = 2
 	define("hkeys", 2, read, listAll(Hash, resp.KindArray, nameOf))
 	define("hvals", 2, read, listAll(Hash, resp.KindArray, valueOf))
 	define("hgetall", 2, read, listAll(Hash, resp.KindMap, nameOf, valueOf))
-	define("hincrby", 4, update, hincrBy)
-	define("hincrbyfloat", 4, update, hincrByFloat)
+	define("hincrby", 4, update, hincrBy).names = 2
+	define("hincrbyfloat", 4, update, hincrByFloat).names = 2
 	define("hrandfield", -2, read, randomOf(Hash, "withvalues", valueOf))
 	define("hscan", -3, read, scanOf(Hash, nameOf, valueOf))
 }
 
 func hset(c *call) resp.Value {
 	c.requireArity(len(c.args)%2 == 0)
+	c.requireElements(2)
 	e, added := c.collection(1, Hash), 0
-	for i := 2; i < len(c.args); i += 2 {
-		if e.members.put(member{name: c.args[i], value: c.args[i+1]}) {
+	for i, name := range expected(e.members, c.args[2:], 2) {
+		if e.members.put(member{name: name, value: c.args[3+2*i]}) {
 			added++
 		}
 	}
@@ -49,6 +50,7 @@ func hsetIfAbsent(c *call) resp.Value {
 }
 
 func hincrBy(c *call) resp.Value {
+	c.requireElements(2)
 	delta, e := c.integer(3), c.collection(1, Hash)
 	var n int64
 	if field := e.members.find(c.args[2]); field != nil {
@@ -65,6 +67,7 @@ func hincrBy(c *call) resp.Value {
 func hincrByFloat(c *call) resp.Value {
 	delta := parseLong(c.args[3], errNotFloat)
 	require(!delta.IsInf(), "ERR value is NaN or Infinity")
+	c.requireElements(2)
 	e, old := c.collection(1, Hash), new(big.Float)
 	if field := e.members.find(c.args[2]); field != nil {
 		old = parseLong(field.value, "ERR hash value is not a float")

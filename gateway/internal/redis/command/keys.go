@@ -26,6 +26,7 @@ func init() {
 	for name, form := range expireForms {
 		define(name, -3, update, func(c *call) resp.Value { return expire(c, form) })
 	}
+	define("memory", -2, read, memoryUsage).withSubcommands(map[string]int{"usage": -3})
 	define("persist", 2, update, persist)
 	define("ttl", 2, Looks, expiryOf(func(e Expiry) int64 { return (e.Left + 500) / 1000 }))
 	define("pttl", 2, Looks, expiryOf(func(e Expiry) int64 { return e.Left }))
@@ -72,10 +73,30 @@ func rename(c *call) resp.Value {
 		done = resp.Int(1)
 	}
 	if c.args[1] != c.args[2] {
+		if e.paged {
+			c.open(e) // so that its anchor gets the new key
+		}
 		c.store(1, nil)
 		c.store(2, e)
 	}
 	return done
+}
+
+// memoryUsage is MEMORY USAGE. It returns about the bytes that one copy of the key takes on disk.
+func memoryUsage(c *call) resp.Value {
+	for i := 3; i < len(c.args); i += 2 {
+		require(c.word(i) == "samples" && i+1 < len(c.args), errSyntax)
+		require(c.integer(i+1) >= 0, errSyntax)
+	}
+	e := c.keys.Get(c.args[2])
+	switch {
+	case e == nil:
+		return resp.Null
+	case e.paged:
+		c.open(e)
+		return resp.Int(len(c.args[2]) + len(e.tree.Meta) + e.tree.Weight(0, e.tree.Len()))
+	}
+	return resp.Int(len(c.args[2]) + e.Size())
 }
 
 // MaxTTL is the longest time that a key can have left, in milliseconds: 100 years. Later expiries are shortened to it.

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"cmp"
+	"iter"
 	"math"
 	"slices"
 
@@ -39,33 +41,31 @@ func (c *call) end(i int) end {
 	return word == "left"
 }
 
-// splice replaces the elements from up to to.
-func (e *Entry) splice(from, to int, with ...string) {
-	e.bytes += sizeOf(with) - sizeOf(e.list[from:to])
-	e.list = slices.Replace(e.list, from, to, with...)
-}
-
 // push adds elements one after the other.
 func (e *Entry) push(at end, elements ...string) {
 	if at == right {
-		e.splice(len(e.list), len(e.list), elements...)
+		e.list.splice(e.count(), e.count(), elements...)
 		return
 	}
-	e.splice(0, 0, elements...)
-	slices.Reverse(e.list[:len(elements)])
+	e.list.splice(0, 0, slices.Collect(inOrder(elements, true))...)
+}
+
+// elements returns those between two positions, if an answer can hold them.
+func (c *call) elements(l sequence, from, to int, reverse bool) []string {
+	if to-from > 1 {
+		c.reserve(to-from, l.weight(from, to))
+	}
+	return slices.AppendSeq(make([]string, 0, to-from), l.between(from, to, reverse))
 }
 
 // pop removes up to count elements, and returns them in the order of their removal.
-func (e *Entry) pop(at end, count int64) []string {
-	from, to := 0, int(min(count, int64(len(e.list))))
+func (c *call) pop(e *Entry, at end, count int64) []string {
+	from, to := 0, int(min(count, int64(e.count())))
 	if at == right {
-		from, to = len(e.list)-to, len(e.list)
+		from, to = e.count()-to, e.count()
 	}
-	popped := slices.Clone(e.list[from:to])
-	if at == right {
-		slices.Reverse(popped)
-	}
-	e.splice(from, to)
+	popped := c.elements(e.list, from, to, at == right)
+	e.list.splice(from, to)
 	return popped
 }
 
@@ -73,9 +73,10 @@ func push(c *call, at end, e *Entry) resp.Value {
 	if e == nil {
 		return resp.Int(0)
 	}
+	c.requireElements(2)
 	e.push(at, c.args[2:]...)
 	c.store(1, e)
-	return resp.Int(len(e.list))
+	return resp.Int(e.count())
 }
 
 func pop(c *call, at end) resp.Value {
@@ -85,10 +86,10 @@ func pop(c *call, at end) resp.Value {
 		count, absent = c.natural(2, errNegative), resp.NullArray
 	}
 	e := c.collection(1, List)
-	if len(e.list) == 0 {
+	if e.count() == 0 {
 		return absent
 	}
-	popped := e.pop(at, count)
+	popped := c.pop(e, at, count)
 	c.storeIf(count > 0, 1, e)
 	if len(c.args) == 3 {
 		return resp.Bulks(popped)
@@ -98,11 +99,11 @@ func pop(c *call, at end) resp.Value {
 
 func move(c *call, from, to end) resp.Value {
 	source := c.collection(1, List)
-	if len(source.list) == 0 {
+	if source.count() == 0 {
 		return resp.Null
 	}
 	target := c.collection(2, List)
-	element := source.pop(from, 1)[0]
+	element := c.pop(source, from, 1)[0]
 	target.push(to, element)
 	c.store(1, source)
 	c.store(2, target)
@@ -112,23 +113,23 @@ func move(c *call, from, to end) resp.Value {
 func lrange(c *call) resp.Value {
 	start, stop := c.integer(2), c.integer(3)
 	list := c.collection(1, List).list
-	from, to := span(start, stop, len(list))
-	return resp.Bulks(list[from:to])
+	from, to := span(start, stop, list.len())
+	return resp.Bulks(c.elements(list, from, to, false))
 }
 
 // position converts the index in the second argument.
 func (c *call) position(e *Entry) (int, bool) {
 	i := c.integer(2)
 	if i < 0 {
-		i += int64(len(e.list))
+		i += int64(e.count())
 	}
-	return int(i), i >= 0 && i < int64(len(e.list))
+	return int(i), i >= 0 && i < int64(e.count())
 }
 
 func lindex(c *call) resp.Value {
 	if e := c.find(1, List); e != nil {
 		if i, ok := c.position(e); ok {
-			return resp.Bulk(e.list[i])
+			return resp.Bulk(c.elements(e.list, i, i+1, false)[0])
 		}
 	}
 	return resp.Null
@@ -139,9 +140,26 @@ func lset(c *call) resp.Value {
 	require(e != nil, errNoSuchKey)
 	i, ok := c.position(e)
 	require(ok, "ERR index out of range")
-	e.splice(i, i+1, c.args[3])
+	c.requireElements(3)
+	e.list.splice(i, i+1, c.args[3])
 	c.store(1, e)
 	return resp.OK
+}
+
+// positionsOf returns the positions of an element, from one end of a list on. It looks at no more than most elements.
+func positionsOf(l sequence, element string, from end, most int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		first, last, position, step := 0, most, 0, 1
+		if from == right {
+			first, last, position, step = l.len()-most, l.len(), l.len()-1, -1
+		}
+		for s := range l.between(first, last, from == right) {
+			if s == element && !yield(position) {
+				return
+			}
+			position += step
+		}
+	}
 }
 
 func linsert(c *call) resp.Value {
@@ -151,23 +169,30 @@ func linsert(c *call) resp.Value {
 	if e == nil {
 		return resp.Int(0)
 	}
-	i := slices.Index(e.list, c.args[3])
-	if i < 0 {
+	c.requireElements(4)
+	at := -1
+	for i := range positionsOf(e.list, c.args[3], left, e.count()) {
+		at = pick(where == "after", i+1, i)
+		break
+	}
+	if at < 0 {
 		return resp.Int(-1)
 	}
-	if where == "after" {
-		i++
-	}
-	e.splice(i, i, c.args[4])
+	e.list.splice(at, at, c.args[4])
 	c.store(1, e)
-	return resp.Int(len(e.list))
+	return resp.Int(e.count())
 }
 
 func ltrim(c *call) resp.Value {
 	start, stop := c.integer(2), c.integer(3)
 	e := c.collection(1, List)
-	if from, to := span(start, stop, len(e.list)); to-from < len(e.list) {
-		e.setList(e.list[from:to])
+	switch from, to := span(start, stop, e.count()); {
+	case to-from == e.count():
+	case from == to:
+		c.store(1, nil)
+	default:
+		e.list.splice(to, e.count())
+		e.list.splice(0, from)
 		c.store(1, e)
 	}
 	return resp.OK
@@ -176,18 +201,23 @@ func ltrim(c *call) resp.Value {
 func lrem(c *call) resp.Value {
 	count := c.integer(2)
 	e, removed := c.collection(1, List), int64(0)
-	if count < 0 {
-		slices.Reverse(e.list)
-	}
-	e.setList(slices.DeleteFunc(e.list, func(s string) bool {
-		if s != c.args[3] || count != 0 && (removed == count || -removed == count) {
-			return false
+	var runs [][2]int // of neighbouring matches
+	for i := range positionsOf(e.list, c.args[3], count >= 0, e.count()) {
+		if n := len(runs); n > 0 && (runs[n-1][1] == i || runs[n-1][0] == i+1) {
+			runs[n-1] = [2]int{min(runs[n-1][0], i), max(runs[n-1][1], i+1)}
+		} else {
+			runs = append(runs, [2]int{i, i + 1})
+		}
+		if len(runs)*resp.ItemBytes > c.MaxAnswer {
+			c.reserve(len(runs), 0)
 		}
 		removed++
-		return true
-	}))
-	if count < 0 {
-		slices.Reverse(e.list)
+		if removed == count || -removed == count {
+			break
+		}
+	}
+	for run := range inOrder(runs, count >= 0) {
+		e.list.splice(run[0], run[1])
 	}
 	c.storeIf(removed > 0, 1, e)
 	return resp.Int(removed)
@@ -211,25 +241,21 @@ func lpos(c *call) resp.Value {
 			panic(errSyntax)
 		}
 	}
-	order, skip := slices.All[[]string], rank-1
-	if rank < 0 {
-		order, skip = slices.Backward[[]string], -rank-1
-	}
+	list, skip := c.collection(1, List).list, max(rank, -rank)-1
 	var found []resp.Value
-	var seen int64
-	for i, s := range order(c.collection(1, List).list) {
-		if maxLen > 0 && seen == maxLen || count > 0 && int64(len(found)) == count {
-			break
-		}
-		seen++
+	for i := range positionsOf(list, c.args[2], rank > 0, int(min(cmp.Or(maxLen, math.MaxInt64), int64(list.len())))) {
 		switch {
-		case s != c.args[2]:
 		case skip > 0:
 			skip--
+			continue
 		case count < 0:
 			return resp.Int(i)
-		default:
-			found = append(found, resp.Int(i))
+		case len(found)*resp.ItemBytes > c.MaxAnswer:
+			c.reserve(len(found), 0)
+		}
+		found = append(found, resp.Int(i))
+		if int64(len(found)) == count {
+			break
 		}
 	}
 	if count < 0 {

@@ -2,11 +2,13 @@ package command
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // member is a field of a hash, or a member of a set or sorted set.
@@ -17,131 +19,98 @@ type member struct {
 	removed bool
 }
 
-// members holds a hash, a set or a sorted set.
-//
-// Most requests decode a collection for one command, so members does the costly work only on demand. It builds its index
-// after several lookups. It drops removed members and sorts when a command needs the order.
-type members struct {
-	of       Type
-	items    []member
-	index    map[string]int // positions in items; nil: not built
-	lookups  int
-	removed  int
-	unsorted bool
-	bytes    int // of the stored form
-}
-
-// lookupsWithoutIndex is how many linear searches cost about as much as building the index.
-const lookupsWithoutIndex = 16
-
-func decodeMembers(t Type, texts []string) (m members, ok bool) {
-	step := 2
-	if t == Set {
-		step = 1
+// detached returns m with copies of its short texts, so that it does not keep its whole page in memory.
+func (m member) detached() member {
+	if len(m.name)+len(m.value) < tree.PageBytes/4 {
+		m.name, m.value = strings.Clone(m.name), strings.Clone(m.value)
 	}
-	if len(texts)%step != 0 {
-		return members{}, false
-	}
-	m = members{of: t, items: make([]member, len(texts)/step), bytes: sizeOf(texts), unsorted: t == SortedSet}
-	for i := range m.items {
-		item := &m.items[i]
-		item.name = texts[i*step]
-		if t != Set {
-			item.value = texts[i*step+1]
-		}
-		if t != SortedSet {
-			continue
-		}
-		if item.score, ok = parseFloat(item.value); !ok {
-			return members{}, false
-		}
-	}
-	return m, true
+	return m
 }
 
 func scored(name string, score float64) member {
 	return member{name: name, score: score, value: strconv.FormatFloat(score, 'g', -1, 64)}
 }
 
-func (m *members) len() int { return len(m.items) - m.removed }
+// members is a hash, a set or a sorted set. The members of a sorted set have the order of their scores.
+type members interface {
+	len() int
+	// find returns the member with this name, or nil. The pointer is valid until the next change.
+	find(name string) *member
+	// put adds or replaces a member, and reports whether it is new.
+	put(item member) bool
+	// remove reports whether the member existed.
+	remove(name string) bool
+	// rank returns the number of members before the place of this one. Only a sorted set and a tree have it.
+	rank(score float64, name string) int
 
-// find returns the member with this name, or nil. The pointer is valid until the next change.
-func (m *members) find(name string) *member {
-	m.lookups++
-	if m.index == nil && m.lookups > lookupsWithoutIndex {
-		m.index = make(map[string]int, m.len())
-		for i := range m.items {
-			if !m.items[i].removed {
-				m.index[m.items[i].name] = i
+	at(position int) member
+	// between returns the members from one position up to another. The loop must not change them.
+	between(from, to int, reverse bool) iter.Seq[member]
+	// weight estimates the bytes of the names and values between two positions.
+	weight(from, to int) int
+	removeRange(from, to int)
+
+	// expect and expectAt say which members the next calls need, so that a tree can read their pages together.
+	expect(names []string)
+	expectAt(positions []int)
+}
+
+func inOrder[T any](items []T, reverse bool) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for i := range items {
+			if reverse {
+				i = len(items) - 1 - i
+			}
+			if !yield(items[i]) {
+				return
 			}
 		}
 	}
-	if m.index != nil {
-		if i, ok := m.index[name]; ok {
-			return &m.items[i]
+}
+
+// expected returns every step-th name of args with its index among those. It lets m read the pages of the next names together.
+func expected(m members, args []string, step int) iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		const batch = tree.MaxExpected
+		for i := 0; i*step < len(args); i++ {
+			if i%batch == 0 && (i+1)*step < len(args) {
+				m.expect(every(step, args[i*step:min((i+batch)*step, len(args))]))
+			}
+			if !yield(i, args[i*step]) {
+				return
+			}
 		}
-		return nil
 	}
-	for i := range m.items {
-		if item := &m.items[i]; item.name == name && !item.removed {
-			return item
+}
+
+func every(step int, args []string) []string {
+	if step == 1 {
+		return args
+	}
+	out := make([]string, 0, len(args)/step+1)
+	for i := 0; i < len(args); i += step {
+		out = append(out, args[i])
+	}
+	return out
+}
+
+// collect returns the members between two positions, if an answer can hold them.
+func (c *call) collect(m members, from, to int, reverse bool) []member {
+	c.reserve(to-from, m.weight(from, to))
+	return slices.AppendSeq(make([]member, 0, to-from), m.between(from, to, reverse))
+}
+
+// list returns an answer with the columns of the members between two positions.
+func (c *call) list(kind resp.Kind, m members, from, to int, reverse bool, columns ...func(*member) resp.Value) resp.Value {
+	c.reserve((to-from)*len(columns), m.weight(from, to))
+	out := make([]resp.Value, 0, (to-from)*len(columns))
+	var current member
+	for current = range m.between(from, to, reverse) {
+		for _, column := range columns {
+			out = append(out, column(&current))
 		}
 	}
-	return nil
-}
-
-// put adds or replaces a member, and reports whether it is new.
-func (m *members) put(item member) bool {
-	m.bytes += m.sizeOf(&item)
-	m.unsorted = m.of == SortedSet
-	if old := m.find(item.name); old != nil {
-		m.bytes -= m.sizeOf(old)
-		*old = item
-		return false
-	}
-	if m.index != nil {
-		m.index[item.name] = len(m.items)
-	}
-	m.items = append(m.items, item)
-	return true
-}
-
-// remove reports whether the member existed.
-func (m *members) remove(name string) bool {
-	item := m.find(name)
-	if item != nil {
-		m.drop(item)
-	}
-	return item != nil
-}
-
-// drop removes a member that find or all has returned.
-func (m *members) drop(item *member) {
-	item.removed = true
-	m.removed++
-	m.bytes -= m.sizeOf(item)
-	delete(m.index, item.name)
-}
-
-func (m *members) sizeOf(item *member) int {
-	if m.of == Set {
-		return resp.BulkSize(len(item.name))
-	}
-	return resp.BulkSize(len(item.name)) + resp.BulkSize(len(item.value))
-}
-
-// all returns the members in their order. The slice is valid until the next call of put or all.
-func (m *members) all() []member {
-	if m.removed > 0 {
-		m.items = slices.DeleteFunc(m.items, func(item member) bool { return item.removed })
-		m.removed, m.index, m.lookups = 0, nil, 0
-	}
-	if m.unsorted && !slices.IsSortedFunc(m.items, byScore) {
-		slices.SortFunc(m.items, byScore)
-		m.index, m.lookups = nil, 0
-	}
-	m.unsorted = false
-	return m.items
+	return resp.Value{Kind: kind, Items: out}
 }
 
 func byScore(a, b member) int {

@@ -4,16 +4,18 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // randomOf returns HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. With option, the answer has a second column.
 func randomOf(t Type, option string, second func(*member) resp.Value) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		if len(c.args) == 2 {
-			if items := c.collection(1, t).members.all(); len(items) > 0 {
-				return resp.Bulk(items[rand.IntN(len(items))].name)
+			if m := c.collection(1, t).members; m.len() > 0 {
+				return resp.Bulk(m.at(rand.IntN(m.len())).name)
 			}
 			return resp.Null
 		}
@@ -21,28 +23,47 @@ func randomOf(t Type, option string, second func(*member) resp.Value) func(*call
 		count := c.integer(2)
 		require(count != math.MinInt64, "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
 		if len(c.args) == 3 {
-			return listing(resp.KindArray, c.sample(c.collection(1, t).members.all(), count), nameOf)
+			return listing(resp.KindArray, c.sample(c.collection(1, t).members, count), nameOf)
 		}
 		require(len(c.args) == 4 && c.word(3) == option, errSyntax)
 		require(count >= -math.MaxInt64/2 && count <= math.MaxInt64/2, "ERR value is out of range")
-		return listing(resp.KindPairs, c.sample(c.collection(1, t).members.all(), count), nameOf, second)
+		return listing(resp.KindPairs, c.sample(c.collection(1, t).members, count), nameOf, second)
 	}
 }
 
 // sample returns up to count different members. If count is negative, it returns exactly -count, with repetitions.
-func (c *call) sample(items []member, count int64) (out []member) {
-	if count >= 0 || len(items) == 0 {
-		for _, i := range rand.Perm(len(items))[:min(max(count, 0), int64(len(items)))] {
-			out = append(out, items[i])
-		}
-		return out
+func (c *call) sample(m members, count int64) []member {
+	n := m.len()
+	if count >= int64(n) || n == 0 {
+		all := c.collect(m, 0, n, false)
+		rand.Shuffle(n, func(i, j int) { all[i], all[j] = all[j], all[i] })
+		return all
 	}
-	if most := int64(c.MaxAnswer / (8 * resp.ItemBytes)); -count > most {
+	if most := int64(c.MaxAnswer / (8 * resp.ItemBytes)); max(count, -count) > most {
 		panic(refusal(fmt.Sprintf("LIMIT value is out of range: ask for at most %d random members", most)))
 	}
-	out = make([]member, -count)
-	for i := range out {
-		out[i] = items[rand.IntN(len(items))]
+	positions, chosen := make([]int, max(count, -count)), map[int]bool{}
+	c.reserve(len(positions), len(positions)*(m.weight(0, n)/n))
+	for i := range positions {
+		if count < 0 {
+			positions[i] = rand.IntN(n)
+			continue
+		}
+		last := n - len(positions) + i // Floyd's algorithm
+		positions[i] = rand.IntN(last + 1)
+		if chosen[positions[i]] {
+			positions[i] = last
+		}
+		chosen[positions[i]] = true
 	}
+	slices.Sort(positions)
+	out := make([]member, 0, len(positions))
+	for batch := range slices.Chunk(positions, tree.MaxExpected) {
+		m.expectAt(batch)
+		for _, position := range batch {
+			out = append(out, m.at(position).detached())
+		}
+	}
+	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 	return out
 }

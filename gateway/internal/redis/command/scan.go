@@ -1,12 +1,14 @@
 package command
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // ScanOptions are the arguments of SCAN and its relatives.
@@ -54,7 +56,14 @@ func CheckPattern(pattern string) resp.Value {
 	return resp.Null
 }
 
-// scanOf returns HSCAN, SSCAN or ZSCAN. They return all matches at once, because the collection is one value.
+// A call examines at least minScanMembers members of a tree, because it stores a cursor.
+const (
+	minScanMembers = 100
+	maxScanMembers = 10_000
+	maxScanBytes   = 1 << 20
+)
+
+// scanOf returns HSCAN, SSCAN or ZSCAN. They return all matches of a flat collection at once.
 func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value {
 	// A pattern can take its length times the length of a name. This bound keeps a command below a second.
 	const maxWork = 1 << 28
@@ -64,10 +73,55 @@ func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value 
 		e := c.collection(1, t)
 		o, failure := ParseScan(c.args[2:], false)
 		require(!failure.Failed() || e.count() == 0, refusal(failure.Text)) // Redis ignores the options for an absent key
-		if len(o.Pattern)*e.Size() > maxWork {
-			panic(refusal(fmt.Sprintf("LIMIT the pattern is too long for a %s of %d bytes: shorten it", t, e.Size())))
+		var items []member
+		var next uint64
+		if e.paged {
+			items, next = c.scanTree(e, o)
+		} else {
+			items = c.collect(e.members, 0, e.count(), false)
 		}
-		items := slices.DeleteFunc(slices.Clone(e.members.all()), func(m member) bool { return !Match(o.Pattern, m.name) })
-		return resp.Array(resp.Bulk("0"), listing(resp.KindArray, items, columns...))
+		bytes := 0
+		for i := range items {
+			bytes += len(items[i].name)
+		}
+		if len(o.Pattern)*bytes > maxWork {
+			panic(refusal(fmt.Sprintf("LIMIT the pattern is too long for names of %d bytes: shorten it", bytes)))
+		}
+		items = slices.DeleteFunc(items, func(m member) bool { return !Match(o.Pattern, m.name) })
+		return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), listing(resp.KindArray, items, columns...))
 	}
 }
+
+// scanTree returns the next members in the order of their names, and the cursor after them. It visits only the names that
+// begin with the pattern's literal prefix.
+func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
+	prefix, keyOf, parse := LiteralPrefix(o.Pattern), func(name string) string { return name }, memberOf
+	if e.Type == SortedSet {
+		keyOf, parse = tree.NameKey, fromName
+	}
+	start := prefix
+	if o.Cursor != 0 {
+		name, err := c.keys.LoadCursor(c.args[1], o.Cursor)
+		if errors.Is(err, ErrCursor) {
+			panic(refusal("ERR " + err.Error()))
+		}
+		must(err)
+		start = max(start, name)
+	}
+	from, most, bytes := e.tree.Rank(keyOf(start)), int(min(max(o.Count, minScanMembers*int64(c.pageBytes())/tree.PageBytes, 1), maxScanMembers)), 0
+	for m := range mapped(e.tree.Between(from, min(from+most+1, e.count()), false), parse) {
+		if !strings.HasPrefix(m.name, prefix) {
+			break
+		}
+		if len(items) == most || bytes > maxScanBytes {
+			next, err := c.keys.StoreCursor(c.args[1], tree.Separator(items[len(items)-1].name, m.name))
+			must(err)
+			return items, next
+		}
+		items, bytes = append(items, m), bytes+len(m.name)+len(m.value)
+	}
+	return items, 0
+}
+
+// ErrCursor says that a cursor is unknown.
+var ErrCursor = errors.New("invalid cursor: a cursor is valid for at most one hour, so begin again with 0")

@@ -7,33 +7,27 @@ import (
 )
 
 func init() {
-	define("sadd", -3, update, sadd)
-	define("srem", -3, update, removeFrom(Set))
+	define("sadd", -3, update, sadd).names = 2
+	define("srem", -3, update, removeFrom(Set)).names = 2
 	define("scard", 2, read, countOf(Set))
-	define("sismember", 3, read, contains(Set))
-	define("smismember", -3, read, smismember)
+	define("sismember", 3, read, contains(Set)).names = 2
+	define("smismember", -3, read, smismember).names = 2
 	define("smembers", 2, read, listAll(Set, resp.KindSet, nameOf))
 	define("spop", -2, update, spop)
 	define("srandmember", -2, read, randomOf(Set, "", nil))
 	define("smove", 4, update, smove).upTo(2)
 	define("sscan", -3, read, scanOf(Set, nameOf))
-	for name, combine := range map[string]func([]*Entry) *Entry{"sinter": intersection, "sunion": union, "sdiff": difference} {
-		define(name, -2, read, func(c *call) resp.Value {
-			return listing(resp.KindSet, combine(c.sets(1, len(c.args))).members.all(), nameOf)
+	for name, combine := range combinations {
+		define("s"+name, -2, read, func(c *call) resp.Value {
+			return listing(resp.KindSet, c.gather(Set, combine(c.sets(1, len(c.args)), nil)).members.(*flatMembers).all(), nameOf)
 		}).upTo(-1)
-		define(name+"store", -3, update, func(c *call) resp.Value {
-			e := combine(c.sets(2, len(c.args)))
+		define("s"+name+"store", -3, update, func(c *call) resp.Value {
+			e := c.gather(Set, combine(c.sets(2, len(c.args)), nil))
 			c.store(1, e)
 			return resp.Int(e.count())
 		}).upTo(-1).accessOf = storeAccess
 	}
-	card := define("sintercard", -3, read, sinterCard).upTo(-1)
-	card.First, card.accessOf = 2, func(args []string, i int) Access {
-		if n, ok := resp.ParseInt(args[1]); ok && int64(i-2) < n {
-			return read
-		}
-		return 0
-	}
+	define("sintercard", -3, read, sinterCard).counted(1, read)
 }
 
 func storeAccess(_ []string, i int) Access {
@@ -44,8 +38,9 @@ func storeAccess(_ []string, i int) Access {
 }
 
 func sadd(c *call) resp.Value {
+	c.requireElements(2)
 	e, added := c.collection(1, Set), 0
-	for _, name := range c.args[2:] {
+	for _, name := range expected(e.members, c.args[2:], 1) {
 		if e.members.put(member{name: name}) {
 			added++
 		}
@@ -56,7 +51,7 @@ func sadd(c *call) resp.Value {
 
 func smismember(c *call) resp.Value {
 	e, flags := c.collection(1, Set), make([]resp.Value, len(c.args)-2)
-	for i, name := range c.args[2:] {
+	for i, name := range expected(e.members, c.args[2:], 1) {
 		flags[i] = resp.Flag(e.members.find(name) != nil)
 	}
 	return resp.Array(flags...)
@@ -69,9 +64,13 @@ func spop(c *call) resp.Value {
 		count = c.natural(2, errNegative)
 	}
 	e := c.collection(1, Set)
-	popped := c.sample(e.members.all(), count)
-	for i := range popped {
-		e.members.remove(popped[i].name)
+	popped := c.sample(e.members, count)
+	if len(popped) == e.count() {
+		e.members.removeRange(0, len(popped))
+	}
+	names := slices.Sorted(mapped(slices.Values(popped), func(m member) string { return m.name }))
+	for _, name := range expected(e.members, names, 1) {
+		e.members.remove(name)
 	}
 	c.storeIf(len(popped) > 0, 1, e)
 	switch {
@@ -101,54 +100,24 @@ func smove(c *call) resp.Value {
 }
 
 // sets returns the sets of the arguments from up to to. After the first argument, it omits repeated keys.
-func (c *call) sets(from, to int) []*Entry {
-	sets, seen := []*Entry{c.collection(from, Set)}, map[string]bool{}
+func (c *call) sets(from, to int) []operand {
+	sets, seen := []operand{{Entry: c.collection(from, Set)}}, map[string]bool{}
 	for i := from + 1; i < to; i++ {
 		if !seen[c.args[i]] {
 			seen[c.args[i]] = true
-			sets = append(sets, c.collection(i, Set))
+			sets = append(sets, operand{Entry: c.collection(i, Set)})
 		}
 	}
 	return sets
 }
 
-// filter returns the members of the first set, except those for which another set gives an unwanted result.
-func filter(sets []*Entry, unwanted func(found bool) bool) *Entry {
-	out := newCollection(Set)
-	for _, m := range sets[0].members.all() {
-		if !slices.ContainsFunc(sets[1:], func(e *Entry) bool { return unwanted(e.members.find(m.name) != nil) }) {
-			out.members.put(m)
-		}
-	}
-	return out
-}
-
-func intersection(sets []*Entry) *Entry { return filter(sets, func(found bool) bool { return !found }) }
-func difference(sets []*Entry) *Entry   { return filter(sets, func(found bool) bool { return found }) }
-
-func union(sets []*Entry) *Entry {
-	out := newCollection(Set)
-	for _, e := range sets {
-		for _, m := range e.members.all() {
-			out.members.put(m)
-		}
-	}
-	return out
-}
-
 func sinterCard(c *call) resp.Value {
-	const errKeys = refusal("ERR numkeys should be greater than 0")
-	keys := c.integerOr(1, errKeys)
-	require(keys > 0, errKeys)
-	require(keys <= int64(len(c.args)-2), "ERR Number of keys can't be greater than number of args")
-	end, limit := 2+int(keys), int64(0)
+	keys := c.keyCount(1)
+	require(keys <= len(c.args)-2, "ERR Number of keys can't be greater than number of args")
+	end, limit := 2+keys, int64(0)
 	for i := end; i < len(c.args); i += 2 {
 		require(c.word(i) == "limit" && i+1 < len(c.args), errSyntax)
 		limit = c.natural(i+1, "ERR LIMIT can't be negative")
 	}
-	n := int64(intersection(c.sets(2, end)).count())
-	if limit > 0 {
-		n = min(n, limit)
-	}
-	return resp.Int(n)
+	return countUpTo(intersection(c.sets(2, end), nil), limit)
 }

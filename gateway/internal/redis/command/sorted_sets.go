@@ -5,17 +5,18 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 func init() {
-	define("zadd", -4, update, zadd)
-	define("zincrby", 4, update, zadd)
-	define("zrem", -3, update, removeFrom(SortedSet))
+	define("zadd", -4, update, zadd).names = 3
+	define("zincrby", 4, update, zadd).names = 3
+	define("zrem", -3, update, removeFrom(SortedSet)).names = 2
 	define("zcard", 2, read, countOf(SortedSet))
-	define("zscore", 3, read, func(c *call) resp.Value { return lookUp(c.collection(1, SortedSet), c.args[2], scoreOf) })
-	define("zmscore", -3, read, lookUpAll(SortedSet, scoreOf))
-	define("zrank", 3, read, zrank)
-	define("zrevrank", 3, read, zrank)
+	define("zscore", 3, read, func(c *call) resp.Value { return lookUp(c.collection(1, SortedSet), c.args[2], scoreOf) }).names = 2
+	define("zmscore", -3, read, lookUpAll(SortedSet, scoreOf)).names = 2
+	define("zrank", 3, read, zrank).names = 2
+	define("zrevrank", 3, read, zrank).names = 2
 	define("zpopmin", -2, update, zpop)
 	define("zpopmax", -2, update, zpop)
 	define("zrandmember", -2, read, randomOf(SortedSet, "withscores", scoreOf))
@@ -41,14 +42,17 @@ func (c *call) zaddOptions() (o zaddOptions, first int) {
 
 func zadd(c *call) resp.Value {
 	o, first := c.zaddOptions()
-	scores := make([]float64, (len(c.args)-first)/2)
-	for i := range scores {
-		scores[i] = c.float(first + 2*i)
+	items := make([]member, (len(c.args)-first)/2)
+	for i := range items {
+		items[i] = member{name: c.args[first+2*i+1], score: c.float(first + 2*i)}
 	}
+	c.requireElements(first)
 	e, added, updated, last := c.collection(1, SortedSet), 0, 0, resp.Null
-	for i, score := range scores {
-		name := c.args[first+2*i+1]
-		old := e.members.find(name)
+	for i, name := range expected(e.members, c.args[first+1:], 2) {
+		if t, ok := e.members.(treeScores); ok && i%(tree.MaxExpected/2) == 0 && !o.incr && !o.nx {
+			t.expectScores(items[i:min(i+tree.MaxExpected/2, len(items))])
+		}
+		score, old := items[i].score, e.members.find(name)
 		if old == nil && o.xx || old != nil && o.nx {
 			continue
 		}
@@ -79,15 +83,13 @@ func zadd(c *call) resp.Value {
 }
 
 func zrank(c *call) resp.Value {
-	items := c.collection(1, SortedSet).members.all()
-	rank := slices.IndexFunc(items, func(m member) bool { return m.name == c.args[2] })
-	switch {
-	case rank < 0:
+	m := c.collection(1, SortedSet).members
+	found := m.find(c.args[2])
+	if found == nil {
 		return resp.Null
-	case c.name == "zrevrank":
-		return resp.Int(len(items) - 1 - rank)
 	}
-	return resp.Int(rank)
+	rank := m.rank(found.score, found.name)
+	return resp.Int(pick(c.name == "zrevrank", m.len()-1-rank, rank))
 }
 
 func zpop(c *call) resp.Value {
@@ -96,17 +98,36 @@ func zpop(c *call) resp.Value {
 	if len(c.args) == 3 {
 		count, kind = c.natural(2, errNegative), resp.KindPairs
 	}
-	e := c.collection(1, SortedSet)
-	items := e.members.all()
-	popped := make([]member, min(count, int64(len(items))))
-	for i := range popped {
-		item := &items[i]
-		if c.name == "zpopmax" {
-			item = &items[len(items)-1-i]
-		}
-		popped[i] = *item
-		e.members.drop(item)
+	return listing(kind, c.popScores(1, c.collection(1, SortedSet), c.name == "zpopmax", count), nameOf, scoreOf)
+}
+
+// popScores removes up to count members from one end of the sorted set of argument i, and returns them in that order.
+func (c *call) popScores(i int, e *Entry, highest bool, count int64) []member {
+	from, to := 0, int(min(count, int64(e.count())))
+	if highest {
+		from, to = e.count()-to, e.count()
 	}
-	c.storeIf(len(popped) > 0, 1, e)
-	return listing(kind, popped, nameOf, scoreOf)
+	popped := c.collect(e.members, from, to, highest)
+	c.removeRange(i, e, from, to)
+	return popped
+}
+
+// removeRange removes members by rank from the sorted set of argument i. A tree must find each of them by its name too.
+// So if few members remain, those become a new collection.
+func (c *call) removeRange(i int, e *Entry, from, to int) {
+	const fewPages = 1000
+	n := e.count()
+	switch kept := n - (to - from); {
+	case from == to:
+		return
+	case kept == 0:
+		e = nil
+	case e.paged && to-from > 4*kept && to-from > c.pageBytes()/4 && e.members.weight(0, n)-e.members.weight(from, to) < fewPages*c.pageBytes():
+		old := e
+		e = c.gather(SortedSet, slices.Values(append(c.collect(old.members, 0, from, false), c.collect(old.members, to, n, false)...)))
+		e.Expiry, e.Origin = old.Expiry, old.Origin
+	default:
+		e.members.removeRange(from, to)
+	}
+	c.store(i, e)
 }

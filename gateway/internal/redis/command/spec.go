@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // Access says what a command does with a key.
@@ -28,11 +29,18 @@ type Spec struct {
 	Arity int    // the number of arguments with the name; -n: n or more
 	// First, Last and Step are the positions of the keys. A negative Last counts from the end.
 	First, Last, Step int
+	// Movable says that only the arguments tell which of these positions are keys.
+	Movable bool
+	// Blocks says that the command can return a Wait.
+	Blocks bool
 
 	access Access
 	// accessOf overrides access for commands whose keys or options differ. It returns 0 for an argument that is no key.
 	accessOf func(args []string, i int) Access
 	run      func(*call) resp.Value
+	// names is the position of the first member that the command looks up in its only key, or 0.
+	names       int
+	subcommands map[string]int // their arities
 }
 
 var specs = map[string]*Spec{}
@@ -48,6 +56,41 @@ func define(name string, arity int, access Access, run func(*call) resp.Value) *
 func (s *Spec) upTo(last int) *Spec {
 	s.Last = last
 	return s
+}
+
+// counted makes keys of the arguments after argument i, which is their number. Earlier keys are replaced without a read.
+func (s *Spec) counted(i int, access Access) *Spec {
+	s.Last, s.Movable = -1, true
+	s.accessOf = func(args []string, position int) Access {
+		switch n, ok := resp.ParseInt(args[i]); {
+		case position == 1 && i == 2 && !s.Blocks:
+			return Writes
+		case ok && position > i && int64(position-i) <= n:
+			return access
+		}
+		return 0
+	}
+	return s
+}
+
+// withSubcommands makes the argument after a subcommand the only key.
+func (s *Spec) withSubcommands(arities map[string]int) {
+	s.First, s.Last, s.subcommands = 2, 2, arities
+}
+
+// CheckSubcommand returns an error answer if the subcommand is unknown, or if the arguments do not fit its arity. s may be nil.
+func (s *Spec) CheckSubcommand(args []string) resp.Value {
+	if s == nil || s.subcommands == nil {
+		return resp.Null
+	}
+	word := strings.ToLower(args[1])
+	switch arity, known := s.subcommands[word]; {
+	case !known:
+		return resp.Errorf("ERR unknown subcommand '%.128s'. docs/redis.md lists what Kring serves.", args[1])
+	case !Fits(arity, len(args)):
+		return WrongArity(s.Name + "|" + word)
+	}
+	return resp.Null
 }
 
 // All returns all commands, sorted by name.
@@ -73,7 +116,7 @@ func (s *Spec) Keys(args []string) iter.Seq2[string, Access] {
 		if last < 0 {
 			last += len(args)
 		}
-		for i := s.First; i <= last; i += s.Step {
+		for i := s.First; i <= min(last, len(args)-1); i += s.Step {
 			access := s.access
 			if s.accessOf != nil {
 				access = s.accessOf(args, i)
@@ -83,4 +126,21 @@ func (s *Spec) Keys(args []string) iter.Seq2[string, Access] {
 			}
 		}
 	}
+}
+
+// Member returns the first member that a command looks up in its only key.
+func (s *Spec) Member(args []string) (string, bool) {
+	if s.names == 0 {
+		return "", false
+	}
+	return args[s.names], true
+}
+
+// Expect lets a tree read the pages of some members together, before several commands look them up one after the other.
+func (e *Entry) Expect(env Env, names []string) error {
+	return tree.Try(func() {
+		if e.Paged() && e.open(&env) && e.members != nil {
+			e.members.expect(names[:min(len(names), tree.MaxExpected)])
+		}
+	})
 }

@@ -28,6 +28,7 @@ const (
 	KindSet
 	KindMap   // Items has names and values in turns
 	KindPairs // like KindMap, but RESP3 shows it as an array of arrays with two items
+	KindTable // like KindMap, but RESP2 shows it as an array of arrays with two items
 	KindPush
 )
 
@@ -125,7 +126,7 @@ func (v Value) Append(b []byte, protocol int) []byte {
 		b = AppendHeader(b, '~', int64(len(v.Items)))
 	case KindPush:
 		b = AppendHeader(b, '>', int64(len(v.Items)))
-	case KindMap:
+	case KindMap, KindTable:
 		b = AppendHeader(b, '%', int64(len(v.Items)/2))
 	case KindPairs:
 		b = AppendHeader(b, '*', int64(len(v.Items)/2))
@@ -139,7 +140,7 @@ func (v Value) Append(b []byte, protocol int) []byte {
 	return b
 }
 
-// InRESP2 returns v with a kind that RESP2 has. It does not change the items.
+// InRESP2 returns v with a kind that RESP2 has. It does not change the kinds of the items.
 func (v Value) InRESP2() Value {
 	switch v.Kind {
 	case KindBool:
@@ -148,6 +149,12 @@ func (v Value) InRESP2() Value {
 		v.Kind = KindBulk
 	case KindDouble:
 		return Bulk(FormatDouble(v.Float()))
+	case KindTable:
+		rows := make([]Value, len(v.Items)/2)
+		for i := range rows {
+			rows[i] = Array(v.Items[2*i], v.Items[2*i+1])
+		}
+		return Array(rows...)
 	case KindSet, KindMap, KindPairs, KindPush:
 		v.Kind = KindArray
 	}

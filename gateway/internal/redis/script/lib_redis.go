@@ -110,6 +110,8 @@ func (r *run) toLua(v resp.Value) lua.Value {
 		return float64(v.Int)
 	case resp.KindDouble:
 		return r.field("double", v.Float())
+	case resp.KindTable:
+		return r.itemsToLua(resp.Map(v.Items...))
 	case resp.KindArray, resp.KindSet, resp.KindMap, resp.KindPairs:
 		return r.itemsToLua(v)
 	}

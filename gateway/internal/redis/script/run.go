@@ -13,6 +13,7 @@ import (
 var globals = func() *lua.Table {
 	l := lua.Standard()
 	l["redis"], l["cjson"], l["bit"], l["pcall"] = redisLibrary(), jsonLibrary(), bitLibrary(), pcall
+	l["cmsgpack"], l["struct"] = msgpackLibrary(), structLibrary()
 	l["_G"], l["KEYS"], l["ARGV"] = false, false, false
 	t := l.Table()
 	t.SetMetatable(lua.Library{"__index": func(c *lua.Call) []lua.Value {

@@ -84,3 +84,16 @@ return {string.find(('a'):rep(500), ('a?'):rep(500))}
 return {xpcall(function() error('a') end, function() error('b') end)}
 return {select('#', unpack({}, 1, 7997)), pcall(unpack, {}, 1, 7998)}
 return {redis.sha1hex({}), pcall(redis.setresp, 4)}
+return cmsgpack.pack(1, -1, 127, 128, 255, 256, 65536, 2^32, -32, -33, -128, -129, -32769, -2^31 - 1, 0.5, 0.1, 1/0, 2^63, -2^63, true, false, nil)
+return cmsgpack.pack('', string.rep('a', 31), string.rep('a', 32), string.rep('a', 256), {}, {1, 2}, {a = 1, b = {2}}, {[2] = 1}, {1, nil, 3}, tostring)
+local t = {} t[1] = t return cmsgpack.pack(t)
+local t = {} for i = 1, 70000 do t[i] = i % 300 end return redis.sha1hex(cmsgpack.pack(t)) .. #cmsgpack.unpack(cmsgpack.pack(t))
+return cjson.encode({cmsgpack.unpack(cmsgpack.pack(-5, 300, -300, 2^40, -2^40, 1.5, 0.1, 'text', {a = {1, {b = false}}, c = 2, d = 3}, string.rep('x', 300)))})
+local p = cmsgpack.pack('a', 'b', 'c') return {{cmsgpack.unpack_one(p)}, {cmsgpack.unpack_one(p, 4)}, {cmsgpack.unpack_limit(p, 2, 2)}, {cmsgpack.unpack_limit(p, 0)}}
+return {select(2, pcall(cmsgpack.unpack, '\147\1')), select(2, pcall(cmsgpack.unpack, '\196\1a')), select(2, pcall(cmsgpack.unpack_one, 'a', 5)), (select(2, pcall(cmsgpack.unpack, '\129\192\1')))}
+return struct.pack('>bBhH<i3I8lxfd!4bic3sc0', -1, 255, -2, 65535, -3, 2^53, -4, 1.5, 0.1, 1, 2, 'abcd', 'text', 'rest')
+return cjson.encode({struct.unpack('>bH<i3!4Idsbc0', struct.pack('>bH<i3!4Idsbc0', -1, 65535, -3, 2^32 - 1, 0.1, 'text', 4, 'rest'))})
+return {struct.size('b!8dhi'), struct.size('<c10xx'), {struct.unpack('B', 'abc', 3)}, (pcall(struct.unpack, 'i', 'ab')), (pcall(struct.size, 's')), (pcall(struct.pack, 'z'))}
+redis.call('mset', 'a1', 1, 'a2', 2, 'b', 3) redis.call('del', 'a2') return {redis.call('keys', 'a*'), redis.call('scan', 0, 'match', 'b*')}
+redis.call('xadd', KEYS[1], '1-1', 'a', 1) return redis.call('xread', 'streams', KEYS[1], 0)
+redis.call('xadd', KEYS[1], '1-1', 'a', 1) redis.setresp(3) return redis.call('xread', 'streams', KEYS[1], 0)

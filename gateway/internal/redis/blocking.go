@@ -1,0 +1,164 @@
+package redis
+
+import (
+	"errors"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// blockingPatience is how long a blocking command tries to reach the cluster, and to learn the outcome of its commit. Its client
+// expects to wait, and an unknown outcome could lose a job.
+const blockingPatience = 10 * time.Second
+
+// runBlocking runs a blocking command outside of a MULTI, and answers it.
+func (c *conn) runBlocking(t *task, bytes int) {
+	c.runPipeline()
+	began := time.Now()
+	o, seen := c.tryBlocking(t, bytes)
+	took, gone := time.Since(began), c.late()
+	if o.err == nil && o.Wait != nil {
+		o, took, gone = c.await(t.single(), o.Wait, seen), core.NoLatency, true
+		c.backlog.began = time.Now()
+	}
+	switch {
+	case o.err != nil:
+		t.answer = answerOf(o.err)
+	case gone && o.Undo != nil && socket.Finished(c.tcp):
+		c.giveBack(o.Undo)
+		c.closing, o.served = true, false
+	default:
+		t.answer = o.Answer
+	}
+	if c.closing && !o.served {
+		c.Answers.Release(int64(t.held))
+		return
+	}
+	c.finish(t, took)
+}
+
+// tryBlocking runs a command as if it did not block. seen is the argument for waiters.join.
+func (c *conn) tryBlocking(t *task, bytes int) (o outcome, seen uint64) {
+	tasks := []*task{t}
+	defer c.ticket.Leave()
+	if o.err = c.mayBegin(); o.err == nil {
+		o.err = c.enter(tasks, len(t.uses), bytes)
+	}
+	for began := time.Now(); o.err == nil; o.err = nil {
+		seen = c.waiters.changes.Load()
+		o.err = awaitCommit(c.perform(tasks))
+		if !passing(o.err) || kverr.CodeOf(o.err) == kverr.Busy || time.Since(began) > blockingPatience-c.config.commandTimeout ||
+			socket.Finished(c.tcp) {
+			break
+		}
+		c.ticket.Skip()
+		select {
+		case <-time.After(retryPause):
+		case <-c.stopped:
+			return o, seen
+		}
+	}
+	o.Result = command.Result{Answer: t.answer, Wait: t.wait, Undo: t.undo}
+	o.served = o.err != nil || t.wait == nil
+	return o, seen
+}
+
+// await waits until a view serves the command, or its time is over. If the client leaves or the gateway stops, it sets closing.
+// A client then connects again, which it would not do after an error.
+func (c *conn) await(s *step, wait *command.Wait, seen uint64) outcome {
+	w := &waiter{Wait: wait, spec: s.spec, db: s.db, caller: c.caller, socket: c.tcp, outcome: make(chan outcome, 1)}
+	var timeout <-chan time.Time
+	if w.Timeout > 0 {
+		timer := time.NewTimer(w.Timeout)
+		defer timer.Stop()
+		timeout = timer.C
+	}
+	c.flush()
+	c.showProfile(true)
+	defer c.showProfile(false)
+	left, stopListening := c.listen()
+	defer stopListening()
+	for ; !c.closing; seen = 0 {
+		if err := c.waiters.join(w, seen); err != nil {
+			return outcome{served: true, err: err}
+		}
+		var o outcome
+		over := true
+		select {
+		case o = <-w.outcome:
+			over = false
+		case <-timeout:
+		case <-left:
+			c.closing = true
+		case <-c.stopped:
+			c.closing = true
+		}
+		if over {
+			o = c.waiters.leave(w)
+		}
+		_, late := errors.AsType[*lateCommit](o.err)
+		o.err = awaitCommit(o.err)
+		if o.served && (!late || o.err == nil || uncertain(o.err)) {
+			return o
+		}
+		if over {
+			break
+		}
+	}
+	return outcome{Result: command.Result{Answer: resp.NullArray}}
+}
+
+// listen returns a channel that is closed when the client leaves. The connection must not read until stop has returned.
+func (c *conn) listen() (left <-chan struct{}, stop func()) {
+	gone, stopping, stopped := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	c.patience, c.timed = 0, false
+	if c.socket.SetReadDeadline(time.Time{}) != nil {
+		close(gone)
+		return gone, func() {}
+	}
+	go func() {
+		defer close(stopped)
+		defer close(gone)
+		if c.reader.Wait() != nil {
+			return
+		}
+		// The client has sent further commands. They must stay unread, so no read can find the end behind them.
+		look := time.NewTicker(time.Second)
+		defer look.Stop()
+		for !socket.Finished(c.tcp) {
+			select {
+			case <-look.C:
+			case <-stopping:
+				return
+			}
+		}
+	}()
+	return gone, func() {
+		close(stopping)
+		c.interrupt()
+		<-stopped
+		c.timed = true // so that the next read removes the deadline
+	}
+}
+
+// giveBack returns the elements that a client did not stay to receive.
+func (c *conn) giveBack(undo []string) {
+	t := c.newTask(call{verb: verbOf(undo[0]), args: undo})
+	var err error
+	for began := time.Now(); time.Since(began) < blockingPatience; {
+		err = c.perform([]*task{t})
+		if !passing(err) || c.ctx.Err() != nil {
+			break
+		}
+		<-time.After(retryPause)
+	}
+	c.Answers.Release(int64(t.held))
+	t.fail(err)
+	if t.answer.Failed() {
+		c.Log.Error("a Redis client has left during a blocking pop, and its element may be lost", "key", undo[1], "error", t.answer.Text)
+	}
+}

@@ -1,0 +1,137 @@
+package command
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/kringdb/kring/internal/tree"
+)
+
+// treeMembers holds a large hash or set, in the order of the names. Programs usually number their names, so a bulk load
+// changes few pages at a time.
+type treeMembers struct{ *tree.Tree }
+
+func memberOf(item tree.Item) member { return member{name: item.Key, value: item.Value} }
+
+func (t treeMembers) len() int                        { return t.Len() }
+func (t treeMembers) remove(name string) bool         { return t.Delete(name) }
+func (t treeMembers) rank(_ float64, name string) int { return t.Rank(name) }
+func (t treeMembers) at(position int) member          { return memberOf(t.At(position)) }
+func (t treeMembers) weight(from, to int) int         { return t.Weight(from, to) }
+func (t treeMembers) removeRange(from, to int)        { t.Remove(from, to) }
+func (t treeMembers) expect(names []string)           { t.Expect(names) }
+func (t treeMembers) expectAt(positions []int)        { t.ExpectAt(positions) }
+
+func (t treeMembers) find(name string) *member {
+	if value, found := t.Get(name); found {
+		return &member{name: name, value: value}
+	}
+	return nil
+}
+
+func (t treeMembers) put(item member) bool {
+	if old, found := t.Get(item.name); found && old == item.value {
+		return false
+	}
+	return t.Put(item.name, item.value)
+}
+
+func (t treeMembers) between(from, to int, reverse bool) iter.Seq[member] {
+	return mapped(t.Between(from, to, reverse), memberOf)
+}
+
+func mapped[A, B any](all iter.Seq[A], convert func(A) B) iter.Seq[B] {
+	return func(yield func(B) bool) {
+		for a := range all {
+			if !yield(convert(a)) {
+				return
+			}
+		}
+	}
+}
+
+// treeScores holds a large sorted set. The first half of its items is in the order of names, and the second in that of scores.
+type treeScores struct{ *tree.Tree }
+
+func parsed(parse func(tree.Item) (string, float64, bool)) func(tree.Item) member {
+	return func(item tree.Item) member {
+		name, score, ok := parse(item)
+		if !ok {
+			tree.Fail(tree.ErrInvalid)
+		}
+		return member{name: name, score: score}
+	}
+}
+
+var fromName, fromScore = parsed(tree.ParseByName), parsed(tree.ParseByScore)
+
+func (t treeScores) len() int                { return t.Len() / 2 }
+func (t treeScores) at(position int) member  { return fromScore(t.At(t.len() + position)) }
+func (t treeScores) weight(from, to int) int { return t.Weight(t.len()+from, t.len()+to) }
+
+func (t treeScores) find(name string) *member {
+	key := tree.NameKey(name)
+	if value, found := t.Get(key); found {
+		return new(fromName(tree.Item{Key: key, Value: value}))
+	}
+	return nil
+}
+
+func (t treeScores) put(item member) bool {
+	old := t.find(item.name)
+	if old != nil {
+		t.Delete(tree.ByScore(item.name, old.score).Key)
+	}
+	for _, both := range []tree.Item{tree.ByName(item.name, item.score), tree.ByScore(item.name, item.score)} {
+		t.Put(both.Key, both.Value)
+	}
+	return old == nil
+}
+
+func (t treeScores) remove(name string) bool {
+	old := t.find(name)
+	return old != nil && t.Delete(tree.NameKey(name)) && t.Delete(tree.ByScore(name, old.score).Key)
+}
+
+func (t treeScores) rank(score float64, name string) int {
+	return min(max(t.Rank(tree.ByScore(name, score).Key)-t.len(), 0), t.len())
+}
+
+func (t treeScores) between(from, to int, reverse bool) iter.Seq[member] {
+	return mapped(t.Between(t.len()+from, t.len()+to, reverse), fromScore)
+}
+
+func (t treeScores) removeRange(from, to int) {
+	for left := to - from; left > 0; {
+		n, start := min(left, tree.MaxExpected), t.len()+from
+		keys := slices.Collect(mapped(t.between(from, from+n, false), func(m member) string { return tree.NameKey(m.name) }))
+		t.Remove(start, start+n)
+		t.Expect(keys)
+		for _, key := range keys {
+			if !t.Delete(key) {
+				tree.Fail(tree.ErrInvalid)
+			}
+		}
+		left -= n
+	}
+}
+
+func (t treeScores) expect(names []string) {
+	t.Expect(slices.Collect(mapped(slices.Values(names), tree.NameKey)))
+}
+
+// expectScores is expect for the places by score: the old ones of the members, and their new ones.
+func (t treeScores) expectScores(items []member) {
+	var keys []string
+	for _, item := range items {
+		keys = append(keys, tree.ByScore(item.name, item.score).Key)
+		if old := t.find(item.name); old != nil {
+			keys = append(keys, tree.ByScore(item.name, old.score).Key)
+		}
+	}
+	t.Expect(keys)
+}
+
+func (t treeScores) expectAt(positions []int) {
+	t.ExpectAt(slices.Collect(mapped(slices.Values(positions), func(position int) int { return t.len() + position })))
+}

@@ -1,0 +1,171 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// pageHost is a view as the tree.Host of its collections. It reads pages with the gateway's own identity: the caller's right to
+// the head, and the anchor, have been checked before.
+type pageHost struct{ *view }
+
+// pageOpBytes is what a page adds to a transaction besides its entries, with a key of the usual length.
+const pageOpBytes = 2 * opBytes
+
+func (h pageHost) Take(bytes int) error { return h.take(bytes) }
+
+func (h pageHost) Charge(keys, bytes int) error {
+	h.pageOps, h.bytes = h.pageOps+keys, h.bytes+bytes+keys*pageOpBytes
+	switch {
+	case h.operations() > h.keyLimit:
+		return command.TooLargeError(fmt.Sprintf("a command, MULTI or script may change at most %d keys and pages of collections: split it", h.keyLimit))
+	case h.bytes > client.MaxAtomicBytes:
+		return errTooManyBytes
+	}
+	return nil
+}
+
+func (h pageHost) Read(pages []tree.Page) ([]string, error) {
+	if h.ctx.Err() != nil {
+		return nil, h.outOfTime(h.tookTooLong())
+	}
+	values := make([]string, len(pages))
+	var missing []string
+	var places []int
+	for i, page := range pages {
+		var cached bool
+		if values[i], cached = h.pages.get(page); !cached {
+			missing, places = append(missing, page.Key), append(places, i)
+		}
+	}
+	if len(missing) == 0 {
+		return values, nil
+	}
+	h.pagesRead += len(missing)
+	h.metrics.pageReads.Add(float64(len(missing)))
+	results, err := h.Client.Atomic(h.ctx, getsOf(missing))
+	if err != nil {
+		const longScan = 4096
+		if deadline, _ := h.ctx.Deadline(); h.pagesRead > longScan && deadline.Sub(h.began) > h.config.commandTimeout/2 && h.nearDeadline() {
+			return nil, h.tookTooLong()
+		}
+		return nil, ofRead(err)
+	}
+	for i := range results {
+		if err := results[i].Err; err != nil && kverr.CodeOf(err) != kverr.NotFound {
+			return nil, ofRead(err)
+		}
+		values[places[i]] = resp.Text(results[i].Value.Value)
+		h.pages.put(missing[i], values[places[i]]) // a newer page than the wanted one serves the next try
+	}
+	return values, nil
+}
+
+// ofTrees converts an error with which a command on these keys has ended halfway. No script may catch the result.
+func (v *view) ofTrees(err error, uses []use) error {
+	if limit, ok := errors.AsType[*limitError](err); ok {
+		return command.TooLargeError(limit.message)
+	}
+	if errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign) {
+		return kverr.Newf(kverr.BadRequest, "%v: delete the key", err)
+	}
+	if !errors.Is(err, tree.ErrChanged) {
+		return err
+	}
+	for key := range v.treesOf(uses) {
+		now, err := v.Client.Head(v.ctx, resp.Bytes(key))
+		if err != nil && kverr.CodeOf(err) != kverr.NotFound {
+			return ofRead(err)
+		}
+		if now.Version != v.known[key].Version {
+			return v.conflict(key)
+		}
+	}
+	v.Log.Error("a Redis collection has lost a page", "key", uses[0].key)
+	return kverr.New(kverr.BadRequest, "the collection has lost a page, because keys below .redis/ were changed or a copy of its head was stored: "+
+		"restore the key from a backup, or delete it")
+}
+
+// treesOf returns the stored heads that a command may have used: its own, or after a RENAME any of the view.
+func (v *view) treesOf(uses []use) func(func(string) bool) {
+	return func(yield func(string) bool) {
+		isHead := func(key string) bool { return v.known[key] != nil && tree.IsHead(v.known[key].Attributes.ContentType) }
+		for _, u := range uses {
+			if isHead(u.key) && !yield(u.key) {
+				return
+			}
+		}
+		for key, s := range v.slots {
+			if s.changed && isHead(key) && !yield(key) {
+				return
+			}
+		}
+	}
+}
+
+// expectEvery is the number of steps whose pages a view reads together.
+const expectEvery = 64
+
+// expect lets each tree read the pages of the members that the next steps look up.
+func (v *view) expect(steps []*step) error {
+	var names map[string][]string
+	for _, s := range steps {
+		if s.verb == nil || s.spec == nil || len(s.uses) != 1 {
+			continue
+		}
+		key := s.uses[0].key
+		if name, ok := s.spec.Member(s.args); ok && v.slots[key] != nil && v.slots[key].entry.Paged() {
+			if names == nil {
+				names = map[string][]string{}
+			}
+			names[key] = append(names[key], name)
+		}
+	}
+	for key := range names {
+		if err := v.slots[key].entry.Expect(v.env, names[key]); err != nil {
+			return v.ofTrees(err, []use{{key: key}})
+		}
+	}
+	return nil
+}
+
+// flushed is the pages of a commit.
+type flushed struct {
+	writes  []tree.Write
+	garbage []tree.Name // of the trees that leave pages behind
+}
+
+func (f *flushed) operations(ops []client.Op) []client.Op {
+	options := []client.Option{client.NoDefaultTTL()}
+	for _, w := range f.writes {
+		if w.Delete {
+			ops = append(ops, client.Op{Kind: client.OpDelete, Key: resp.Bytes(w.Key)})
+		} else {
+			ops = append(ops, client.Op{Kind: client.OpPut, Key: resp.Bytes(w.Key), Value: w.Value, Options: options})
+		}
+	}
+	return ops
+}
+
+// afterCommit keeps the pages that the view has written, and tells the sweeper what has become garbage.
+func (v *view) afterCommit(f *flushed) {
+	for _, w := range f.writes {
+		v.pages.put(w.Key, resp.Text(w.Value))
+	}
+	for _, name := range f.garbage {
+		v.sweeper.suspect(name)
+	}
+	for key, s := range v.slots {
+		if t := s.entry.Tree(); s.changed && t != nil {
+			v.sweeper.replaced(key, t.Name)
+		} else if s.changed && !s.entry.Paged() {
+			v.sweeper.replaced(key, "")
+		}
+	}
+}
