@@ -13,7 +13,7 @@ import (
 )
 
 const exportHelp = `Write all keys that begin with PREFIX, or all keys, with their values: one JSON object on each line, in byte order. kring
-import reads this format.
+import reads this format. A stream of Redis, or a collection that exceeds one value, takes several lines.
 
 Keys that change during the export may be in their old or new state, or missing. If nodes or gateways fail, the export
 waits and continues. With --file, the file appears once it is complete. Pipes and devices get the lines as they come.`
@@ -71,7 +71,11 @@ func (f *clientFlags) export(ctx context.Context, c *rest.Client, prefix []byte,
 	err := c.Export(ctx, prefix, func(line []byte) error {
 		retries.Worked()
 		silence.Reset(f.timeout)
-		p.add(1, int64(len(line)))
+		keys := uint64(1)
+		if rest.IsEarlyPart(line) {
+			keys = 0
+		}
+		p.add(keys, int64(len(line)))
 		_, err := out.Write(line)
 		return err
 	}, func() bool { return retries.Again(ctx) })

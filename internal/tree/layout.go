@@ -2,7 +2,9 @@ package tree
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"strconv"
 	"strings"
 
@@ -23,12 +25,38 @@ type Name string
 
 // NewName returns a name whose keys are in the partition of key, unless the hash tag of key cannot be repeated.
 func NewName(key string) Name {
-	const idBytes, maxTagBytes = 20, 256
-	id, tag := rand.Text()[:idBytes], string(ring.HashedPart([]byte(key)))
+	const idBytes = 20
+	return Name(tagOf(key) + rand.Text()[:idBytes])
+}
+
+func tagOf(key string) string {
+	const maxTagBytes = 256
+	tag := string(ring.HashedPart([]byte(key)))
 	if tag == "" || len(tag) > maxTagBytes || strings.Contains(tag, "}") {
-		tag = id
+		tag = digest(tag)
 	}
-	return Name("{" + tag + "}" + id)
+	return "{" + tag + "}"
+}
+
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:16])
+}
+
+// StagingKey returns the key that has the progress of the parts that arrive for key.
+func StagingKey(key string) string { return ownkeys.Pages + tagOf(key) + "staging-" + digest(key) }
+
+// Hidden has the prefixes of all keys that belong to trees, besides the heads, in order.
+var Hidden = [...]string{ownkeys.Pages, ownkeys.Anchors}
+
+// HiddenPrefixOf returns the member of Hidden with which key begins, or "".
+func HiddenPrefixOf(key []byte) string {
+	for _, prefix := range Hidden {
+		if len(key) >= len(prefix) && string(key[:len(prefix)]) == prefix {
+			return prefix
+		}
+	}
+	return ""
 }
 
 // PagePrefix begins the keys of all pages.
@@ -41,7 +69,9 @@ func (n Name) PageKey(number uint64) string { return n.PagePrefix() + strconv.Fo
 func (n Name) AnchorKey() string { return ownkeys.Anchors + string(n) }
 
 // MarkKey returns the key whose existence says that a page and all pages below it are garbage.
-func (n Name) MarkKey(number uint64) string { return n.AnchorKey() + "/" + strconv.FormatUint(number, 10) }
+func (n Name) MarkKey(number uint64) string {
+	return n.AnchorKey() + "/" + strconv.FormatUint(number, 10)
+}
 
 // ParseKey splits the key of a page, an anchor or a mark. The number of an anchor is 0.
 func ParseKey(key string) (name Name, number uint64, ok bool) {

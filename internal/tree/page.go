@@ -67,7 +67,9 @@ func (n *node) measure() (size int) {
 	return size
 }
 
-func appendText(b []byte, s string) []byte { return append(binary.AppendUvarint(b, uint64(len(s))), s...) }
+func appendText(b []byte, s string) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
+}
 
 func (n *node) append(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(n.height)), uint64(len(n.items)+len(n.kids)))
@@ -188,6 +190,12 @@ func (h Head) Encode() []byte {
 
 // bytes returns at least the length of the stored form.
 func (h Head) bytes() int { return 32 + len(h.Name) + len(h.Meta) + h.root.size }
+
+// Totals returns the number of items and their weight.
+func (h Head) Totals() (count, weight int) { return h.root.totals() }
+
+// HasPages reports whether some items are not in the head.
+func (h Head) HasPages() bool { return h.root.height > 0 }
 
 // Children returns the numbers of the pages directly below a stored page, and whether those are leaves.
 func Children(page string) (numbers []uint64, leaves, ok bool) {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/maypok86/otter/v2"
@@ -109,6 +110,9 @@ func (r *reader) read(ctx context.Context, p *page) ([]record, error) {
 	return p.decode(b[within:within+p.Bytes], r.unpack)
 }
 
+// errUncounted is the result of a check for a key that count must leave out.
+var errUncounted = errors.New("the key does not count")
+
 // count reads and checks all keys. It returns their number in each partition.
 func (r *reader) count(ctx context.Context, o Common, check func(*record) error) ([]int64, error) {
 	counts := make([]int64, len(r.layers))
@@ -116,8 +120,12 @@ func (r *reader) count(ctx context.Context, o Common, check func(*record) error)
 	return counts, each(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {
 		n := int64(0)
 		err := r.walk(ctx, i, func(rec *record) error {
+			err := check(rec)
+			if errors.Is(err, errUncounted) {
+				return nil
+			}
 			n++
-			return check(rec)
+			return err
 		})
 		counts[i] = n
 		o.Progress("checking the backup", done.Add(1), int64(len(counts)))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -30,6 +31,7 @@ type loader struct {
 	mu       sync.Mutex
 	result   Restored
 	restored []bool // by partition
+	forest   forest
 }
 
 // load writes the keys. If all nodes restart meanwhile, their disks may have been set back. So it then checks all keys again.
@@ -80,7 +82,11 @@ func (l *loader) write(ctx context.Context, counts []int64) error {
 			bounds, keys = append(bounds, id+1), 0
 		}
 	}
-	return each(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
+	err := each(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
+	if err != nil {
+		return err
+	}
+	return l.plant(ctx)
 }
 
 // interrupted notes the last progress, and adds to err how to continue.
@@ -140,12 +146,16 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 	size, expired := 0, int64(0)
 	for id := from; id < to; id++ {
 		err := l.reader.walk(ctx, id, func(rec *record) error {
+			from := rec.Key
+			if tree.HiddenPrefixOf(from) != "" {
+				return nil
+			}
 			if !l.adapt(rec) {
 				expired++
 				return nil
 			}
 			rec, err := detach(rec) // with a prefix, each key of a batch may be of another page
-			if err != nil {
+			if err != nil || !l.DryRun && l.forest.keep(rec, from) {
 				return err
 			}
 			batch, size = append(batch, rec), size+rec.SizeVT()

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // BatchFailures sends lines as one batch, and returns the answers to those that failed. On an error, some lines may have
@@ -88,11 +90,11 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 			return refused.error
 		}
 		if last != nil {
-			key, kerr := keyIn(last)
+			next, kerr := keyAfter(last)
 			if kerr != nil {
 				return kerr
 			}
-			query.Set("start_base64", Base64(append(key, 0)))
+			query.Set("start_base64", Base64(next))
 		}
 		if err == nil {
 			continue
@@ -146,13 +148,23 @@ func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]b
 // isKeyLine reports whether a line of a stream holds a key. All others begin with another field.
 func isKeyLine(line []byte) bool { return len(line) > 5 && slices.Equal(line[:5], []byte(`{"key`)) }
 
-func keyIn(line []byte) ([]byte, error) {
+// keyAfter returns the key at which a listing continues after a line. A collection whose last part is missing begins again.
+func keyAfter(line []byte) (key []byte, err error) {
 	var k api.Key
 	if err := json.Unmarshal(line, &k); err != nil {
 		return nil, fmt.Errorf("the gateway sent a line that is no key: %w", err)
 	}
+	key = []byte(k.Key)
 	if k.KeyBase64 != "" {
-		return FromBase64(k.KeyBase64)
+		key, err = FromBase64(k.KeyBase64)
 	}
-	return []byte(k.Key), nil
+	if k.ContentType != tree.PartType {
+		key = append(key, 0)
+	}
+	return key, err
+}
+
+// IsEarlyPart reports whether a line of an export is a part of a collection, and not its last one.
+func IsEarlyPart(line []byte) bool {
+	return bytes.HasSuffix(line, []byte(`,"content_type":"`+tree.PartType+"\"}\n"))
 }

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -40,8 +41,14 @@ func TestLogin(t *testing.T) {
 
 	subscriber := d.dial()
 	subscriber.expect("auth "+secret+" => +OK", "subscribe shop/news => *[$subscribe $shop/news :1]")
+	waiter := d.dial()
+	waiter.expect("auth " + secret + " => +OK")
+	waiter.send([]string{"brpop", "shop/jobs", "0"})
+	d.awaitWaiters(1)
 	p.expect("multi => +OK", "set shop/a 1 => +QUEUED")
-	d.grant(2, &kringv1.Token{Name: "other"})
+	other := d.grant(2, &kringv1.Token{Name: "other", Admin: true})[0]
+	d.dial().expect("auth "+other+" => +OK", "lpush shop/jobs a => :1", "llen shop/jobs => :1")
+	waiter.requireNext("-NOAUTH…")
 	p.expect("exec => -NOAUTH…", "get shop/a => -NOAUTH…")
 	subscriber.requireClosed()
 	require.Empty(t, d.store.items(client.OneKey([]byte("shop/a"))))
@@ -59,14 +66,24 @@ func TestTokenReachesOnlyItsPrefix(t *testing.T) {
 	// Each command gets a foreign key in each position of a key, directly and from a script.
 	for _, spec := range command.All() {
 		args := append([]string{spec.Name}, numbered("", max(spec.Arity, 2-spec.Arity)-1, "shop/#")...)
-		if spec.Name == "sintercard" {
-			args[1] = "2"
+		if form, ok := map[string]string{
+			"xread": "streams shop/0 0", "xreadgroup": "group g c streams shop/0 >", "xgroup": "destroy shop/0 g", "xinfo": "groups shop/0",
+			"memory": "usage shop/0", "blmpop": "0 2 shop/0 shop/1 left", "bzmpop": "0 2 shop/0 shop/1 min",
+		}[spec.Name]; ok {
+			args = strings.Fields(spec.Name + " " + form)
+		} else if spec.Movable {
+			args[1+strings.Count(spec.Name, "store")] = "2"
 		}
+		require.NotEmpty(t, maps.Collect(spec.Keys(args)), spec.Name)
 		for key, how := range spec.Keys(args) {
 			foreign := map[bool]string{false: "secret/1", true: "prices/1"}[how&command.Writes != 0]
 			changed := strings.Fields(strings.Replace(strings.Join(args, " "), key, foreign, 1))
 			shop.requireAnswer("-NOPERM…", shop.do(changed...), changed)
-			shop.requireAnswer("-NOPERM…", shop.do(append([]string{"eval", "return redis.pcall(unpack(ARGV))", "0"}, changed...)...), changed)
+			if answer := shop.do(append([]string{"eval", "return redis.pcall(unpack(ARGV))", "0"}, changed...)...); !spec.Blocks {
+				shop.requireAnswer("-NOPERM…", answer, changed)
+			} else {
+				require.Regexp(t, "^-NOPERM|not allowed from script", answer)
+			}
 		}
 	}
 	root.expect("subscribe secret/channel => *[$subscribe $secret/channel :1]")

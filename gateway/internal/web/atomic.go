@@ -93,7 +93,7 @@ func (srv *Server) transact(ctx context.Context, ops []client.Op, options []clie
 		}
 		defer done()
 	}
-	return srv.core.Client.Atomic(ctx, ops, options...)
+	return srv.keys.Atomic(ctx, ops, options...)
 }
 
 // parseTransaction returns the operations of a transaction and the number of each one's line. The sender must be allowed

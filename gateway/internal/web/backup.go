@@ -36,7 +36,7 @@ func (srv *Server) backupRoutes(mux *chi.Mux) {
 	mux.Post(api.BackupPagePath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadPage)))
 	mux.Post(api.BackupNotesPath, backupRoute(srv, mayNote, notes.guard(onBackups(srv, client.Backups.Note))))
 	mux.Post(api.BackupTokensPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.ListTokens)))
-	mux.Post(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, onBackups(srv, client.Backups.RestoreKeys)))
+	mux.Post(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, srv.restoreKeys))
 	mux.Post(api.RestoreVersionsPath, backupRoute(srv, mayAdminister, onBackups(srv, client.Backups.RaiseVersions)))
 	mux.Post(api.RestoreTokenPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.PutToken)))
 }
@@ -76,12 +76,20 @@ func (srv *Server) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest)
 		if err := h.Write(r.GetKey()); err != nil {
 			return err
 		}
-		if int64(len(r.GetValue())) > srv.core.Limits.MaxValueBytes && h.Admin() != nil {
+		if int64(len(r.GetValue())) > maxValueOf(r.GetAttributes().GetContentType(), srv.core.Limits.MaxValueBytes) && h.Admin() != nil {
 			return kverr.Newf(kverr.ValueTooLarge, "the value of %.100q has more than %d bytes: restore as an administrator, or raise "+
 				"the gateway's --max-value-bytes", r.GetKey(), srv.core.Limits.MaxValueBytes)
 		}
 	}
 	return nil
+}
+
+func (srv *Server) restoreKeys(ctx context.Context, _ *access.Holder, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	b, err := srv.core.Client.Backups()
+	if err != nil {
+		return nil, err
+	}
+	return srv.keys.RestoreKeys(ctx, b, req)
 }
 
 func mayAdminister[Request any](h *access.Holder, _ Request) error { return h.Admin() }

@@ -238,7 +238,7 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 	switch op.kind {
 	case client.OpGet:
 		var v client.Value
-		if v, err = kv.Get(ctx, op.key); err == nil {
+		if v, err = b.server.keys.Get(ctx, op.key); err == nil {
 			held, err = b.server.core.HoldAnswer(len(v.Value))
 		}
 		if err == nil {
@@ -261,7 +261,7 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 		deleted, err = b.server.deleteFor(ctx, b.exchange.request, op.key, nil)
 		answer.Deleted = &deleted
 	default:
-		result, err = kv.Put(ctx, op.key, op.value, op.options...)
+		result, err = b.server.keys.Put(ctx, op.key, op.value, op.options...)
 	}
 	if err != nil {
 		return failedLine(number, kverr.As(err), op.kind == client.OpGet)

@@ -19,7 +19,7 @@ var (
 
 // getKey serves GET of a key.
 func (srv *Server) getKey(x *exchange, r *http.Request) error {
-	v, done, err := srv.read(x, r, srv.core.Client.Get)
+	v, done, err := srv.read(x, r, srv.keys.Get)
 	if done || err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (srv *Server) getKey(x *exchange, r *http.Request) error {
 
 // headKey serves HEAD of a key. The answer is that of GET, without the value. Ranges are for GET only.
 func (srv *Server) headKey(x *exchange, r *http.Request) error {
-	v, done, err := srv.read(x, r, srv.core.Client.Head)
+	v, done, err := srv.read(x, r, srv.keys.Head)
 	if done || err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -195,7 +196,7 @@ func (x *exchange) sendPage(ctx context.Context, l *listing) error {
 	l.Limit = l.page + 1 // the one more says whether there is a next page
 	var last []byte
 	size := 0
-	for item, err := range x.server.core.Client.Scan(ctx, l.Range) {
+	for item, err := range x.server.keys.Scan(ctx, l.Range) {
 		if err != nil {
 			return err
 		}
@@ -219,7 +220,7 @@ func (x *exchange) sendPage(ctx context.Context, l *listing) error {
 }
 
 func (x *exchange) sendCount(ctx context.Context, l *listing) error {
-	n, err := x.server.core.Client.CountKeys(ctx, l.Range)
+	n, err := x.server.keys.CountKeys(ctx, l.Range)
 	if err != nil {
 		return err
 	}
@@ -251,13 +252,15 @@ func (srv *Server) streamKeys(x *exchange, r *http.Request, l *listing) error {
 	s := &listStream{exchange: x, control: http.NewResponseController(x.ResponseWriter), listing: l}
 	s.text = make([]byte, 0, streamWrites+4<<10)
 	longest := int(2 * srv.core.Limits.MaxValueBytes)
-	for item, err := range srv.core.Client.Scan(r.Context(), l.Range) {
+	for item, err := range srv.keys.Export(r.Context(), l.Range) {
 		if err != nil {
 			return s.fail(kverr.As(err))
 		}
 		s.text = appendKey(s.text, &item, l.Values, longest)
-		s.last = item.Key
-		s.keys++
+		if item.Attributes.ContentType != tree.PartType {
+			s.last = item.Key
+			s.keys++
+		}
 		if len(s.text) < streamWrites {
 			continue
 		}

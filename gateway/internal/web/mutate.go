@@ -66,7 +66,7 @@ func (srv *Server) putKey(x *exchange, r *http.Request) error {
 	if answered || err != nil {
 		return err
 	}
-	result, err := srv.core.Client.Put(ctx, m.key, body, append(m.options, client.WantExisted())...)
+	result, err := srv.keys.Put(ctx, m.key, body, append(m.options, client.WantExisted())...)
 	x.node = time.Since(x.waits)
 	x.appendOrigin(&result)
 	if err != nil {

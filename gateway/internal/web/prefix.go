@@ -77,7 +77,7 @@ func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte
 		return 0, err
 	}
 	defer srv.core.Answers.Release(held)
-	return srv.core.Client.DeletePrefix(ctx, prefix, func(deleted uint64) error {
+	return srv.keys.DeletePrefix(ctx, prefix, func(deleted uint64) error {
 		select {
 		case <-srv.core.Ending():
 			return kverr.New(kverr.Unavailable, "this gateway is stopping")

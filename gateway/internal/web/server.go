@@ -16,6 +16,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 )
@@ -58,6 +59,7 @@ func DefaultConfig() Config {
 // Server is the door for HTTP. It implements core.Door and http.Handler.
 type Server struct {
 	core        *core.Core
+	keys        collections.Store // the client, as users see its keys
 	config      Config
 	metrics     *metrics
 	mux         *chi.Mux
@@ -88,7 +90,7 @@ type Server struct {
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
-	srv := &Server{core: c, config: config, keepAlive: eventsKeepAlive}
+	srv := &Server{core: c, keys: collections.New(c), config: config, keepAlive: eventsKeepAlive}
 	srv.tokens, _ = config.Control.(Tokens)
 	srv.levels, _ = config.Control.(Levels)
 	srv.defaultTTLs, _ = config.Control.(DefaultTTLs)

@@ -71,7 +71,7 @@ func (srv *Server) watchKeys(x *exchange, r *http.Request) error {
 	}
 	defer context.AfterFunc(r.Context(), w.stop)()
 	began, opened := make(chan error), make(chan struct{})
-	go w.run(srv.core.Client.WatchBatches(ctx, keys, options), began, opened)
+	go w.run(srv.keys.WatchBatches(ctx, keys, options), began, opened)
 	if err := <-began; err != nil {
 		return err
 	}

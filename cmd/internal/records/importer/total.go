@@ -2,6 +2,8 @@ package importer
 
 import (
 	"fmt"
+
+	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
 // total counts what an import has stored.
@@ -17,7 +19,7 @@ type total struct {
 func (t *total) count(s *sending) uint64 {
 	before := t.keys.count
 	for i, stored := range s.stored {
-		if !stored {
+		if !stored || rest.IsEarlyPart(s.all[i].Text) {
 			continue
 		}
 		t.stored++

@@ -89,7 +89,7 @@ func (s *stream) trim(o trimming) int {
 		if n < s.length { // the stored form of an entry has about 40 bytes more than in Redis
 			each := max(s.Weight(0, s.Len())/s.Len()-40, 1)
 			block := min(blockEntries, blockBytes/each+1)
-			n -= n % block
+			n = max(n-int(uint64(s.added-int64(s.length-n))%uint64(block)), 0)
 		}
 	}
 	s.Remove(start, start+n)

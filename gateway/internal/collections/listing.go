@@ -1,0 +1,213 @@
+package collections
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// hides reports whether a prefix reaches the keys of pages or anchors, without naming them.
+func hides(prefix []byte) bool {
+	return slices.ContainsFunc(tree.Hidden[:], func(hidden string) bool {
+		return len(prefix) < len(hidden) && strings.HasPrefix(hidden, string(prefix))
+	})
+}
+
+// after returns the first key after all that begin with a hidden prefix.
+func after(hidden string) []byte { return []byte(strings.TrimSuffix(hidden, "/") + "0") }
+
+// visible is client.Scan without pages and anchors. It skips them only once it meets one.
+func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	if !hides(r.Prefix) {
+		return s.core.Client.Scan(ctx, r)
+	}
+	return func(yield func(client.Item, error) bool) {
+		for again := true; again && (len(r.End) == 0 || bytes.Compare(r.Start, r.End) < 0); {
+			again = false
+			for item, err := range s.core.Client.Scan(ctx, r) {
+				if hidden := tree.HiddenPrefixOf(item.Key); hidden != "" {
+					again = true
+					if r.Reverse {
+						r.End = []byte(hidden)
+					} else {
+						r.Start = after(hidden)
+					}
+					break
+				}
+				if !yield(item, err) || err != nil || r.Limit == 1 {
+					return
+				}
+				r.Limit = max(r.Limit-1, 0)
+			}
+		}
+	}
+}
+
+func valueOf(item *client.Item) client.Value {
+	return client.Value{Result: client.Result{Version: item.Version}, Value: item.Value, Size: item.Size, Attributes: item.Attributes}
+}
+
+func itemOf(key []byte, v *client.Value) client.Item {
+	return client.Item{Key: key, Version: v.Version, Value: v.Value, Size: v.Size, Attributes: v.Attributes}
+}
+
+// shown returns an item for a listing or a watch with values. A tree without a flat form has an empty value.
+func (s Store) shown(ctx context.Context, item *client.Item) (client.Item, error) {
+	v, err := s.flatten(ctx, item.Key, valueOf(item))
+	if opaque(err) {
+		v.Value, err = []byte{}, nil
+	}
+	return itemOf(item.Key, &v), err
+}
+
+// Scan is client.Scan.
+func (s Store) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		for item, err := range s.visible(ctx, r) {
+			if err == nil && r.Values && tree.IsHead(item.Attributes.ContentType) {
+				item, err = s.shown(ctx, &item)
+			}
+			if kverr.CodeOf(err) != kverr.NotFound && (!yield(item, err) || err != nil) {
+				return
+			}
+		}
+	}
+}
+
+// errStop says that the loop of Export has ended.
+var errStop = errors.New("the caller has left the loop")
+
+// Export is Scan, but has several items for a tree without a flat form: its parts.
+func (s Store) Export(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		for item, err := range s.visible(ctx, r) {
+			if err != nil || !r.Values || !tree.IsHead(item.Attributes.ContentType) {
+				if !yield(item, err) {
+					return
+				}
+				continue
+			}
+			err = s.exportTree(ctx, item.Key, valueOf(&item), func(item client.Item) bool { return yield(item, nil) })
+			if ignoring(kverr.NotFound, err) != nil {
+				if !errors.Is(err, errStop) {
+					yield(client.Item{}, err)
+				}
+				return
+			}
+		}
+	}
+}
+
+func (s Store) exportTree(ctx context.Context, key []byte, v client.Value, yield func(client.Item) bool) (err error) {
+	const partBytes = 256 << 10
+	send := func(v *client.Value) error {
+		if !yield(itemOf(key, v)) {
+			return errStop
+		}
+		return nil
+	}
+	for range tries {
+		if v, err = s.flatten(ctx, key, v); err == nil {
+			return send(&v)
+		} else if kverr.CodeOf(err) != kverr.ValueTooLarge {
+			return err
+		}
+		packer := tree.Packer{MaxBytes: min(partBytes, int(s.core.Limits.MaxValueBytes)), Send: func(contentType string, part []byte) error {
+			out := client.Value{Result: v.Result, Value: part, Size: uint64(len(part))}
+			if contentType == tree.LastPartType {
+				out.Attributes = v.Attributes
+			}
+			out.Attributes.ContentType = contentType
+			return send(&out)
+		}}
+		if err := s.pack(ctx, key, &v, &packer); !errors.Is(err, errReplaced) {
+			return err
+		}
+	}
+	return errChanging
+}
+
+func (s Store) pack(ctx context.Context, key []byte, v *client.Value, packer *tree.Packer) error {
+	copier := tree.Copier{Emit: func(number uint64, page string) error { return packer.Add(tree.Entry{Number: number, Page: page}) }}
+	head, err := s.copy(ctx, key, v, &copier)
+	if err != nil {
+		return err
+	}
+	for _, number := range copier.Unused(head) {
+		if err := packer.Add(tree.Entry{Kind: tree.DeletePage, Number: number}); err != nil {
+			return err
+		}
+	}
+	return packer.Finish(v.Attributes.ContentType, string(v.Value))
+}
+
+// CountKeys is client.CountKeys.
+func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err error) {
+	for _, hidden := range tree.Hidden {
+		if !hides(r.Prefix) || string(r.Start) >= string(after(hidden)) || len(r.End) > 0 && string(r.End) <= hidden {
+			continue
+		}
+		if before := r; string(r.Start) < hidden {
+			before.End = []byte(hidden)
+			n, err := s.core.Client.CountKeys(ctx, before)
+			if err != nil {
+				return 0, err
+			}
+			total += n
+		}
+		r.Start = after(hidden)
+		if len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 {
+			return total, nil
+		}
+	}
+	n, err := s.core.Client.CountKeys(ctx, r)
+	return total + n, err
+}
+
+// DeletePrefix is client.DeletePrefix. It spares pages and anchors, whose heads may have another prefix. Sweepers delete the
+// pages of the heads that it deletes.
+func (s Store) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64) error) (deleted uint64, err error) {
+	if len(prefix) == 0 || !hides(prefix) {
+		return s.core.Client.DeletePrefix(ctx, prefix, progress)
+	}
+	report := func(more uint64) error {
+		if progress == nil {
+			return nil
+		}
+		return progress(deleted + more)
+	}
+	for r := (client.Range{Prefix: prefix, Limit: 1}); ; {
+		var key []byte
+		for item, err := range s.visible(ctx, r) {
+			if err != nil {
+				return deleted, err
+			}
+			key = item.Key
+		}
+		length := len(prefix)
+		for length <= len(key) && hides(key[:length]) {
+			length++
+		}
+		var n uint64
+		switch {
+		case key == nil:
+			return deleted, nil
+		case length > len(key): // such as "." itself
+			n = 1
+			_, err = s.core.Client.Delete(ctx, key)
+		default:
+			n, err = s.core.Client.DeletePrefix(ctx, key[:length], report)
+		}
+		if err != nil {
+			return deleted, err
+		}
+		deleted, r.Start = deleted+n, append(key, 0)
+	}
+}

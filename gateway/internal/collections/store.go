@@ -1,0 +1,164 @@
+// Package collections shows the trees of Redis's port to REST as the keys that users know.
+//
+// A tree that fits into one value appears in the flat form of a small collection. The keys of pages and anchors appear only
+// in a listing of their own prefix. Exports and restores move a tree as parts.
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// Store has the calls of a client that differ for trees. Its caller has checked the right to the user's key.
+type Store struct{ core *core.Core }
+
+// New returns the Store of a gateway.
+func New(c *core.Core) Store { return Store{c} }
+
+// Get is client.Get. It fails with kverr.ValueTooLarge for a tree that has no flat form.
+func (s Store) Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
+	v, err := s.core.Client.Get(ctx, key, options...)
+	if err != nil || !tree.IsHead(v.Attributes.ContentType) {
+		return v, err
+	}
+	return s.flatten(ctx, key, v)
+}
+
+// Head is client.Head. A tree without a flat form keeps its own content type.
+func (s Store) Head(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
+	v, err := s.core.Client.Head(ctx, key, options...)
+	if err != nil || !tree.IsHead(v.Attributes.ContentType) {
+		return v, err
+	}
+	v, err = s.Get(ctx, key, options...)
+	v.Value = nil
+	if opaque(err) {
+		return v, nil
+	}
+	return v, err
+}
+
+// Atomic is client.Atomic.
+func (s Store) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
+	for i := range ops {
+		if ops[i].Kind == client.OpPut && isOurs(client.AskedBy(ops[i].Options...).Attributes.ContentType) {
+			return nil, errOurs
+		}
+	}
+	for range tries {
+		results, err := s.core.Client.Atomic(ctx, ops, options...)
+		if err != nil || ops[0].Kind != client.OpGet {
+			return results, err
+		}
+		if same, err := s.flattenAll(ctx, ops, results); same || err != nil {
+			return results, err
+		}
+	}
+	return nil, errChanging
+}
+
+// flattenAll reports whether the trees among the results were still the same.
+func (s Store) flattenAll(ctx context.Context, ops []client.Op, results []client.OpResult) (same bool, err error) {
+	bytes := 0
+	for i := range results {
+		r := &results[i]
+		if r.Err == nil && tree.IsHead(r.Attributes.ContentType) {
+			flat, err := s.flatten(ctx, ops[i].Key, r.Value)
+			if err != nil && kverr.CodeOf(err) != kverr.NotFound || flat.Version != r.Version {
+				return false, ignoring(kverr.NotFound, err)
+			}
+			r.Value = flat
+		}
+		bytes += len(r.Value.Value)
+		if bytes > client.MaxAtomicBytes {
+			return false, kverr.Newf(kverr.ValueTooLarge, "the values together are too large for one transaction: at most %d bytes", client.MaxAtomicBytes)
+		}
+	}
+	return true, nil
+}
+
+func ignoring(code kverr.Code, err error) error {
+	if kverr.CodeOf(err) == code {
+		return nil
+	}
+	return err
+}
+
+// tries bounds the passes over a tree that keeps changing.
+const tries = 200
+
+var (
+	errChanging = kverr.New(kverr.Unavailable, "a Redis collection has changed during every try to read it: try again")
+	errOurs     = kverr.New(kverr.BadRequest, "this content type belongs to a large Redis collection: change the key through Redis's port, "+
+		"or copy it with kring export and kring import")
+)
+
+func isOurs(contentType string) bool { return tree.IsHead(contentType) || tree.IsPart(contentType) }
+
+// opaque reports whether err says that a tree exists, and has no flat form.
+func opaque(err error) bool {
+	return kverr.CodeOf(err) == kverr.ValueTooLarge || kverr.CodeOf(err) == kverr.BadRequest
+}
+
+func typeOf(v *client.Value) string {
+	return strings.TrimPrefix(v.Attributes.ContentType, tree.ContentTypePrefix)
+}
+
+// errReplaced says that a key no longer has the tree that was being read.
+var errReplaced = errors.New("the key has another value")
+
+// copy passes all pages of the tree at key to c. v is the key's value, and becomes the one whose pages c has got.
+func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Copier) (tree.Head, error) {
+	c.Read = func(pages []tree.Page) ([]string, error) { return s.ReadPages(ctx, pages) }
+	var name tree.Name
+	for try := range tries {
+		head, ok := tree.ParseHead(string(v.Value))
+		if try > 0 && (head.Name != name || !tree.IsHead(v.Attributes.ContentType)) {
+			return head, errReplaced
+		}
+		name = head.Name
+		complete, err := false, tree.ErrInvalid
+		if ok {
+			complete, err = c.Pass(string(key), head)
+		}
+		if complete || err != nil {
+			return head, damaged(key, err)
+		}
+		before := v.Version
+		if *v, err = s.core.Client.Get(ctx, key); err != nil {
+			return head, err
+		}
+		if v.Version == before {
+			return head, damaged(key, tree.ErrChanged)
+		}
+	}
+	return tree.Head{}, errChanging
+}
+
+func damaged(key []byte, err error) error {
+	if errors.Is(err, tree.ErrChanged) || errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign) {
+		return kverr.New(kverr.BadRequest, fmt.Sprintf("the Redis collection %.100q cannot be read (%v): restore it from a backup, or delete it", key, err))
+	}
+	return err
+}
+
+// ReadPages is tree.Host.Read.
+func (s Store) ReadPages(ctx context.Context, pages []tree.Page) ([]string, error) {
+	ops := make([]client.Op, len(pages))
+	for i, page := range pages {
+		ops[i] = client.Op{Kind: client.OpGet, Key: []byte(page.Key)}
+	}
+	results, err := s.core.Client.Atomic(ctx, ops)
+	values := make([]string, len(results))
+	for i := range results {
+		values[i], err = string(results[i].Value.Value), errors.Join(err, ignoring(kverr.NotFound, results[i].Err))
+	}
+	return values, err
+}
