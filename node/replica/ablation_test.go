@@ -451,9 +451,9 @@ var ablations = []ablation{
 	}},
 	{rule: "18", what: "no memory of requests", seeds: 500, profile: repeating, onBefore: func(n *simNode, ev Event) func() {
 		if _, ok := ev.(*Propose); ok {
-			clear(n.core.attempts)
+			clear(n.core.ids.attempts.highest)
 			for _, p := range n.core.all {
-				p.requests = requestIDs{}
+				p.requests = partitionRequests{}
 			}
 		}
 		return nil
@@ -477,11 +477,11 @@ var ablations = []ablation{
 	}},
 	{rule: "18", what: "a restarted node forgets, and believes that it has not", seeds: 2000, profile: repeating, onStart: func(n *simNode) {
 		for _, p := range n.core.all {
-			p.requests = requestIDs{}
+			p.requests = partitionRequests{}
 		}
 	}},
 	{rule: "18", what: "a lower attempt is taken after a higher one", seeds: 4000, profile: repeating, onBefore: func(n *simNode, ev Event) func() {
-		clear(n.core.attempts)
+		clear(n.core.ids.attempts.highest)
 		return nil
 	}},
 	{rule: "19", what: "a key is reported as expired before that is committed", seeds: 4000, profile: expiring, onAfter: func(n *simNode, ev Event) {

@@ -41,20 +41,15 @@ type Core struct {
 	order      []*peer // the same for peers
 
 	transactions *txn.Machine
-	routes       map[ring.PartitionID]route // of all partitions
-	local        fifo[*txn.Message]         // for partitions of this node; empty between two steps
-	relay        int                        // index in order of the peer that nextRelay checked last
+	router       router
 
 	loader loader
 
 	heldCount int // requests in partition.held, of all partitions
 	tailBytes int // bytes of the entries in memory, of all partitions
 
-	requestCount int // requests in partition.requests, of all partitions
-	attempts     map[entry.RequestID]attemptMark
-	attemptOrder fifo[attemptSeen] // the keys of attempts, each once, roughly oldest first
-	swept        int               // index in all of the partition that sweepRequests checked last
-	expirySwept  int               // the same for ExpiryDue
+	ids         requestIDs
+	expirySwept int // index in all of the partition that ExpiryDue checked last
 
 	position uint64 // number of records output so far
 	synced   uint64
@@ -87,9 +82,9 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 		cfg: cfg, disk: disk, clock: clock, now: now, awake: now, lastTick: now,
 		partitions: make(map[ring.PartitionID]*partition),
 		peers:      make(map[ring.Replica]*peer),
-		attempts:   make(map[entry.RequestID]attemptMark),
-		routes:     make(map[ring.PartitionID]route),
+		ids:        newRequestIDs(&cfg),
 	}
+	c.router = router{self: cfg.Self, node: c, routes: make(map[ring.PartitionID]route)}
 	c.loader = loader{disk: disk, out: &c.Out, deferred: cfg.DefersReads}
 	c.transactions = txn.New(transactionHost{c})
 	for i := range recovered {
@@ -98,7 +93,7 @@ func New(cfg Config, disk Disk, clock func(Time) uint64, recovered []entry.Recov
 			return nil, err
 		}
 		c.add(p)
-		if err := c.loadRequests(p, &recovered[i]); err != nil {
+		if err := c.ids.load(now, disk, p, &recovered[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -209,9 +204,7 @@ func (c *Core) Step(now Time, ev Event) {
 	default:
 		panic(fmt.Sprintf("replica: unknown event %T", ev))
 	}
-	if c.local.len() > 0 {
-		c.deliverLocal()
-	}
+	c.router.deliverLocal()
 }
 
 func (c *Core) partition(id ring.PartitionID) *partition {
@@ -265,6 +258,6 @@ func (c *Core) tick() {
 	}
 	clear(c.active[len(keep):])
 	c.active = keep
-	c.sweepRequests()
+	c.ids.sweep(c.now, c.all)
 	c.transactions.Tick()
 }

@@ -35,7 +35,11 @@ func (c *Core) Requests(id ring.PartitionID) [][]byte {
 	if p == nil {
 		return nil
 	}
-	r := &p.requests
+	return p.requests.export(c.now, p.last, p.hybrid>>16)
+}
+
+// export encodes the requests of a log that ends at entry last. millis is the hybrid time of that log.
+func (r *partitionRequests) export(now Time, last, millis uint64) [][]byte {
 	first, from := max(0, r.recent.len()-maxExportedMarks), r.from
 	if first > 0 {
 		from = r.recent.at(first - 1).seq
@@ -46,11 +50,11 @@ func (c *Core) Requests(id ring.PartitionID) [][]byte {
 		b := make([]byte, 0, requestHeaderBytes+n*requestMarkBytes)
 		b = append(b, formatRequests)
 		b = binary.LittleEndian.AppendUint64(b, from)
-		b = binary.LittleEndian.AppendUint64(b, p.last)
+		b = binary.LittleEndian.AppendUint64(b, last)
 		for j := range n {
 			m := r.recent.at(i + j)
-			age := uint64(time.Duration(c.now - m.at).Milliseconds())
-			b = appendRequestMark(b, m, p.hybrid>>16-min(p.hybrid>>16, age))
+			age := uint64(time.Duration(now - m.at).Milliseconds())
+			b = appendRequestMark(b, m, millis-min(millis, age))
 		}
 		out = append(out, b)
 	}
@@ -104,13 +108,10 @@ func decodeRequests(chunks [][]byte) (marks []requestMark, from, through uint64,
 	return marks, from, through, nil
 }
 
-// installRequests replaces the requests that p remembers by those that came with a snapshot up to seq. It also resets
-// what p knows about its data. If the export does not reach seq or cannot be read, it covers nothing. Retries of
-// requests up to seq then have an unknown outcome.
-func (c *Core) installRequests(p *partition, seq uint64, chunks [][]byte) {
-	c.requestCount -= p.requests.recent.len()
-	p.requests = requestIDs{from: seq}
-	p.tailIndex, p.idempotent, p.expiresFrom = tailIndex{}, nil, 0
+// install replaces the requests that p remembers by those that came with a snapshot up to seq. If the export does not
+// reach seq or cannot be read, it covers nothing. Retries of requests up to seq then have an unknown outcome.
+func (ids *requestIDs) install(now Time, p *partition, seq uint64, chunks [][]byte) {
+	ids.forgetAll(p, seq)
 	marks, from, through, err := decodeRequests(chunks)
 	if err != nil || len(chunks) == 0 || through < seq {
 		return
@@ -120,33 +121,33 @@ func (c *Core) installRequests(p *partition, seq uint64, chunks [][]byte) {
 		if m.seq > seq {
 			break // arrives through the log
 		}
-		m.at = c.now
+		m.at = now
 		p.requests.recent.push(m)
-		c.requestCount++
+		ids.count++
 	}
 }
 
 const recoverChunk = 512 // entries read at a time
 
-// loadRequests reads request IDs from the log after a restart. It reads those of the last Config.RequestsFor,
+// load reads request IDs from the log after a restart. It reads those of the last Config.RequestsFor,
 // counted back from the newest entry, and those of all entries that may not be committed. By their hybrid times,
 // entries may be closer together than they really were. So Config.MaxRequests is a limit as well.
-func (c *Core) loadRequests(p *partition, r *entry.Recovered) error {
+func (ids *requestIDs) load(now Time, disk Disk, p *partition, r *entry.Recovered) error {
 	p.requests.from = r.Trim
 	horizon := uint64(0)
-	if window := uint64(c.cfg.RequestsFor.Milliseconds()); p.hybrid>>16 > window {
+	if window := uint64(ids.keptFor.Milliseconds()); p.hybrid>>16 > window {
 		horizon = p.hybrid>>16 - window
 	}
 	var chunks [][]requestMark // newest first
 	for to := r.Last; to > r.Trim; {
 		from := max(r.Trim+1, to-min(to-1, recoverChunk-1))
-		chunk, old, err := c.readRequests(p, from, to, horizon)
+		chunk, old, err := readRequests(now, disk, p, from, to, horizon)
 		if err != nil {
 			return err
 		}
 		chunks = append(chunks, chunk)
-		c.requestCount += len(chunk)
-		if to = from - 1; (old || c.requestCount >= c.cfg.MaxRequests) && to <= r.Applied {
+		ids.count += len(chunk)
+		if to = from - 1; (old || ids.count >= ids.most) && to <= r.Applied {
 			p.requests.from = to
 			break
 		}
@@ -161,10 +162,10 @@ func (c *Core) loadRequests(p *partition, r *entry.Recovered) error {
 
 // readRequests reads the requests of the entries from..to. old means that the first of these entries is older than
 // horizon.
-func (c *Core) readRequests(p *partition, from, to, horizon uint64) (marks []requestMark, old bool, err error) {
+func readRequests(now Time, disk Disk, p *partition, from, to, horizon uint64) (marks []requestMark, old bool, err error) {
 	var e entry.Entry
 	for next := from; next <= to; {
-		encoded, err := c.disk.Entries(p.id, next, to, 1<<20)
+		encoded, err := disk.Entries(p.id, next, to, 1<<20)
 		if err != nil {
 			return nil, false, fmt.Errorf("replica: partition %d: recent requests: %w", p.id, err)
 		}
@@ -176,7 +177,7 @@ func (c *Core) readRequests(p *partition, from, to, horizon uint64) (marks []req
 				old = e.Millis() < horizon
 			}
 			if !e.Request.IsZero() {
-				marks = append(marks, requestMark{id: e.Request, seq: e.Seq, at: c.now, number: e.Number(), existed: e.Existed})
+				marks = append(marks, requestMark{id: e.Request, seq: e.Seq, at: now, number: e.Number(), existed: e.Existed})
 			}
 			next = e.Seq + 1
 		}

@@ -27,12 +27,12 @@ func bareCore() *Core {
 // remembering returns a core with one partition, and a function that adds the entry of request n to it.
 func remembering(requestsFor, maxRequests int) (*Core, *partition, func(n uint64)) {
 	c := bareCore()
-	c.cfg.RequestsFor, c.cfg.MaxRequests = time.Duration(requestsFor), maxRequests
+	c.ids.keptFor, c.ids.most = time.Duration(requestsFor), maxRequests
 	p := c.partition(0)
 	return c, p, func(n uint64) {
 		p.last++
 		c.now += Time(time.Millisecond)
-		c.remember(p, &entry.Entry{
+		c.ids.remember(c.now, p, &entry.Entry{
 			Seq: p.last, Request: testRequest(n), Op: entry.OpPut, Key: []byte("k"), Existed: n%2 == 0,
 			Value: []byte("-12"), IsNumber: n%3 == 0,
 		})
@@ -50,7 +50,7 @@ func TestRequestsAreRememberedForAWhile(t *testing.T) {
 		}
 	}
 	require.Equal(t, uint64(449), p.requests.from)
-	require.Equal(t, 51, c.requestCount)
+	require.Equal(t, 51, c.ids.count)
 	for n := uint64(1); n <= 500; n++ {
 		m, ok := p.requests.find(0, testRequest(n))
 		require.Equal(t, n > 449, ok, n)
@@ -61,7 +61,7 @@ func TestRequestsAreRememberedForAWhile(t *testing.T) {
 		}
 	}
 	require.Len(t, p.requests.index, 51)
-	c.forgetAbove(p, 480)
+	c.ids.forgetAbove(p, 480)
 	p.last = 480
 	_, ok := p.requests.find(0, testRequest(481))
 	require.False(t, ok)
@@ -77,14 +77,14 @@ func TestRequestsAreBounded(t *testing.T) {
 	for n := uint64(1); n <= 1000; n++ {
 		push(n)
 	}
-	require.Equal(t, 100, c.requestCount)
+	require.Equal(t, 100, c.ids.count)
 	require.Equal(t, uint64(900), p.requests.from)
 	p.applied = 900
 	for n := uint64(1001); n <= 1010; n++ {
 		p.last++
-		c.remember(p, &entry.Entry{Seq: p.last, Request: testRequest(n), Op: entry.OpPut, Key: []byte("k")})
+		c.ids.remember(c.now, p, &entry.Entry{Seq: p.last, Request: testRequest(n), Op: entry.OpPut, Key: []byte("k")})
 	}
-	require.Equal(t, 110, c.requestCount, "what is not applied is not forgotten")
+	require.Equal(t, 110, c.ids.count, "what is not applied is not forgotten")
 }
 
 func TestRequestsTravelWithSnapshots(t *testing.T) {
@@ -98,9 +98,9 @@ func TestRequestsTravelWithSnapshots(t *testing.T) {
 	require.NoError(t, CheckRequests(chunks))
 	to := bareCore()
 	q := to.partition(0)
-	to.installRequests(q, 2100, chunks)
+	to.ids.install(to.now, q, 2100, chunks)
 	require.Equal(t, uint64(90), q.requests.from)
-	require.Equal(t, 2000, to.requestCount)
+	require.Equal(t, 2000, to.ids.count)
 	for n := uint64(1); n <= 3000; n++ {
 		m, ok := q.requests.find(0, testRequest(n))
 		require.Equal(t, n <= 2000, ok)
@@ -113,9 +113,9 @@ func TestRequestsTravelWithSnapshots(t *testing.T) {
 	for name, chunks := range map[string][][]byte{
 		"none": nil, "too early": chunks, "cut short": {chunks[0][:50]}, "in another order": {chunks[1], chunks[0]},
 	} {
-		to.installRequests(q, 3200, chunks)
+		to.ids.install(to.now, q, 3200, chunks)
 		require.Equal(t, uint64(3200), q.requests.from, name)
-		require.Zero(t, to.requestCount, name)
+		require.Zero(t, to.ids.count, name)
 	}
 }
 
@@ -147,7 +147,7 @@ func FuzzRequests(f *testing.F) {
 			require.Greater(t, m.seq, from)
 		}
 		to := bareCore()
-		to.installRequests(to.partition(0), 1<<40, [][]byte{b})
+		to.ids.install(to.now, to.partition(0), 1<<40, [][]byte{b})
 	})
 }
 

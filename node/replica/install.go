@@ -100,7 +100,8 @@ func (c *Core) flipTo(p *partition, ev *Installed) {
 		p.epochs = append(p.epochs, entry.EpochStart{Epoch: ev.SeqEpoch, First: ev.Seq})
 	}
 	p.hybrid = max(p.hybrid, ev.HybridTime)
-	c.installRequests(p, ev.Seq, ev.Requests)
+	p.tailIndex, p.idempotent, p.expiresFrom = tailIndex{}, nil, 0
+	c.ids.install(c.now, p, ev.Seq, ev.Requests)
 	c.record(p, entry.Record{
 		Kind: entry.RecordFlip, Generation: ev.Generation, Seq: ev.Seq, Epoch: ev.SeqEpoch, Payload: entry.EncodeFlip(ev.HybridTime),
 	})

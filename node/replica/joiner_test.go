@@ -167,13 +167,13 @@ func TestLostDiskIsNoSilentNode(t *testing.T) {
 func TestRepeatsTakeOnePlace(t *testing.T) {
 	c := opened(t).nodes[0].core
 	for attempt := range uint32(1000) {
-		_, refused := c.attempted(entry.RequestID{1}, attempt+2)
+		_, refused := c.ids.attempts.note(c.now, entry.RequestID{1}, attempt+2)
 		require.False(t, refused)
 	}
-	require.Equal(t, 1, c.attemptOrder.len())
+	require.Equal(t, 1, c.ids.attempts.order.len())
 	c.now += attemptsKept
-	_, refused := c.attempted(entry.RequestID{2}, 2)
+	_, refused := c.ids.attempts.note(c.now, entry.RequestID{2}, 2)
 	require.False(t, refused)
-	require.Len(t, c.attempts, 1)
-	require.Equal(t, 1, c.attemptOrder.len())
+	require.Len(t, c.ids.attempts.highest, 1)
+	require.Equal(t, 1, c.ids.attempts.order.len())
 }

@@ -51,15 +51,6 @@ func (c *Core) jumpIfReady(p *partition) {
 	}
 	p.epochs = append(p.epochs[:0], entry.EpochStart{Epoch: p.config.Epoch, First: floor})
 	c.record(p, entry.Record{Kind: entry.RecordJump, Seq: floor, Epoch: p.config.Epoch, Payload: entry.EncodeJump(from)})
-	c.forgetRequests(p, floor)
+	c.ids.forgetAll(p, floor) // a retry may belong to a lost entry, so its outcome is unknown
 	c.beginEpoch(p)
-}
-
-// forgetRequests makes p forget all requests up to seq. A retry of a request from before the jump may belong to a lost
-// entry, so its answer is that the outcome is unknown.
-func (c *Core) forgetRequests(p *partition, seq uint64) {
-	r := &p.requests
-	c.requestCount -= r.recent.len()
-	r.recent.cut(0)
-	r.index, r.indexed, r.from = nil, 0, seq
 }

@@ -24,23 +24,32 @@ type route struct {
 	primary ring.Replica
 }
 
-// learnRoute notes the primary of a decided configuration.
-func (c *Core) learnRoute(config *ring.Partition) {
-	if config.Epoch > c.routes[config.ID].epoch {
-		c.routes[config.ID] = route{config.Epoch, config.Primary}
+// router carries the messages of one node's transactions.
+type router struct {
+	self   ring.Replica
+	node   *Core                      // has the peers and the partitions
+	routes map[ring.PartitionID]route // of all partitions
+	local  fifo[*txn.Message]         // for partitions of this node; empty between two steps
+	relay  int                        // index in Core.order of the peer that nextRelay checked last
+}
+
+// learn notes the primary of a decided configuration.
+func (r *router) learn(config *ring.Partition) {
+	if config.Epoch > r.routes[config.ID].epoch {
+		r.routes[config.ID] = route{config.Epoch, config.Primary}
 	}
 }
 
 // send queues a message for the primary of m.To.
-func (c *Core) send(m *txn.Message) {
-	to := c.routes[m.To].primary
-	if to == c.cfg.Self {
-		c.local.push(m)
+func (r *router) send(m *txn.Message) {
+	to := r.routes[m.To].primary
+	if to == r.self {
+		r.local.push(m)
 		return
 	}
-	q := c.peers[to]
-	if (q == nil || !c.usable(q)) && !m.Forwarded {
-		if other := c.nextRelay(); other != nil {
+	q := r.node.peers[to]
+	if (q == nil || !r.node.usable(q)) && !m.Forwarded {
+		if other := r.nextRelay(); other != nil {
 			q = other
 		}
 	}
@@ -54,44 +63,44 @@ func (c *Core) send(m *txn.Message) {
 	if q.messageBytes+bytes <= limit {
 		q.messages.push(m)
 		q.messageBytes += bytes
-		c.wakePeer(q)
+		r.node.wakePeer(q)
 	}
 }
 
 // nextRelay returns the peers that answer, in turn, because some of them may not reach the primary either. It returns nil if
 // none answers.
-func (c *Core) nextRelay() *peer {
-	for range c.order {
-		c.relay = (c.relay + 1) % len(c.order)
-		if q := c.order[c.relay]; c.usable(q) {
+func (r *router) nextRelay() *peer {
+	for range r.node.order {
+		r.relay = (r.relay + 1) % len(r.node.order)
+		if q := r.node.order[r.relay]; r.node.usable(q) {
 			return q
 		}
 	}
 	return nil
 }
 
-// receiveMessage passes a message to its partition, or forwards it.
-func (c *Core) receiveMessage(m *txn.Message) {
-	if p := c.partitions[m.To]; p != nil && p.table != nil {
+// receive passes a message to its partition, or forwards it.
+func (r *router) receive(m *txn.Message) {
+	if p := r.node.partitions[m.To]; p != nil && p.table != nil {
 		p.table.Receive(m)
 		return
 	}
-	if !m.Forwarded && c.routes[m.To].primary != c.cfg.Self {
+	if !m.Forwarded && r.routes[m.To].primary != r.self {
 		forwarded := *m
 		forwarded.Forwarded = true
-		c.send(&forwarded)
+		r.send(&forwarded)
 	}
 }
 
 // deliverLocal delivers the messages between partitions of this node.
-func (c *Core) deliverLocal() {
+func (r *router) deliverLocal() {
 	for {
-		m, ok := c.local.peek()
+		m, ok := r.local.peek()
 		if !ok {
 			return
 		}
-		c.local.pop()
-		c.receiveMessage(m)
+		r.local.pop()
+		r.receive(m)
 	}
 }
 

@@ -40,7 +40,7 @@ type partition struct {
 
 	tail        fifo[tailEntry] // the newest entries; they stay in memory until they are applied
 	tailBase    uint64          // the entry before tail
-	requests    requestIDs
+	requests    partitionRequests
 	tailIndex   tailIndex
 	idempotent  map[string]uint64 // seq of the entry in tail by idempotency key; nil until there is one
 	expiresFrom uint64            // no key in the applied state expires earlier, in Unix milliseconds; 0: not known
@@ -201,7 +201,7 @@ func (c *Core) truncate(p *partition, seq uint64) {
 	}
 	p.tail.cut(keep)
 	p.tailIndex = tailIndex{}
-	c.forgetAbove(p, seq)
+	c.ids.forgetAbove(p, seq)
 	p.last = seq
 	p.durable = min(p.durable, seq)
 	p.rewrites++
@@ -226,7 +226,7 @@ func (c *Core) promise(p *partition, config ring.Partition) {
 // adopt makes p follow config and outputs the record of the promise.
 func (c *Core) adopt(p *partition, config ring.Partition) {
 	p.config = config
-	c.learnRoute(&config)
+	c.router.learn(&config)
 	p.restarted = false
 	p.asked, p.closing, p.blocked, p.tells = nil, nil, "", false
 	c.voidFetch(p)
@@ -258,7 +258,7 @@ func (c *Core) resign(p *partition) {
 
 // configure processes a configuration that the coordinators have decided.
 func (c *Core) configure(config *ring.Partition) {
-	c.learnRoute(config)
+	c.router.learn(config)
 	known := c.partitions[config.ID]
 	member := config.IsInSync(c.cfg.Self) || config.IsJoining(c.cfg.Self)
 	if known == nil && !member {
@@ -332,7 +332,7 @@ func (c *Core) answer(a Answer) {
 	case nil:
 	case *txn.Message: // see partitionLog.SendLeased
 		if a.Verdict == OK {
-			c.send(token)
+			c.router.send(token)
 		}
 	default:
 		c.Out.Answers = append(c.Out.Answers, a)

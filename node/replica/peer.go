@@ -207,7 +207,7 @@ func (c *Core) received(ev *Received) {
 		c.receiveBeaconAck(q, f.BeaconAck)
 	}
 	for _, m := range f.Messages {
-		c.receiveMessage(m)
+		c.router.receive(m)
 	}
 }
 

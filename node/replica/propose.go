@@ -299,7 +299,7 @@ func (c *Core) push(p *partition, t tailEntry) {
 	c.tailBytes += len(t.bytes)
 	p.last = e.Seq
 	p.hybrid = max(p.hybrid, e.HybridTime)
-	c.remember(p, e)
+	c.ids.remember(c.now, p, e)
 	p.noteIdempotent(e)
 	p.noteTailExpiry(e)
 	c.record(p, entry.Record{Kind: entry.RecordEntry, Seq: e.Seq, Epoch: e.Epoch, Payload: t.bytes})

@@ -81,7 +81,7 @@ type transactionHost struct{ c *Core }
 
 func (h transactionHost) Now() txn.Time       { return txn.Time(h.c.now) }
 func (h transactionHost) Millis() uint64      { return h.c.millis() }
-func (h transactionHost) Send(m *txn.Message) { h.c.send(m) }
+func (h transactionHost) Send(m *txn.Message) { h.c.router.send(m) }
 
 func (h transactionHost) TickAt(at txn.Time) {
 	if out := &h.c.Out; out.TickAt == 0 || Time(at) < out.TickAt {
