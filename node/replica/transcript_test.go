@@ -1,11 +1,8 @@
 package replica
 
 import (
-	"flag"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,53 +10,35 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/golden"
 	"github.com/kringdb/kring/ring"
 )
-
-var rewrite = flag.Bool("rewrite", false, "replace the output in testdata/*.txt")
 
 // TestTranscripts runs the commands of each transcript, and compares what the nodes do with its indented lines.
 // README.md explains the notation.
 func TestTranscripts(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.txt")
-	require.NoError(t, err)
-	require.NotEmpty(t, files)
-	for _, file := range files {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			want, err := os.ReadFile(file)
-			require.NoError(t, err)
-			s := newTranscript(t)
-			for line := range strings.Lines(string(want)) {
-				if !strings.HasPrefix(line, " ") {
-					s.text.WriteString(line)
-				}
-				if command, ok := strings.CutPrefix(line, "> "); ok {
-					s.run(strings.Fields(command))
-					s.settle()
-				}
-			}
-			if *rewrite {
-				require.NoError(t, os.WriteFile(file, []byte(s.text.String()), 0o644))
-				return
-			}
-			require.Equal(t, string(want), s.text.String(), "run go test ./node/replica -run Transcripts -rewrite, and read the difference")
-		})
-	}
+	golden.Scripts(t, "testdata/*.txt", func(t *testing.T, out *strings.Builder) func(string) {
+		s := newTranscript(t, out)
+		return func(command string) {
+			s.run(strings.Fields(command))
+			s.settle()
+		}
+	})
 }
 
 // transcript writes down what the nodes of a rig do. A nil transcript writes nothing.
 type transcript struct {
 	*rig
-	text   strings.Builder
+	text   *strings.Builder
 	began  Time
 	config ring.Partition      // the newest decision of the coordinators
 	shown  map[*rigNode]string // the role in which each node was last shown
 }
 
-func newTranscript(t *testing.T) *transcript {
+func newTranscript(t *testing.T, out *strings.Builder) *transcript {
 	r := mended(t)
 	r.pass(time.Second) // beacons bring the commit point to the followers
-	r.transcript = &transcript{rig: r, began: r.now, config: r.partition(1, 0), shown: map[*rigNode]string{}}
+	r.transcript = &transcript{rig: r, text: out, began: r.now, config: r.partition(1, 0), shown: map[*rigNode]string{}}
 	for _, n := range r.nodes {
 		r.transcript.shown[n] = n.core.partitions[0].role.String()
 	}
@@ -137,7 +116,7 @@ func (s *transcript) decide(next ring.Partition) {
 var onlyInSimulator = strings.NewReplacer("p0 ", "", " by op 0", "", " version 0", "")
 
 func (s *transcript) line(text string) {
-	fmt.Fprintf(&s.text, "  %4d ms  %s\n", time.Duration(s.now-s.began).Milliseconds(), onlyInSimulator.Replace(text))
+	fmt.Fprintf(s.text, "  %4d ms  %s\n", time.Duration(s.now-s.began).Milliseconds(), onlyInSimulator.Replace(text))
 }
 
 func (s *transcript) say(n *rigNode, format string, args ...any) {

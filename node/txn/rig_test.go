@@ -25,7 +25,7 @@ type rig struct {
 	partitions []*rigPartition
 	messages   []*Message
 	answers    map[string]Result // by the name of the request
-	text       strings.Builder
+	text       *strings.Builder
 }
 
 // rigPartition is the Host and the Log of one partition.
@@ -49,7 +49,7 @@ type rigPartition struct {
 const rigStart = Time(time.Hour)
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, now: rigStart, answers: make(map[string]Result)}
+	r := &rig{t: t, now: rigStart, text: new(strings.Builder), answers: make(map[string]Result)}
 	for id := range ring.PartitionID(3) {
 		p := &rigPartition{rig: r, id: id, values: make(map[string]entry.State), slots: make(map[uint32]*entry.Entry)}
 		r.partitions = append(r.partitions, p)
@@ -69,7 +69,7 @@ func runName(id entry.RunID) string {
 func (r *rig) of(name string) *rigPartition { return r.partitions[strings.ToUpper(name)[0]-'A'] }
 
 func (p *rigPartition) say(format string, args ...any) {
-	fmt.Fprintf(&p.text, "  %4d ms  %s %s\n", time.Duration(p.now-rigStart).Milliseconds(), nameOf(p.id), fmt.Sprintf(format, args...))
+	fmt.Fprintf(p.text, "  %4d ms  %s %s\n", time.Duration(p.now-rigStart).Milliseconds(), nameOf(p.id), fmt.Sprintf(format, args...))
 }
 
 func (p *rigPartition) open() {
@@ -331,7 +331,7 @@ func (r *rig) requireEmpty() {
 		m, t := p.machine, p.table
 		require.Empty(r.t, p.slots)
 		require.Empty(r.t, m.active)
-		require.Equal(r.t, [5]int{}, [5]int{m.waiting, m.waitingBytes, m.lockedBytes, m.decisions, m.reservedKeys})
+		require.Equal(r.t, [7]int{}, [7]int{m.loading, m.loadingBytes, m.waiting, m.waitingBytes, m.lockedBytes, m.decisions, m.reservedKeys})
 		require.Zero(r.t, len(t.locked)+len(t.locks)+len(t.runs)+len(t.requests)+len(t.idempotent)+len(t.awaited)+len(t.prepares)+len(t.reserved))
 		require.Len(r.t, t.slots.free, int(t.slots.next))
 	}

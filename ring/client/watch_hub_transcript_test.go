@@ -2,19 +2,16 @@ package client
 
 import (
 	"errors"
-	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/golden"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
-
-var updateTranscripts = flag.Bool("update-transcripts", false, "rewrite testdata/hub")
 
 const hubNotation = `# "follow p1 after 2" asks for a live run whenever partition 1 has new entries. "read" asks for old entries once.
 # "p1 (2, 4]: a1@3" is a run with entries 3 and 4, of which entry 3 changes the watched key a1. "g" is the hub's generation.
@@ -162,13 +159,7 @@ func TestHubTranscripts(t *testing.T) {
 		s.transcript.WriteString(hubNotation)
 		tell(s)
 		require.NoError(t, s.failure, name)
-		path := "testdata/hub/" + name + ".txt"
-		if *updateTranscripts {
-			require.NoError(t, os.WriteFile(path, []byte(s.transcript.String()), 0o644))
-		}
-		want, err := os.ReadFile(path)
-		require.NoError(t, err)
-		require.Equal(t, string(want), s.transcript.String(), "after a review, go test -run HubTranscripts -update-transcripts")
+		golden.Compare(t, "testdata/hub/"+name+".txt", s.transcript.String())
 	}
 }
 
