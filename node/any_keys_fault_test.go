@@ -55,6 +55,15 @@ type trappedStore struct {
 
 func (s *trappedStore) Full() bool { return s.cluster.full.Load() == s.Identity().Node }
 
+// Head returns its result late if the test has made the key cold.
+func (s *trappedStore) Head(p ring.PartitionID, key []byte) (store.Value, int, bool, error) {
+	v, size, found, err := s.Store.Head(p, key)
+	if wait, ok := s.cluster.cold.LoadAndDelete(string(key)); ok {
+		wait.(func())()
+	}
+	return v, size, found, err
+}
+
 func (s *trappedStore) reach(at moment, op entry.Op) {
 	t := s.cluster.trap.Load()
 	if t != nil && t.node == s.Identity().Node && t.op == op && t.moment == at && s.cluster.trap.CompareAndSwap(t, nil) {
@@ -93,6 +102,7 @@ type trapped struct {
 	cl   *client.Client
 	a, b []byte
 	trap atomic.Pointer[trap]
+	cold sync.Map      // by key: a function for which the next Head waits
 	full atomic.Value  // the ID of a node whose disk is nearly full
 	free atomic.Uint64 // bytes, of every disk
 	room atomic.Bool   // that disk still has half of its reserve

@@ -56,3 +56,18 @@ func TestManyKeysNeedTheirLevel(t *testing.T) {
 	}
 	require.Equal(t, kverr.UpgradeFirst, c.request(request).GetCode())
 }
+
+// TestReadLimit: a node sends no values beyond the limit of a request. The client then reads such a partition alone.
+func TestReadLimit(t *testing.T) {
+	c := newCluster(t, 3, anyKeys)
+	cl, large := c.client(), string(make([]byte, client.MaxAtomicBytes/4+1))
+	keys := [][]byte{keyIn(0, "a"), keyIn(1, "a"), keyIn(2, "a"), keyIn(3, "a")}
+	_, err := cl.Put(t.Context(), keys[2], []byte(large))
+	require.NoError(t, err)
+	for limit, want := range map[int]kverr.Code{len(large) - 1: kverr.ValueTooLarge, len(large): 0} {
+		get := []*kringv1.Request_Part{{Op: kringv1.Op_OP_GET, Key: keys[2]}}
+		resp := c.request(&kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Key: keys[2], Parts: get, ReadLimit: uint32(limit)})
+		require.Equal(t, want, resp.GetCode())
+	}
+	require.True(t, valuesOf(t, cl, keys...)[2] == large)
+}

@@ -53,6 +53,11 @@
 // Package txn has their rules. Each open primary has a txn.Table, which decides whether a request waits for a lock
 // (txn_host.go). Its messages travel in the same frames as entries (messages.go).
 //
+// # Reads from the disk
+//
+// With Config.DefersReads, no method reads the disk after New. The core asks its caller for each read (Output.Loads), and the
+// request waits until the result returns as an event. So a slow disk delays only the requests that need it.
+//
 // # Rules
 //
 // Comments name rules by number. README.md lists them with their code and tests, and has six transcripts of the protocol.

@@ -190,3 +190,43 @@ func TestDeleteMarks(t *testing.T) {
 	marks.Note(&entry.Entry{Seq: 7, Op: entry.OpExpire, Key: []byte("expired")})
 	require.Equal(t, []uint64{6, 5, 7}, []uint64{marks.Of([]byte("gone")), marks.Of([]byte("put")), marks.Of([]byte("expired"))})
 }
+
+// TestStalledParticipantKeepsNoLockElsewhere: a participant answers every message, but cannot commit its Prepare.
+func TestStalledParticipantKeepsNoLockElsewhere(t *testing.T) {
+	r := newRig(t)
+	r.do("stall C", "T1: a=1 b=1 c=1", "wait 1300ms")
+	require.Equal(t, "unavailable", r.outcome("T1"))
+	require.False(t, r.of("B").table.Locked([]byte("b")))
+
+	r.do("T2: a=2 b=2 c2=2")
+	require.Equal(t, "partition 2 has a key of the transaction, and commits nothing", r.answers["T2"].Reason)
+	require.False(t, r.of("B").table.Locked([]byte("b")))
+	r.do("resume C", "T3: a=3 b=3 c=3")
+	require.Equal(t, "ok", r.outcome("T3"))
+	r.requireEmpty()
+}
+
+// TestUnusedTurnPassesOn: a run that ends in the queue, or whose home falls silent, delays the next one only briefly.
+func TestUnusedTurnPassesOn(t *testing.T) {
+	for fault, delay := range map[string]string{"failover C": "0s", "cut C": "200ms"} {
+		r := newRig(t)
+		r.do("stall A", "T1: a=1 b=1", "wait 10ms", "T2: c=2 b=2", "wait 10ms", "T3: a3=3 b=3", fault, "resume A", "wait "+delay)
+		require.Equal(t, "ok", r.outcome("T3"), fault)
+		r.do("mend C")
+		r.requireEmpty()
+	}
+}
+
+// TestLimitsGrowOnSlowDisks: a reservation outlasts the commits for which its owner waits.
+func TestLimitsGrowOnSlowDisks(t *testing.T) {
+	r := newRig(t)
+	b := r.of("B")
+	for _, took := range []time.Duration{100 * time.Millisecond, time.Minute, 100 * time.Millisecond, 100 * time.Millisecond} {
+		b.machine.NoteCommit(took)
+	}
+	b.table.Reserve(7, [][]byte{[]byte("b")})
+	r.do("T1: b=1", "wait 340ms")
+	require.Equal(t, "waits", r.outcome("T1"))
+	r.do("wait 10ms")
+	require.Equal(t, "ok", r.outcome("T1"))
+}

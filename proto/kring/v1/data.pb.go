@@ -197,9 +197,9 @@ type Request struct {
 	IdempotencyKey  []byte `protobuf:"bytes,16,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`    // mutations: at most 255 bytes; the first answer is kept for 10 minutes. Absent: none
 	IdempotencyHash []byte `protobuf:"bytes,17,opt,name=idempotency_hash,json=idempotencyHash,proto3" json:"idempotency_hash,omitempty"` // of all that the caller asked for; 8 to 32 bytes with idempotency_key
 	// transact: 1 to 10,000 parts with different keys. Either all are gets, or none is. Request.key is the key of the first
-	// part. Below cluster level 6, there are at most 128 parts, and their keys belong to one partition.
+	// part. At cluster level 6, there are at most 1,024 parts. Below it, there are at most 128, in one partition.
 	Parts []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
-	// A random number; 0: none. A transaction of gets reserves its keys under this number for at most 50 ms. Any other
+	// A random number; 0: none. A transaction of gets reserves its keys under this number for about 50 ms. Any other
 	// transaction or mutation passes that reservation and ends it. From cluster level 6 on.
 	Reservation  uint64 `protobuf:"fixed64,19,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	NoDefaultTtl bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
