@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/kringdb/kring/ring"
 )
@@ -120,6 +121,11 @@ func (e *Entry) decodeParts() error {
 		}
 		if len(value) > 0 {
 			part.Value = value[:len(value):len(value)]
+		}
+		if n := len(e.Parts); n == cap(e.Parts) && n > 0 {
+			// The remaining parts are probably as long as the earlier ones. Growing by steps would copy thousands of them again.
+			remaining := len(d.b) / ((len(e.Value) - len(d.b)) / (n + 1))
+			e.Parts = slices.Grow(e.Parts, 1+min(remaining, 32*n))
 		}
 		e.Parts = append(e.Parts, part)
 	}

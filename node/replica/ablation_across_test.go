@@ -215,6 +215,12 @@ func crossingFailovers(p *profile) {
 	p.often = func(w *world) { w.crash(pick(w, w.nodes...)) }
 }
 
+// crossingEchoes is crossing in which most messages arrive twice, and many get lost.
+func crossingEchoes(p *profile) {
+	crossing(p)
+	p.echoes, p.loss, p.clients = 0.9, 0.08, 2
+}
+
 // crossingDeposed is crossing in which a deposed primary still exchanges the messages of transactions, but hears of no new epoch.
 func crossingDeposed(p *profile) {
 	crossing(p)
@@ -269,10 +275,10 @@ var acrossAblations = []ablation{
 	},
 	{rule: "3", what: "gets ignore locks", first: 119, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(isA[*Read])},
 	{rule: "3", what: "writes ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(proposes(true))},
-	{rule: "3", what: "expiries ignore locks", first: 109, seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
+	{rule: "3", what: "expiries ignore locks", first: 127, seeds: 4000, profile: crossingExpiries, onBefore: ignoringLocks(isA[*Expire])},
 	{rule: "3", what: "Prepares ignore locks", seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Prepare))},
-	{rule: "3", what: "decisions ignore locks", first: 83, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Vote))},
-	{rule: "4", what: "a get keeps what it has read under a lock", first: 362, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
+	{rule: "3", what: "decisions ignore locks", first: 180, seeds: 2000, profile: crossingCalmly, onBefore: ignoringLocks(carries(txn.Vote))},
+	{rule: "4", what: "a get keeps what it has read under a lock", first: 1187, seeds: 4000, profile: crossingCalmly, onBefore: zeroing("releasedAt")},
 	{
 		rule: "5", what: "younger runs wait too", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{appending: onOp(entry.OpPrepare, func(_ *brokenLog, e *entry.Entry) { e.Run.Age.Millis = math.MaxUint64 })}),
@@ -286,7 +292,7 @@ var acrossAblations = []ablation{
 		})}),
 	},
 	{rule: "6", what: "a decided run is aborted after a timeout", seeds: 2000, profile: crossingFailovers, onAfter: breaking(logHooks{answer: abortUnknown})},
-	{rule: "7", what: "a Commit takes any lock of its run", first: 1377, seeds: 4000, profile: crossingFailovers, onAfter: breaking(logHooks{}), onReceive: commitAnyLock},
+	{rule: "7", what: "a Commit takes any lock of its run", first: 428, seeds: 4000, profile: crossingEchoes, onAfter: breaking(logHooks{}), onReceive: commitAnyLock},
 	{
 		rule: "7", what: "a participant confirms before its Resolve is committed", seeds: 2000, profile: crossingCalmly,
 		onAfter: breaking(logHooks{appended: onOp(entry.OpResolve, func(l *brokenLog, e *entry.Entry) {
@@ -325,11 +331,11 @@ var acrossAblations = []ablation{
 			l.transactionHost.Send(m)
 		}}),
 	},
-	{rule: "10", what: "a home calls a run unknown without a lease", first: 228, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Abort})},
-	{rule: "10", what: "a participant without the lock confirms without a lease", first: 265, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Confirm})},
-	{rule: "10", what: "a participant's condition fails without a lease", first: 319, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Vote})},
+	{rule: "10", what: "a home calls a run unknown without a lease", first: 1099, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Abort})},
+	{rule: "10", what: "a participant without the lock confirms without a lease", first: 312, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Confirm})},
+	{rule: "10", what: "a participant's condition fails without a lease", first: 401, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleased: txn.Vote})},
 	{rule: "10", what: "a home's condition fails without a lease", seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleasedAnswers: []txn.Outcome{txn.ConditionFailed}})},
-	{rule: "10", what: "a home reads without a lease", first: 1832, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleasedAnswers: []txn.Outcome{txn.OK}})},
+	{rule: "10", what: "a home reads without a lease", first: 3616, seeds: 20000, profile: crossingDeposed, onAfter: breaking(logHooks{unleasedAnswers: []txn.Outcome{txn.OK}})},
 	{rule: "11", what: "a new primary loads no locks", seeds: 2000, profile: crossingFailovers, loadsNo: entry.OpPrepare},
 	{rule: "11", what: "a new primary loads no decisions", seeds: 2000, profile: crossingFailovers, loadsNo: entry.OpDecide},
 	{rule: "12", what: "a read has one round", seeds: 2000, profile: crossingCalmly, readsOnce: true},
@@ -349,7 +355,7 @@ func TestAblationsAcross(t *testing.T) {
 	if testing.Short() || raced {
 		t.Skip("long, and without goroutines of its own")
 	}
-	for _, profile := range []func(*profile){crossingFailovers, crossingDeposed, crossingCalmly, crossingExpiries} {
+	for _, profile := range []func(*profile){crossingFailovers, crossingEchoes, crossingDeposed, crossingCalmly, crossingExpiries} {
 		control := ablation{profile: profile, keepsLocks: true, onAfter: breaking(logHooks{})}
 		if seed, err := firstFailure(&control, 1, *controlCount/4, new([sightings]int)); err != nil {
 			t.Fatalf("nothing removed, and yet seed %d: %v", seed, err)

@@ -47,7 +47,7 @@ func (w *world) fillDisk() {
 // echo delivers some messages of a frame again, much later. They may arrive after their run has ended.
 func (w *world) echo(l *link, f *Frame) {
 	for _, m := range f.Messages {
-		if !w.healed && w.chance(0.1) {
+		if !w.healed && w.chance(max(0.1, w.profile.echoes)) {
 			w.deliver(l, &Frame{Messages: []*txn.Message{m}}, w.now+int64(w.between(0, pick(w, 30*time.Millisecond, time.Second))))
 		}
 	}

@@ -93,6 +93,8 @@ func (w *world) between(a, b time.Duration) time.Duration {
 
 // profile holds the parameters of a run.
 type profile struct {
+	echoes float64 // raises the share of messages that arrive twice
+
 	nodes, copies, partitions, keys, clients int
 	chaos                                    time.Duration // how long faults happen
 	think                                    time.Duration // pause of a client between operations, on average
