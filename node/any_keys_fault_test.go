@@ -55,6 +55,11 @@ type trappedStore struct {
 
 func (s *trappedStore) Full() bool { return s.cluster.full.Load() == s.Identity().Node }
 
+func (s *trappedStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
+	s.cluster.gets.Add(1)
+	return s.Store.Get(p, key)
+}
+
 // Head returns its result late if the test has made the key cold.
 func (s *trappedStore) Head(p ring.PartitionID, key []byte) (store.Value, int, bool, error) {
 	v, size, found, err := s.Store.Head(p, key)
@@ -102,6 +107,7 @@ type trapped struct {
 	cl   *client.Client
 	a, b []byte
 	trap atomic.Pointer[trap]
+	gets atomic.Int64  // of all stores
 	cold sync.Map      // by key: a function for which the next Head waits
 	full atomic.Value  // the ID of a node whose disk is nearly full
 	free atomic.Uint64 // bytes, of every disk
@@ -353,7 +359,7 @@ func TestVirtualOverloadKeepsNoLock(t *testing.T) {
 	})
 }
 
-// TestVirtualManyReadsOfALargeValue: the end of a lock does not make the node read a large value for all waiting requests at once.
+// TestVirtualManyReadsOfALargeValue: the end of a lock does not make the node read a large value for each waiting request.
 func TestVirtualManyReadsOfALargeValue(t *testing.T) {
 	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
 		const readers, size = 8, 2 << 20
@@ -372,17 +378,15 @@ func TestVirtualManyReadsOfALargeValue(t *testing.T) {
 			}()
 		}
 		await.Until(t, "all reads wait", func() bool { return c.primary(otherPartition).node.engine.transactions().Waiting == readers })
+		before := c.gets.Load()
 		resume()
 		require.NoError(t, <-done)
-		first := 0
 		for range readers {
 			v := <-values
 			require.EqualValues(t, size, v.Size)
-			if v.Attempts == 1 {
-				first++
-			}
+			require.Equal(t, 1, v.Attempts)
 		}
-		require.Equal(t, 2, first)
+		require.LessOrEqual(t, c.gets.Load()-before, int64(1), "the requests share one read")
 	})
 }
 
