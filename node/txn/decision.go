@@ -110,8 +110,9 @@ func (t *Table) finishReads() {
 // restoreDecision continues a run that an earlier primary has decided.
 func (t *Table) restoreDecision(e *entry.Entry) {
 	r := &run{Request: Request{ID: e.Request, Idempotency: e.Idempotency}, id: e.Run.ID, writes: true, seq: e.Seq, slot: e.Run.Slot}
+	r.window = t.machine.newWindow()
 	for _, v := range e.Run.Votes {
-		r.participants = append(r.participants, participant{partition: v.Partition, seq: v.Seq})
+		r.participants = append(r.participants, participant{partition: v.Partition, seq: v.Seq, work: shareWork})
 	}
 	put(&t.runs, r.id, r)
 	t.track(r)
@@ -123,10 +124,11 @@ func (t *Table) restoreDecision(e *entry.Entry) {
 func (t *Table) commit(r *run) {
 	t.enter(r, committing)
 	r.missing = len(r.participants)
+	r.window.open, r.window.next = 0, 0
 	for i := range r.participants {
-		r.participants[i].heardAt = r.since
-		t.sendCommit(r, &r.participants[i])
+		r.participants[i].asked = false
 	}
+	t.fillWindow(r)
 }
 
 func (t *Table) sendCommit(r *run, p *participant) {
@@ -142,6 +144,11 @@ func (t *Table) confirm(r *run, p *participant) {
 	}
 	p.confirmed = true
 	r.missing--
+	r.window.open -= p.work
+	if r.window.next < len(r.participants) {
+		r.sentAt = t.host.Now() // tickDecision waits while the window moves
+		t.fillWindow(r)
+	}
 	if r.missing > 0 {
 		return
 	}
@@ -166,9 +173,12 @@ func (t *Table) tickDecision(r *run) {
 	if r.state != committing || now < r.sentAt.add(resendAfter) {
 		return
 	}
-	r.sentAt = now
+	// Participants that do not answer may fill the window. The others must not keep their locks for that.
+	r.sentAt, r.window.next = now, len(r.participants)
 	for i := range r.participants {
-		if p := &r.participants[i]; !p.confirmed {
+		if p := &r.participants[i]; !p.asked {
+			t.include(r, i)
+		} else if !p.confirmed {
 			t.sendCommit(r, p)
 			if now >= p.heardAt.add(votePatience) {
 				t.machine.offline[p.partition] = true

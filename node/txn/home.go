@@ -54,9 +54,10 @@ type run struct {
 	missing      int           // votes or confirmations
 	size         ReadSize      // of the states in the votes
 	waiter       *waiter       // in the home's queue; nil: none
-	place        place         // in the queue of a participant
-	gate         int           // the index of the only participant that has got its Prepare; -1: all have
-	result       Result        // while reading
+	window       window
+	place        place  // in the queue of a participant
+	gate         int    // the index of the only participant that has got its Prepare; -1: no such wait
+	result       Result // while reading
 
 	seq, forgetSeq uint64 // of the OpDecide, and of the entry that forgets it; 0: not logged
 	slot           uint32
@@ -69,6 +70,8 @@ type participant struct {
 	states    []entry.State
 	confirmed bool
 	heardAt   Time
+	work      int  // see windowWork
+	asked     bool // it has got the Prepare, or after the decision the Commit
 	logged    bool // it has reported that its Prepare is logged
 }
 
@@ -100,7 +103,7 @@ func (t *Table) InProgress(idempotencyKey []byte) bool {
 // Begin starts a request that is neither in progress nor in the log. The home's keys must be free. Exactly one call of
 // Log.Answer follows for each token.
 func (t *Table) Begin(request *Request) {
-	r := &run{Request: *request, giveUpAt: t.giveUpAt(request.Deadline)}
+	r := &run{Request: *request, giveUpAt: t.giveUpAt(request.Deadline), window: t.machine.newWindow()}
 	if r.Stored == nil {
 		r.Stored = inMemory{}
 	}
@@ -164,7 +167,7 @@ func (t *Table) start(r *run) {
 	put(&t.runs, r.id, r)
 	r.participants, r.missing, r.size = make([]participant, len(r.Shares)-1), len(r.Shares)-1, ReadSize{}
 	for i := range r.participants {
-		r.participants[i] = participant{partition: r.Shares[i+1].Partition, heardAt: t.host.Now()}
+		r.participants[i] = participant{partition: r.Shares[i+1].Partition, heardAt: t.host.Now(), work: workOf(&r.Shares[i+1])}
 	}
 	r.gate = -1
 	t.enter(r, probing)
@@ -178,30 +181,23 @@ func (t *Table) start(r *run) {
 	}
 }
 
-// sendFirstPrepares asks all participants to lock their keys. If r has a hot key and no turn, it asks only the partition of
+// sendFirstPrepares asks the participants to lock their keys. If r has a hot key and no turn, it asks only the partition of
 // that key. The Remind makes that partition answer before its Prepare is committed.
 func (t *Table) sendFirstPrepares(r *run) {
+	r.window.open, r.window.next = 0, 0
 	if r.place.run.Number == 0 && len(r.participants) > 1 {
 		r.gate = t.machine.hot.first(r.Shares[1:], t.host.Now())
 	}
-	r.place = place{} // the Prepare takes it
-	if r.gate < 0 {
-		t.sendOtherPrepares(r)
+	if r.gate >= 0 {
+		t.include(r, r.gate)
+		t.remind(r)
 		return
 	}
-	t.sendPrepare(r, r.gate)
-	t.remind(r)
-}
-
-// sendOtherPrepares sends a Prepare to each participant that has not got one yet.
-func (t *Table) sendOtherPrepares(r *run) {
-	for i := range r.participants {
-		if i != r.gate {
-			r.participants[i].heardAt = t.host.Now()
-			t.sendPrepare(r, i)
-		}
+	t.fillWindow(r)
+	if i := r.participant(r.place.partition); r.place.run.Number != 0 && !r.participants[i].asked {
+		t.include(r, i)
 	}
-	r.gate = -1
+	r.place = place{} // the Prepare takes it
 }
 
 // hopeless ends r if one of the home's conditions fails already. That spares the participants their locks.
@@ -238,7 +234,7 @@ func (t *Table) awaits(r *run, p *participant) bool {
 	if r.state == probing {
 		return t.machine.offline[p.partition]
 	}
-	return p.seq == 0 && (r.gate < 0 || p == &r.participants[r.gate])
+	return p.seq == 0 && p.asked
 }
 
 func (t *Table) remind(r *run) {
@@ -276,11 +272,11 @@ func (t *Table) receiveAsHome(m *Message) {
 	switch {
 	case r.state == probing && !t.needsOffline(r):
 		t.start(r)
-	case r.state == voting && p.seq == 0:
+	case r.state == voting && p.seq == 0 && p.asked:
 		t.receiveBeforeVote(r, i, m)
 	case r.state == committing && m.Kind == Confirm:
 		t.confirm(r, p)
-	case r.state == committing && m.Kind == Ask && !p.confirmed:
+	case r.state == committing && m.Kind == Ask && p.asked && !p.confirmed:
 		t.sendCommit(r, p)
 	}
 }
@@ -290,7 +286,8 @@ func (t *Table) receiveBeforeVote(r *run, i int, m *Message) {
 	share := &r.Shares[i+1]
 	withStates := m.Outcome == ConditionFailed || m.Outcome == OK && !r.writes
 	if i == r.gate && (m.Kind == Pending || m.Kind == Vote && m.Outcome == OK) {
-		t.sendOtherPrepares(r)
+		r.gate = -1
+		t.fillWindow(r)
 	}
 	switch {
 	case m.Kind == Missing:
@@ -309,6 +306,8 @@ func (t *Table) receiveBeforeVote(r *run, i int, m *Message) {
 	default:
 		r.participants[i].seq, r.participants[i].states = m.Seq, m.States
 		r.missing--
+		r.window.open -= r.participants[i].work
+		t.fillWindow(r)
 		if r.missing == 0 {
 			t.enter(r, voted)
 			t.decideWhenFree(r)
@@ -342,7 +341,7 @@ func (t *Table) abort(r *run, except ring.PartitionID, reservation uint64) {
 		return
 	}
 	for i := range r.participants {
-		if p := &r.participants[i]; p.partition != except && (reservation != 0 || r.gate < 0 || i == r.gate) {
+		if p := &r.participants[i]; p.partition != except && (p.asked || reservation != 0) {
 			m := t.message(Abort, p.partition, r.id)
 			m.Reservation = reservation
 			t.host.Send(m)

@@ -230,3 +230,21 @@ func TestLimitsGrowOnSlowDisks(t *testing.T) {
 	r.do("wait 10ms")
 	require.Equal(t, "ok", r.outcome("T1"))
 }
+
+// TestLargeTransactionPassesThroughAWindow: a participant gets its Prepare and its Commit after earlier ones have answered. If
+// one of those stops after the decision, the others still get their Commits.
+func TestLargeTransactionPassesThroughAWindow(t *testing.T) {
+	r := newRig(t)
+	locked := func() bool { return r.of("C").table.Locked([]byte("c")) }
+	r.do("stall B", "stall A", "T1: a=1 b="+strings.Repeat("x", windowWork)+" c=1")
+	require.False(t, locked())
+	r.do("resume B")
+	require.True(t, locked())
+	r.do("stall B", "resume A", "wait 190ms")
+	require.True(t, locked())
+	r.do("wait 10ms")
+	require.False(t, locked())
+	r.do("resume B")
+	require.Equal(t, "ok", r.outcome("T1"))
+	r.requireEmpty()
+}
