@@ -17,14 +17,16 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// restHost is the fixed set of connections to one address. A connection is either in idle or used by one exchange.
+// restHost is the fixed set of connections to one address. A connection is in idle, in unused, or used by one exchange.
 type restHost struct {
 	address  string // HOST:PORT to dial
 	name     []byte // of the Host header
 	config   RESTConfig
-	secure   *tls.Config // nil: plain connections
-	token    string      // the value of the Authorization header
-	idle     chan *restConn
+	secure   *tls.Config    // nil: plain connections
+	token    string         // the value of the Authorization header
+	idle     chan *restConn // connected
+	unused   chan *restConn
+	dialing  chan struct{} // has an element for each exchange that may connect
 	silences silences
 }
 
@@ -48,12 +50,16 @@ const (
 	// checkIdle is the idle time after which a connection is checked before its next use. The check costs a system
 	// call.
 	checkIdle = 50 * time.Millisecond
+	// maxDialing is how many connections are opened at a time. Without a bound, a generator that is late opens thousands.
+	// It then spends its time on them, and its requests time out before it has sent them.
+	maxDialing = 64
 	// keepBodyBytes is the largest body buffer that a connection keeps for the next response.
 	keepBodyBytes = 1 << 20
 )
 
 func newRESTHost(u *url.URL, c RESTConfig) *restHost {
-	h := &restHost{address: u.Host, name: []byte(u.Host), config: c, idle: make(chan *restConn, c.Connections)}
+	h := &restHost{address: u.Host, name: []byte(u.Host), config: c}
+	h.idle, h.unused, h.dialing = make(chan *restConn, c.Connections), make(chan *restConn, c.Connections), make(chan struct{}, maxDialing)
 	port := "80"
 	if u.Scheme == "https" {
 		port, h.secure = "443", &tls.Config{MinVersion: tls.VersionTLS12}
@@ -69,14 +75,18 @@ func newRESTHost(u *url.URL, c RESTConfig) *restHost {
 		h.token = "Bearer " + c.Token
 	}
 	for range c.Connections {
-		h.idle <- &restConn{}
+		h.unused <- &restConn{}
 	}
 	return h
 }
 
 func (h *restHost) close() {
 	for range h.config.Connections {
-		(<-h.idle).disconnect()
+		select {
+		case c := <-h.idle:
+			c.disconnect()
+		case <-h.unused:
+		}
 	}
 }
 
@@ -128,7 +138,11 @@ func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (
 		return err
 	}
 	defer h.release(c)
+	dials := c.net == nil
 	sent, err := false, h.connect(ctx, c, deadline)
+	if dials {
+		<-h.dialing
+	}
 	if err == nil {
 		sent, err = c.talk(ctx, deadline, talk)
 	}
@@ -143,7 +157,8 @@ func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (
 	return lost(ctx, err, mutates && sent)
 }
 
-// acquire waits for an idle connection. If there is one already, acquire takes it without setting a timer.
+// acquire waits for a connection, and prefers an open one. If one is idle already, acquire takes it without setting a timer.
+// With a connection that is not open, the caller has a place in dialing.
 func (h *restHost) acquire(ctx context.Context, deadline time.Time) (*restConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, kverr.As(err)
@@ -155,14 +170,26 @@ func (h *restHost) acquire(ctx context.Context, deadline time.Time) (*restConn, 
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
-	select {
-	case c := <-h.idle:
-		return c, nil
-	case <-ctx.Done():
-		return nil, kverr.As(ctx.Err())
-	case <-timer.C:
-		return nil, kverr.Newf(kverr.Deadline, "no connection to %s became free in time", h.address)
+	dialing, unused := h.dialing, (chan *restConn)(nil)
+	var c *restConn
+	var err error
+	for c == nil && err == nil {
+		select {
+		case dialing <- struct{}{}:
+			dialing, unused = nil, h.unused
+		case c = <-unused:
+			return c, nil
+		case c = <-h.idle:
+		case <-ctx.Done():
+			err = kverr.As(ctx.Err())
+		case <-timer.C:
+			err = kverr.Newf(kverr.Deadline, "no connection to %s became free in time", h.address)
+		}
 	}
+	if dialing == nil {
+		<-h.dialing
+	}
+	return c, err
 }
 
 func (h *restHost) release(c *restConn) {
@@ -170,7 +197,11 @@ func (h *restHost) release(c *restConn) {
 		c.response = fasthttp.Response{}
 	}
 	c.request.ResetBody() // the body is the caller's memory
-	h.idle <- c
+	if c.net == nil {
+		h.unused <- c
+	} else {
+		h.idle <- c
+	}
 }
 
 func (h *restHost) connect(ctx context.Context, c *restConn, deadline time.Time) error {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
@@ -144,7 +145,8 @@ func (n *Node) Feed(stream feedStream) error {
 func (f *feed) serve() (err error) {
 	requests, ended := make(chan *kringv1.FeedRequest), make(chan error, 1)
 	f.node.receiving.Go(func() { ended <- f.receive(requests) })
-	ticker, rested := time.NewTicker(feedEvery), time.NewTimer(0)
+	// A tick reads every followed partition. If the ticks of many feeds came together, they would delay new changes.
+	ticker, rested := time.NewTicker(backoff.Phase(feedEvery)), time.NewTimer(0)
 	defer ticker.Stop()
 	defer rested.Stop()
 	changed := f.changed
@@ -159,6 +161,7 @@ func (f *feed) serve() (err error) {
 		case <-rested.C:
 			changed = f.changed
 		case <-ticker.C:
+			ticker.Reset(feedEvery)
 			err = f.sendProgress(slices.Collect(maps.Values(f.followed)))
 		case err = <-ended:
 		case <-f.node.closing:

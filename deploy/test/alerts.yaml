@@ -162,6 +162,16 @@ tests:
               summary: Keys have been locked for 2m 9s, by a transaction that waits for partition 7
               runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#keys-stay-locked
       - {alertname: KringKeysLocked, eval_time: 4m, exp_alerts: []}
+  - name: a gateway is overloaded
+    interval: 1m
+    input_series:
+      - {series: 'kring_gateway_overload_refused_total{namespace="prod", job="kv", instance="g1", kind="write"}', values: 0+6000x30}
+      - {series: 'kring_coordinator_concerns{namespace="prod", job="kv", instance="c1", kind="overload", severity="warning"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="KringOverloaded", namespace="prod", job="kv"}', value: 1}
   - name: a node is sidelined
     interval: 1m
     input_series:

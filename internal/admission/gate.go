@@ -46,9 +46,9 @@ type Request struct {
 
 // Gate admits requests. It runs a timer only while requests wait. It is safe for concurrent use.
 type Gate struct {
-	start     time.Time
-	shedUntil atomic.Int64 // the latest shedUntil of all clients
-	refused   atomic.Uint64
+	start   time.Time
+	sheds   atomic.Bool // a client is shed
+	refused atomic.Uint64
 
 	mu      sync.Mutex
 	limit   limit
@@ -69,11 +69,10 @@ func (g *Gate) now() time.Duration { return time.Since(g.start) }
 
 // Ticket is the place of an admitted request. The zero Ticket has none.
 type Ticket struct {
-	gate     *Gate
-	cost     int
-	step     int64
-	round    uint32 // 0: the request did not wait, so its latency says nothing about the limit
-	admitted time.Duration
+	gate   *Gate
+	cost   int
+	step   int64
+	waiter *waiter // nil: the request did not wait, so its latency says nothing about the limit
 }
 
 // Enter waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
@@ -110,16 +109,18 @@ func (g *Gate) Enter(ctx context.Context, r Request) (Ticket, error) {
 	return Ticket{}, ctx.Err()
 }
 
+// Sheds reports whether any client gets refusals instead of a long wait.
+func (g *Gate) Sheds() bool { return g.sheds.Load() }
+
 // Refuses reports whether Enter would refuse a request of this caller at once. That counts as a refusal. A server asks
 // before it spends anything on a request.
 func (g *Gate) Refuses(c Caller) bool {
-	now := g.now()
-	if now >= time.Duration(g.shedUntil.Load()) {
+	if !g.Sheds() {
 		return false
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.refuses(now, c)
+	return g.refuses(g.now(), c)
 }
 
 func (g *Gate) refuses(now time.Duration, caller Caller) bool {
@@ -138,7 +139,7 @@ func (g *Gate) refuses(now time.Duration, caller Caller) bool {
 
 func (g *Gate) shed(now time.Duration, c *client) {
 	c.shedUntil = now + shedFor
-	g.shedUntil.Store(int64(c.shedUntil))
+	g.sheds.Store(true)
 }
 
 func (g *Gate) admit(now time.Duration, cost int) Ticket {
@@ -149,7 +150,7 @@ func (g *Gate) admit(now time.Duration, cost int) Ticket {
 }
 
 func (g *Gate) enqueue(ctx context.Context, now time.Duration, r Request) *waiter {
-	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, done: make(chan struct{})}
+	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, left: ctx.Done(), done: make(chan struct{})}
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -167,7 +168,8 @@ func (g *Gate) enqueue(ctx context.Context, now time.Duration, r Request) *waite
 	return w
 }
 
-// Leave ends a request that the cluster has worked on. Further calls do nothing.
+// Leave ends a request that the cluster has worked on. It must precede the end of the context, unless the caller has
+// given up. Further calls do nothing.
 func (t *Ticket) Leave() { t.leave(true) }
 
 // Skip ends a request whose duration says nothing about the cluster: it was refused there, or it begins to wait for an
@@ -186,16 +188,34 @@ func (t *Ticket) leave(served bool) {
 	g.slots.release(t.step, t.cost)
 	if served {
 		g.limit.served += t.cost
-		g.trend.served++
 	}
-	if t.round == 0 && g.queues.waiting == 0 {
+	if !g.ticking {
 		return
 	}
 	now := g.now()
-	if served && t.round == g.limit.round {
-		g.limit.samples.add(now - t.admitted)
+	if served {
+		g.observe(now, t.waiter)
 	}
 	g.fill(now)
+}
+
+// observe learns from a request that the cluster has worked on. w is nil if it did not wait.
+func (g *Gate) observe(now time.Duration, w *waiter) {
+	if w == nil {
+		g.trend.served++
+		return
+	}
+	took := now - w.admitted
+	select {
+	case <-w.left:
+		g.noteGaveUp(now, w.client)
+		took = max(took, g.limit.target) // the answer would have come later
+	default:
+		g.trend.served++
+	}
+	if w.round == g.limit.round {
+		g.limit.samples.add(took)
+	}
 }
 
 // fill admits waiting requests up to the limit. While the callers grow, the newest come first: the callers of the oldest
@@ -203,13 +223,16 @@ func (t *Ticket) leave(served bool) {
 func (g *Gate) fill(now time.Duration) {
 	g.slots.expire(now, g.limit.lease())
 	for g.queues.waiting > 0 && g.slots.held < g.limit.value {
-		w := g.queues.next(g.trend.growing() && g.limit.saturated)
+		w := g.queues.next(g.trend.growing())
 		if err := g.hopeless(now, w, true); err != nil {
 			g.giveUp(now, w, err)
 			continue
 		}
 		w.ticket = g.admit(now, w.Cost)
-		w.ticket.round, w.ticket.admitted = g.limit.round, now
+		w.ticket.waiter, w.admitted = w, now
+		if g.slots.held >= g.limit.value*9/10 { // others do not show what the limit does
+			w.round = g.limit.round
+		}
 		g.end(w, nil)
 	}
 }

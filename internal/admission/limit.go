@@ -7,7 +7,7 @@ import (
 
 const (
 	leastLimit   = 32
-	initialLimit = 256
+	initialLimit = 128
 	mostLimit    = 1 << 16
 
 	// The target for the standing latency. It rises above leastTarget only while the cluster is slow also without a queue.
@@ -50,7 +50,7 @@ type trial struct {
 func newLimit() limit { return limit{value: initialLimit, target: leastTarget, round: 1} }
 
 // lease returns how long a request counts as work in progress.
-func (l *limit) lease() time.Duration { return 5 * l.target }
+func (l *limit) lease() time.Duration { return min(max(6*l.target, 3*l.last.latency), 6*mostTarget) }
 
 func (l *limit) begin(now time.Duration, value int) {
 	l.value = min(max(value, leastLimit), mostLimit)
@@ -67,7 +67,7 @@ func (l *limit) rest(now time.Duration) {
 	if elapsed < quietRound {
 		return
 	}
-	value := max(initialLimit, int(float64(l.served)*float64(3*leastTarget)/float64(elapsed)))
+	value := max(initialLimit, int(float64(l.served)*float64(2*leastTarget)/float64(elapsed)))
 	if elapsed < 2*quietRound && value < l.peak*3/2 {
 		value = max(value, min(l.value, l.peak*3/2))
 	} else {
@@ -119,7 +119,7 @@ func (l *limit) next(this trial) int {
 		l.target, l.saturated, l.last, l.anchor = min(2*this.latency, mostTarget), false, trial{}, trial{}
 		return value
 	}
-	return int(float64(this.value) * min(max(factor, 0.5), 0.7))
+	return int(float64(this.value) * min(max(factor, 0.3), 0.7))
 }
 
 // followedBy reports whether the latency has moved with the value, at least half as much.

@@ -10,8 +10,12 @@ type waiter struct {
 	Request
 	arrived  time.Duration
 	deadline time.Duration
+	left     <-chan struct{} // of its context
 	client   *client
 	place    *list.Element // nil: it has left the queue
+
+	round    uint32 // of the limit, if its latency is a sample; otherwise 0
+	admitted time.Duration
 
 	done   chan struct{}
 	ticket Ticket

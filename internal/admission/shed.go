@@ -21,8 +21,10 @@ func (g *Gate) tick() {
 	if g.trend.growing() && g.limit.saturated && g.queues.waiting > manyCallers {
 		g.shedLongest(now)
 	}
+	sheds := false
 	for caller, c := range g.queues.clients {
 		g.sweep(now, c, looks)
+		sheds = sheds || now < c.shedUntil
 		if !g.trend.growing() {
 			c.gaveUp = 0
 		}
@@ -30,6 +32,7 @@ func (g *Gate) tick() {
 			delete(g.queues.clients, caller)
 		}
 	}
+	g.sheds.Store(sheds)
 	g.fill(now)
 	g.ticking = len(g.queues.clients) > 0
 	if g.ticking {
@@ -84,14 +87,18 @@ func (g *Gate) hopeless(now time.Duration, w *waiter, ask bool) error {
 	return nil
 }
 
-// giveUp removes a request whose caller cannot wait for its turn. If that happens repeatedly while the callers grow, the
-// client is shed: a quick refusal serves it better than a timeout.
+// giveUp removes a request whose caller cannot wait for its turn.
 func (g *Gate) giveUp(now time.Duration, w *waiter, err error) {
 	g.end(w, err)
 	if errors.Is(err, ErrLate) {
 		g.refused.Add(1)
 	}
-	c := w.client
+	g.noteGaveUp(now, w.client)
+}
+
+// noteGaveUp sheds a client whose callers repeatedly give up while their number grows. A quick refusal serves them better
+// than a timeout.
+func (g *Gate) noteGaveUp(now time.Duration, c *client) {
 	if now < c.shedUntil {
 		return
 	}

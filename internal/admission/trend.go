@@ -7,7 +7,7 @@ package admission
 // because new ones take their places.
 type trend struct {
 	peak   int // of the requests at the gate, plus gaveUp
-	gaveUp int // requests that have left the queue without a turn
+	gaveUp int // requests that have left without an answer
 	served int // requests that have ended since the last look
 	score  int // rises with each look that finds a new peak, and falls with the others
 }
@@ -20,10 +20,11 @@ const (
 // look notes how many requests wait or are in progress. While nothing is answered, the cluster is stuck and not overloaded.
 func (t *trend) look(present int) {
 	callers := present + t.gaveUp
-	if t.served > 0 && callers > t.peak+t.served/20 {
-		t.score = min(t.score+2, mostScore)
-	} else {
+	switch {
+	case callers <= t.peak+t.served/20:
 		t.score = max(t.score-1, 0)
+	case t.served > 0:
+		t.score = min(t.score+2, mostScore)
 	}
 	t.peak, t.served = max(t.peak, callers), 0
 }

@@ -35,6 +35,9 @@ func (b *Backoff) AtLeast(asked time.Duration) time.Duration {
 // Reset starts again at Base.
 func (b *Backoff) Reset() { b.last = 0 }
 
+// Phase returns a random first pause for work that repeats with this period. So loops that begin together do not stay in step.
+func Phase(period time.Duration) time.Duration { return period - rand.N(period) }
+
 // Pause waits for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)

@@ -215,8 +215,11 @@ func (h *hub) endAt(f *feed, why error) {
 }
 
 // keepConfirming asks the node of f for confirmations until ctx ends.
+//
+// A confirmation costs the node work for each partition. Clients often begin together, for example after a restart of the
+// node. Their questions would then always arrive together, and delay the changes of that moment.
 func (fs *feeds) keepConfirming(ctx context.Context, f *feed) {
-	for backoff.Pause(ctx, confirmEvery) {
+	for pause := backoff.Phase(confirmEvery); backoff.Pause(ctx, pause); pause = confirmEvery {
 		var req *kringv1.ScanRequest
 		fs.do(func(h *hub) { req = h.question(f) })
 		if req == nil {

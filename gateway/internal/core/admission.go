@@ -59,6 +59,9 @@ func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request)
 	return ticket, errNoTurn
 }
 
+// Sheds reports whether Refuses may be true for any caller. It costs almost nothing.
+func (a *Admission) Sheds() bool { return a.reads.Sheds() || a.writes.Sheds() }
+
 // Refuses reports whether a door should answer with ErrOverload, without reading the rest of the request.
 func (a *Admission) Refuses(writes bool, c admission.Caller) bool { return a.gate(writes).Refuses(c) }
 

@@ -21,7 +21,7 @@ func callerOf(r *http.Request) admission.Caller {
 func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
 
 // enter waits for the turn of a request with this cost. It returns the context for the calls to the cluster, which ends
-// after timeout; 0: the default. The turn ends with the header of the answer.
+// after timeout; 0: the default. The turn ends with the header of the answer, or with that context.
 func (srv *Server) enter(x *exchange, r *http.Request, timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
 	ctx, cancel := srv.limit(r, timeout)
 	caller := callerOf(r)
@@ -31,7 +31,10 @@ func (srv *Server) enter(x *exchange, r *http.Request, timeout time.Duration, co
 		cancel()
 		return nil, nil, err
 	}
-	return admission.WithCaller(ctx, caller), cancel, nil
+	return admission.WithCaller(ctx, caller), func() {
+		x.ticket.Leave()
+		cancel()
+	}, nil
 }
 
 // dropBytes is the largest body that the gateway reads and drops to keep the connection of a refused request. A new
@@ -40,6 +43,9 @@ const dropBytes = 256 << 10
 
 // refuseEarly refuses a request for one key if its client is overloading the cluster. It reports whether it has answered.
 func (srv *Server) refuseEarly(x *exchange, r *http.Request) bool {
+	if !srv.core.Admission.Sheds() {
+		return false
+	}
 	forKey := strings.HasPrefix(r.URL.Path, keyPrefix) || strings.HasPrefix(r.URL.Path, keyBase64Prefix)
 	if !forKey || strings.Contains(r.URL.RawQuery, "wait=") || !srv.core.Admission.Refuses(isWrite(r), callerOf(r)) {
 		return false

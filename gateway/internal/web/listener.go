@@ -27,6 +27,7 @@ import (
 type listener struct {
 	net.Listener
 	maxHeader int // see conn
+	server    *Server
 }
 
 // Accept does not wrap TLS connections, because net/http recognizes them by their type.
@@ -38,7 +39,7 @@ func (l listener) Accept() (net.Conn, error) {
 	if _, ok := inner.(*tls.Conn); ok {
 		return inner, nil
 	}
-	c := &conn{Conn: inner, maxHeader: l.maxHeader}
+	c := &conn{Conn: inner, maxHeader: l.maxHeader, server: l.server}
 	c.renewable, _ = inner.(core.Renewable)
 	return c, nil
 }
@@ -46,7 +47,8 @@ func (l listener) Accept() (net.Conn, error) {
 // connections follows the open connections of HTTP.
 type connections struct {
 	slots     *core.Slots
-	maxHeader int // see conn
+	maxHeader int     // see conn
+	server    *Server // likewise
 
 	mu     sync.Mutex
 	silent map[net.Conn]time.Time // connections that have sent nothing yet, and when they opened
@@ -58,7 +60,7 @@ func newConnections(slots *core.Slots, maxHeader int) *connections {
 
 // listen returns a listener whose connections each have a slot. connState releases it.
 func (cs *connections) listen(inner net.Listener) net.Listener {
-	return listener{cs.slots.Listener(inner), cs.maxHeader}
+	return listener{cs.slots.Listener(inner), cs.maxHeader, cs.server}
 }
 
 // silentGrace is how long a client may take between opening a connection and sending a request while the gateway stops.
@@ -95,6 +97,7 @@ func (cs *connections) connState(c net.Conn, state http.ConnState) {
 	case http.StateIdle:
 		if own != nil {
 			own.answering.Store(false)
+			own.between.Store(true)
 		}
 	}
 	if own != nil && own.renewable != nil && state != http.StateClosed {
@@ -120,6 +123,10 @@ type conn struct {
 	spoke     atomic.Bool    // it has sent something, or is closed
 	slow      atomic.Bool    // a deadline passed while net/http read a header
 	renewable core.Renewable // the connection below, if it can become outdated
+
+	server  *Server     // nil: the connection refuses nothing itself (admission_conn.go)
+	between atomic.Bool // an answer has ended, and nothing has been read since
+	address string      // of the client; empty until it is needed
 }
 
 // socketOf returns the socket below a connection and its layers, or nil.
@@ -133,7 +140,11 @@ func socketOf(c net.Conn) *net.TCPConn {
 // Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header
 // malformed, and Write corrects that.
 func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
+	read := c.Conn.Read
+	if c.between.Swap(false) && !c.answering.Load() && c.server != nil {
+		read = c.readOrRefuse
+	}
+	n, err := read(p)
 	if err != nil && !c.answering.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
 		c.slow.Store(true)
 	}

@@ -109,6 +109,7 @@ func New(c *core.Core, config Config) (*Server, error) {
 	}
 	srv.mux = srv.routes()
 	srv.connections = newConnections(c.Connections, config.MaxHeaderBytes)
+	srv.connections.server = srv
 	srv.http = srv.newHTTPServer()
 	return srv, nil
 }

@@ -97,7 +97,7 @@ groups:
           summary: "The cluster has the problem {{ $labels.kind }}: kring status names the remedy"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#problems-and-warnings
       - alert: KringWarning
-        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="warning", kind!="level"}) > 0'
+        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="warning", kind!~"level|overload"}) > 0'
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -117,6 +117,15 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} is sidelined, with the cause {{ $labels.cause }}: its partitions have one in-sync copy fewer"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#a-node-is-slow
+      - alert: KringOverloaded
+        expr: >-
+          sum by (cluster, namespace, job, instance) (rate(kring_gateway_overload_refused_total[2m])) > 1
+          or sum by (cluster, namespace, job, instance) (rate(kring_node_overload_refused_total[2m])) > 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests, because more arrive than the cluster can serve"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#the-cluster-is-overloaded
       - alert: KringNodeDown
         expr: 'max by (cluster, namespace, job) (kring_coordinator_members{state="down"}) > 0'
         for: 5m

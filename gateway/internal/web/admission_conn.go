@@ -1,0 +1,156 @@
+package web
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
+// capacity would have little time left for anything else. So while a client is shed, its connections refuse plain requests
+// for keys themselves. They leave every other request to net/http, where refuseEarly gives the same answer.
+
+// requestBuffer is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
+const requestBuffer = 4 << 10
+
+// readOrRefuse is Read at the beginning of a request. It returns the first bytes that are not those of a refused request.
+func (c *conn) readOrRefuse(p []byte) (int, error) {
+	srv := c.server
+	var renewed time.Time
+	for {
+		n, err := c.Conn.Read(p)
+		if err != nil || len(p) < requestBuffer || !srv.core.Admission.Sheds() || srv.core.Stopping() {
+			return n, err
+		}
+		h, ok := parsePlainHead(p[:n])
+		if !ok || n > h.length+h.body || c.renewable != nil && c.renewable.Outdated() {
+			return n, nil
+		}
+		if c.address == "" {
+			c.address = c.RemoteAddr().String()
+		}
+		if !srv.core.Admission.Refuses(h.method != http.MethodGet, admission.Caller{Client: core.ClientName(string(h.token), c.address)}) {
+			return n, nil
+		}
+		if now := time.Now(); now.Sub(renewed) > time.Second {
+			renewed, err = now, c.SetDeadline(now.Add(srv.config.IdleTimeout))
+		}
+		if rest := h.length + h.body - n; err == nil && rest > 0 {
+			err = drop(c.Conn, rest)
+		}
+		if err == nil {
+			_, err = c.Conn.Write(srv.appendOverloaded(p[:0], h.method))
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+var dropBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
+
+func drop(from io.Reader, size int) (err error) {
+	buffer := dropBuffers.Get().(*[64 << 10]byte)
+	defer dropBuffers.Put(buffer)
+	for ; size > 0 && err == nil; size -= len(buffer) {
+		_, err = io.ReadFull(from, buffer[:min(size, len(buffer))])
+	}
+	return err
+}
+
+// overloadedBody is the problem of core.ErrOverload, split where the request ID belongs.
+var overloadedBody = sync.OnceValue(func() []string {
+	const id = "\x7f"
+	code := kverr.Name(kverr.Busy)
+	body, err := json.Marshal(&api.Problem{
+		Type: problemTypes + code, Title: renderings[kverr.Busy].title, Status: http.StatusServiceUnavailable,
+		Detail: core.ErrOverload.Message, Code: code, Retryable: true, Outcome: kverr.OutcomeNone, RequestID: id,
+	})
+	if err != nil { // strings, numbers and booleans always encode
+		panic(err)
+	}
+	return strings.Split(string(body)+"\n", id)
+})
+
+// appendOverloaded appends the whole answer to a refused request, and counts it.
+func (srv *Server) appendOverloaded(b []byte, method string) []byte {
+	var buffer [32]byte
+	id, body := srv.appendRequestID(buffer[:0], srv.numbers.Add(1)), overloadedBody()
+	length := int64(len(body[0]) + len(id) + len(body[1]))
+	srv.metrics.count(method, http.StatusServiceUnavailable, -1, length)
+	srv.core.Observe(core.NoLatency, true)
+	b = append(b, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\nCache-Control: no-cache\r\n"+
+		"X-Content-Type-Options: nosniff\r\nRetry-After: 1\r\nRequest-Id: "...)
+	b = strconv.AppendInt(append(append(b, id...), "\r\nContent-Length: "...), length, 10)
+	return append(append(append(append(b, "\r\n\r\n"...), body[0]...), id...), body[1]...)
+}
+
+// plainHead is the request line and header of a plain request for a key.
+type plainHead struct {
+	method       string
+	token        []byte
+	length, body int // in bytes
+}
+
+// notPlain has the fields that change where a request ends, or what its answer must contain.
+var notPlain = []string{"Transfer-Encoding", "Expect", "Upgrade", "Origin", "Request-Id", "X-Request-Id"}
+
+// parsePlainHead parses the beginning of b. If net/http might understand it differently, ok is false.
+func parsePlainHead(b []byte) (h plainHead, ok bool) {
+	line, rest, _ := bytes.Cut(b, crlf)
+	if h.method, ok = plainMethod(line); !ok {
+		return h, false
+	}
+	sized := false
+	for {
+		if line, rest, ok = bytes.Cut(rest, crlf); !ok || len(line) == 0 {
+			h.length = len(b) - len(rest)
+			return h, ok
+		}
+		name, value, ok := bytes.Cut(line, []byte(": "))
+		is := func(want string) bool { return len(name) == len(want) && bytes.EqualFold(name, []byte(want)) }
+		switch {
+		case !ok || bytes.IndexByte(line, '\n') >= 0 || bytes.ContainsAny(name, " \t:"):
+			ok = false
+		case is("Content-Length"):
+			size, err := strconv.ParseUint(string(value), 10, 31)
+			h.body, sized, ok = int(size), true, err == nil && !sized && size <= dropBytes
+		case is("Authorization"):
+			h.token, ok = bytes.CutPrefix(value, []byte("Bearer "))
+		case is("Connection"):
+			ok = bytes.EqualFold(value, []byte("keep-alive"))
+		}
+		for _, other := range notPlain {
+			ok = ok && !is(other)
+		}
+		if !ok {
+			return h, false
+		}
+	}
+}
+
+var crlf = []byte("\r\n")
+
+func plainMethod(line []byte) (method string, ok bool) {
+	name, target, _ := bytes.Cut(line, []byte(" "))
+	target, ok = bytes.CutSuffix(target, []byte(" HTTP/1.1"))
+	if !ok || !bytes.HasPrefix(target, []byte(keyPrefix)) || bytes.IndexByte(target, '\n') >= 0 || bytes.Contains(target, []byte("wait=")) {
+		return "", false
+	}
+	for _, method := range [...]string{http.MethodPut, http.MethodGet, http.MethodPost, http.MethodDelete, http.MethodPatch} {
+		if string(name) == method {
+			return method, true
+		}
+	}
+	return "", false
+}
