@@ -54,3 +54,22 @@ func TestRunSaysThatEventsAreMissing(t *testing.T) {
 		assert.Contains(t, r.Notes[0], test.note)
 	}
 }
+
+func TestRunSumsTheStepsOfARebalance(t *testing.T) {
+	source := eventsFunc(func(after uint64) (ClusterEvents, error) {
+		if after != 1 {
+			return ClusterEvents{Newest: max(after, 1)}, nil
+		}
+		return ClusterEvents{Newest: 2, Events: []ClusterEvent{
+			{Type: "moves", Count: 3}, {Type: "failover", Text: "n2 has failed", Count: 9}, {Type: "handover", Count: 2},
+		}}, nil
+	})
+	r := runMix(t.Context(), t, Config{Target: NewMemory(), Workload: mixOf(t, "put", 10, 16), Operations: 10, Events: source})
+	require.Len(t, r.Events, 1)
+	assert.Equal(t, "n2 has failed", r.Events[0].Label)
+	moved := 0
+	for _, s := range r.Seconds {
+		moved += s.Moved
+	}
+	assert.Equal(t, 5, moved)
+}

@@ -140,3 +140,13 @@ func TestSweepRepeatsADoubtfulStep(t *testing.T) {
 	}})
 	assert.InDelta(t, 9100, r.Knee, 20)
 }
+
+func TestSweepContinuesPastTheKnee(t *testing.T) {
+	r, _ := sweep(t, Sweep{measure: queue(10_000, 1e9), Beyond: 10})
+	var times []float64
+	for _, s := range r.Steps[len(r.Steps)-4:] {
+		times = append(times, s.Rate/r.Knee)
+		assert.EqualValues(t, 10_000, s.Throughput)
+	}
+	assert.InDeltaSlice(t, []float64{1.5, 3, 6, 10}, times, 0.001)
+}

@@ -1,24 +1,20 @@
 package node
 
 import (
-	"errors"
-	"slices"
 	"sort"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // This file follows a request through the node: admit counts it, check validates it, prepare and ask pass it to the
-// protocol, and finish writes the answer.
+// protocol. look_ahead.go reads what the protocol needs, and response.go writes the answer.
 
 // request is one request until it is answered. It is also the protocol's token for it.
 type request struct {
@@ -328,94 +324,6 @@ func (n *Node) ask(b *frameWork) {
 	b.reads, b.proposals = b.reads[:0], b.proposals[:0]
 }
 
-// lookAhead reads the state that the protocol needs to judge proposals, so that the protocol does not read the disk
-// under its lock. The protocol uses this state only if nothing was applied to the partition in between.
-//
-// A small request can make the node read a large value. So these values count as bytes in flight. lookAhead refuses
-// proposals above the limit, and returns the others.
-func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
-	expiring := n.engine.expiryBusy.Load() // otherwise, the protocol rarely has to read for a plain put
-	wanted := expiring
-	for _, p := range proposals {
-		wanted = wanted || looksAhead(p)
-	}
-	if !wanted {
-		return proposals
-	}
-	n.engine.mu.Lock()
-	for _, p := range proposals {
-		replaces := expiring && n.engine.core.MayHoldExpired(p.Partition)
-		if !looksAhead(p) && !replaces {
-			continue
-		}
-		if mark, ok := n.engine.core.AppliedMark(p.Partition); ok {
-			p.Ahead = &replica.Ahead{Mark: mark}
-			if replaces {
-				p.Ahead.Replaced = make([]replica.State, len(p.Replaces()))
-			}
-		}
-	}
-	n.engine.mu.Unlock()
-	return slices.DeleteFunc(proposals, func(p *replica.Propose) bool {
-		if p.Ahead == nil {
-			return false
-		}
-		if err := n.readAhead(p); err != nil {
-			p.Ahead = nil // the protocol reads again and returns the error
-			return false
-		}
-		bytes := len(p.Ahead.State.Value)
-		for i := range p.Ahead.States {
-			bytes += len(p.Ahead.States[i].Value)
-		}
-		if bytes == 0 {
-			return false
-		}
-		r := p.Token.(*request)
-		refusal := n.charge(r, bytes)
-		if refusal != nil {
-			p.Ahead = nil
-			fillRefusal(&r.response, refusal)
-			r.sink.respond(r)
-		}
-		return refusal != nil
-	})
-}
-
-// readAhead fills p.Ahead from the store.
-func (n *Node) readAhead(p *replica.Propose) (err error) {
-	disk := n.disk()
-	switch {
-	case len(p.Checks) > 0:
-		p.Ahead.States, err = disk.states(p.Partition, p.Checks, p.ReadLimit)
-	case p.Judged():
-		p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.NeedsValue())
-	}
-	if err == nil && len(p.Ahead.Replaced) > 0 {
-		err = disk.replaced(p)
-	}
-	if err != nil || p.Entry.Idempotency == nil {
-		return err
-	}
-	kept, ok, err := disk.Kept(p.Partition, p.Entry.Idempotency.Key)
-	if ok {
-		p.Ahead.Kept = &kept
-	}
-	return err
-}
-
-// replaced fills p.Ahead.Replaced.
-func (d diskReader) replaced(p *replica.Propose) (err error) {
-	for i, key := range p.Replaces() {
-		if p.Ahead.Replaced[i], err = d.State(p.Partition, key, false); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func looksAhead(p *replica.Propose) bool { return p.Judged() || p.Entry.Idempotency != nil }
-
 // read reads the applied state into the response. The protocol decides later whether the response may be sent.
 func (n *Node) read(r *request, req *kringv1.Request) {
 	var (
@@ -446,97 +354,5 @@ func (n *Node) read(r *request, req *kringv1.Request) {
 	default:
 		resp.Version, resp.Value, resp.ValueBytes = v.Version, v.Value, uint64(size)
 		resp.Attributes = fromAttributes(&v.Attributes)
-	}
-}
-
-// finish fills the response from the protocol's answer and queues it.
-func (r *request) finish(a *replica.Answer) {
-	fill(&r.response, a)
-	if len(a.States) > 0 {
-		r.response.States = r.mutation.inOrder(fromStates(a.States))
-	}
-	if a.Read != nil {
-		fillState(&r.response, a.Read, r.withoutValue)
-	}
-	r.sink.respond(r)
-}
-
-// fill writes the protocol's answer into a response. A read that has waited and is allowed keeps the value that it has
-// read.
-func fill(resp *kringv1.Response, a *replica.Answer) {
-	resp.Committed = a.Committed
-	if a.Verdict == replica.OK {
-		resp.Number, resp.Replayed, resp.TtlMillis = a.Number, a.Replayed, a.TTLMillis
-		if resp.Version == 0 && resp.Code == 0 {
-			resp.Version, resp.Existed = a.Version, a.Existed
-		}
-		return
-	}
-	resp.Value, resp.Attributes, resp.ValueBytes = nil, nil, 0
-	resp.Version, resp.Existed, resp.Message = a.Version, a.Existed, a.Reason
-	switch a.Verdict {
-	case replica.NotPrimary:
-		resp.Code = kverr.NotPrimary
-		if a.Configuration != nil {
-			resp.Configuration = ringpb.FromPartition(a.Configuration)
-		}
-	case replica.Busy:
-		resp.Code, resp.RetryAfterMillis = kverr.Busy, millis(busyRetryAfter)
-	case replica.Unavailable:
-		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(a.RetryAfter)
-	case replica.PreconditionFailed:
-		resp.Code = kverr.PreconditionFailed
-	case replica.OutcomeUnknown:
-		resp.Code, resp.Forgotten = kverr.OutcomeUnknown, a.Forgotten
-	case replica.RequestTooOld:
-		resp.Code = kverr.RequestTooOld
-	case replica.Conflict:
-		resp.Code, resp.RetryAfterMillis = kverr.Conflict, millis(busyRetryAfter)
-	case replica.IdempotencyMismatch:
-		resp.Code, resp.Message = kverr.IdempotencyMismatch, "the idempotency key was used for another request"
-	case replica.NotANumber:
-		resp.Code, resp.Message = kverr.NotANumber, "the value is not a decimal number of 64 bits, or would not be one after the increment"
-	case replica.NotFound:
-		resp.Code = kverr.NotFound
-	case replica.Invalid:
-		resp.Code = kverr.BadRequest
-	case replica.DiskFull:
-		resp.Code = kverr.DiskFull
-	case replica.TooLate:
-		resp.Code = kverr.Deadline
-	case replica.Failed:
-		fillError(resp, a.Err)
-	case replica.OK:
-	}
-}
-
-// fillState replaces what a read has read with the state that the protocol returned.
-func fillState(resp *kringv1.Response, s *replica.State, withoutValue bool) {
-	resp.Code, resp.Version, resp.Value, resp.Attributes, resp.ValueBytes = 0, s.Version, s.Value, nil, uint64(len(s.Value))
-	if !s.Exists {
-		resp.Code = kverr.NotFound
-		return
-	}
-	resp.Attributes = fromAttributes(&s.Attributes)
-	if withoutValue {
-		resp.Value = nil
-	}
-}
-
-func millis(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
-
-// fillError writes an error of the store. Nothing was logged. If the store has stopped or has found damaged data, the
-// client gets Unavailable: another node is about to take over, or this one repairs the data. Only a value without an intact
-// copy gives Corrupt.
-func fillError(resp *kringv1.Response, err error) {
-	resp.Code, resp.Message = kverr.Internal, err.Error()
-	if errors.Is(err, replica.ErrReadTooLarge) {
-		resp.Code = kverr.ValueTooLarge
-	}
-	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrClosed) {
-		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(closedRetryAfter)
-	}
-	if errors.Is(err, repair.ErrLost) {
-		resp.Code, resp.RetryAfterMillis = kverr.Corrupt, 0
 	}
 }

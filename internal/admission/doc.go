@@ -30,15 +30,13 @@ type Caller struct {
 	Patient bool
 }
 
-type callerKey struct{}
+type admittedKey struct{}
 
-// WithCaller returns a context that names the caller to the gates of later stages.
-func WithCaller(ctx context.Context, c Caller) context.Context {
-	return context.WithValue(ctx, callerKey{}, c)
+// WithAdmitted returns a context for the calls of a server that has gates of its own. Later gates let those calls pass:
+// a second queue would hide the latency that the first gate measures.
+func WithAdmitted(ctx context.Context) context.Context {
+	return context.WithValue(ctx, admittedKey{}, true)
 }
 
-// CallerOf returns the caller that WithCaller has named, or the zero Caller.
-func CallerOf(ctx context.Context) Caller {
-	c, _ := ctx.Value(callerKey{}).(Caller)
-	return c
-}
+// Admitted reports whether ctx comes from WithAdmitted.
+func Admitted(ctx context.Context) bool { return ctx.Value(admittedKey{}) != nil }

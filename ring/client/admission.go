@@ -21,15 +21,15 @@ const (
 //
 // A call with a reservation does not wait, because it holds up other callers.
 func (n *node) enter(ctx context.Context, q *call, w *waiter) (admission.Ticket, *kverr.Error) {
-	if w.reserved || n.requests.Load() <= fewRequests && n.bytes.Load() <= fewBytes {
+	if w.reserved || n.requests.Load() <= fewRequests && n.bytes.Load() <= fewBytes || admission.Admitted(ctx) {
 		return admission.Ticket{}, nil
 	}
 	gate := n.reads
 	if q.mutation {
 		gate = n.writes
 	}
-	r := admission.Request{Caller: admission.CallerOf(ctx), Cost: admission.Cost(len(q.parts), w.bytes), Deadline: w.deadline}
-	r.Patient = r.Patient || q.doubt // only the node's answer can end the doubt
+	r := admission.Request{Cost: admission.Cost(len(q.parts), w.bytes), Deadline: w.deadline}
+	r.Patient = q.doubt // only the node's answer can end the doubt
 	ticket, err := gate.Enter(ctx, r)
 	switch {
 	case err == nil:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 const (
@@ -63,7 +64,7 @@ func New(c *core.Core, config Config) *Server {
 		Core: c, config: config, turns: turns{queues: map[string][]*job{}},
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(context.Background()))
 	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
 	s.census.server, s.metrics = s, newMetrics(s)
 	return s

@@ -24,14 +24,13 @@ func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Meth
 // after timeout; 0: the default. The turn ends with the header of the answer, or with that context.
 func (srv *Server) enter(x *exchange, r *http.Request, timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
 	ctx, cancel := srv.limit(r, timeout)
-	caller := callerOf(r)
 	var err error
-	x.ticket, err = srv.core.Admission.Enter(ctx, isWrite(r), admission.Request{Caller: caller, Cost: cost})
+	x.ticket, err = srv.core.Admission.Enter(ctx, isWrite(r), admission.Request{Caller: callerOf(r), Cost: cost})
 	if err != nil {
 		cancel()
 		return nil, nil, err
 	}
-	return admission.WithCaller(ctx, caller), func() {
+	return ctx, func() {
 		x.ticket.Leave()
 		cancel()
 	}, nil

@@ -41,6 +41,7 @@ type batch struct {
 	server      *Server
 	exchange    *exchange
 	caller      *core.Caller
+	turns       admission.Caller
 	control     *http.ResponseController
 	lines       *lineReader
 	window      int64 // bytes that operations in progress may hold
@@ -138,8 +139,8 @@ func (b *batch) serve(r *http.Request) error {
 	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
 	// until checkClient finds that the client has left.
 	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
-	patient := admission.Caller{Client: callerOf(r).Client, Patient: true}
-	err := inorder.Run(admission.WithCaller(context.WithoutCancel(r.Context()), patient), limit, b.tasks,
+	b.turns = admission.Caller{Client: callerOf(r).Client, Patient: true}
+	err := inorder.Run(context.WithoutCancel(r.Context()), limit, b.tasks,
 		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
 		func() error {
 			if err := b.checkClient(); err != nil || !source.silent(batchSilence) {
@@ -204,7 +205,7 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 
 // runInTurn waits for the turn of a line, and runs it.
 func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) batchAnswer {
-	r := admission.Request{Caller: admission.CallerOf(ctx), Cost: admission.Cost(1, len(op.value))}
+	r := admission.Request{Caller: b.turns, Cost: admission.Cost(1, len(op.value))}
 	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
 	if err != nil {
 		return failedLine(number, kverr.As(err), op.kind == client.OpGet)

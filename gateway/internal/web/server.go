@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 // Config has the settings of HTTP. gateway.Config explains them.
@@ -128,6 +129,7 @@ func (srv *Server) newHTTPServer() *http.Server {
 		MaxHeaderBytes: c.MaxHeaderBytes,
 		// These are errors of single connections, such as clients that disconnect.
 		ErrorLog:    slog.NewLogLogger(srv.core.Log.Handler(), slog.LevelDebug),
+		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
 		ConnContext: connContext,
 		ConnState:   srv.connections.connState,
 	}

@@ -1,0 +1,177 @@
+package web
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// pipes is a listener for virtual time, with a pool of client connections.
+type pipes struct {
+	net.Listener
+	accepted, idle chan net.Conn
+	closed         chan struct{}
+}
+
+func (p *pipes) Accept() (net.Conn, error) {
+	select {
+	case c := <-p.accepted:
+		return c, nil
+	case <-p.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (p *pipes) Close() error {
+	close(p.closed)
+	return p.Listener.Close()
+}
+
+// put returns nil if no answer arrives within 1 s.
+func (p *pipes) put(header string) *answer {
+	var c net.Conn
+	select {
+	case c = <-p.idle:
+	default:
+		var server net.Conn
+		c, server = net.Pipe()
+		p.accepted <- server
+	}
+	defer time.AfterFunc(time.Second, func() { c.Close() }).Stop()
+	value := strings.Repeat("v", 5000)
+	if _, err := fmt.Fprintf(c, "PUT /v1/kv/k HTTP/1.1\r\nHost: %s\r\n%sContent-Length: %d\r\n\r\n%s", p.Addr(), header, len(value), value); err != nil {
+		return nil
+	}
+	response, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		return nil
+	}
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil
+	}
+	p.idle <- c
+	return &answer{response, body}
+}
+
+// offer returns the answers to an open loop by their status; 0: none arrived.
+func (p *pipes) offer(rate, seconds int, headers ...string) map[int][]*answer {
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	answers := map[int][]*answer{}
+	for i := range rate * seconds {
+		<-time.After(time.Second / time.Duration(rate))
+		all.Go(func() {
+			a, status := p.put(headers[i%len(headers)]), 0
+			if a != nil {
+				status = a.StatusCode
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			answers[status] = append(answers[status], a)
+		})
+	}
+	all.Wait()
+	return answers
+}
+
+// TestOverload offers three times the capacity. Half the requests are plain, and the others must pass through net/http.
+func TestOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity, seconds = 400, 5
+		p := &pipes{accepted: make(chan net.Conn), idle: make(chan net.Conn, 10_000), closed: make(chan struct{})}
+		concerns := make(chan string, 1000)
+		h := start(t, func(c *settings) {
+			p.Listener, c.Listener = c.Listener, p
+			c.Heartbeat = func(_ context.Context, r *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
+				for _, concern := range r.GetConcerns() {
+					concerns <- concern.GetKind()
+				}
+				return &kringv1.HeartbeatResponse{ClusterId: r.GetClusterId()}, nil
+			}
+		})
+		turns := make(chan struct{}, 1)
+		h.twin.before = func(context.Context, string, []byte) error {
+			turns <- struct{}{}
+			<-time.After(time.Second / capacity)
+			<-turns
+			return nil
+		}
+		modest := make(chan map[int][]*answer)
+		go func() { modest <- p.offer(20, seconds, "Authorization: Bearer modest\r\n") }()
+		flood := p.offer(3*capacity, seconds, "", "Request-Id: mine\r\n")
+
+		others := <-modest
+		assert.Equal(t, 20*seconds, len(others[201])+len(others[204]))
+		assert.Greater(t, len(flood[204]), capacity*seconds*8/10)
+		assert.Less(t, len(flood[0]), 3*capacity*seconds/100)
+		forms, direct := map[string]bool{}, 0
+		for _, a := range flood[503] {
+			problem := a.problem(t)
+			require.Equal(t, a.Header.Get("Request-Id"), problem.RequestID)
+			problem.RequestID = ""
+			forms[fmt.Sprint(problem, a.Close, a.Header.Get("Retry-After"))] = true
+			if a.Header.Get("Server-Timing") == "" {
+				direct++
+			}
+		}
+		want := api.Problem{
+			Type: problemTypes + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
+			Detail: flood[503][0].problem(t).Detail,
+		}
+		assert.Equal(t, map[string]bool{fmt.Sprint(want, false, "1"): true}, forms)
+		assert.Greater(t, direct, len(flood[503])/5, "refusals without net/http")
+		assert.EqualValues(t, len(flood[503]), testutil.ToFloat64(h.server.metrics.requests.WithLabelValues("PUT", "503")))
+		assert.Equal(t, "overload", <-concerns)
+
+		assert.Len(t, p.offer(capacity/2, 1, "")[204], capacity/2, "it has recovered")
+		for len(p.idle) > 0 {
+			(<-p.idle).Close()
+		}
+	})
+}
+
+// FuzzPlainHead checks that net/http ends each plain request at the same byte, or refuses it.
+func FuzzPlainHead(f *testing.F) {
+	const line = "PUT /v1/kv/k HTTP/1.1\r\nHost: h\r\n"
+	for _, fields := range []string{
+		"", "Content-Length: 3\r\n", "content-length: 3\r\nContent-Length: 4\r\n", "Content-Length:3\r\n", "Content-Length: +3\r\n",
+		"Transfer-Encoding: chunked\r\n", "A: b\nContent-Length: 3\r\n", "A: b\r\n Content-Length: 3\r\n", "Connection: close\r\n",
+		"Content-Length:3: 4\r\n", "Authorization: Bearer t\r\n",
+	} {
+		f.Add([]byte(line + fields + "\r\nabc"))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		h, ok := parsePlainHead(b)
+		if !ok {
+			return
+		}
+		source := bytes.NewReader(b)
+		reader := bufio.NewReader(source)
+		r, err := http.ReadRequest(reader)
+		if err != nil {
+			return
+		}
+		require.Equal(t, h.length, len(b)-source.Len()-reader.Buffered())
+		require.EqualValues(t, h.body, r.ContentLength)
+		require.Equal(t, h.method, r.Method)
+		require.False(t, r.Close)
+	})
+}
