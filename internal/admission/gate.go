@@ -55,6 +55,7 @@ type Gate struct {
 	slots   slots
 	queues  queues
 	trend   trend
+	lag     lag
 	inside  int // admitted requests that have not left
 	ticking bool
 	looked  time.Duration
@@ -84,7 +85,7 @@ func (g *Gate) Enter(ctx context.Context, r Request) (Ticket, error) {
 		g.limit.rest(now)
 	}
 	g.slots.expire(now, g.limit.lease())
-	if g.queues.waiting == 0 && g.slots.held < g.limit.value {
+	if g.queues.waiting == 0 && g.slots.held < g.room(now) {
 		t := g.admit(now, r.Cost)
 		g.mu.Unlock()
 		return t, nil
@@ -129,7 +130,7 @@ func (g *Gate) refuses(now time.Duration, caller Caller) bool {
 		return true
 	}
 	c := g.queues.clients[caller]
-	if c == nil || now >= c.shedUntil || c.waiters.Len() < shortQueue || c.cost < g.limit.value/2 {
+	if c == nil || now >= c.shedUntil || c.waiters.Len() < shortQueue || c.cost < g.room(now)/2 {
 		return false
 	}
 	g.refused.Add(1)
@@ -222,7 +223,7 @@ func (g *Gate) observe(now time.Duration, w *waiter) {
 // are the most likely to give up.
 func (g *Gate) fill(now time.Duration) {
 	g.slots.expire(now, g.limit.lease())
-	for g.queues.waiting > 0 && g.slots.held < g.limit.value {
+	for g.queues.waiting > 0 && g.slots.held < g.room(now) {
 		w := g.queues.next(g.trend.growing())
 		if err := g.hopeless(now, w, true); err != nil {
 			g.giveUp(now, w, err)

@@ -3,12 +3,15 @@ package core
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
+	"net"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/socket"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/concern"
@@ -57,6 +60,17 @@ func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request)
 		return ticket, kverr.New(kverr.Canceled, "the client has left")
 	}
 	return ticket, errNoTurn
+}
+
+// NoteRead follows the first read of a request. For a sample of the requests, it measures how long they have waited in
+// their sockets.
+func (a *Admission) NoteRead(from net.Conn) {
+	const every = 16
+	if rand.Uint32()%every == 0 {
+		age := socket.Age(socket.Of(from))
+		a.reads.NoteLag(age)
+		a.writes.NoteLag(age)
+	}
 }
 
 // Sheds reports whether Refuses may be true for any caller. It costs almost nothing.

@@ -26,6 +26,9 @@ func (c *conn) enter(tasks []*task, keys, bytes int) error {
 		Client:  core.ClientName(c.caller.Secret(), c.address),
 		Patient: len(tasks) >= longPipeline || c.reader.Begun(),
 	}
+	if !caller.Patient {
+		c.Admission.NoteRead(c.socket)
+	}
 	writes := slices.ContainsFunc(tasks, func(t *task) bool { return t.writes })
 	var err error
 	c.ticket, err = c.Admission.Enter(c.ctx, writes, admission.Request{Caller: caller, Cost: admission.Cost(keys, bytes), Gone: c.gone})

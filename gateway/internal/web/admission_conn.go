@@ -29,6 +29,9 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 	var renewed time.Time
 	for {
 		n, err := c.Conn.Read(p)
+		if err == nil {
+			srv.core.Admission.NoteRead(c.Conn)
+		}
 		if err != nil || len(p) < requestBuffer || !srv.core.Admission.Sheds() || srv.core.Stopping() {
 			return n, err
 		}

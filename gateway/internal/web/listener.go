@@ -40,6 +40,7 @@ func (l listener) Accept() (net.Conn, error) {
 		return inner, nil
 	}
 	c := &conn{Conn: inner, maxHeader: l.maxHeader, server: l.server}
+	c.between.Store(true)
 	c.renewable, _ = inner.(core.Renewable)
 	return c, nil
 }
@@ -125,7 +126,7 @@ type conn struct {
 	renewable core.Renewable // the connection below, if it can become outdated
 
 	server  *Server     // nil: the connection refuses nothing itself (admission_conn.go)
-	between atomic.Bool // an answer has ended, and nothing has been read since
+	between atomic.Bool // nothing has been read since the last answer
 	address string      // of the client; empty until it is needed
 }
 
