@@ -114,7 +114,7 @@ func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restCo
 		if err := c.roundTrip(h.config.MaxValueBytes); err != nil {
 			return true, err
 		}
-		if c.response.ConnectionClose() {
+		if c.response.ConnectionClose() || c.reader.Buffered() > 0 { // the next request must not take those bytes for its answer
 			c.disconnect()
 		}
 		answer = read(&c.response)
@@ -129,15 +129,15 @@ func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restCo
 // use calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no answer. sent
 // says that bytes of its request may have left.
 func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (sent bool, err error)) error {
-	deadline := time.Now().Add(h.config.Timeout)
-	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
-		deadline = d
-	}
+	deadline := h.deadline(ctx)
 	c, err := h.acquire(ctx, deadline)
 	if err != nil {
 		return err
 	}
 	defer h.release(c)
+	if len(h.unused) > 0 { // any wait was for maxDialing, which the server must not be blamed for
+		deadline = h.deadline(ctx)
+	}
 	dials := c.net == nil
 	sent, err := false, h.connect(ctx, c, deadline)
 	if dials {
@@ -155,6 +155,14 @@ func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (
 		h.silences.note(err)
 	}
 	return lost(ctx, err, mutates && sent)
+}
+
+func (h *restHost) deadline(ctx context.Context) time.Time {
+	deadline := time.Now().Add(h.config.Timeout)
+	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
+		return d
+	}
+	return deadline
 }
 
 // acquire waits for a connection, and prefers an open one. If one is idle already, acquire takes it without setting a timer.

@@ -23,14 +23,14 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// pipes is a listener for virtual time, with a pool of client connections.
-type pipes struct {
+// pipePool is a listener for virtual time, with a pool of client connections.
+type pipePool struct {
 	net.Listener
 	accepted, idle chan net.Conn
 	closed         chan struct{}
 }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipePool) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.accepted:
 		return c, nil
@@ -39,13 +39,13 @@ func (p *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *pipes) Close() error {
+func (p *pipePool) Close() error {
 	close(p.closed)
 	return p.Listener.Close()
 }
 
 // put returns nil if no answer arrives within 1 s.
-func (p *pipes) put(header string) *answer {
+func (p *pipePool) put(header string) *answer {
 	var c net.Conn
 	select {
 	case c = <-p.idle:
@@ -72,7 +72,7 @@ func (p *pipes) put(header string) *answer {
 }
 
 // offer returns the answers to an open loop by their status; 0: none arrived.
-func (p *pipes) offer(rate, seconds int, headers ...string) map[int][]*answer {
+func (p *pipePool) offer(rate, seconds int, headers ...string) map[int][]*answer {
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	answers := map[int][]*answer{}
@@ -96,7 +96,7 @@ func (p *pipes) offer(rate, seconds int, headers ...string) map[int][]*answer {
 func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const capacity, seconds = 400, 5
-		p := &pipes{accepted: make(chan net.Conn), idle: make(chan net.Conn, 10_000), closed: make(chan struct{})}
+		p := &pipePool{accepted: make(chan net.Conn), idle: make(chan net.Conn, 10_000), closed: make(chan struct{})}
 		concerns := make(chan string, 1000)
 		h := start(t, func(c *settings) {
 			p.Listener, c.Listener = c.Listener, p
