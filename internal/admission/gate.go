@@ -19,6 +19,8 @@ const (
 	tickEvery = 25 * time.Millisecond
 	lookEvery = 100 * time.Millisecond // at the trend
 
+	// leastInside is how many requests fit in the limit, whatever they cost. So one large request keeps no others out.
+	leastInside = 8
 	// manyCallers is how many requests may wait while their number grows, unless their callers give up.
 	manyCallers = 2048
 	// mostWaiting bounds the queues, whatever the trend is.
@@ -77,7 +79,7 @@ type Ticket struct {
 }
 
 // Enter waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
-// package, and that of ctx.
+// package, that of ctx, and context.DeadlineExceeded.
 func (g *Gate) Enter(ctx context.Context, r Request) (Ticket, error) {
 	now := g.now()
 	g.mu.Lock()
@@ -102,8 +104,9 @@ func (g *Gate) Enter(ctx context.Context, r Request) (Ticket, error) {
 	case <-ctx.Done():
 	}
 	g.mu.Lock()
-	if w.place != nil {
-		g.giveUp(g.now(), w, nil)
+	if now := g.now(); w.place != nil {
+		g.giveUp(now, w, nil)
+		g.sweep(now, w.client, false) // the next callers are about to give up, so their refusals must not wait for a tick
 	}
 	g.mu.Unlock()
 	w.ticket.Skip()
@@ -144,6 +147,7 @@ func (g *Gate) shed(now time.Duration, c *client) {
 }
 
 func (g *Gate) admit(now time.Duration, cost int) Ticket {
+	cost = min(cost, g.limit.value/leastInside)
 	g.inside++
 	t := Ticket{gate: g, cost: cost, step: g.slots.take(now, cost)}
 	g.limit.peak = max(g.limit.peak, g.slots.held)

@@ -188,12 +188,17 @@ func TestTroubleIsNoOverload(t *testing.T) {
 func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 	virtual(t, "full gate", func(t *testing.T) {
 		g := NewGate()
-		first, err := g.Enter(t.Context(), Request{Cost: mostLimit})
-		require.NoError(t, err)
+		var first Ticket
+		var err error
+		for start := time.Now(); g.inside < leastInside; require.Zero(t, time.Since(start), "large requests keep no others out") {
+			first, err = g.Enter(t.Context(), Request{Cost: mostLimit})
+			require.NoError(t, err)
+		}
 		_, err = g.Enter(t.Context(), Request{Cost: 1, Gone: func() bool { return true }})
 		require.ErrorIs(t, err, ErrGone)
 		_, err = g.Enter(t.Context(), Request{Cost: 1, Deadline: time.Now().Add(tickEvery)})
-		require.ErrorIs(t, err, ErrLate)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.Zero(t, g.Stats().Refused, "a stuck cluster is not overloaded")
 
 		first.Skip()
 		first.Leave()
@@ -201,8 +206,18 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 		_, err = g.Enter(t.Context(), Request{Cost: 1})
 		require.NoError(t, err)
 		assert.Zero(t, time.Since(began), "a request that blocks has given up its place")
-		assert.Equal(t, 1, g.slots.held)
+		assert.Equal(t, leastInside, g.inside)
 	})
+}
+
+func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
+	g := NewGate()
+	g.NoteLag(time.Second)
+	assert.Equal(t, initialLimit, g.room(0), "a single sample")
+	g.NoteLag(time.Second)
+	assert.Equal(t, leastLimit, g.room(0))
+	g.NoteLag(0)
+	assert.Equal(t, initialLimit, g.room(0))
 }
 
 func TestBacklog(t *testing.T) {

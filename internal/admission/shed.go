@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"errors"
 	"time"
 )
@@ -25,7 +26,7 @@ func (g *Gate) tick() {
 	for caller, c := range g.queues.clients {
 		g.sweep(now, c, looks)
 		sheds = sheds || now < c.shedUntil
-		if !g.trend.growing() {
+		if !g.trend.grew() {
 			c.gaveUp = 0
 		}
 		if c.waiters.Len() == 0 && now >= c.shedUntil {
@@ -79,6 +80,8 @@ func (g *Gate) hopeless(now time.Duration, w *waiter, ask bool) error {
 		needs = min(4*g.limit.target, (w.deadline-w.arrived)/2)
 	}
 	switch {
+	case now >= w.deadline && !g.limit.saturated: // the cluster is stuck, and not overloaded
+		return context.DeadlineExceeded
 	case now+needs >= w.deadline:
 		return ErrLate
 	case ask && w.Gone != nil && now-w.arrived > g.limit.target && w.Gone():
@@ -104,7 +107,7 @@ func (g *Gate) noteGaveUp(now time.Duration, c *client) {
 	}
 	g.trend.gaveUp++
 	c.gaveUp++
-	if c.gaveUp >= leastGaveUp && g.trend.growing() && !c.Patient {
+	if c.gaveUp >= leastGaveUp && g.trend.grew() && !c.Patient {
 		g.shed(now, c)
 	}
 }

@@ -14,7 +14,7 @@ type trend struct {
 
 const (
 	growingScore = 3
-	mostScore    = 6
+	mostScore    = 8
 )
 
 // look notes how many requests wait or are in progress. While nothing is answered, the cluster is stuck and not overloaded.
@@ -29,4 +29,8 @@ func (t *trend) look(present int) {
 	t.peak, t.served = max(t.peak, callers), 0
 }
 
+// grew reports whether a recent look has found a new peak.
+func (t *trend) grew() bool { return t.score > 0 }
+
+// growing reports whether several have.
 func (t *trend) growing() bool { return t.score > growingScore }

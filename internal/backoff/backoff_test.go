@@ -34,3 +34,11 @@ func TestPauseEndsWithItsContext(t *testing.T) {
 	cancel()
 	require.False(t, Pause(ctx, time.Hour))
 }
+
+func TestPhaseSpreadsOverThePeriod(t *testing.T) {
+	seen := map[time.Duration]bool{}
+	for range 1000 {
+		seen[Phase(4)] = true
+	}
+	require.Equal(t, map[time.Duration]bool{1: true, 2: true, 3: true, 4: true}, seen)
+}

@@ -36,6 +36,8 @@ func (n *node) enter(ctx context.Context, q *call, w *waiter) (admission.Ticket,
 		return ticket, nil
 	case errors.Is(err, admission.ErrOverload), errors.Is(err, admission.ErrLate):
 		return ticket, kverr.Retry(kverr.Busy, time.Second, "node "+string(n.id)+" is overloaded: the request was not sent; send fewer requests")
+	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
+		return ticket, errTimeout
 	}
 	return ticket, contextError(ctx)
 }
