@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -82,7 +83,7 @@ func New(c *core.Core, config Config) *Server {
 		hot:   recent[string]{lifetime: time.Second}, silent: recent[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(context.Background()))
 	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
 	s.census.server, s.metrics = s, newMetrics(s)
 	s.waiters.server, s.waiters.keys = s, map[string]*awaited{}

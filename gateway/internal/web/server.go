@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 // Config has the settings of HTTP. gateway.Config explains them.
@@ -111,6 +112,7 @@ func New(c *core.Core, config Config) (*Server, error) {
 	}
 	srv.mux = srv.routes()
 	srv.connections = newConnections(c.Connections, config.MaxHeaderBytes)
+	srv.connections.server = srv
 	srv.http = srv.newHTTPServer()
 	return srv, nil
 }
@@ -129,6 +131,7 @@ func (srv *Server) newHTTPServer() *http.Server {
 		MaxHeaderBytes: c.MaxHeaderBytes,
 		// These are errors of single connections, such as clients that disconnect.
 		ErrorLog:    slog.NewLogLogger(srv.core.Log.Handler(), slog.LevelDebug),
+		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
 		ConnContext: connContext,
 		ConnState:   srv.connections.connState,
 	}
