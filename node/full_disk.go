@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/entry"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -50,10 +51,20 @@ func (d diskReader) lacksRoom(r *request, req *kringv1.Request) ring.NodeID {
 // is exact enough for that.
 func (d diskReader) Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID {
 	node, most := d.fullest(p)
+	ofTrees := 0
 	for i := 0; most != pressureNone && i < len(writes); i++ {
-		if w := &writes[i]; w.Op == entry.OpPut && (most >= pressureExhausted || d.grows(p, w)) {
+		switch w := &writes[i]; {
+		case w.Op == entry.OpPut && most >= pressureExhausted:
+			return node
+		case tree.IsHead(w.Attributes.ContentType) || tree.HiddenPrefixOf(w.Key) != "":
+			growth, _ := d.growth(p, w)
+			ofTrees += growth
+		case w.Op == entry.OpPut && d.grows(p, w):
 			return node
 		}
+	}
+	if ofTrees > 0 { // a removal from a tree can enlarge single pages, by a merge
+		return node
 	}
 	return ""
 }
@@ -62,12 +73,21 @@ func (d diskReader) grows(p ring.PartitionID, put *entry.Entry) bool {
 	if slices.ContainsFunc(transientPrefixes, func(prefix []byte) bool { return bytes.HasPrefix(put.Key, prefix) }) {
 		return false
 	}
-	old, size, exists, err := d.store.Head(p, put.Key)
-	if err != nil || !exists {
-		return true // a key that cannot be read is no reason to use the reserve
+	growth, exists := d.growth(p, put)
+	return !exists || growth > 0 || growth == 0 && put.Attributes.ExpiresMillis == 0
+}
+
+// growth returns how many bytes a write adds to its key. A key that cannot be read counts as absent.
+func (d diskReader) growth(p ring.PartitionID, w *entry.Entry) (bytes int, exists bool) {
+	if w.Op != entry.OpPut && w.Op != entry.OpDelete {
+		return 0, false
 	}
-	growth := len(put.Value) + bytesBesideExpiry(put.Attributes) - size - bytesBesideExpiry(old.Attributes)
-	return growth > 0 || growth == 0 && put.Attributes.ExpiresMillis == 0
+	bytes = len(w.Value) + bytesBesideExpiry(w.Attributes)
+	old, size, exists, err := d.store.Head(p, w.Key)
+	if err != nil || !exists {
+		return bytes, false
+	}
+	return bytes - size - bytesBesideExpiry(old.Attributes), true
 }
 
 func bytesBesideExpiry(a entry.Attributes) int {

@@ -50,6 +50,24 @@ func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
 	})
 }
 
+func TestVirtualFullDiskJudgesATreeAsAWhole(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		left, right, mark := keyIn(homePartition, ".redis/pages/left"), keyIn(homePartition, ".redis/pages/right"), keyIn(homePartition, ".redis/trees/")
+		write := func(ops ...client.Op) kverr.Code {
+			head := client.Op{Key: c.a, Value: []byte("head"), Options: []client.Option{
+				client.WithAttributes(client.Attributes{ContentType: "application/vnd.kring.tree.list"}),
+			}}
+			_, err := c.cl.Atomic(t.Context(), append([]client.Op{head}, ops...))
+			return kverr.CodeOf(err)
+		}
+		require.Zero(t, write(client.Op{Key: left, Value: []byte("aaaa")}, client.Op{Key: right, Value: []byte("bbbb")}))
+		c.room.Store(true)
+		c.full.Store(c.primary(homePartition).id)
+		require.Equal(t, kverr.DiskFull, write(client.Op{Key: left, Value: []byte("aaaaa")}))
+		require.Zero(t, write(client.Op{Key: left, Value: []byte("aaabbbb")}, client.Op{Kind: client.OpDelete, Key: right}, client.Op{Key: mark}))
+	})
+}
+
 func (s *trappedStore) Stats() store.Stats {
 	stats := s.Store.Stats()
 	stats.FreeBytes = s.cluster.free.Load()

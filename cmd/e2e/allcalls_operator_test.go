@@ -20,7 +20,7 @@ import (
 func (r *round) join() string {
 	id, err := r.AddNode(filepath.Dir(r.Topology().Of(local.Node)[0].Data), nil)
 	r.ok(err)
-	r.until(id+" has joined", func() bool {
+	r.within(roundWithin, id+" has joined", func() bool {
 		var all api.Operations
 		r.get(api.OperationsPath, &all)
 		return slices.ContainsFunc(all.Operations, func(o api.Operation) bool { return o.Node == id && o.State == "done" })

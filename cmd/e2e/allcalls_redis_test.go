@@ -106,6 +106,17 @@ zlexcount @x - + => 2; zremrangebylex @x - [a => 1
 rpush @l b c => 2; lpush @l a => 3; lpushx @m a => 0; rpushx @l d => 4; llen @l => 4; lindex @l 1 => b; lset @l 1 B => OK; lpos @l c => 2
 linsert @l before c x => 5; lrem @l 1 x => 1; ltrim @l 0 3 => OK; rpoplpush @l @m => d; lmove @l @m left right => a; lrange @m 0 -1 => [d a]
 lpop @l => B; rpop @l => c
+rpush @l a b c d e f g => 7; blpop @l 0 => [@l a]; brpop @l 0 => [@l g]; brpoplpush @l @m 0 => f; blmove @l @m left left 0 => b
+lmpop 1 @l left => [@l [c]]; blmpop 0 1 @l right count 2 => [@l [e d]]; blpop @l 0.01 => nil
+zadd @y 1 a 2 b 3 c 4 d 5 e => 5; bzpopmin @y 0 => [@y a 1]; bzpopmax @y 0 => [@y e 5]; zunion 2 @y @z => [b c d e]; zinter 2 @y @z => []
+zdiff 2 @y @z => [b c d]; zunionstore @u 2 @y @z => 4; zinterstore @u 2 @y @u => 3; zdiffstore @u 2 @u @z => 3; zintercard 2 @u @y => 3
+zrangestore @u @y 0 1 => 2; zmpop 1 @u min => [@u [[b 2]]]; bzmpop 0 1 @u max => [@u [[c 3]]]
+setbit @t 7 1 => 0; getbit @t 7 => 1; bitcount @t => 1; bitpos @t 1 => 7; bitop not @v @t => 1; bitfield @t incrby u8 0 2 => [3]
+bitfield_ro @v get u8 0 => [254]; memory usage @t => …; client list => …cmd=client…
+xadd @r 1-1 f a => 1-1; xadd @r 2-1 f b => 2-1; xadd @r 3-1 f c => 3-1; xlen @r => 3; xrange @r - 1 => [[1-1 [f a]]]; xtrim @r maxlen 2 => 1
+xrevrange @r + 3 => [[3-1 [f c]]]; xread count 1 streams @r 2-1 => [[@r [[3-1 [f c]]]]]; xgroup create @r g 0 => OK; xsetid @r 4-1 => OK
+xreadgroup group g c count 1 streams @r > => [[@r [[2-1 [f b]]]]]; xclaim @r g d 0 2-1 justid => [2-1]; xpending @r g => [1 2-1 2-1 [[d 1]]]
+xautoclaim @r g c 0 0 justid => [0-0 [2-1] []]; xack @r g 2-1 => 1; xdel @r 2-1 => 1; xinfo stream @r => [length 1 …]
 watch @w => OK; set @w 1 => OK; multi => OK; incr @w => QUEUED; exec => nil; unwatch => OK; multi => OK; incr @w => QUEUED; discard => OK
 multi => OK; incr @w => QUEUED; hset @h z 1 => QUEUED; exec => [2 1]; keys @[wh] => [@h @w]
 eval return(redis.call('incr',KEYS[1])) 1 @w => 3; eval_ro return(redis.call('get',KEYS[1])) 1 @w => 3; command count => …`

@@ -79,8 +79,10 @@ func (r *round) fails(want, err error) {
 }
 
 // until waits for something that a fault may delay.
-func (r *round) until(what string, holds func() bool) {
-	ctx, cancel := context.WithTimeout(r.ctx, 2*callWithin)
+func (r *round) until(what string, holds func() bool) { r.within(2*callWithin, what, holds) }
+
+func (r *round) within(limit time.Duration, what string, holds func() bool) {
+	ctx, cancel := context.WithTimeout(r.ctx, limit)
 	defer cancel()
 	for !holds() {
 		if !backoff.Pause(ctx, 50*time.Millisecond) {

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -34,6 +35,7 @@ var scenes = map[string]func(*round){
 	"rest/watches": (*round).restWatches, "rest/expiry": (*round).restExpiry, "rest/cluster": (*round).restCluster,
 	"go/keys": (*round).goKeys, "go/watches": (*round).goWatches,
 	"redis/commands": (*round).redisCommands, "redis/databases": (*round).redisDatabases, "redis/messages": (*round).redisMessages,
+	"redis/waiters": (*round).redisWaiters, "redis/trees": (*round).redisTrees, "queue/jobs": (*round).queueJobs, "queue/worker": (*round).workOnJobs,
 	"cli/keys":  (*round).cliKeys,
 	"bank/rest": (*round).bankREST, "bank/go": (*round).bankGo, "bank/redis": (*round).bankRedis,
 }
@@ -163,6 +165,31 @@ func (a *allCalls) conclude(t *testing.T, played map[string]func(*round), excuse
 	}
 }
 
+// requireNoPages deletes the keys of all scenes, and waits for the sweepers. Only the parts of a failed import may remain.
+func (a *allCalls) requireNoPages(t *testing.T) {
+	t.Helper()
+	_, err := a.client.DeletePrefix(t.Context(), []byte("calls/"), nil)
+	require.NoError(t, err)
+	require.Nil(t, a.play(t.Context(), "pages", 0, func(r *round) {
+		r.within(roundWithin, "no page remains", func() bool {
+			staged := map[tree.Name]bool{}
+			for _, prefix := range slices.Backward(tree.Hidden[:]) { // the anchors first
+				for item, err := range a.client.Scan(r.ctx, client.Range{Prefix: []byte(prefix), Values: true}) {
+					r.ok(err)
+					name, number, ok := tree.ParseKey(string(item.Key))
+					if anchor, _ := tree.ParseAnchor(string(item.Value)); ok && number == 0 && anchor.Until > 0 {
+						staged[name] = true
+					}
+					if ok && !staged[name] {
+						return false
+					}
+				}
+			}
+			return true
+		})
+	}))
+}
+
 // playOnHealthyCluster runs all scenes. nodes is the scene that changes the members.
 func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
 	t.Helper()
@@ -191,6 +218,7 @@ func TestAllCalls(t *testing.T) {
 	if t.Failed() {
 		return
 	}
+	a.requireNoPages(t)
 	require.Nil(t, a.play(t.Context(), "names", 0, func(r *round) {
 		for _, call := range slices.Concat(r.routes(), r.commands(), r.redisNames()) {
 			if !a.used[call] && !isLeftOut(call) {

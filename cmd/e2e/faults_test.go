@@ -105,6 +105,7 @@ func TestSoak(t *testing.T) {
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	t.Logf("seed %d", c.Seed)
 	calls := newAllCalls(t, b.fixture)
+	c.Load.Backups = queueBackups{b.backups, calls}
 	var calling sync.WaitGroup
 	calling.Go(func() { // it ends early, because the audit needs a cluster at rest
 		calls.run(t.Context(), scenes, duration*9/10, soakRoundEvery, func(finding) bool { return false })
@@ -114,6 +115,8 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	calls.conclude(t, scenes, func(f finding) bool { return duringFault(reports, f.from, f.to) })
 	conclude(t, "soak", reports)
+	require.Positive(t, calls.rounds["queue/backups"])
+	calls.requireNoPages(t)
 }
 
 // soakRoundEvery leaves most of the machine to the soak's own load.

@@ -35,22 +35,34 @@ func NewBackups(c *Cluster, dir string) (*Backups, error) {
 
 // BackUpAndRestore implements faults.Backups. It restores into memory, so that no fault can interrupt the restore.
 func (b *Backups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
-	common := backup.Common{Parallel: backupParallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
-	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{Common: common, Keep: backup.Retention{Last: 1}}); err != nil {
+	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{Common: quiet(backupParallel), Keep: backup.Retention{Last: 1}}); err != nil {
 		return nil, err
 	}
-	common.Parallel = 1 // a memoryCluster takes one batch at a time
-	into := &memoryCluster{values: make(map[string]string)}
+	records, err := b.Restore(ctx, prefix)
+	values := make(map[string]string, len(records))
+	for key := range records {
+		values[key] = string(records[key][0].GetValue())
+	}
+	return values, err
+}
+
+// Restore returns what a restore of the last backup sends for each key with a prefix.
+func (b *Backups) Restore(ctx context.Context, prefix string) (map[string][]*kringv1.BackupRecord, error) {
+	into := &memoryCluster{records: make(map[string][]*kringv1.BackupRecord)}
 	_, err := backup.Restore(ctx, into, b.target, backup.RestoreOptions{
-		Common: common, Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: backup.VersionsKeep,
+		Common: quiet(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: backup.VersionsKeep, // a memoryCluster takes one batch at a time
 	})
-	return into.values, err
+	return into.records, err
+}
+
+func quiet(parallel int) backup.Common {
+	return backup.Common{Parallel: parallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
 }
 
 // memoryCluster is an empty cluster that receives a restore.
 type memoryCluster struct {
 	backup.Cluster // nil: a restore that keeps the versions calls only the methods below
-	values         map[string]string
+	records        map[string][]*kringv1.BackupRecord
 }
 
 func (*memoryCluster) HasKeys(context.Context, []byte) (bool, error) { return false, nil }
@@ -62,7 +74,7 @@ func (*memoryCluster) Note(context.Context, *kringv1.NoteBackupRequest) (*kringv
 
 func (m *memoryCluster) RestoreKeys(_ context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	for _, r := range req.GetRecords() {
-		m.values[string(r.GetKey())] = string(r.GetValue())
+		m.records[string(r.GetKey())] = append(m.records[string(r.GetKey())], r)
 	}
 	return &kringv1.RestoreKeysResponse{}, nil
 }
