@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"errors"
 	"time"
 )
@@ -21,15 +22,18 @@ func (g *Gate) tick() {
 	if g.trend.growing() && g.limit.saturated && g.queues.waiting > manyCallers {
 		g.shedLongest(now)
 	}
+	sheds := false
 	for caller, c := range g.queues.clients {
 		g.sweep(now, c, looks)
-		if !g.trend.growing() {
+		sheds = sheds || now < c.shedUntil
+		if !g.trend.grew() {
 			c.gaveUp = 0
 		}
 		if c.waiters.Len() == 0 && now >= c.shedUntil {
 			delete(g.queues.clients, caller)
 		}
 	}
+	g.sheds.Store(sheds)
 	g.fill(now)
 	g.ticking = len(g.queues.clients) > 0
 	if g.ticking {
@@ -76,6 +80,8 @@ func (g *Gate) hopeless(now time.Duration, w *waiter, ask bool) error {
 		needs = min(4*g.limit.target, (w.deadline-w.arrived)/2)
 	}
 	switch {
+	case now >= w.deadline && !g.limit.saturated: // the cluster is stuck, and not overloaded
+		return context.DeadlineExceeded
 	case now+needs >= w.deadline:
 		return ErrLate
 	case ask && w.Gone != nil && now-w.arrived > g.limit.target && w.Gone():
@@ -84,20 +90,24 @@ func (g *Gate) hopeless(now time.Duration, w *waiter, ask bool) error {
 	return nil
 }
 
-// giveUp removes a request whose caller cannot wait for its turn. If that happens repeatedly while the callers grow, the
-// client is shed: a quick refusal serves it better than a timeout.
+// giveUp removes a request whose caller cannot wait for its turn.
 func (g *Gate) giveUp(now time.Duration, w *waiter, err error) {
 	g.end(w, err)
 	if errors.Is(err, ErrLate) {
 		g.refused.Add(1)
 	}
-	c := w.client
+	g.noteGaveUp(now, w.client)
+}
+
+// noteGaveUp sheds a client whose callers repeatedly give up while their number grows. A quick refusal serves them better
+// than a timeout.
+func (g *Gate) noteGaveUp(now time.Duration, c *client) {
 	if now < c.shedUntil {
 		return
 	}
 	g.trend.gaveUp++
 	c.gaveUp++
-	if c.gaveUp >= leastGaveUp && g.trend.growing() && !c.Patient {
+	if c.gaveUp >= leastGaveUp && g.trend.grew() && !c.Patient {
 		g.shed(now, c)
 	}
 }

@@ -16,8 +16,10 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 // Config has the settings of HTTP. gateway.Config explains them.
@@ -58,6 +60,7 @@ func DefaultConfig() Config {
 // Server is the door for HTTP. It implements core.Door and http.Handler.
 type Server struct {
 	core        *core.Core
+	keys        collections.Store // the client, as users see its keys
 	config      Config
 	metrics     *metrics
 	mux         *chi.Mux
@@ -88,7 +91,7 @@ type Server struct {
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
-	srv := &Server{core: c, config: config, keepAlive: eventsKeepAlive}
+	srv := &Server{core: c, keys: collections.New(c), config: config, keepAlive: eventsKeepAlive}
 	srv.tokens, _ = config.Control.(Tokens)
 	srv.levels, _ = config.Control.(Levels)
 	srv.defaultTTLs, _ = config.Control.(DefaultTTLs)
@@ -109,6 +112,7 @@ func New(c *core.Core, config Config) (*Server, error) {
 	}
 	srv.mux = srv.routes()
 	srv.connections = newConnections(c.Connections, config.MaxHeaderBytes)
+	srv.connections.server = srv
 	srv.http = srv.newHTTPServer()
 	return srv, nil
 }
@@ -127,6 +131,7 @@ func (srv *Server) newHTTPServer() *http.Server {
 		MaxHeaderBytes: c.MaxHeaderBytes,
 		// These are errors of single connections, such as clients that disconnect.
 		ErrorLog:    slog.NewLogLogger(srv.core.Log.Handler(), slog.LevelDebug),
+		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
 		ConnContext: connContext,
 		ConnState:   srv.connections.connState,
 	}
