@@ -5,7 +5,8 @@
 #   make test     most tests, in 5 minutes    make test-all  the other tests
 #   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
-#   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date
+#   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
+#                 types; needs npm
 #   make proto    regenerate the protocol's Go code
 #   make soak     hours of faults under load: DURATION=1h SEED=7; reports go to reports/
 #   make measure  all figures, into bench/results and the README: PARTS='compare redis' for some of them
@@ -44,7 +45,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -211,7 +212,11 @@ tidy:
 tidy-check:
 	cd $(PEERS) && $(GO) mod tidy -diff
 
-lint: tidy-check golangci proto-lint proto-breaking proto-check api-check
+lint: tidy-check golangci proto-lint proto-breaking proto-check api-check dashboard-check
+
+# The dashboard's JavaScript agrees with openapi.json. Needs npm.
+dashboard-check:
+	.ci/dashboard/check
 
 # Exported Go interfaces stay compatible with all releases. Commands, flags and REST routes are checked by tests.
 api-check: $(TOOLS)/apidiff

@@ -179,6 +179,11 @@ func (r *round) redisTrees() {
 	r.equal("application/vnd.kring.hash", hash.header.Get("Content-Type"))
 	r.true(strings.HasPrefix(hash.body, "*2000\r\n$2\r\nf1\r\n$40\r\n"), "the hash is %.40q", hash.body)
 	r.contains(r.call(http.StatusRequestEntityTooLarge, "GET", r.path("trees/l"), "").body, "kring export")
+	elements := func(query string) string {
+		return strings.Join(strings.Fields(r.call(200, "GET", api.ElementsPath+"?limit=1&key="+r.prefix+"trees/"+query, "").body), "")
+	}
+	r.contains(elements("x&from=149"), `"total":200,"elements":[{"texts":[{"text":"150-1"},{"text":"n"},{"text":"150"}]}]`)
+	r.contains(elements("l&from=6"), `"total":12,"elements":[{"texts":[{"text":"7eeee`)
 
 	watch := r.open("GET", api.WatchKeysPath+"?values=true&initial=true&key="+r.prefix+"trees/h", "", "Accept", ndjson)
 	defer watch.Body.Close()

@@ -119,6 +119,9 @@ func (d *dashboard) testKeys(t *testing.T) {
 	d.testChangeValue(t)
 	d.testCollection(t)
 	d.testSimilarKeys(t)
+	d.testManageKey(t)
+	d.testUnchangedParts(t)
+	d.testPagesOfElements(t)
 	d.Keys(browser.Escape)
 	d.Click("Nodes")
 	d.UntilText("#panel", "Fullest node")
@@ -170,7 +173,8 @@ func (d *dashboard) testCollection(t *testing.T) {
 	d.Click("list/09")
 	d.UntilText("#panel", "Change it with a Redis client")
 	require.Regexp(t, `expires at \d+ \w+ \d{4} `, d.Text("#panel"))
-	d.Until("!document.querySelector('.keys tr.more button')")
+	require.Equal(t, "0\ta\tb", strings.TrimSpace(d.Text(".elements tbody")))
+	require.NotContains(t, d.Text(".keys tr.more > td > .actions"), "Change")
 }
 
 // testSimilarKeys opens a key whose neighbours have names like it. Its value must stand below it alone, and keep its line ends

@@ -34,7 +34,7 @@ type Page struct {
 }
 
 // Open starts a Chromium with an empty profile and opens a blank page. If no Chromium is installed, the test is
-// skipped. It fails instead if KRING_TEST_BROWSER is "required".
+// skipped. It fails instead if KRING_TEST_BROWSER is "required". If a script of the page throws an error, the test fails at its end.
 func Open(t testing.TB) *Page {
 	t.Helper()
 	i := slices.IndexFunc(names, func(name string) bool { _, err := exec.LookPath(name); return err == nil })
@@ -58,6 +58,11 @@ func Open(t testing.TB) *Page {
 	p := &Page{t: t, faults: &faults{}}
 	ctx, closePage := chromedp.NewContext(ctx, chromedp.WithListener(p.faults.note))
 	t.Cleanup(closePage)
+	t.Cleanup(func() {
+		for _, thrown := range p.ScriptErrors() {
+			t.Errorf("a script of the page has failed: %s", thrown)
+		}
+	})
 	p.ctx = ctx
 	// ctx has no timeout, because the timeout would apply to the browser's whole lifetime.
 	if err := chromedp.Do(ctx, chromedp.EmulateViewport(1440, 900)); err != nil {
@@ -240,6 +245,9 @@ func (p *Page) Picture(path string) {
 
 // Faults returns the faults of the page since the last call.
 func (p *Page) Faults() []string { return p.faults.take() }
+
+// ScriptErrors returns the errors that scripts have thrown since the last call. Those no longer fail the test.
+func (p *Page) ScriptErrors() []string { return p.faults.takeThrown() }
 
 func quote(text string) string {
 	data, err := json.Marshal(text)

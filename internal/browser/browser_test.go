@@ -54,5 +54,6 @@ func TestFaultsAreFound(t *testing.T) {
 		require.Contains(t, all, fault)
 	}
 	require.Empty(t, p.Faults())
+	require.Len(t, p.ScriptErrors(), 1, "Faults leaves it for the end of the test")
 	require.Contains(t, strings.Join(p.Audit(), "\n"), "label: ", "the field has no name")
 }

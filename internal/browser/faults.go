@@ -17,6 +17,8 @@ type faults struct {
 	mu   sync.Mutex
 	host string // the only host that the page may contact
 	list []string
+	// thrown has the script errors. take leaves them, so that no test can drop them unseen.
+	thrown []string
 }
 
 func (f *faults) allow(address string) {
@@ -35,13 +37,22 @@ func (f *faults) take() []string {
 	return list
 }
 
+func (f *faults) takeThrown() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	thrown := f.thrown
+	f.thrown = nil
+	return thrown
+}
+
 // note records an event of the page if it is a fault.
 func (f *faults) note(event any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		f.list = append(f.list, (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
+		text := (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error()
+		f.list, f.thrown = append(f.list, text), append(f.thrown, text)
 	case *runtime.EventConsoleAPICalled:
 		if e.Type == runtime.ConsoleAPICalledTypeError || e.Type == runtime.ConsoleAPICalledTypeWarning || e.Type == runtime.ConsoleAPICalledTypeAssert {
 			var words []string

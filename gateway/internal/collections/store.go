@@ -142,8 +142,13 @@ func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Co
 	return tree.Head{}, errChanging
 }
 
+// mismatched reports whether err says that a head and its pages do not form a tree.
+func mismatched(err error) bool {
+	return errors.Is(err, tree.ErrChanged) || errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign)
+}
+
 func damaged(key []byte, err error) error {
-	if errors.Is(err, tree.ErrChanged) || errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign) {
+	if mismatched(err) {
 		return kverr.New(kverr.BadRequest, fmt.Sprintf("the Redis collection %.100q cannot be read (%v): restore it from a backup, or delete it", key, err))
 	}
 	return err

@@ -94,6 +94,8 @@ func TestAccessByRoute(t *testing.T) {
 			keys = []string{"shop/1", "other"}
 		case route == "/v1/watch":
 			keys = []string{"?prefix=shop/", "?key=shop/1", "?key=shop", ""}
+		case route == "/v1/elements":
+			keys = []string{"?key=shop/1", "?key_base64=b3RoZXI"}
 		case route == "/v1/kv":
 			keys = []string{"?prefix=shop/", "?prefix=sho", ""}
 		}

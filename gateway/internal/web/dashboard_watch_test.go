@@ -109,3 +109,15 @@ func TestPageShowsMembers(t *testing.T) {
 	p.UntilText("#panel", "(3 h 0 min)")
 	require.Empty(t, p.Audit())
 }
+
+// TestPageSaysThatItHasFailed breaks the drawing. The page must not call what remains on the screen live.
+func TestPageSaysThatItHasFailed(t *testing.T) {
+	h, p := start(t), browser.Open(t)
+	p.Go("http://" + h.address)
+	p.UntilText("#live", "live")
+	p.Eval(`import('/dashboard/feed.js').then(({ state }) => { state.events = [null] })`, nil)
+	p.UntilText("#failure", "may show old data")
+	require.NotContains(t, p.Text(".top"), "live")
+	p.Go("about:blank")
+	require.NotEmpty(t, p.ScriptErrors())
+}

@@ -180,7 +180,7 @@ func TestOpenAPISchemas(t *testing.T) {
 		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{}, api.Change{},
 		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Check{}, api.Events{},
 		api.Offline{}, api.Overrides{}, api.Overridden{}, api.Tokens{}, api.TokenRequest{},
-		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{},
+		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{}, api.Elements{},
 	} {
 		name := reflect.TypeOf(v).Name()
 		require.NotNil(t, schemas[name], name)

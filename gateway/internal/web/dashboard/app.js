@@ -12,15 +12,17 @@ import { keys } from './keys.js'
 import { answer, spoken } from './lookup.js'
 import { members } from './members.js'
 import { figures, nodes } from './nodes.js'
-import { bar, button } from './parts.js'
+import { bar, button, focusOn } from './parts.js'
 import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
 import { changing, compare, lacksCopies, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
 
-const element = id => document.getElementById(id)
+const element = id => /** @type {HTMLElement} */ (document.getElementById(id))
+const input = id => /** @type {HTMLInputElement} */ (element(id))
 const views = { nodes: 'Nodes', activity: 'Activity', keys: 'Keys' }
+/** @type {{tab: string, node: string, partition: number, point: {node?: string, partition?: number, modulo?: boolean}?, key: string, modulo: boolean, form: any, all: boolean, error: string}} */
 const view = { tab: 'nodes', node: '', partition: -1, point: null, key: '', modulo: false, form: null, all: false, error: '' }
 
 let asked = 0
@@ -44,20 +46,20 @@ const pointAt = (point, e) => {
   set({ point })
 }
 let pointer = null
-for (const event of ['pointermove', 'pointerdown']) addEventListener(event, e => { pointer = { x: e.clientX, y: e.clientY } }, { passive: true })
+for (const event of /** @type {const} */ (['pointermove', 'pointerdown'])) addEventListener(event, e => { pointer = { x: e.clientX, y: e.clientY } }, { passive: true })
 
 let opener // has the focus again when a form closes
 function openForm(form) {
   opener = document.activeElement
   set({ form, error: '' })
-  requestAnimationFrame(() => requestAnimationFrame(() => element('form')?.focus()))
+  focusOn('#form')
 }
 function closeForm() {
   set({ form: null })
   if (opener?.isConnected) opener.focus()
 }
 function lookUp(key) {
-  element('key').value = key
+  input('key').value = key
   set({ key, partition: -1, node: '', modulo: false, point: null })
 }
 const changeForm = change => set({ form: { ...view.form, ...change } })
@@ -83,7 +85,7 @@ async function confirm() {
 const attempt = request => request.then(() => set({ error: '' }), e => set({ error: e.message }))
 const add = () => (state.cluster?.dev ? attempt(addNode()) : openForm({ name: freeName(), address: '' }))
 const change = (operation, verb) => attempt(call('POST', `v1/operations/${operation.id}/${verb}`))
-const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...state.rebalance.settings, paused }))
+const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...state.rebalance?.settings, paused }))
 
 // --- What is drawn
 
@@ -123,6 +125,7 @@ function drawChart() {
 }
 
 // explanations lists what partitions wait for, and the concerns, in the words of `kring status`.
+/** @param {Api['Cluster']?} cluster */
 function explanations(cluster) {
   const rows = [...(cluster?.waits ?? []).map(w => ({ tone: 'bad', reason: `${count(w.partitions.length, 'partition')}: ${w.reason}`, remedy: w.remedy })),
     ...(cluster?.concerns ?? []).map(c => ({ tone: c.degrades ? 'bad' : 'warn', reason: c.reason, remedy: c.remedy }))]
@@ -140,12 +143,12 @@ function comparison({ title, node, kring, modulo }) {
       onpointerenter: () => set({ point }), onpointerleave: () => set({ point: null }) }, cells) : h('div', { key: `${tone} alone`, class: 'row' }, cells)
   }
   return h('div', { class: 'compare', role: 'group', 'aria-label': 'Comparison' }, h('p', {}, title),
-    row('ours', 'consistent hashing', kring, view.node === node, { node }, state.table.nodes.includes(node) && (() => select(view.node === node ? '' : node))),
+    row('ours', 'consistent hashing', kring, view.node === node, { node }, state.table?.nodes.includes(node) && (() => select(view.node === node ? '' : node))),
     row('theirs', `hash mod ${modulo.after}`, modulo.part, view.modulo, { modulo: true }, () => set({ modulo: !view.modulo, node: '', key: '', partition: -1 })))
 }
 
 function tokenForm() {
-  const enter = () => unlock(element('token').value)
+  const enter = () => unlock(input('token').value)
   return h('section', { class: 'card form', 'aria-labelledby': 'form' }, h('header', {}, h('h2', { id: 'form', tabindex: -1 }, 'Your token')),
     h('p', {}, 'It is kept until you close this tab. An administrator creates one with: ', h('code', {}, 'kring token create NAME --read PREFIX')),
     h('p', { class: 'fields' }, h('label', {}, 'Token ', h('input', { id: 'token', type: 'password', autocomplete: 'off', onkeydown: e => { if (e.key === 'Enter') enter() } }))),
@@ -167,8 +170,10 @@ function panel() {
 }
 
 // What the pointer is on comes before what was selected.
+/** @returns {{node: number, partition: number, modulo?: {part: number}}} */
 function focus(compared) {
   const { table } = state, { point, key, form } = view
+  if (!table) return NOWHERE
   if (compared && (point ? point.modulo : view.modulo && !form)) return { ...NOWHERE, modulo: compared.modulo }
   const partition = point ? point.partition ?? -1 : key ? locate(key, table.size).partition : view.partition
   const node = partition >= 0 ? '' : point?.node ?? form?.node ?? view.node
@@ -176,13 +181,14 @@ function focus(compared) {
 }
 
 let news = {} // what has changed since the ring was drawn last
+/** @param {import('./story.js').Story} told */
 function drawRing({ progress }, compared) {
   const { table } = state
-  const at = table ? focus(compared) : NOWHERE, canvas = element('ring')
+  const at = focus(compared), canvas = element('ring')
   fill(element('answer'), answer(at.partition >= 0 && !view.point ? view.key : '', at.partition, lookUp))
   if (!table) return
-  canvas.setAttribute('aria-valuemax', table.size - 1)
-  canvas.setAttribute('aria-valuenow', Math.max(0, at.partition))
+  canvas.setAttribute('aria-valuemax', String(table.size - 1))
+  canvas.setAttribute('aria-valuenow', String(Math.max(0, at.partition)))
   canvas.setAttribute('aria-valuetext', spoken(at.partition))
   canvas.dataset.node = table.nodes[at.node] ?? ''
   const shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
@@ -205,16 +211,16 @@ element('ring').addEventListener('keydown', e => {
   const { size } = state.table, from = focus().partition
   set({ key: '', modulo: false, point: null, partition: (Math.max(0, from) + (from < 0 ? 0 : steps[e.key]) + size) % size })
 })
-element('key').addEventListener('input', e => set({ key: e.target.value, partition: -1, modulo: false, point: null }))
+element('key').addEventListener('input', () => set({ key: input('key').value, partition: -1, modulo: false, point: null }))
 addEventListener('keydown', e => {
   if (e.key === 'Escape') {
-    element('key').value = ''
+    input('key').value = ''
     set({ key: '', partition: -1, node: '', modulo: false, point: null })
     if (view.form) closeForm()
   }
-  if (e.target.closest('input, textarea') || e.metaKey || e.ctrlKey || e.altKey) return
+  if (e.target instanceof Element && e.target.closest('input, textarea') || e.metaKey || e.ctrlKey || e.altKey) return
   if (e.key === '/') { e.preventDefault(); element('key').focus() }
-  const tab = Object.keys(views)[e.key - 1]
+  const tab = Object.keys(views)[Number(e.key) - 1]
   if (tab) location.hash = `#/${tab}`
 })
 

@@ -20,17 +20,18 @@ export function operations(all, { change, pauseAll }) {
   if (!listed.length && !all && !paused) return null
   return h('section', { key: 'operations', class: 'card operations' },
     h('header', {}, h('h2', {}, all ? 'Operations' : 'In progress'),
-      (paused || r?.moves_left > 0) && button(paused ? 'Resume all transfers' : 'Pause all transfers', () => pauseAll(!paused))),
+      (paused || Boolean(r?.moves_left)) && button(paused ? 'Resume all transfers' : 'Pause all transfers', () => pauseAll(!paused))),
     !listed.length && h('p', { class: 'muted' }, all ? 'None yet. Add a node to start one.' : 'All transfers except repair are paused.'),
     h('ul', {}, listed.map(o => operation(o, change))),
-    r?.moves_left > 0 && r.guard_share < 1 && !paused && h('p', { class: 'muted' }, `Transfers use ${percent(r.guard_share)} of their rate, to keep client latency low.`))
+    r && r.moves_left > 0 && r.guard_share < 1 && !paused && h('p', { class: 'muted' }, `Transfers use ${percent(r.guard_share)} of their rate, to keep client latency low.`))
 }
 
+/** @param {Api['Operation']} o */
 function operation(o, change) {
   const open = o.state === 'running' || o.state === 'paused', [now, then] = words[o.kind] ?? [o.kind, o.kind]
   const remaining = left(o), part = o.copies_total ? 1 - remaining / o.copies_total : 0
   const what = [o.node && dot(o.node), o.node && h('b', {}, o.node), ` ${open ? now : then}`, o.by && [' by ', h('b', {}, o.by)]]
-  if (!open) return h('li', { key: o.id }, h('p', {}, h('span', {}, what), h('span', { class: 'muted' }, `${ends[o.state] ?? ''}${moment(o.ended ?? o.started)}`)),
+  if (!open) return h('li', { key: o.id }, h('p', {}, h('span', {}, what), h('span', { class: 'muted' }, `${ends[o.state ?? ''] ?? ''}${moment(o.ended ?? o.started)}`)),
     o.state === 'failed' && o.message && h('p', { class: 'muted' }, o.message))
   const paused = o.state === 'paused', name = ` ${o.kind} of ${o.node ?? 'the cluster'}`
   return h('li', { key: o.id, class: o.state },

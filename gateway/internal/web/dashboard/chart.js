@@ -14,12 +14,13 @@ const marked = { node_joined: ['joins', 'plain'], node_down: ['fails', 'bad'], n
 const finished = { join: 'has its share', undrain: 'has its share', drain: 'is drained', remove: 'is removed', replace: 'is replaced' }
 
 // marks lists what happened between two times, oldest first. The nodes that have formed the cluster get no mark.
+/** @param {import('./feed.js').State} state */
 function marks({ events, operations }, from, to) {
   const formed = events.find(e => e.type === 'formed')?.id ?? 0
   return [
     ...events.filter(e => e.type in marked && e.id > formed).map(e => ({ at: Date.parse(e.time), text: `${e.node} ${marked[e.type][0]}`, tone: marked[e.type][1] })),
     ...(operations ?? []).filter(o => o.state === 'done' && o.ended)
-      .map(o => ({ at: Date.parse(o.ended), text: o.kind in finished ? `${o.node} ${finished[o.kind]}` : 'moves done', tone: 'good' })),
+      .map(o => ({ at: Date.parse(o.ended ?? ''), text: o.kind in finished ? `${o.node} ${finished[o.kind]}` : 'moves done', tone: 'good' })),
   ].filter(m => m.at >= from && m.at <= to).sort((a, b) => a.at - b.at).slice(-40)
 }
 
@@ -32,7 +33,7 @@ function points(from) {
 // roundUp returns 1, 2 or 5 times a power of ten.
 function roundUp(n) {
   const power = 10 ** Math.floor(Math.log10(n))
-  return power * [1, 2, 5, 10].find(f => f * power >= n)
+  return power * ([1, 2, 5].find(f => f * power >= n) ?? 10)
 }
 
 // A scale has ticks, and part, which maps a value to 0..1.

@@ -14,7 +14,7 @@ export function seatNodes(names) {
   for (const name of inOrder(names)) {
     if (seats.has(name)) continue
     const digits = /(\d+)$/.exec(name)
-    let seat = (digits ? digits[1] - 1 + SEATS : [...name].reduce((sum, c) => sum + c.codePointAt(0), 0)) % SEATS
+    let seat = (digits ? Number(digits[1]) - 1 + SEATS : [...name].reduce((sum, c) => sum + c.codePointAt(0), 0)) % SEATS
     for (let tries = 0; taken.has(seat) && tries < SEATS; tries++) seat = (seat + 1) % SEATS
     taken.add(seat)
     seats.set(name, seat)

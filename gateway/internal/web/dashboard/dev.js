@@ -9,6 +9,7 @@ import { count, number } from './text.js'
 const EVERY = 500 // ms
 
 // known is the answer of GET /v1/dev; null: there is none, or the cluster is no kring dev.
+/** @type {{known: any, added: string, busy: boolean}} */ // openapi.json does not describe the routes of kring dev
 export const dev = { known: null, added: '', busy: false }
 
 let changed = () => {}

@@ -8,6 +8,15 @@ const KEPT = { history: 200, hour: 360, events: 500 }
 const POINT = 10000       // ms between two points of the last hour
 const NONE = []
 
+/**
+ * @typedef {{version: number, replicas: number, size: number, nodes: string[], primary: Int16Array, copies: number[][], joining: number[][], held: number[]}} Table
+ * @typedef {{at: number, known?: boolean, requests: number, errors: number, p99: number, moving: number}} Point
+ * @typedef {{table: Table?, cluster: Api['Cluster']?, members: Api['Members']?, rebalance: Api['Rebalance']?, operations: Api['Operation'][]?,
+ *   events: (Api['Event'] & {steps?: number, from?: string})[], history: Point[], hour: Point[],
+ *   heard: number, alive: number, lost: boolean, at: number, locked: string}} State
+ */
+
+/** @type {State} */
 export const state = {
   table: null,      // {version, replicas, size, nodes, primary, copies, joining, held}: see take.table
   cluster: null, members: null, rebalance: null, operations: null, // as in the REST calls of those names; null: unknown
@@ -21,6 +30,7 @@ export const state = {
   locked: '',       // why the gateway refuses the token, or wants one; '': it does not
 }
 
+/** @type {(what: {table?: boolean, flights?: object[]}) => void} */
 let changed = () => {}
 export const silence = () => performance.now() - state.heard
 export const stale = () => state.heard > 0 && (state.lost || performance.now() - state.alive > STALE)
@@ -38,6 +48,7 @@ const take = {
   },
   moved({ version, partitions }) {
     const table = state.table, flights = []
+    if (!table) return
     table.version = version
     for (const [i, p] of Object.entries(partitions)) {
       const before = table.copies[i], primary = table.primary[i]
@@ -57,7 +68,7 @@ const take = {
       p99: r?.clients.p99_us ?? 0, moving: r?.bytes_per_second ?? 0 })
     if (state.history.length > KEPT.history) state.history.shift()
     if (r && state.at - (state.hour.at(-1)?.at ?? 0) >= POINT) {
-      state.hour.push(state.history.at(-1))
+      state.hour.push(...state.history.slice(-1))
       if (state.hour.length > KEPT.hour) state.hour.shift()
     }
     changed({})
@@ -112,7 +123,7 @@ async function open() {
   let heard = false
   try {
     const answer = await request(`v1/cluster/watch?after=${last}`, { headers: { Accept: 'text/event-stream' }, signal: mine.signal })
-    if (answer.ok) {
+    if (answer.ok && answer.body) {
       state.locked = ''
       const pieces = answer.body.pipeThrough(new TextDecoderStream()).getReader()
       let text = ''
@@ -121,7 +132,7 @@ async function open() {
         state.alive = performance.now()
         state.lost = false
         const blocks = (text + piece.value).split('\n\n')
-        text = blocks.pop()
+        text = blocks.pop() ?? ''
         blocks.forEach(hear)
       }
     }
@@ -140,7 +151,9 @@ function hear(block) {
   last = id ?? last
   if (!(event in take)) return
   state.heard = performance.now()
-  take[event](JSON.parse(data))
+  try {
+    take[event](JSON.parse(data))
+  } catch (e) { reportError(e) } // open would take it for a broken connection
 }
 
 function close() {
@@ -166,20 +179,21 @@ export function start(listener) {
 export async function watch(query, signal, news) {
   try {
     const answer = await request(`v1/watch?${query}`, { headers: { Accept: 'application/x-ndjson' }, signal })
-    if (!answer.ok) return answer.status < 500 ? 'refused' : 'ended'
+    if (!answer.ok || !answer.body) return answer.status < 500 ? 'refused' : 'ended'
     const pieces = answer.body.pipeThrough(new TextDecoderStream()).getReader()
     let text = ''
     for (let piece = await pieces.read(); !piece.done; piece = await pieces.read()) {
       const lines = (text + piece.value).split('\n')
-      text = lines.pop()
+      text = lines.pop() ?? ''
       if (lines.some(line => line && !['position', 'stalled'].includes(JSON.parse(line).event))) news()
     }
   } catch { /* the connection broke, or the caller ended it */ }
   return 'ended'
 }
 
-// call sends a request. An error has the gateway's own words.
+// call sends a request. An error has the gateway's own words, and its code.
 export async function call(method, path, body, headers) {
+  const unanswered = 'This gateway does not answer.' + (method === 'GET' ? '' : ' It may have made the change: look before you try again.')
   let answer
   try {
     answer = await request(path, {
@@ -187,9 +201,10 @@ export async function call(method, path, body, headers) {
     })
   } catch {
     if (state.locked) throw new Error(state.locked)
-    throw new Error('This gateway does not answer.' + (method === 'GET' ? '' : ' It may have made the change: look before you try again.'))
+    throw new Error(unanswered)
   }
-  const content = await answer.json().catch(() => ({}))
-  if (!answer.ok) throw new Error(content.detail ?? `${answer.status} ${answer.statusText}`)
+  const content = await answer.json().catch(() => ({ broken: true }))
+  if (answer.ok && answer.status !== 204 && content.broken) throw new Error(unanswered)
+  if (!answer.ok) throw Object.assign(new Error(content.detail ?? `${answer.status} ${answer.statusText}`), { code: content.code })
   return content
 }

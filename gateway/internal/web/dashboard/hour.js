@@ -21,7 +21,7 @@ export function hour() {
     const top = Math.max(...points.map(p => p[kind]))
     return h('div', {}, h('dt', {}, name), h('dd', {}, line(points, kind, top || 1), h('span', {}, top ? `up to ${text(top)}` : 'none')))
   }
-  const first = Math.max(points[0].at, points.at(-1).at - HOUR)
+  const first = Math.max(points[0].at, points[points.length - 1].at - HOUR)
   return h('section', { class: 'card hour' }, h('header', {}, h('h2', {}, 'Last hour'), h('span', { class: 'muted' }, `since ${clock(first)}`)),
     h('dl', {}, row('Requests', 'requests', n => `${short(n)}/s`), row('Errors', 'errors', n => `${short(n)}/s`), row('Latency, p99', 'p99', latency),
       row('Transfers', 'moving', n => `${bytes(n)}/s`)))

@@ -10,7 +10,7 @@ export const quote = word => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.re
 // freeName is the next one after those of all nodes that the page has seen. The cluster refuses the directory of a removed node.
 export function freeName() {
   const known = [...(state.table?.nodes ?? []), ...(state.operations ?? []).map(o => o.node), ...state.events.map(e => e.node)]
-  return 'n' + (1 + Math.max(0, ...known.map(name => Number(/^n(\d{1,6})$/.exec(name)?.[1] ?? 0))))
+  return 'n' + (1 + Math.max(0, ...known.map(name => Number(/^n(\d{1,6})$/.exec(name ?? '')?.[1] ?? 0))))
 }
 
 export const isLocal = () => (state.cluster?.join ?? []).every(address => /^(127\.|\[::1\])/.test(address))
@@ -33,8 +33,8 @@ const text = lines => lines.map(words => words.join(' ')).join(' \\\n  ')
 async function copy(element) {
   const range = document.createRange()
   range.selectNodeContents(element)
-  getSelection().removeAllRanges()
-  getSelection().addRange(range)
+  getSelection()?.removeAllRanges()
+  getSelection()?.addRange(range)
   // Browsers offer the clipboard only to pages from this machine or with TLS. The older way works everywhere.
   try { await navigator.clipboard.writeText(element.textContent) } catch { document.execCommand('copy') }
 }

@@ -1,181 +1,131 @@
-// The Keys view: keys in byte order, by how they begin, and the value of the one that is open. A value that is text can be changed.
-// A watch keeps both current.
+// The Keys view: keys in byte order, by how they begin. One of them can be open. A watch keeps the list current.
 
 import { h } from './dom.js'
+import { createForm, newKey } from './edit.js'
 import { call, state, watch } from './feed.js'
-import { button } from './parts.js'
-import { bytes, count, moment, number } from './text.js'
+import { details, idOf, load, nameOf, opened } from './key.js'
+import { button, focusOn, literal } from './parts.js'
+import { bytes, count } from './text.js'
 
 const PAGE = 50
-const LARGE = 100_000 // bytes: a larger value is not loaded into the page
+const MOST = 10_000   // keys in one answer
 const CALM = 300      // ms between two readings of keys that change
+const POLL = 5000     // ms between two readings without news: a watch may be refused or stalled
 const WATCH_LEVEL = 4 // of the cluster
-const HEX = 512       // bytes of a value that is not text
-const COLLECTION = 'application/vnd.kring.' // begins the content types of Redis's hashes, sets, sorted sets and lists
 
-const list = { prefix: '', keys: null, next: '', error: '', open: '', value: null, draft: null }
-const nameOf = k => k.key ?? `base64 ${k.key_base64}`
-const idOf = k => (k.key === undefined ? `bytes ${k.key_base64}` : `text ${k.key}`) // a text key may look like the name of another one
-const from = k => (k.key === undefined ? `start_base64=${k.key_base64}` : `start=${encodeURIComponent(k.key)}`)
-const binary = text => atob(text.replaceAll('-', '+').replaceAll('_', '/'))
-const keysPath = query => `v1/kv?prefix=${encodeURIComponent(list.prefix)}&${query}`
+/** @type {{prefix: string, keys: Api['Key'][]?, next: string, error: string, open: import('./key.js').Open?, creating: import('./edit.js').Draft?}} */
+const list = { prefix: '', keys: null, next: '', error: '', open: null, creating: null }
 
-let newest = 0, reading = 0, timer // answers to older requests are dropped
-async function read(path, take, changed) {
+let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are dropped
+
+// read shows the keys that a query selects, after those that stay.
+/** @param {Api['Key'][]} stay */
+async function read(query, stay, changed) {
   const number = ++newest
   reading++
   try {
-    const answer = await call('GET', path)
-    if (number !== newest) return
-    take(answer)
-    list.error = ''
+    /** @type {Api['Keys']} */
+    const { keys = [], next = '' } = await call('GET', `v1/kv?prefix=${encodeURIComponent(list.prefix)}&${query}`)
+    if (number === newest) Object.assign(list, { keys: withOpenKey([...stay, ...keys]), next, error: '' })
   } catch (e) {
-    if (number !== newest) return
-    list.keys ??= []
-    list.error = e.message
-  } finally {
-    reading--
+    if (number === newest) Object.assign(list, { keys: list.keys ?? [], error: e.message + (list.keys?.length ? ' The keys below may be old.' : '') })
   }
+  reading--
+  readAt = performance.now()
   changed()
 }
 
-const first = changed => read(keysPath(`limit=${PAGE}`), ({ keys, next = '' }) => Object.assign(list, { keys, next }), changed)
-const more = changed => read(keysPath(`limit=${PAGE}&cursor=${list.next}`),
-  ({ keys, next = '' }) => Object.assign(list, { keys: [...list.keys, ...keys], next }), changed)
-
-function open(k, changed) {
-  Object.assign(list, { open: idOf(k), value: null, draft: null })
-  if (k.bytes <= LARGE) read(valuePath(k), answer => { list.value = valueIn(answer, k) }, changed)
+// withOpenKey tells the open key what a new list says about it. A key that has gone keeps its row while it has a form.
+/** @param {Api['Key'][]} keys */
+function withOpenKey(keys) {
+  const { open } = list
+  if (!open) return keys
+  const isOpen = k => idOf(k) === idOf(open.key), found = keys.find(isOpen)
+  if (found) open.key = found
+  else if (open.form) keys.splice(list.keys?.findIndex(isOpen) ?? 0, 0, open.key)
+  else list.open = null
+  if (open.error) open.asked = 0
+  return keys
 }
 
-const valuePath = k => keysPath(`values=true&limit=1&${from(k)}`)
-const valueIn = ({ keys: [found] }, k) => (found && idOf(found) === idOf(k) ? found : { gone: true })
+const first = changed => read(`limit=${PAGE}`, [], changed)
+const more = changed => read(`limit=${PAGE}&cursor=${list.next}`, list.keys ?? [], changed)
+const refresh = changed => read(`limit=${Math.min(Math.ceil((list.keys?.length || 1) / PAGE) * PAGE, MOST)}`, [], changed)
 
 // shownRange returns the query of the keys that the list covers, so that changes of other keys do not reach the page.
 function shownRange() {
-  const last = list.next && list.keys.at(-1)
-  return `prefix=${encodeURIComponent(list.prefix)}` + (last?.key?.length < 1024 ? `&end=${encodeURIComponent(last.key)}%00` : '')
+  const last = list.next && list.keys?.at(-1)?.key
+  return `prefix=${encodeURIComponent(list.prefix)}` + (last && last.length < 1024 ? `&end=${encodeURIComponent(last)}%00` : '')
 }
 
-// follow watches the shown keys while the view is visible. A change makes it read them again, but not under a draft.
+// follow reads the shown keys again when they change, while the view is visible.
 let following = false
 async function follow(changed) {
   following = true
   let range = '', stream, old = false
   do {
-    if (range !== shownRange()) {
+    if (range !== shownRange() && (state.cluster?.level?.level ?? 0) >= WATCH_LEVEL) {
       stream?.abort()
       const mine = stream = new AbortController()
       watch(range = shownRange(), mine.signal, () => { old = true })
         .then(end => { if (end === 'ended') setTimeout(() => { if (stream === mine) range = '' }, 1000) })
     }
-    if (old && !list.draft && !reading) {
+    if (!reading && (old || performance.now() - readAt > POLL)) {
       old = false
-      if (!await refresh(changed)) old = true
+      await refresh(changed)
     }
     await new Promise(resolve => setTimeout(resolve, CALM))
   } while (!document.hidden && document.querySelector('.card.keys'))
-  stream.abort()
+  stream?.abort()
   following = false
 }
 
-// refresh reads the shown keys and the open value again. It returns false if that failed, or if the user has acted meanwhile.
-async function refresh(changed) {
-  const { prefix, open } = list, number = newest
-  try {
-    const { keys, next = '' } = await call('GET', keysPath(`limit=${Math.min(Math.ceil(list.keys.length / PAGE) * PAGE || PAGE, 10_000)}`))
-    const k = keys.find(k => idOf(k) === open)
-    const value = k && k.bytes <= LARGE && k.version !== list.value?.version ? valueIn(await call('GET', valuePath(k)), k) : list.value
-    if (number !== newest || prefix !== list.prefix || open !== list.open || list.draft) return false
-    Object.assign(list, { keys, next, value })
-  } catch {
-    return false // the page says elsewhere that the gateway or the cluster is in trouble
+// created opens a new key. If the list does not reach it, the key becomes the prefix.
+async function created(key, { changed, point }) {
+  const find = () => list.keys?.find(k => k.key === key)
+  list.creating = null
+  await refresh(changed)
+  if (!find()) {
+    Object.assign(list, { prefix: key, open: null })
+    await first(changed)
   }
-  changed()
-  return true
-}
-
-function hex(text) {
-  const all = binary(text), shown = all.slice(0, HEX)
-  return Array.from(shown, c => c.charCodeAt(0).toString(16).padStart(2, '0')).join(' ') + (all.length > HEX ? ' …' : '')
-}
-
-// lineEnd returns the line end that all lines of a text have, or '' if they differ. A text area turns each into a line feed.
-const lineEnd = text => (!text.includes('\r') ? '\n' : /[\r\n]/.test(text.replaceAll('\r\n', '')) ? '' : '\r\n')
-
-// focus waits until the page is drawn.
-const focus = selector => requestAnimationFrame(() => requestAnimationFrame(() => document.querySelector(selector)?.focus()))
-
-function edit(draft, changed) {
-  list.draft = draft
-  changed()
-  focus(draft ? '#draft' : 'tr.open button')
-}
-
-// save stores the draft with the attributes and the line ends that the value had, unless the key has changed since it was read.
-async function save(k, changed) {
-  const { draft, value } = list, text = draft.text.replaceAll('\n', lineEnd(value.value))
-  draft.busy = true
-  changed()
-  try {
-    const { error, code, version } = await call('POST', 'v1/batch', { ...value, value: text, if_version: value.version })
-    if (error) throw new Error(code === 'precondition_failed' ? 'Nothing was saved: the key has changed since you opened it. Close and open it to see its value.' : error)
-    k.bytes = new TextEncoder().encode(text).length
-    if (list.draft !== draft) return changed()
-    list.value = { ...value, value: text, version }
-    edit(null, changed)
-  } catch (e) {
-    Object.assign(draft, { busy: false, error: e.message })
-    changed()
-  }
-}
-
-// startEdit does nothing if another key has been opened since the button was drawn.
-const startEdit = (v, changed) => { if (list.value === v) edit({ text: v.value.replaceAll('\r\n', '\n') }, changed) }
-
-const editor = (k, draft, changed) => [
-  h('textarea', { id: 'draft', rows: 8, 'aria-label': 'New value', spellcheck: 'false', value: draft.text, oninput: e => { draft.text = e.target.value } }),
-  draft.error && h('p', { class: 'error', role: 'alert' }, draft.error),
-  h('p', { class: 'actions' }, button('Cancel', () => edit(null, changed)), button('Save', () => save(k, changed), { class: 'main', disabled: draft.busy }))]
-
-function value(k, changed) {
-  const v = list.value
-  if (k.bytes > LARGE) return h('p', { class: 'muted' }, `${bytes(k.bytes)}: too large to show here. kring get prints it.`)
-  if (!v) return h('p', { class: 'muted' }, 'Reading…')
-  if (v.gone) return h('p', { class: 'muted' }, 'The key no longer exists.')
-  return [h('p', { class: 'muted' }, [`version ${number(v.version)}`, v.content_type, v.expires && `expires at ${moment(v.expires)}`].filter(Boolean).join(', ')),
-    list.draft ? editor(k, list.draft, changed) : [h('pre', { tabindex: 0, 'aria-label': 'Value' }, v.value ?? hex(v.value_base64)),
-      v.content_type?.startsWith(COLLECTION) ? h('p', { class: 'muted' }, 'This is a Redis collection in its stored form. Change it with a Redis client.')
-      : v.value !== undefined && (lineEnd(v.value) ? h('p', { class: 'actions' }, button('Change', () => startEdit(v, changed)))
-        : h('p', { class: 'muted' }, 'This page cannot change a value with different line ends. kring put can.'))]]
+  const k = find()
+  list.open = k ? opened(k) : null
+  point(key)
+  focusOn('tr.open button')
 }
 
 // keys shows the list. changed is called when an answer has come, and point with the key that is open, or with ''.
 export function keys({ changed, point }) {
   if (!list.keys && !newest) first(changed)
-  if (list.keys && !following && !document.hidden && state.cluster?.level?.level >= WATCH_LEVEL) follow(changed)
+  if (list.keys && !following && !document.hidden) follow(changed)
+  const { open, creating } = list
+  if (open) load(open, list.prefix, changed)
   const toggle = k => {
-    if (list.open === idOf(k)) Object.assign(list, { open: '', value: null, draft: null })
-    else open(k, changed)
-    point(list.open ? k.key ?? '' : '')
+    list.open = list.open && idOf(list.open.key) === idOf(k) ? null : opened(k)
+    point(list.open?.key.key ?? '')
   }
+  /** @param {Api['Key']} k */
   const row = k => {
-    const name = nameOf(k), id = idOf(k), opened = id === list.open
-    return [h('tr', { key: `key ${id}`, class: opened ? 'open' : '' },
-      h('th', { scope: 'row' }, button(name, () => toggle(k), { class: 'name', 'aria-expanded': String(opened) })), h('td', {}, bytes(k.bytes))),
-    opened && h('tr', { key: `value ${id}`, class: 'more' }, h('td', { colspan: 2 }, value(k, changed)))]
+    const id = idOf(k), isOpen = open !== null && id === idOf(open.key)
+    return [h('tr', { key: `key ${id}`, class: isOpen ? 'open' : '' },
+      h('th', { scope: 'row' }, button(nameOf(k), () => toggle(k), { class: 'name', 'aria-expanded': String(isOpen) })), h('td', {}, bytes(k.bytes))),
+    isOpen && h('tr', { key: `value ${id}`, class: 'more' }, h('td', { colspan: 2 }, details(open, changed, () => refresh(changed))))]
   }
   const type = e => {
-    Object.assign(list, { prefix: e.target.value, open: '', value: null, draft: null })
+    Object.assign(list, { prefix: e.target.value, open: null, next: '' })
     clearTimeout(timer)
     timer = setTimeout(() => first(changed), 150)
   }
+  const create = draft => { list.creating = draft; changed(); focusOn(draft ? '#name' : '#create') }
   return h('section', { class: 'card keys' },
     h('header', {}, h('label', { for: 'prefix' }, 'Keys that begin with'),
-      h('input', { id: 'prefix', type: 'search', maxlength: 4096, value: list.prefix, oninput: type, spellcheck: 'false', autocomplete: 'off', autocapitalize: 'off' }),
-      button('Reload', () => first(changed))),
-    list.error && h('p', { class: 'error', role: 'alert' }, list.error),
+      h('input', { id: 'prefix', type: 'search', maxlength: 4096, value: list.prefix, oninput: type, ...literal }),
+      button('Reload', () => first(changed)), button('New key', () => create(newKey(list.prefix)), { id: 'create', class: 'main', disabled: Boolean(creating) })),
+    creating && createForm(creating, { changed, close: () => create(null), done: () => created(creating.name, { changed, point }) }),
+    list.error && h('p', { key: 'error', class: 'error', role: 'alert' }, list.error),
     !list.keys ? h('p', { class: 'muted' }, 'Reading…') : !list.keys.length ? !list.error && h('p', { class: 'muted' }, 'There are none.')
       : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {}, list.keys.map(row))),
-    list.next && h('p', { class: 'foot' }, button(`Show more than ${count(list.keys.length, 'key')}`, () => more(changed))))
+    list.keys && list.next && list.keys.length < MOST && h('p', { class: 'foot' }, button(`Show more than ${count(list.keys.length, 'key')}`, () => more(changed))),
+    list.keys && list.next && list.keys.length >= MOST && h('p', { class: 'foot muted' }, 'Type a longer prefix to see the other keys.'))
 }

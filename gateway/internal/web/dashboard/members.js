@@ -16,7 +16,7 @@ export function members() {
   ]
   if (!all.length) return null
   const order = new Map(inOrder(all.map(m => m.id)).map((id, i) => [id, i]))
-  all.sort((a, b) => a.up - b.up || a.key.charCodeAt(0) - b.key.charCodeAt(0) || order.get(a.id) - order.get(b.id))
+  all.sort((a, b) => Number(a.up) - Number(b.up) || a.key.charCodeAt(0) - b.key.charCodeAt(0) || (order.get(a.id) ?? 0) - (order.get(b.id) ?? 0))
   const open = m => m.address && m.address !== location.host ? h('a', { href: `${location.protocol}//${m.address}/` }, m.id) : m.id
   return h('section', { class: 'card members' },
     h('header', {}, h('h2', {}, 'Coordinators and gateways')),

@@ -9,6 +9,7 @@ const hue = name => (!state.table || crowded(state.table.nodes) ? 'crowd' : 'n' 
 export const dot = name => h('i', { class: `dot ${hue(name)}`, 'aria-hidden': 'true' })
 
 // bar shows a part of 1, with a mark where the fair share ends.
+/** @param {number} part @param {{name?: string, mark?: number, tone?: string}} [looks] */
 export const bar = (part, { name, mark, tone } = {}) => h('span', { class: `bar ${tone ?? (name ? hue(name) : '')}`, 'aria-hidden': 'true' },
   h('b', { style: { width: `${100 * Math.min(1, Math.max(0, part))}%` } }),
   mark !== undefined && h('u', { style: { left: `${100 * Math.min(1, mark)}%` } }))
@@ -21,3 +22,9 @@ export function spark(values) {
 }
 
 export const button = (text, onclick, props) => h('button', { type: 'button', onclick, ...props }, text)
+
+// literal has the properties of a field whose text the browser must not correct.
+export const literal = { spellcheck: 'false', autocomplete: 'off', autocapitalize: 'off', autocorrect: 'off' }
+
+// focusOn gives an element the keyboard, once the page is drawn.
+export const focusOn = selector => requestAnimationFrame(() => requestAnimationFrame(() => document.querySelector(selector)?.focus()))

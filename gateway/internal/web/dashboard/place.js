@@ -2,6 +2,7 @@
 
 const mask = (1n << 64n) - 1n
 const prime = [0x9E3779B185EBCA87n, 0xC2B2AE3D27D4EB4Fn, 0x165667B19E3779F9n, 0x85EBCA77C2B2AE63n, 0x27D4EB2F165667C5n]
+/** @type {(x: bigint, by: bigint) => bigint} */
 const turn = (x, by) => (x << by | x >> 64n - by) & mask
 const round = (sum, lane) => turn(sum + lane * prime[1] & mask, 31n) * prime[0] & mask
 
@@ -11,7 +12,7 @@ export function xxhash64(bytes) {
   let at = 0, hash = prime[4]
   if (bytes.length >= 32) {
     const sums = [prime[0] + prime[1] & mask, prime[1], 0n, -prime[0] & mask]
-    for (; at + 32 <= bytes.length; at += 32) for (const i in sums) sums[i] = round(sums[i], view.getBigUint64(at + 8 * i, true))
+    for (; at + 32 <= bytes.length; at += 32) for (const i of sums.keys()) sums[i] = round(sums[i], view.getBigUint64(at + 8 * i, true))
     hash = turn(sums[0], 1n) + turn(sums[1], 7n) + turn(sums[2], 12n) + turn(sums[3], 18n) & mask
     for (const sum of sums) hash = (hash ^ round(0n, sum)) * prime[0] + prime[3] & mask
   }

@@ -22,6 +22,8 @@ export class Ring {
     this.flights = []
     this.view = null
     this.rest = 0
+    this.scale = 1
+    this.shape = { centre: 0, small: false, outer: 0, band: 0, thin: 0, inner: 0, circle: 0 } // until the canvas is measured
     new ResizeObserver(() => this.resize()).observe(canvas)
     onTheme(() => this.refresh())
     canvas.addEventListener('pointermove', e => pick(this.at(e), false))
@@ -107,11 +109,11 @@ export class Ring {
     if (!this.model) return
     if (now < this.rest) return this.frame()
     if (!this.sized) this.measure()
-    if (!this.shape) return
+    if (!this.shape.centre) return
     const begun = performance.now(), { table, focus, changing } = this.model
     const sliding = !still.matches && [...this.seats.values()].some(s => now - s.since < FLIGHT)
     if (this.old || sliding) {
-      const pen = this.layer.getContext('2d')
+      const pen = /** @type {CanvasRenderingContext2D} */ (this.layer.getContext('2d'))
       pen.setTransform(this.scale, 0, 0, this.scale, 0, 0)
       pen.clearRect(0, 0, 2 * this.shape.centre, 2 * this.shape.centre)
       const spots = table.nodes.map((_, i) => this.spot(i, now)), colours = table.nodes.map((_, i) => this.colour(i))
@@ -264,7 +266,7 @@ export class Ring {
 
   // at is what an event points at: a node, a partition, or null.
   at(event) {
-    if (!this.model || !this.shape) return null
+    if (!this.model || !this.shape.centre) return null
     const box = this.canvas.getBoundingClientRect(), { centre, inner, outer } = this.shape, { table } = this.model
     const x = event.clientX - box.left, y = event.clientY - box.top, near = this.disc + 5
     const node = table.nodes.findIndex((_, i) => { const [u, v] = this.spot(i); return Math.hypot(x - u, y - v) < near })

@@ -3,15 +3,24 @@
 import { inOrder } from './colours.js'
 import { clock, count, list, number, percent, span } from './text.js'
 
+/**
+ * @typedef {import('./feed.js').State} State
+ * @typedef {State & {cluster: Api['Cluster'], table: import('./feed.js').Table}} Known
+ * @typedef {{title: string, text: string, tone?: string, progress?: {moved: number, total: number}}} Story
+ */
+
 const open = operation => operation.state === 'running' || operation.state === 'paused'
+/** @param {State} state */
 export const running = state => (state.operations ?? []).filter(open)
+/** @param {Api['Operation']} operation */
 export const left = operation => Math.min(operation.copies_total, operation.progress?.copies_left ?? 0)
 const arrivals = ['join', 'undrain'], departures = ['drain', 'remove', 'replace']
 
 // changing has the names of the nodes that receive or give away their share now.
 export const changing = state => new Set(running(state).filter(o => [...arrivals, ...departures].includes(o.kind)).map(o => o.node))
 
-// story is {title, text, tone, progress}. tone is 'bad' where requests fail, 'warn' where something needs a look.
+// story says what happens. Its tone is 'bad' where requests fail, and 'warn' where something needs a look.
+/** @param {State} state @returns {Story} */
 export function story(state, now, silent) {
   const { cluster, table } = state
   if (state.locked) return { tone: 'warn', title: 'This cluster needs a token', text: 'Enter yours to see the cluster.' }
@@ -20,16 +29,20 @@ export function story(state, now, silent) {
   if (!table || !state.at) return { title: 'Connecting', text: 'Waiting for the partition map.' }
   if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
     text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
-  return stopped(state) ?? sidelined(state) ?? lacking(state, now) ?? movement(state) ?? absent(state) ?? rest(state)
+  const known = { ...state, cluster, table }
+  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? movement(known) ?? absent(known) ?? rest(known)
 }
 
 // A node that fails while it drains keeps the state draining.
+/** @param {State} state */
 const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.state === 'down' || n.state === 'draining' && n.report?.suspect)
+/** @param {State} state */
 const suspects = ({ members }) => (members?.nodes ?? []).filter(n => n.report?.suspect)
 const areDown = nodes => `${list(nodes.map(n => n.node))} ${nodes.length > 1 ? 'are' : 'is'} down`
 const copies = n => count(n, 'copy', 'copies')
 
 // stopped tells of partitions that do not serve. The page lists the reasons below, as `kring status` gives them.
+/** @param {Known} state */
 function stopped(state) {
   const { cluster: { partitions: { offline = 0, leaderless = 0, blocked = 0 }, settings }, table } = state
   const all = offline + leaderless + blocked, down = downOf(state), first = down.length ? `${areDown(down)}. ` : ''
@@ -59,6 +72,7 @@ function living(state, away = downOf(state)) {
 export const lacksCopies = state => living(state).short > 0
 
 // sidelined tells of slow nodes, unless a failure matters more. The page lists the reasons below.
+/** @param {Known} state */
 function sidelined(state) {
   const aside = (state.members?.nodes ?? []).filter(n => n.sidelined).map(n => n.node), { short, fewest } = living(state)
   if (!aside.length || downOf(state).length) return null
@@ -69,6 +83,7 @@ function sidelined(state) {
 }
 
 // lacking tells of partitions that serve with fewer copies than they should have, and what brings the copies back.
+/** @param {Known} state */
 function lacking(state, now) {
   const { cluster: { settings }, members, table, rebalance } = state, { short, fewest, most } = living(state), down = downOf(state)
   if (!short) return null
@@ -79,7 +94,7 @@ function lacking(state, now) {
   if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
     text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }
   const [it, returns] = down.length > 1 ? ['they', 'return'] : ['it', 'returns']
-  const ago = now - Math.max(...down.map(n => Date.parse(n.report?.state_since ?? 0))), out = settings.out_after_ms
+  const ago = now - Math.max(...down.map(n => Date.parse(n.report?.state_since ?? ''))), out = settings.out_after_ms
   const next = up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: start ${down.length > 1 ? 'one of them' : down[0].node}, or add a node.`
     : !out || ago < out ? `If ${it} ${returns}${out ? ` within ${span(out - ago)}` : ' soon'}, only recent writes are copied; otherwise other nodes get the missing copies.`
     : left ? `The other nodes re-replicate the missing copies: ${number(left)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
@@ -87,12 +102,14 @@ function lacking(state, now) {
 }
 
 // absent tells of nodes that are down while no partition needs them.
+/** @param {Known} state */
 function absent(state) {
   const down = downOf(state)
   return down.length ? { tone: 'warn', title: `${areDown(down)}. No copy is missing`,
     text: `Every partition has its ${copies(state.table.replicas)} on other nodes. Start ${down.length > 1 ? 'them' : 'it'} again, or remove ${down.length > 1 ? 'them' : 'it'}.` } : null
 }
 
+/** @param {Known} state */
 function movement(state) {
   const { rebalance, table } = state, all = table.size * table.replicas
   const work = kinds => running(state).filter(o => kinds.includes(o.kind) && o.copies_total)
@@ -102,7 +119,7 @@ function movement(state) {
   const progress = total ? { moved, total } : undefined
   const who = list((joins.length ? joins : leaves).map(o => o.node)), one = (joins.length || leaves.length) === 1
   if (paused && (total || rebalance?.moves_left)) return { tone: 'warn', progress, title: 'Transfers are paused',
-    text: `${copies(total ? total - moved : rebalance.moves_left)} still to move. Reads and writes continue.` }
+    text: `${copies(total ? total - moved : rebalance?.moves_left)} still to move. Reads and writes continue.` }
   const stalled = downOf(state).filter(n => joins.some(o => o.node === n.node))
   if (stalled.length) return { tone: 'warn', progress, title: `${areDown(stalled)}. The join waits`, text: `${copies(total - moved)} still to move. Every partition has all its copies on other nodes.` }
   const down = downOf(state), stay = `The other ${percent(1 - total / all)} stay where they are.${down.length ? ` ${areDown(down)}.` : ''}`
@@ -110,10 +127,11 @@ function movement(state) {
     text: `${number(total)} of ${number(all)} copies move, all to ${one ? 'the new node' : 'the new nodes'}. ${stay}` }
   if (leaves.length) return { progress, title: `${who} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
     text: `${number(total)} of ${number(all)} copies move. ${stay} Each copy is complete on its new node before the old one is deleted.` }
-  if (rebalance?.moves_left > 0) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(down)}.` : ''}` }
+  if (rebalance?.moves_left) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(down)}.` : ''}` }
   return null
 }
 
+/** @param {Known} state */
 function rest({ table, members }) {
   const holders = table.held.filter(n => n > 0).length, idle = (members?.nodes ?? []).filter(n => !n.copies && n.state !== 'down').map(n => n.node)
   const others = table.replicas - 1
@@ -124,10 +142,11 @@ function rest({ table, members }) {
 
 // compare sets the newest change of the members, or one more node, beside the same change with hash mod nodes. It counts primaries, of
 // which each key has one in both: a node that joins or leaves moves as large a part of them as of the copies.
+/** @param {State} state */
 export function compare({ operations, table }, now) {
   if (!table) return null
   const last = (operations ?? []).find(o => [...arrivals, 'drain', 'remove'].includes(o.kind) && o.copies_total && o.state !== 'canceled'
-    && (open(o) || now - Date.parse(o.ended) < 6e5))
+    && (open(o) || now - Date.parse(o.ended ?? '') < 6e5))
   const holders = table.nodes.filter((_, i) => table.held[i] > 0), others = inOrder(holders.filter(name => name !== last?.node))
   const joins = !last || arrivals.includes(last.kind), fewer = others.length, more = fewer + 1
   if (!fewer) return null

@@ -22,6 +22,12 @@ export function bytes(n) {
   return `${unit === 0 || n >= 100 ? Math.round(n) : n.toFixed(1)} ${units[unit]}`
 }
 
+// hex shows the first bytes of a text in base64url.
+export function hex(encoded, most = 512) {
+  const all = atob(encoded.replaceAll('-', '+').replaceAll('_', '/'))
+  return Array.from(all.slice(0, most), c => c.charCodeAt(0).toString(16).padStart(2, '0')).join(' ') + (all.length > most ? ' …' : '')
+}
+
 export const latency = micros => (micros < 1e3 ? `${Math.round(micros)} µs` : micros < 1e4 ? `${(micros / 1e3).toFixed(1)} ms`
   : micros < 1e6 ? `${Math.round(micros / 1e3)} ms` : `${(micros / 1e6).toFixed(1)} s`)
 

@@ -1,0 +1,116 @@
+package e2e
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// fill replaces the text of a field.
+func (d *dashboard) fill(selector, text string) {
+	d.Focus(selector)
+	d.Eval("document.activeElement.select()", nil)
+	d.Keys(text)
+}
+
+// submit presses a button of a form, and waits until the form has closed.
+func (d *dashboard) submit(name string) {
+	d.Click(name)
+	d.Until("!document.querySelector('.edit')")
+}
+
+// stored returns a key with its value, once the page shows its version.
+func (d *dashboard) stored(t *testing.T, key string) api.Key {
+	var list api.Keys
+	require.NoError(t, d.rest.JSON(t.Context(), api.KeysPath, url.Values{"prefix": {key}, "values": {"true"}}, &list))
+	require.Len(t, list.Keys, 1)
+	k := list.Keys[0]
+	d.Until(fmt.Sprintf(`document.querySelector('.keys tr.more p')?.innerText.replaceAll(',', '').match(/^version %d\b/)`, k.Version))
+	k.Version, k.Bytes = 0, 0
+	return k
+}
+
+// testManageKey creates a key, changes one part after the other, and deletes it.
+func (d *dashboard) testManageKey(t *testing.T) {
+	const key = "own/../<i>a b?"
+	d.Click("New key")
+	d.fill("#name", "near/8")
+	d.Click("Create")
+	d.UntilText(".edit", "this key exists")
+	d.fill("#name", key)
+	d.fill("#new-value", "one")
+	d.fill("#new-ttl", "1h")
+	d.Click("Add an attribute")
+	d.fill(".attribute input", "owner")
+	d.fill(".attribute input + input", "ann")
+	require.Empty(t, d.Audit())
+	d.submit("Create")
+	want := d.stored(t, key)
+	require.NotNil(t, want.Expires)
+	require.Equal(t, api.Key{Key: key, Value: new("one"), Meta: map[string]string{"owner": "ann"}, Expires: want.Expires}, want)
+
+	d.Click("Change")
+	d.fill("#type", "text/plain")
+	d.submit("Save")
+	want.ContentType = "text/plain"
+	require.Equal(t, want, d.stored(t, key))
+
+	d.Click("Set TTL…")
+	d.submit("Remove TTL")
+	want.Expires = nil
+	require.Equal(t, want, d.stored(t, key))
+
+	d.Click("Delete…")
+	d.dev.ok(t, "put", key, "newer")
+	d.Click("Delete")
+	d.UntilText(".edit", "Nothing was deleted")
+	require.Equal(t, "newer", *d.stored(t, key).Value)
+	d.Click("Delete anyway")
+	d.UntilText("#panel", "There are none.")
+}
+
+// testUnchangedParts changes the content type of a permanent key below a default TTL. Its value and an attribute are not text.
+func (d *dashboard) testUnchangedParts(t *testing.T) {
+	d.Eval(`fetch('v1/cluster/default-ttls?prefix=cache/&ttl=1h', { method: 'PUT' })`, nil)
+	for probe := ""; !strings.Contains(probe, "ttl_seconds"); probe = d.dev.ok(t, "get", "-o", "json", "cache/probe") {
+		d.dev.ok(t, "put", "cache/probe", "x") // until the nodes know the rule
+	}
+	d.Eval(`fetch('v1/batch', { method: 'POST', body: JSON.stringify({
+		key: 'cache/raw', value_base64: '_wA', content_encoding: 'br', meta_base64: { who: '6Q' }, ttl: 'none' }) }).then(a => a.text())`, nil)
+	d.fill("#prefix", "cache/raw")
+	d.Click("cache/raw")
+	want := d.stored(t, "cache/raw")
+	d.Click("Change")
+	d.fill("#type", "image/png")
+	d.submit("Save")
+	want.ContentType = "image/png"
+	require.Equal(t, want, d.stored(t, "cache/raw"))
+}
+
+// testPagesOfElements turns the pages of a list, and gives it a TTL.
+func (d *dashboard) testPagesOfElements(t *testing.T) {
+	value := "*50\r\n"
+	for i := range 50 {
+		value += fmt.Sprintf("$5\r\n<b>%02d\r\n", i)
+	}
+	d.dev.ok(t, "put", "--content-type", "application/vnd.kring.list", "jobs", value)
+	d.fill("#prefix", "jobs")
+	d.Click("jobs")
+	d.UntilText(".elements", "<b>19")
+	for _, step := range [][2]string{{"Next", "<b>20"}, {"Previous", "<b>00"}, {"Last", "<b>49"}} {
+		d.Click(step[0])
+		d.UntilText(".elements", step[1])
+	}
+	require.Empty(t, d.Audit())
+	d.Click("Set TTL…")
+	d.fill("#ttl", "2h")
+	d.submit("Set TTL")
+	k := d.stored(t, "jobs")
+	require.NotNil(t, k.Expires)
+	require.Equal(t, value, *k.Value)
+}
