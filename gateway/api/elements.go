@@ -1,15 +1,18 @@
 package api
 
+import "time"
+
 // ElementsPath serves one page of a Redis collection.
 const ElementsPath = "/v1/elements"
 
 // Elements is the answer of GET /v1/elements.
 type Elements struct {
 	// Type is hash, set, zset, list or stream. Any other key has the type string, and no elements.
-	Type     string    `json:"type"`
-	Version  uint64    `json:"version"`
-	Total    int       `json:"total"` // elements in the whole collection
-	Elements []Element `json:"elements"`
+	Type     string     `json:"type"`
+	Version  uint64     `json:"version"`
+	Expires  *time.Time `json:"expires,omitempty"`
+	Total    int        `json:"total"` // elements in the whole collection
+	Elements []Element  `json:"elements"`
 }
 
 // Element is a field and its value, a member, a member and its score, an item of a list, or a stream's ID with its fields and values.

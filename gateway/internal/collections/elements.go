@@ -43,6 +43,9 @@ func (s Store) Elements(ctx context.Context, key []byte, from, limit int) (api.E
 			return api.Elements{}, damaged(key, failed)
 		}
 		p := elementPage{Elements: api.Elements{Type: "string", Version: v.Version, Elements: []api.Element{}}, from: from, limit: limit}
+		if !v.Attributes.Expires.IsZero() {
+			p.Expires = new(v.Attributes.Expires.UTC())
+		}
 		if !tree.IsHead(v.Attributes.ContentType) {
 			err = p.readFlat(key, &v)
 			return p.Elements, err

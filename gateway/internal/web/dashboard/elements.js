@@ -29,7 +29,7 @@ export function elements({ type, total, elements: rows }, from, trail, move) {
   const to = from + rows.length, last = Math.max(0, total - ROWS)
   const cells = e => (type === 'stream' ? streamCells(e) : e.texts.map(text))
   const jump = e => { if (e.target.value) move(Math.max(0, Math.min(Math.floor(e.target.value), total - 1)), []) }
-  return h('div', { key: 'elements', class: 'elements' },
+  return h('div', { key: 'elements', class: `elements ${type}` },
     rows.length > 0 && h('div', { key: `rows ${from}`, class: 'rows', tabindex: 0, role: 'group', 'aria-label': 'Elements' }, h('table', {},
       h('thead', {}, h('tr', {}, ['#', ...kinds[type]?.columns ?? []].map(name => h('th', { scope: 'col' }, name)))),
       h('tbody', {}, rows.map((e, i) => h('tr', {}, h('td', {}, number(from + i)), cells(e).map(cell => h('td', {}, cell))))))),

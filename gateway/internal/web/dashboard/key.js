@@ -71,7 +71,7 @@ function value(v) {
 export function details(open, changed, written) {
   const { content, form } = open
   if (!content) return h('p', { class: 'muted' }, 'Reading…')
-  const { value: v, page } = content, k = v ?? open.key
+  const { value: v, page } = content, k = v ?? (page ? { ...open.key, version: page.version, expires: page.expires } : open.key)
   const show = (next, focus = 'tr.open button') => { open.form = next; changed(); focusOn(focus) }
   const done = async () => {
     open.content = null // it is old now
