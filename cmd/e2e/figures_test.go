@@ -51,6 +51,7 @@ func TestFigures(t *testing.T) {
 		{"Absence", figureAbsence},
 		{"Zones", figureZones},
 		{"Watch", figureWatch},
+		{"Queues", figureQueues},
 		{"BackupLive", figureBackupLive},
 		{"BackupFaults", figureBackupFaults},
 		{"BackupTargets", figureBackupTargets},

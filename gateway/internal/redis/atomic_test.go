@@ -49,6 +49,7 @@ func TestConflictRunsTheCommandAgain(t *testing.T) {
 	p := d.dial()
 	d.store.once(anyWrite, func() { d.store.set(t, "a", "other") })
 	p.expect("append a ! => :6", "get a => $other!")
+	require.EqualValues(t, 1, min(d.store.reservations.Load(), 1), "the second try reserves the key")
 
 	// A key that a script only reads is a condition too.
 	d.store.once(anyWrite, func() { d.store.set(t, "a", "newer") })

@@ -107,8 +107,8 @@ func (v *view) conflict(keys ...string) error {
 		v.lessons.contested = append(v.lessons.contested, key)
 	}
 	v.lessons.used = append(v.lessons.used, v.undeclared...)
-	slices.Sort(v.lessons.used)
-	v.lessons.used = slices.Compact(v.lessons.used)
+	slices.SortFunc(v.lessons.used, func(a, b use) int { return strings.Compare(a.key, b.key) })
+	v.lessons.used = slices.CompactFunc(v.lessons.used, func(a, b use) bool { return a.key == b.key })
 	return errConflict
 }
 

@@ -27,7 +27,7 @@ type reading struct {
 	reservation client.Reservation
 	reserved    []string
 
-	undeclared []string
+	undeclared []use
 	guesses    int      // passes that may still guess
 	guessed    []string // in this pass
 }
@@ -65,18 +65,18 @@ func (v *view) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 		}
 		return nil, v.tooManyKeys()
 	}
-	var keys []string
+	var wanted []use
 	for _, u := range uses {
 		if u.access&command.Looks != 0 && u.key != emptyKey {
-			keys = append(keys, u.key)
+			wanted = append(wanted, u)
 		}
 	}
-	for _, key := range lessons.used {
-		if !seen[key] && len(keys) < v.keyLimit {
-			keys = append(keys, key)
+	for _, u := range lessons.used {
+		if !seen[u.key] && len(wanted) < v.keyLimit {
+			wanted = append(wanted, u)
 		}
 	}
-	keys, err := v.reserve(keys, lessons.contested)
+	keys, err := v.reserve(wanted, lessons.contested)
 	for _, key := range v.reserved {
 		if !seen[key] { // the commit ends the reservation of each key that has a slot
 			uses = append(uses, use{key, command.Looks})
@@ -90,21 +90,22 @@ func (v *view) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 
 // reserve reads those keys that other writers change all the time, and makes these writers wait for this view. The other keys of
 // their partitions come in the same request. It returns the keys that it has not read.
-func (v *view) reserve(keys, contested []string) (rest []string, err error) {
-	if len(contested) == 0 && (!v.writes || v.hot.empty()) {
-		return keys, nil
-	}
-	table, hot := v.Client.Table(), map[ring.PartitionID]bool{}
-	for _, key := range keys {
-		if v.writes && v.hot.has(key) || slices.Contains(contested, key) {
-			hot[partitionOf(table, key)] = true
+func (v *view) reserve(uses []use, contested []string) (rest []string, err error) {
+	var table *ring.Table
+	var hot map[ring.PartitionID]bool
+	if len(contested) > 0 || v.writes && !v.hot.empty() {
+		table, hot = v.Client.Table(), map[ring.PartitionID]bool{}
+		for _, u := range uses {
+			if u.access&unwritable == 0 && (v.writes && v.hot.has(u.key) || slices.Contains(contested, u.key)) {
+				hot[partitionOf(table, u.key)] = true
+			}
 		}
 	}
-	for _, key := range keys {
-		if hot[partitionOf(table, key)] {
-			v.reserved = append(v.reserved, key)
+	for _, u := range uses {
+		if len(hot) > 0 && u.access&unwritable == 0 && hot[partitionOf(table, u.key)] {
+			v.reserved = append(v.reserved, u.key)
 		} else {
-			rest = append(rest, key)
+			rest = append(rest, u.key)
 		}
 	}
 	if len(v.reserved) == 0 {
@@ -127,6 +128,9 @@ func (v *view) fetch(uses []use) error {
 		}
 		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != emptyKey {
 			s.fetched, missing = true, append(missing, u.key)
+			if v.known[u.key] == nil {
+				v.undeclared = append(v.undeclared, u)
+			}
 		}
 	}
 	var err error
@@ -154,7 +158,6 @@ func (v *view) fill(keys []string) error {
 			unknown = append(unknown, key)
 		}
 	}
-	v.undeclared = append(v.undeclared, unknown...)
 	if v.guesses > 0 && len(v.undeclared) > readsBeforeGuesses {
 		v.guessed = append(v.guessed, unknown...)
 	} else if err := v.learn(unknown); err != nil {

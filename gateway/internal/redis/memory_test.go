@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
@@ -22,16 +23,17 @@ import (
 type memory struct {
 	core.Backend
 
-	mu       sync.Mutex
-	level    uint32
-	defaults ring.DefaultTTLs
-	version  uint64
-	values   map[string]client.Value
-	deleted  map[string]uint64
-	changes  []*client.Change
-	reads    int
-	changed  chan struct{}
-	writes   int
+	mu           sync.Mutex
+	level        uint32
+	defaults     ring.DefaultTTLs
+	version      uint64
+	values       map[string]client.Value
+	deleted      map[string]uint64
+	changes      []*client.Change
+	reservations atomic.Int64 // reads with one
+	reads        int
+	changed      chan struct{}
+	writes       int
 	// before runs before each call, without the lock. Its error fails the call.
 	before func(ctx context.Context, ops []client.Op) error
 }
@@ -126,7 +128,10 @@ func (m *memory) announce(change *client.Change) {
 	m.changed = make(chan struct{})
 }
 
-func (m *memory) Atomic(ctx context.Context, ops []client.Op, _ ...client.Option) ([]client.OpResult, error) {
+func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
+	if ops[0].Kind == client.OpGet && len(options) > 0 {
+		m.reservations.Add(1)
+	}
 	if len(ops) == 0 || len(ops) > client.MaxAtomicOpsAt(m.Table().Settings.Level) {
 		return nil, kverr.Newf(kverr.BadRequest, "%d operations", len(ops))
 	}

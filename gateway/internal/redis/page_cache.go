@@ -2,20 +2,23 @@ package redis
 
 import (
 	"container/list"
+	"maps"
 	"strings"
 	"sync"
 
 	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/ring"
 )
 
 // pageCache keeps the pages and anchors that were used last. A caller names the stamp that it wants, so the cache is never stale.
 type pageCache struct {
 	maxBytes int
 
-	mu    sync.Mutex
-	order list.List // of *cachedPage, the least recently used first
-	byKey map[string]*list.Element
-	bytes int
+	mu      sync.Mutex
+	order   list.List // of *cachedPage, the least recently used first
+	byKey   map[string]*list.Element
+	bytes   int
+	written map[string][]string // the pages of the last small commit, for some hash tags
 }
 
 // cachedPage also has the value before the newest. A read that overlaps a commit of this gateway then need not run again.
@@ -66,4 +69,36 @@ func (c *pageCache) remove(e *list.Element) *cachedPage {
 	delete(c.byKey, p.key)
 	c.bytes -= p.bytes()
 	return p
+}
+
+// noteWritten remembers the pages of a commit, if they are few. The next commits of a queue need the same ones.
+func (c *pageCache) noteWritten(writes []tree.Write) {
+	const mostPages, mostTags = 24, 1024
+	if len(writes) == 0 || len(writes) > mostPages {
+		return
+	}
+	var keys []string
+	for _, w := range writes {
+		if len(w.Value) > 0 && len(w.Value) <= 2*tree.PageBytes {
+			keys = append(keys, w.Key)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.written == nil || len(c.written) > mostTags {
+		c.written = map[string][]string{}
+	}
+	byTag := map[string][]string{} // so that one request reads them
+	for _, key := range keys {
+		tag := string(ring.HashedPart([]byte(key)))
+		byTag[tag] = append(byTag[tag], key)
+	}
+	maps.Copy(c.written, byTag)
+}
+
+// lastWritten returns the pages that were last written with the hash tag of a page.
+func (c *pageCache) lastWritten(page string) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.written[string(ring.HashedPart([]byte(page)))]
 }

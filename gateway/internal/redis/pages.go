@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -47,6 +48,13 @@ func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 	if len(missing) == 0 {
 		return values, nil
 	}
+	if h.reservation != 0 && h.pagesRead == 0 { // other gateways wait for this view, and have probably changed the same pages
+		for _, key := range h.pages.lastWritten(missing[0]) {
+			if !slices.Contains(missing, key) {
+				missing = append(missing, key)
+			}
+		}
+	}
 	h.pagesRead += len(missing)
 	h.metrics.pageReads.Add(float64(len(missing)))
 	results, err := h.Client.Atomic(h.ctx, getsOf(missing))
@@ -61,8 +69,11 @@ func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 		if err := results[i].Err; err != nil && kverr.CodeOf(err) != kverr.NotFound {
 			return nil, ofRead(err)
 		}
-		values[places[i]] = resp.Text(results[i].Value.Value)
-		h.pages.put(missing[i], values[places[i]]) // a newer page than the wanted one serves the next try
+		value := resp.Text(results[i].Value.Value)
+		h.pages.put(missing[i], value) // a newer page than the wanted one serves the next try
+		if i < len(places) {
+			values[places[i]] = value
+		}
 	}
 	return values, nil
 }
@@ -157,6 +168,9 @@ func (f *flushed) operations(ops []client.Op) []client.Op {
 func (v *view) afterCommit(f *flushed) {
 	for _, w := range f.writes {
 		v.pages.put(w.Key, resp.Text(w.Value))
+	}
+	if v.reservation != 0 {
+		v.pages.noteWritten(f.writes)
 	}
 	for _, name := range f.garbage {
 		v.sweeper.suspect(name)

@@ -125,3 +125,15 @@ func TestFlushOfDatabaseZeroNeedsItsFlag(t *testing.T) {
 		"set a 1 => +OK", "flushdb => -LIMIT FLUSHDB would also delete the keys of REST applications…", "select 1 => +OK", "set a 1 => +OK",
 		"flushall => -LIMIT FLUSHALL would also…", "flushdb => +OK", "dbsize => :0", "select 0 => +OK", "dbsize => :1")
 }
+
+func TestReaderDelaysNoWriter(t *testing.T) {
+	d := open(t, newMemory())
+	secrets := d.grant(1, shopToken(), &kringv1.Token{Name: "root", Admin: true})
+	reader, writer := d.dial(), d.dial()
+	reader.expect("auth " + secrets[0] + " => +OK")
+	writer.expect("auth "+secrets[1]+" => +OK", "mset prices/1 a prices/2 a => +OK")
+	// While the script waits for its second key, the writer must get the turn of the first.
+	d.store.once(func(ops []client.Op) bool { return string(ops[0].Key) == "prices/2" }, func() { writer.expect("append prices/1 b => :2") })
+	require.Equal(t, "$aba", reader.do("eval", "return redis.call('get', KEYS[1]) .. redis.call('get', 'prices/2')", "1", "prices/1"))
+	require.Zero(t, d.store.reservations.Load())
+}

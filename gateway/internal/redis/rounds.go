@@ -43,7 +43,9 @@ func keysToWrite(tasks []*task) (keys []string) {
 	for _, t := range tasks {
 		if t.writes {
 			for _, u := range t.uses {
-				keys = append(keys, u.key)
+				if u.access&unwritable == 0 {
+					keys = append(keys, u.key)
+				}
 			}
 		}
 	}
@@ -130,6 +132,6 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 // lessons is what a view learns from the earlier tries of its tasks.
 type lessons struct {
 	contested  []string // keys that another writer has changed: the view reserves them
-	used       []string // keys that scripts did not declare: the view reads them at its start
+	used       []use    // keys that scripts did not declare: the view reads them at its start
 	mostServed int      // waiters
 }

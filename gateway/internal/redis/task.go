@@ -44,6 +44,10 @@ type use struct {
 	access command.Access
 }
 
+// unwritable marks the use of a key that the caller may only read. Such a use takes no turn and no reservation, because both
+// delay writers.
+const unwritable command.Access = 1 << 7
+
 // newTask returns the task of a single command.
 func (c *conn) newTask(call call) *task {
 	s, refusal := c.newStep(call, c.db)
@@ -94,6 +98,9 @@ func useOf(key string, how command.Access, db database, rights *access.Holder) (
 		return use{stored, how}, nil
 	case how&command.Writes != 0: // the right to write includes the right to read
 		return use{stored, how}, rights.Write(resp.Bytes(stored))
+	}
+	if rights != nil && rights.Write(resp.Bytes(stored)) != nil {
+		how |= unwritable
 	}
 	return use{stored, how}, rights.Read(resp.Bytes(stored))
 }
