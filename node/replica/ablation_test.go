@@ -294,10 +294,10 @@ var ablations = []ablation{
 	{rule: "1", what: "a silent replica is removed at once", seeds: 4000, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) { m.inSync = m.inSync && (p.role != rolePrimary || n.core.usable(m.peer)) })
 	}},
-	{rule: "2", what: "an addition counts once decided", seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
+	{rule: "2", what: "an addition counts once decided", first: 887, seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) { m.inSync = m.inSync && p.config.IsInSync(m.peer.replica) })
 	}},
-	{rule: "2", what: "an addition asked for is withdrawn after a while", seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
+	{rule: "2", what: "an addition asked for is withdrawn after a while", first: 887, seeds: 4000, profile: deposing, onAfter: func(n *simNode, _ Event) {
 		eachMember(n, func(p *partition, m *member) {
 			if p.asked != nil && n.core.now-p.asked.first > Time(100*time.Millisecond) {
 				m.inSync = m.inSync && p.config.IsInSync(m.peer.replica)
@@ -356,7 +356,7 @@ var ablations = []ablation{
 			}
 		}
 	}},
-	{rule: "10", what: "a flip is acked before it is durable", seeds: 4000, profile: syncingLate, trusts: true, onAfter: func(n *simNode, _ Event) {
+	{rule: "10", what: "a flip is acked before it is durable", first: 779, seeds: 4000, profile: syncingLate, trusts: true, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {
 			if p.durable == 0 && p.tailBase == p.last && p.role == roleFollower {
 				p.durable = p.last
@@ -364,7 +364,7 @@ var ablations = []ablation{
 			}
 		}
 	}},
-	{rule: "10", what: "a replica flips whatever it has acked since", seeds: 4000, profile: copying, trusts: true, onBefore: func(n *simNode, ev Event) func() {
+	{rule: "10", what: "a replica flips whatever it has acked since", first: 2118, seeds: 4000, profile: copying, trusts: true, onBefore: func(n *simNode, ev Event) func() {
 		if ev, ok := ev.(*Installed); ok {
 			if p := n.core.partitions[ev.Partition]; p != nil && p.fetch != nil {
 				p.fetch.void, p.fetch.cap = false, 0
@@ -388,7 +388,7 @@ var ablations = []ablation{
 		return func() { p.config, p.role, p.matched = config, role, min(matched, p.last) }
 	}},
 	{rule: "11", what: "the lease is checked before the read", seeds: 4000, profile: hasty, asksFirst: true},
-	{rule: "11", what: "a read from before the opening is answered", seeds: 4000, profile: handing, onBefore: func(_ *simNode, ev Event) func() {
+	{rule: "11", what: "a read from before the opening is answered", first: 434, seeds: 4000, profile: handing, onBefore: func(_ *simNode, ev Event) func() {
 		if r, ok := ev.(*Read); ok {
 			r.ReadAt = math.MaxInt64
 		}
@@ -422,19 +422,19 @@ var ablations = []ablation{
 			p.grantUntil = 0
 		}
 	}},
-	{rule: "14", what: "one member's lease is enough", seeds: 4000, profile: deposing, onBefore: func(n *simNode, ev Event) func() {
+	{rule: "14", what: "one member's lease is enough", first: 1034, seeds: 4000, profile: deposing, onBefore: func(n *simNode, ev Event) func() {
 		switch ev.(type) {
 		case *Read, *Propose:
 			return lease(n, newestLease)
 		}
 		return nil
 	}},
-	{rule: "15", what: "beacons extend whatever the epoch", seeds: 4000, profile: hasty, onFrame: func(_ *simNode, f *Frame) {
+	{rule: "15", what: "beacons extend whatever the epoch", first: 627, seeds: 4000, profile: hasty, onFrame: func(_ *simNode, f *Frame) {
 		if f.BeaconAck != nil {
 			f.BeaconAck.Exceptions = nil
 		}
 	}},
-	{rule: "17", what: "a failed condition needs no lease", seeds: 4000, profile: hasty, onBefore: func(n *simNode, ev Event) func() {
+	{rule: "17", what: "a failed condition needs no lease", first: 613, seeds: 4000, profile: hasty, onBefore: func(n *simNode, ev Event) func() {
 		if _, ok := ev.(*Propose); ok {
 			return lease(n, func(*partition) Time { return math.MaxInt64 })
 		}

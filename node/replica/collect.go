@@ -38,11 +38,8 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			continue
 		}
 		m.due = false
-		if !c.canAck(p) {
-			continue // nothing is sent before the promise is durable (rule 6); syncedTo marks the message as due again
-		}
-		if c.jumping(p) {
-			continue // nothing is sent before the jump; jumpIfReady marks the message as due again
+		if !c.canAck(p) || c.jumping(p) {
+			continue // until the promise is durable (rule 6), or until the jump; syncedTo or jumpIfReady marks it as due again
 		}
 		allowance, paced := c.allowance(p, m, f.Pace)
 		if allowance == 0 && m.knows || !q.hasEntries(&c.loader, p, m, allowance) {
@@ -75,12 +72,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	}
 	clear(due)
 	q.spare = due[:0]
-	if room > 0 {
-		q.log.ready = nil // no member needs the rest
-	}
-	if len(q.log.wanted) > 0 {
-		q.log.load(&c.loader, c.cfg.MaxFrameBytes, func() { c.wakePeer(q) })
-	}
+	q.log.afterFrame(&c.loader, room > 0, c.cfg.MaxFrameBytes, func() { c.wakePeer(q) })
 	q.collectMessages(f, room)
 	q.messagesFirst = q.messages.len() > 0 && len(f.Messages) == 0
 	return len(q.due) > held || q.messages.len() > 0, nil

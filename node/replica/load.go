@@ -107,6 +107,16 @@ func (r *logReader) load(l *loader, maxBytes int, done func()) {
 	})
 }
 
+// afterFrame starts the load for the next frame. If the last one had room left, no member needs the other entries that are ready.
+func (r *logReader) afterFrame(l *loader, roomLeft bool, maxBytes int, done func()) {
+	if roomLeft {
+		r.ready = nil
+	}
+	if len(r.wanted) > 0 {
+		r.load(l, maxBytes, done)
+	}
+}
+
 // pendingRead is the read of the locks and decisions of a partition that opens. Nothing is applied meanwhile.
 type pendingRead struct {
 	done    bool
