@@ -196,6 +196,8 @@ func TestRedisUnderFaults(t *testing.T) {
 			}
 		})
 	}
+	job := make(chan *redis.StringSliceCmd, 1) // of a client that waits through all faults
+	go func() { job <- clients[0].BRPop(ctx, 0, "jobs") }()
 	for _, fault := range []struct {
 		member string
 		end    func(string) error
@@ -209,6 +211,10 @@ func TestRedisUnderFaults(t *testing.T) {
 	h.progress(t)
 	stop()
 
+	require.NoError(t, clients[1].LPush(ctx, "jobs", "late").Err())
+	popped, err := (<-job).Result()
+	require.NoError(t, err)
+	require.Equal(t, []string{"jobs", "late"}, popped)
 	require.Empty(t, h.errs)
 	require.NoError(t, checkCounter(h.single))
 	require.NoError(t, checkCounter(h.pair))

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -32,6 +33,7 @@ func TestRedisClients(t *testing.T) {
 	ctx, first, second := t.Context(), redisClient(t, f.redis[0], 3, 0), redisClient(t, f.redis[1], 2, 0)
 	page := strings.Repeat("0123456789abcdef", 1024)
 
+	runManual(t, redisClient(t, f.redis[0], 2, 5))
 	messages := second.Subscribe(ctx, "news")
 	defer messages.Close()
 	_, err := messages.Receive(ctx)
@@ -77,6 +79,23 @@ func TestRedisClients(t *testing.T) {
 		code, out = f.kring(t, way[1]...)
 		require.Zero(t, code, out)
 		requireRedisKeys(ctx, t, second, page)
+	}
+}
+
+// runManual runs the example of a queue from the manual.
+func runManual(t *testing.T, c *redis.Client) {
+	t.Helper()
+	example := blocks(t, "docs/redis.md", "console")[1]
+	require.Contains(t, example, "blmove")
+	for step := range strings.SplitSeq(strings.TrimPrefix(example, "$ redis-cli "), "$ redis-cli ") {
+		command, want, _ := strings.Cut(strings.TrimSpace(step), "\n")
+		var args []any
+		for word := range strings.FieldsSeq(command) {
+			args = append(args, strings.Trim(word, "'"))
+		}
+		got, err := c.Do(t.Context(), args...).Result()
+		require.NoError(t, err)
+		require.Equal(t, strings.Trim(strings.TrimPrefix(want, "(integer) "), `"`), fmt.Sprint(got), command)
 	}
 }
 
