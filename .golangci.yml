@@ -99,6 +99,7 @@ linters:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
+            - github.com/kringdb/kring/internal/wording
           deny: &decides
             - {pkg: github.com/kringdb/kring, desc: "what coordinators decide depends on ring, proto and coordinator/state alone"}
             - {pkg: google.golang.org/grpc, desc: "it is pure: package coordinator serves"}

@@ -1,12 +1,14 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/acked"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -120,8 +122,8 @@ func (c *Audit) run(ctx context.Context, f func(ctx context.Context, a *auditor,
 		return f(ctx, a, i)
 	})
 	stop()
-	acked, suspected := c.Acks.Len()
-	a.r.Keys, a.r.Acknowledged, a.r.Suspected = c.Acks.Settings.Count, uint64(acked), uint64(suspected)
+	acknowledged, suspected := c.Acks.Len()
+	a.r.Keys, a.r.Acknowledged, a.r.Suspected = c.Acks.Settings.Count, uint64(acknowledged), uint64(suspected)
 	a.r.Elapsed = time.Since(start)
 	return a.r, err
 }
@@ -162,7 +164,7 @@ func (c *Audit) Write(ctx context.Context) (AuditReport, error) {
 func (c *Audit) Verify(ctx context.Context) (AuditReport, error) {
 	return c.run(ctx, func(ctx context.Context, a *auditor, i uint64) error {
 		key, want := c.Acks.Settings.pair(i)
-		version, acked := c.Acks.Acknowledged(i)
+		version, acknowledged := c.Acks.Acknowledged(i)
 		var read Read
 		err := retry(ctx, orDefault(c.Attempts, 10), func() (err error) {
 			read, err = c.Target.Get(ctx, key, nil)
@@ -171,37 +173,30 @@ func (c *Audit) Verify(ctx context.Context) (AuditReport, error) {
 		if err != nil && ctx.Err() != nil {
 			return kverr.As(ctx.Err())
 		}
-		a.note(func(r *AuditReport) { r.judge(key, want, version, acked, read, err) })
+		a.note(func(r *AuditReport) { r.judge(key, want, version, acknowledged, read, err) })
 		return nil
 	})
 }
 
-func (r *AuditReport) judge(key, want []byte, version uint64, acked bool, read Read, err error) {
-	switch {
-	case kverr.CodeOf(err) == kverr.NotFound:
-		if acked {
-			r.Missing++
-			r.find("key %q: acknowledged at version %d, missing", key, version)
-		}
-	case err != nil:
+func (r *AuditReport) judge(key, want []byte, version uint64, acknowledged bool, read Read, err error) {
+	write, found := acked.Write{Version: version}, acked.Found{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
+	if acknowledged {
+		write.Outcome = acked.Acknowledged
+	}
+	if err != nil && !found.Absent {
 		r.failed(err)
-		if acked {
-			r.Unreadable++
-			r.find("key %q: acknowledged at version %d, unreadable: %v", key, version, err)
-		}
-	case string(read.Value) != string(want):
-		r.Corrupt++
-		if _, cause := CheckValue(key, read.Value); cause != nil {
-			r.find("%v", cause)
-		} else {
-			r.find("key %q: a sound value, but not the one that this audit wrote", key)
-		}
-	case acked && read.Version != 0 && read.Version < version:
-		r.Older++
-		r.find("key %q: acknowledged at version %d, there at %d", key, version, read.Version)
-	case acked:
-		r.Verified++
-	default:
-		r.Appeared++
+	}
+	if err == nil && string(read.Value) != string(want) {
+		_, found.Wrong = CheckValue(key, read.Value)
+		found.Wrong = cmp.Or(found.Wrong, errors.New("a sound value, but not the one that this audit wrote"))
+	}
+	verdict, why := acked.Judge(write, found)
+	counts := [...]*uint64{
+		acked.Verified: &r.Verified, acked.Appeared: &r.Appeared, acked.Undecided: new(uint64), acked.Missing: &r.Missing,
+		acked.Unreadable: &r.Unreadable, acked.Corrupt: &r.Corrupt, acked.Older: &r.Older, acked.Unexpected: &r.Corrupt,
+	}
+	*counts[verdict]++
+	if why != "" {
+		r.find("key %q: %s", key, why)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // Printer prints a run for users: one line a second, then a summary. Err returns the first write error, so that a
@@ -158,30 +160,17 @@ func (p *Printer) processes(r *Result) {
 	for _, u := range r.Processes {
 		disk := "not known"
 		if u.DiskWritten != nil {
-			disk = formatBytes(*u.DiskWritten)
+			disk = wording.Size(*u.DiskWritten)
 		}
-		p.printf("%-16s %12.2f %16.2f %12s %12s", u.Name, u.CPUSeconds, u.PerMillion, formatBytes(u.PeakMemory), disk)
+		p.printf("%-16s %12.2f %16.2f %12s %12s", u.Name, u.CPUSeconds, u.PerMillion, wording.Size(u.PeakMemory), disk)
 		if u.Starts > 0 {
 			p.printf("  started %d×", u.Starts)
 		}
 		p.printf("\n")
 	}
 	if r.DiskPerUserByte > 0 {
-		p.printf("%.2f bytes written to disk for each of %s of keys and values\n", r.DiskPerUserByte, formatBytes(r.UserBytes))
+		p.printf("%.2f bytes written to disk for each byte stored (%s of keys and values)\n", r.DiskPerUserByte, wording.Size(r.UserBytes))
 	}
-}
-
-// formatBytes formats bytes with a binary unit.
-func formatBytes(n uint64) string {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	v, i := float64(n), 0
-	for ; v >= 1024 && i < len(units)-1; i++ {
-		v /= 1024
-	}
-	if i == 0 {
-		return fmt.Sprintf("%d B", n)
-	}
-	return fmt.Sprintf("%.1f %s", v, units[i])
 }
 
 func (p *Printer) row(name string, s Summary) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/acked"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -24,22 +25,8 @@ type insertClient struct {
 	number int
 
 	mu   sync.Mutex
-	done []inserted
+	done []acked.Write
 }
-
-// inserted is the result of one insert.
-type inserted struct {
-	version uint64 // set if the insert was acknowledged
-	outcome insertOutcome
-}
-
-type insertOutcome uint8
-
-const (
-	insertAcknowledged insertOutcome = iota
-	insertRefused
-	insertUnknown
-)
 
 const insertValueBytes = 128
 
@@ -77,19 +64,19 @@ func (c *insertClient) step(ctx context.Context) {
 	a, err := c.w.store.Put(ctx, c.key(i), c.value(i), PutOptions{IfVersion: &absent})
 	c.w.tally.count(kindInsert, err, call)
 	c.w.accepted.checked(1)
-	result := inserted{version: a.Version}
+	result := acked.Write{Outcome: acked.Acknowledged, Version: a.Version, Only: true}
 	switch outcomeOf(err) {
 	case Failed:
-		result = inserted{outcome: insertRefused}
+		result = acked.Write{Outcome: acked.Refused}
 	case Unknown:
-		result = inserted{outcome: insertUnknown}
+		result = acked.Write{Outcome: acked.Unknown}
 	case OK:
 	}
 	if kverr.CodeOf(err) == kverr.PreconditionFailed {
 		// Only this client writes the key, and it sent one request. So the key holds this client's own write, which the
 		// cluster applied and then retried.
 		c.w.accepted.violation("key %q: the only insert of it was refused, the key is at version %d", c.key(i), kverr.As(err).Version)
-		result.outcome = insertUnknown
+		result.Outcome = acked.Unknown
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,22 +93,19 @@ func (w *inserts) audit(ctx context.Context) {
 	reading.wait()
 }
 
-func (w *inserts) auditOne(ctx context.Context, key string, want []byte, was inserted) {
+func (w *inserts) auditOne(ctx context.Context, key string, want []byte, was acked.Write) {
 	w.final.checked(1)
 	a, err := readBack(ctx, w.store, key)
-	absent := kverr.CodeOf(err) == kverr.NotFound
-	switch {
-	case absent && was.outcome == insertAcknowledged:
-		w.final.violation("key %q: acknowledged at version %d, missing", key, was.version)
-	case absent:
-	case err != nil:
+	found := acked.Found{Absent: kverr.CodeOf(err) == kverr.NotFound, Version: a.Version}
+	if err != nil && !found.Absent { // whatever the outcome was: the cluster has healed
 		w.final.violation("key %q: unreadable: %v", key, err)
-	case was.outcome == insertRefused:
-		w.final.violation("key %q: refused, and yet there at version %d", key, a.Version)
-	case string(a.Value) != string(want):
-		w.final.violation("key %q: %d bytes that are not those written", key, len(a.Value))
-	case was.outcome == insertAcknowledged && a.Version != was.version:
-		w.final.violation("key %q: acknowledged at version %d, written once, there at %d", key, was.version, a.Version)
+		return
+	}
+	if string(a.Value) != string(want) {
+		found.Wrong = fmt.Errorf("%d bytes that are not those written", len(a.Value))
+	}
+	if _, why := acked.Judge(was, found); why != "" {
+		w.final.violation("key %q: %s", key, why)
 	}
 }
 

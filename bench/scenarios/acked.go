@@ -10,21 +10,22 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/acked"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// acked keeps the highest acknowledged version of every key that the load wrote. It cannot check the bytes of every
+// written keeps the highest acknowledged version of every key that the load wrote. It cannot check the bytes of every
 // write, but it checks every version: a lost write leaves its key at a lower version.
-type acked struct {
+type written struct {
 	mu       sync.Mutex
 	versions map[string]uint64
 	writes   atomic.Uint64
 }
 
-func newAcked() *acked { return &acked{versions: make(map[string]uint64)} }
+func newWritten() *written { return &written{versions: make(map[string]uint64)} }
 
 // observe records an acknowledged write. It serves as bench.Config.Observe.
-func (a *acked) observe(o bench.Observation) {
+func (a *written) observe(o bench.Observation) {
 	if o.Err != nil || !o.Kind.Mutates() || o.Version == 0 {
 		return
 	}
@@ -44,7 +45,7 @@ const (
 )
 
 // audit reads every written key. A key counts as lost if it is missing, older than acknowledged, wrong or unreadable.
-func (a *acked) audit(ctx context.Context, target bench.Target, check func(key, value []byte) error) (lost uint64, findings []string, err error) {
+func (a *written) audit(ctx context.Context, target bench.Target, check func(key, value []byte) error) (lost uint64, findings []string, err error) {
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(auditWorkers)
 	var mu sync.Mutex
@@ -54,18 +55,11 @@ func (a *acked) audit(ctx context.Context, target bench.Target, check func(key, 
 			if ctx.Err() != nil {
 				return fmt.Errorf("the audit was cut short: %w", ctx.Err())
 			}
-			what := ""
-			switch {
-			case err != nil:
-				what = fmt.Sprintf("acknowledged at version %d: %v", version, err)
-			case read.Version < version:
-				what = fmt.Sprintf("acknowledged at version %d, there at %d", version, read.Version)
-			default:
-				if err := check([]byte(key), read.Value); err != nil {
-					what = err.Error()
-				}
+			found := acked.Found{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
+			if err == nil {
+				found.Wrong = check([]byte(key), read.Value)
 			}
-			if what != "" {
+			if _, what := acked.Judge(acked.Write{Outcome: acked.Acknowledged, Version: version}, found); what != "" {
 				mu.Lock()
 				defer mu.Unlock()
 				lost++

@@ -51,7 +51,7 @@ type run struct {
 	clock   faults.Clock
 	runner  *bench.Runner
 	mix     *bench.Mix
-	acked   *acked
+	acked   *written
 	sampled *faults.Load
 	watch   *watch
 	steps   []*step
@@ -83,7 +83,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := c.setDefaults(); err != nil {
 		return nil, err
 	}
-	r := &run{Config: c, acked: newAcked()}
+	r := &run{Config: c, acked: newWritten()}
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func figureBackupPeers(t *testing.T) {
 				path, began := filepath.Join(t.TempDir(), "dump.rdb"), time.Now()
 				size := s.save(t, path)
 				out.column(s.name, measured("backup", "%.2fs", time.Since(began).Seconds()), measured("size", "%s", output.Size(uint64(size))),
-					measured("restore", "%.2fs", s.restore(t, path).Seconds()), measured("load", "%s", loadAverage()))
+					measured("restore", "%.2fs", s.restore(t, path).Seconds()), measured("load average", "%s", loadAverage()))
 			})
 		}
 	}

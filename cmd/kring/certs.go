@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -70,7 +71,7 @@ func newCertsNew() *cobra.Command {
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %s, valid until %s.\n\nStart every member with the file of its role:\n"+
 				"  %s node --identity %s …\n", dir, a.Identity(identity.Node).Expires().Format(time.DateOnly), program(),
-				shellWord(filepath.Join(dir, "node.pem")))
+				wording.ShellWord(filepath.Join(dir, "node.pem")))
 			return err
 		},
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const debugHelp = `Write a zip archive for a bug report. It has the cluster's status, events, operations and partition map. For each
@@ -70,7 +71,7 @@ func writeDiagnosis(ctx context.Context, cmd *cobra.Command, path string, c diag
 	if err != nil {
 		return err
 	}
-	name := shellWord(path)
+	name := wording.ShellWord(path)
 	if path == "-" {
 		name = "the archive"
 	}

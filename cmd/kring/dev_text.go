@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/sample"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // printf prints to standard output. It ignores errors, so that the cluster keeps running when the terminal is gone.
@@ -92,7 +93,7 @@ Every request needs a token. In another terminal, first:
   curl --cacert "$KRING_CA" -H "Authorization: Bearer $KRING_TOKEN" $KRING_ADDR/v1/kv/some/key
 %s
 Ctrl-C ends it.
-`, t.First(local.Gateway).HTTPS, shellWord(filepath.Join(t.Identities, "ca.pem")), shellWord(filepath.Join(d.dir, tokenFile)), redisLines(t))
+`, t.First(local.Gateway).HTTPS, wording.ShellWord(filepath.Join(t.Identities, "ca.pem")), wording.ShellWord(filepath.Join(d.dir, tokenFile)), redisLines(t))
 		return
 	}
 	d.printf(`
@@ -127,14 +128,14 @@ func sampleFile() string {
 func program() string {
 	name := os.Args[0]
 	if !filepath.IsAbs(name) {
-		return shellWord(name)
+		return wording.ShellWord(name)
 	}
 	here, err := os.Getwd()
 	if err != nil {
-		return shellWord(name)
+		return wording.ShellWord(name)
 	}
 	if short, err := filepath.Rel(here, name); err == nil && !strings.HasPrefix(short, "..") && strings.Contains(short, "/") {
-		return shellWord(short)
+		return wording.ShellWord(short)
 	}
-	return shellWord(name)
+	return wording.ShellWord(name)
 }

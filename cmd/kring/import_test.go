@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -276,6 +277,6 @@ func TestErrorsCannotControlTheTerminal(t *testing.T) {
 
 func TestShellWord(t *testing.T) {
 	for text, want := range map[string]string{"/a/b-1": "/a/b-1", "it's $(x)": `'it'\''s $(x)'`, "": "''", "a b": "'a b'"} {
-		require.Equal(t, want, shellWord(text))
+		require.Equal(t, want, wording.ShellWord(text))
 	}
 }

@@ -23,6 +23,7 @@ import (
 func newKubernetes() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "kubernetes", Short: "Run a step of the Helm chart", Long: "The Helm chart runs these commands in pods, before an installation or upgrade.",
+		Hidden:  true,
 		Example: "  kring kubernetes check-removed kring-node-3",
 		Args:    arguments(0, 0, "create-secrets or check-removed"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -59,7 +60,7 @@ func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsR
 	if len(decided) > 0 {
 		s.setPartitions(index, now, decided)
 		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Count: uint32(len(decided)), Text: fmt.Sprintf(
-			"a restore has raised the versions of %s; their copies are re-replicated", plural(len(decided), "partition"))})
+			"a restore has raised the versions of %s; their copies are re-replicated", wording.Plural(len(decided), "partition"))})
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -159,7 +160,7 @@ func (s *State) noteMoves(m *moved) {
 			break
 		}
 		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_FAILOVER, NodeId: string(id), Count: uint32(m.lost[id]),
-			Text: fmt.Sprintf("others lead the %s of %s now", plural(m.lost[id], "partition"), id)})
+			Text: fmt.Sprintf("others lead the %s of %s now", wording.Plural(m.lost[id], "partition"), id)})
 	}
 	if n := total(m.handed); n > 0 {
 		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_HANDOVER, NodeId: onlyOne(m.handed), Count: uint32(n),
@@ -224,12 +225,4 @@ func tallyNodes(counts map[ring.NodeID]int) string {
 		out = append(out, fmt.Sprintf("%s (%d)", id, counts[id]))
 	}
 	return strings.Join(out, ", ")
-}
-
-// plural returns the number with its noun: "1 node", "2 nodes".
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

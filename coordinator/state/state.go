@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -176,7 +177,7 @@ func (s *State) form(index uint64, now int64, c *kringv1.FormClusterCommand) err
 		s.noteChange(now, &partitions[i])
 	}
 	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_FORMED, Count: uint32(len(partitions)), Text: fmt.Sprintf(
-		"the cluster has formed: %d partitions with %d copies on %s", len(partitions), t.Settings.Replicas, plural(len(t.Members), "node"))})
+		"the cluster has formed: %d partitions with %d copies on %s", len(partitions), t.Settings.Replicas, wording.Plural(len(t.Members), "node"))})
 	return nil
 }
 

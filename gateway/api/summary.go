@@ -41,7 +41,7 @@ func (c *Cluster) Summary() string {
 		}
 	}
 	if n := c.Partitions.JoiningCopies; n != nil && *n > 0 {
-		parts = append(parts, fmt.Sprintf("%d copies joining", *n))
+		parts = append(parts, fmt.Sprintf("%d copies to catch up", *n))
 	}
 	if c.Coordinators != nil && c.Coordinators.Up < c.Coordinators.Total {
 		parts = append(parts, fmt.Sprintf("%d of %d coordinators down", c.Coordinators.Total-c.Coordinators.Up, c.Coordinators.Total))

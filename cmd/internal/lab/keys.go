@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // runKeys prepares the keys of a run, and afterwards names or removes them.
@@ -122,20 +122,10 @@ func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
 		{"--ca", f.ca, ""}, {"--token-file", f.token, ""},
 	} {
 		if flag.value != flag.unset {
-			words = append(words, flag.name, shellWord(flag.value))
+			words = append(words, flag.name, wording.ShellWord(flag.value))
 		}
 	}
 	return strings.Join(words, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellWord quotes s if a shell would change it.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 func keyCount(n uint64) string {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/coordinator"
+	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/ring"
 )
@@ -65,7 +66,7 @@ func (c copies) needs(id string, up map[string]bool) string {
 	}
 	switch {
 	case short > 0:
-		return plural(short, "partition") + " would lose a second copy"
+		return wording.Plural(short, "partition") + " would lose a second copy"
 	case held > 0 && id == c.self && !c.Current: // another node may well reach the coordinators
 		return "no leading coordinator answers, so no other node could take over its partitions"
 	}

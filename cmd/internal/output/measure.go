@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // Bar returns a bar of width cells, filled to share (0 to 1) with a precision of an eighth of a cell. Every share above
@@ -47,17 +49,7 @@ func FinePercent(share float64) string {
 }
 
 // Size formats a number of bytes with a unit, such as "1.5 MiB".
-func Size(n uint64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, prefix := float64(n)/unit, 0
-	for value >= unit && prefix < len("KMGTPE")-1 {
-		value, prefix = value/unit, prefix+1
-	}
-	return fmt.Sprintf("%.1f %ciB", value, "KMGTPE"[prefix])
-}
+func Size(n uint64) string { return wording.Size(n) }
 
 // Rate formats a number, or a number per second, in at most five characters.
 func Rate(n float64) string {

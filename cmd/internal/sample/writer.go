@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/acked"
 )
 
 const (
@@ -148,19 +149,23 @@ func (w *writer) check(ctx context.Context, i int) bool {
 
 // judge returns the number of the write that a key has. If the key must not have this value, judge returns 0 and says why.
 func (w *writer) judge(i int, value []byte) (number uint64, wrong string) {
-	if value == nil {
-		return 0, "is absent"
-	}
 	if len(value) >= numberBytes {
 		number = binary.BigEndian.Uint64(value)
 	}
-	switch r := &w.records[i]; {
-	case number > r.sent || !bytes.Equal(value, w.value(i, number)):
-		return 0, "has a value that the sample traffic did not write"
-	case number < r.least:
-		return 0, fmt.Sprintf("has write %d instead of write %d", number, r.least)
+	r, found := &w.records[i], acked.Found{Absent: value == nil, Version: number} // the numbers serve as versions
+	if number == 0 || number > r.sent || !bytes.Equal(value, w.value(i, number)) {
+		found.Wrong = errors.New("has a value that the sample traffic did not write")
 	}
-	return number, ""
+	switch verdict, why := acked.Judge(acked.Write{Outcome: acked.Acknowledged, Version: r.least}, found); verdict {
+	case acked.Verified:
+		return number, ""
+	case acked.Missing:
+		return 0, "is absent"
+	case acked.Older:
+		return 0, fmt.Sprintf("has write %d instead of write %d", number, r.least)
+	default:
+		return 0, why
+	}
 }
 
 // read returns the value of a key, or nil if the key is absent.

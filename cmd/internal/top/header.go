@@ -93,13 +93,6 @@ func countText(c api.Count) string {
 	return fmt.Sprintf("%d of %d", c.Up, max(c.Total, int(c.Expected)))
 }
 
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // silentAfter is the time without a heartbeat after which a gateway counts as not responding.
 const silentAfter = 3 * time.Second
 

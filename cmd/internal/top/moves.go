@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // shownAfterEnd is how long operations that have ended are shown, if there is room.
@@ -48,7 +49,7 @@ func operationSection(s *Snapshot, o *Options) (section, bool) {
 		}
 	}
 	return section{head: head, rows: rows, least: min(max(going, 1), 2), turns: 1, more: func(n int) line {
-		return say(faint, fmt.Sprintf("… %s more", plural(n, "line")))
+		return say(faint, fmt.Sprintf("… %s more", wording.Plural(n, "line")))
 	}}, true
 }
 
