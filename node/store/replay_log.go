@@ -73,9 +73,9 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 		}
 		seg.holdsValues = l.hasValues(number)
 		l.segments = append(l.segments, seg) // so that close closes it
-		start := make([]byte, startFrameBytes)
-		if _, err := seg.file.ReadAt(start, 0); err != nil && !errors.Is(err, io.EOF) {
-			return nil, nil, fmt.Errorf("store: read %s: %w", seg.name, err)
+		start, err := seg.readFirst(startFrameBytes)
+		if err != nil {
+			return nil, nil, err
 		}
 		h, body, ok := openFrame(start, 0, number, l.salt)
 		if !ok || h.kind != frameStart {
@@ -121,12 +121,22 @@ func (s *segmentFiles) open(number uint64) (*segment, error) {
 	return seg, nil
 }
 
+// readFirst returns the first bytes of the file, with zeros after its end.
+func (s *segment) readFirst(size int64) ([]byte, error) {
+	defer withoutReadahead(s.file)()
+	file := make([]byte, size)
+	if _, err := s.file.ReadAt(file, 0); err != nil && !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("store: read %s: %w", s.name, err)
+	}
+	return file, nil
+}
+
 // replaySegment replays seg. Its frames must end at exact. For the newest segment, exact is negative. Its frames must
 // reach as far as it is known to have been synced, and replaySegment makes them durable.
 func (l *log) replaySegment(seg *segment, synced, exact int64, replay replayFunc) error {
-	file := make([]byte, seg.size)
-	if _, err := seg.file.ReadAt(file, 0); err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("store: read %s: %w", seg.name, err)
+	file, err := seg.readFirst(seg.size)
+	if err != nil {
+		return err
 	}
 	seg.first = l.end
 	offset := int64(startFrameBytes)
@@ -221,9 +231,9 @@ func (l *log) syncedEvidence(file []byte, from int64, number uint64) int64 {
 func (l *log) setAside(others []*segment, newest uint64) error {
 	for _, seg := range others {
 		if seg.number > newest {
-			file := make([]byte, seg.size)
-			if _, err := seg.file.ReadAt(file, 0); err != nil && !errors.Is(err, io.EOF) {
-				return fmt.Errorf("store: read %s: %w", seg.name, err)
+			file, err := seg.readFirst(seg.size)
+			if err != nil {
+				return err
 			}
 			if synced := l.syncedEvidence(file, 0, seg.number); synced > 0 {
 				return corruptLog(seg.name, 0, fmt.Sprintf("the segment was synced to %d, its beginning is broken", synced))
