@@ -288,8 +288,11 @@ func goodput(r *bench.SweepResult) chart {
 	succeeded, most := series{name: "succeeded a second", class: "c1"}, 0.
 	for _, s := range r.Steps {
 		most = max(most, s.Rate)
-		succeeded.points = append(succeeded.points, point{x: s.Rate, y: s.Throughput, text: fmt.Sprintf(
-			"offered %s/s: %s/s succeeded; %d failed, %d of them with an unknown outcome", count(s.Rate), count(s.Throughput), s.Failed, s.Unknown)})
+		text := fmt.Sprintf("offered %s/s: %s/s succeeded, and %d failed", count(s.Rate), count(s.Throughput), s.Failed)
+		if s.Unknown > 0 {
+			text += fmt.Sprintf("; %d outcomes are unknown", s.Unknown)
+		}
+		succeeded.points = append(succeeded.points, point{x: s.Rate, y: s.Throughput, text: text})
 	}
 	c.series = []series{succeeded}
 	c.x, c.y = linear(most*1.05), linear(highest(c.series)*1.05)

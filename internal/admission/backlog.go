@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// leastBacklog is the number of requests in progress from which a high latency counts as a queue. Fewer may just be waiting
+// for a slow disk.
+const leastBacklog = 512
+
 // Backlog estimates how long a new request would take, for a server whose requests wait inside it. Times are readings of
 // any one monotonic clock. The zero Backlog is ready, and safe for concurrent use.
 type Backlog struct {
@@ -20,7 +24,7 @@ type Backlog struct {
 
 // Observe notes an answered request. ahead is how many others were in progress when it arrived.
 func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
-	if ahead < leastLimit && b.perRequest.Load() == 0 {
+	if ahead < leastBacklog && b.perRequest.Load() == 0 {
 		return
 	}
 	b.mu.Lock()
@@ -35,7 +39,7 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 	}
 	standing, mean := b.samples.standing(), b.ahead/int64(b.samples.count)
 	b.samples.count = 0
-	if standing < 2*leastTarget || mean < leastLimit {
+	if standing < 2*leastTarget || mean < leastBacklog {
 		b.perRequest.Store(0)
 		return
 	}
@@ -46,7 +50,7 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 // Wait returns how long a request behind so many others would take; 0: no queue stands.
 func (b *Backlog) Wait(now time.Duration, ahead int64) time.Duration {
 	each := b.perRequest.Load()
-	if each == 0 || ahead < leastLimit || int64(now) > b.until.Load() {
+	if each == 0 || ahead < leastBacklog || int64(now) > b.until.Load() {
 		return 0
 	}
 	return time.Duration(each * ahead)

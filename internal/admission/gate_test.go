@@ -231,7 +231,7 @@ func TestBacklog(t *testing.T) {
 	assert.Zero(t, b.Wait(100*time.Millisecond, 5000), "many requests that are answered quickly")
 	observe(time.Second, 395*time.Millisecond)
 	assert.Equal(t, 800*time.Millisecond, b.Wait(1100*time.Millisecond, 2000))
-	assert.Zero(t, b.Wait(1100*time.Millisecond, 10), "few requests")
+	assert.Zero(t, b.Wait(1100*time.Millisecond, 400), "few requests: the disk may be slow")
 	assert.Zero(t, b.Wait(3*time.Second, 2000), "no answers: the node is stuck")
 }
 
