@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -44,7 +45,7 @@ func (c *Coordinator) planFrom(s *state.State, now time.Time) (*plan.Input, erro
 	// Paused moves will resume later, so the plan includes them.
 	return &plan.Input{
 		Table: s.Table, View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)), Preferred: owners,
-		Rebalance: state.WithDefaults(nil), Bytes: c.beats.copyBytes(s.Table),
+		Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk), Measured: c.sizes.measured(),
 	}, nil
 }
 
@@ -67,7 +68,7 @@ func (c *Coordinator) counted(op *kringv1.Operation, trial *state.State, now tim
 }
 
 // preview describes what op would do. It follows the plan to its end.
-func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *state.State, now time.Time) (*kringv1.OperationPlan, error) {
+func (c *Coordinator) preview(op *kringv1.Operation, trial *state.State, now time.Time) (*kringv1.OperationPlan, error) {
 	in, err := c.planFrom(trial, now)
 	if err != nil {
 		return nil, err
@@ -77,7 +78,6 @@ func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *
 		return nil, kverr.Newf(kverr.Internal, "plan: %v", err)
 	}
 	out := &kringv1.OperationPlan{}
-	sent := map[ring.NodeID]uint64{}
 	for i := range whole.Moves {
 		m := &whole.Moves[i]
 		if len(out.GetMoves()) < maxPlannedMoves {
@@ -88,13 +88,11 @@ func (c *Coordinator) preview(op *kringv1.Operation, before *ring.Table, trial *
 		if !m.To.IsZero() {
 			out.Copies++
 			out.Bytes += m.Bytes
-			sent[before.Partitions[m.Partition].Primary.Node] += m.Bytes
 		}
 	}
-	rate := c.machine.control().Rebalance.GetNodeBytesPerSecond()
-	for _, bytes := range sent { // the primaries send in parallel
-		out.DurationMillis = max(out.GetDurationMillis(), plan.EtaMillis(bytes, rate))
-	}
+	limited := *in
+	limited.Rebalance = c.machine.control().Rebalance
+	out.DurationMillis = uint64(c.moves.LeastDuration(&limited, whole.Moves, movecost.Copy).Milliseconds())
 	for i, n := range whole.After {
 		b := whole.Before[i]
 		out.Nodes = append(out.Nodes, &kringv1.NodeBalance{
@@ -142,25 +140,29 @@ func (c *Coordinator) notes(op *kringv1.Operation, in *plan.Input, whole *plan.O
 
 // endOperations ends the operations that have nothing left to do. For a removal or a replacement, it also removes the
 // node from the cluster.
-func (c *Coordinator) endOperations(now time.Time) error {
-	open := c.machine.control().Open
-	if len(open) == 0 || !c.mapFeed.table().Formed() {
+func (l *leader) endOperations(now time.Time) error {
+	open := l.machine.control().Open
+	if len(open) == 0 || !l.mapFeed.table().Formed() {
 		return nil
 	}
-	l := c.left(now)
-	for _, op := range l.Control.Open {
-		if op.GetState() == state.OpPaused || !l.Done(op) {
+	if now.Sub(l.endsLooked) < leadEvery {
+		return nil // to list the remaining moves costs too much for every decision
+	}
+	l.endsLooked = now
+	left := l.left(now)
+	for _, op := range left.Control.Open {
+		if op.GetState() == state.OpPaused || !left.Done(op) {
 			continue
 		}
 		cmd, name := changeOperationTo(op.GetId(), state.OpDone, ""), "change_operation"
-		if m := l.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && state.Removes(op) {
+		if m := left.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && state.Removes(op) {
 			name, cmd = "remove_member", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RemoveMember{
 				RemoveMember: &kringv1.RemoveMemberCommand{NodeId: string(m.Node), StoreId: uint64(m.Store), OperationId: op.GetId()},
 			}}
 		}
-		switch _, err := c.propose(name, cmd); kverr.CodeOf(err) {
+		switch _, err := l.propose(name, cmd); kverr.CodeOf(err) {
 		case kringv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
-			c.cfg.Logger.Info("operation has ended", "id", op.GetId(), "what", state.Describe(op))
+			l.cfg.Logger.Info("operation has ended", "id", op.GetId(), "what", state.Describe(op))
 		case kverr.Conflict, kverr.NotFound: // an operator was faster, or the state has changed: the next round sees it
 		default:
 			return err

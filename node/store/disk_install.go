@@ -56,7 +56,10 @@ func (d *disk) Install(id ring.PartitionID) (Install, error) {
 	defer d.open.RUnlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n := &diskInstall{disk: d, partition: id, generation: d.partitions.make(id).nextGeneration(), values: valueWriter{disk: d}}
+	n := &diskInstall{
+		disk: d, partition: id, generation: d.partitions.make(id).nextGeneration(),
+		values: newValueWriter(&d.files, d.log, &d.space, &d.options),
+	}
 	d.installs[n] = struct{}{}
 	return n, nil
 }
@@ -258,7 +261,10 @@ func (n *diskInstall) flushRest() error {
 		return err
 	}
 	if n.tables != nil {
-		if err := n.tables.ingest(); err != nil {
+		n.disk.mu.Lock()
+		alone := len(n.disk.installs) == 1
+		n.disk.mu.Unlock()
+		if err := n.tables.ingest(alone); err != nil {
 			return err
 		}
 	}
