@@ -21,12 +21,14 @@ const (
 func (t *trend) look(present int) {
 	callers := present + t.gaveUp
 	switch {
-	case callers <= t.peak+t.served/20:
+	case callers <= t.peak+t.served/20: // the peak stays, so that a slow growth adds up
 		t.score = max(t.score-1, 0)
 	case t.served > 0:
-		t.score = min(t.score+2, mostScore)
+		t.peak, t.score = callers, min(t.score+2, mostScore)
+	default:
+		t.peak = callers
 	}
-	t.peak, t.served = max(t.peak, callers), 0
+	t.served = 0
 }
 
 // grew reports whether a recent look has found a new peak.
