@@ -39,6 +39,9 @@ var startCount = regexp.MustCompile(`has started for the (\d+)\. time`)
 func plainText(text string) string {
 	var each, all, rate uint64
 	if _, err := fmt.Sscanf(text, "moves: %d a node and %d in the cluster at once, %d bytes a second a node", &each, &all, &rate); err != nil {
+		if strings.HasPrefix(text, "others lead the ") {
+			text = strings.TrimSuffix(text, " now")
+		}
 		return startCount.ReplaceAllString(plainWords.Replace(text), "has started (start $1 with this data directory)")
 	}
 	return fmt.Sprintf("transfer limits: %d copies at a time for each node, %d in the cluster; %v MiB/s for each node",

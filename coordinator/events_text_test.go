@@ -15,7 +15,7 @@ func TestEventsAreShownInPlainWords(t *testing.T) {
 	}
 	shown := inPlainWords(kept)
 	require.Equal(t, "n3 is up again", shown[0].GetText())
-	require.Equal(t, "other nodes took over 204 partitions of n3 now", shown[1].GetText())
+	require.Equal(t, "other nodes took over 204 partitions of n3", shown[1].GetText())
 	require.Same(t, kept[2], shown[2])
 	require.Equal(t, "transfer limits: 8 copies at a time for each node, 64 in the cluster; 64 MiB/s for each node", shown[3].GetText())
 	require.Equal(t, "n3 is heard of again", kept[0].GetText(), "the state is the same at every coordinator")

@@ -67,7 +67,7 @@ func (c *conn) tryBlocking(t *task, bytes int) (o outcome, seen uint64) {
 	return o, seen
 }
 
-// await waits until a view serves the command, or its time is over. If the client leaves or the gateway stops, it sets closing.
+// await waits until an attempt serves the command, or its time is over. If the client leaves or the gateway stops, it sets closing.
 // A client then connects again, which it would not do after an error.
 func (c *conn) await(s *step, wait *command.Wait, seen uint64) outcome {
 	w := &waiter{Wait: wait, spec: s.spec, db: s.db, caller: c.caller, socket: c.tcp, outcome: make(chan outcome, 1)}

@@ -62,7 +62,7 @@ func (c *conn) describe(p *profile) string {
 			flags += "Pxb"[i : i+1]
 		}
 	}
-	channels, patterns := c.hub.countTopics(p.subscriber)
+	channels, patterns := c.broker.countTopics(p.subscriber)
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s db=%s sub=%d psub=%d ssub=0 multi=%d qbuf=0 qbuf-free=0 "+
 		"argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.socket.RemoteAddr(), c.socket.LocalAddr(), p.name, int(time.Since(c.shown.opened).Seconds()), int(time.Since(p.active).Seconds()),

@@ -13,31 +13,31 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// commit writes the view's changes and messages, on the condition that the keys that it has used and the watched
+// commit writes the attempt's changes and messages, on the condition that the keys that it has used and the watched
 // keys are unchanged.
 //
-// A view without changes also confirms its keys, unless one request has read them all. Its answers could otherwise come
+// An attempt without changes also confirms its keys, unless one request has read them all. Its answers could otherwise come
 // from different moments. That includes errors, because a script can fail on a state that never existed.
-func (v *view) commit(watched map[string]client.Condition) error {
+func (at *attempt) commit(watched map[string]client.Condition) error {
 	var pages flushed
-	ops, writes, err := v.changes(watched, &pages)
+	ops, writes, err := at.changes(watched, &pages)
 	if err != nil {
 		return err
 	}
 	ops = pages.operations(ops)
 	switch {
-	case len(v.messages) > 0 && len(ops) == 0:
-		v.first, err = v.publisher.publish(v.messages, v.bytes)
-	case len(v.messages) > 0:
-		v.first = newParcel().add(v.messages)
+	case len(at.messages) > 0 && len(ops) == 0:
+		at.first, err = at.publisher.publish(at.messages, at.bytes)
+	case len(at.messages) > 0:
+		at.first = newParcel().add(at.messages)
 		// The first key's partition decides the transaction, and locks none of its keys. So publishers do not wait for each other.
-		err = v.hub.send(v.first.parcel, func(op client.Op) error { return v.writeIf(slices.Insert(ops, 0, op), watched) })
-	case len(ops) == 0 || !writes && v.reads <= 1 && len(watched) == 0 && v.reservation == 0:
+		err = at.broker.send(at.first.parcel, func(op client.Op) error { return at.writeIf(slices.Insert(ops, 0, op), watched) })
+	case len(ops) == 0 || !writes && at.reads <= 1 && len(watched) == 0 && at.reservation == 0:
 	default:
-		err = v.writeIf(ops, watched)
+		err = at.writeIf(ops, watched)
 	}
 	if err == nil && writes {
-		v.afterCommit(&pages)
+		at.afterCommit(&pages)
 	}
 	if !writes && !errors.Is(err, errWatchFailed) {
 		return ofRead(err)
@@ -45,15 +45,15 @@ func (v *view) commit(watched map[string]client.Condition) error {
 	return err
 }
 
-// changes returns the operations on the view's keys, and adds their pages to f. A reserved key comes first, because the first
+// changes returns the operations on the attempt's keys, and adds their pages to f. A reserved key comes first, because the first
 // key's partition holds no lock while it waits for the others.
-func (v *view) changes(watched map[string]client.Condition, f *flushed) (ops []client.Op, writes bool, err error) {
-	ops, writes = make([]client.Op, 0, v.operations()), len(v.messages) > 0
-	reserved := make(map[string]bool, len(v.reserved))
-	for _, key := range v.reserved {
+func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops []client.Op, writes bool, err error) {
+	ops, writes = make([]client.Op, 0, at.operations()), len(at.messages) > 0
+	reserved := make(map[string]bool, len(at.reserved))
+	for _, key := range at.reserved {
 		reserved[key] = true
 	}
-	for key, s := range v.slots {
+	for key, s := range at.slots {
 		if key == emptyKey {
 			continue
 		}
@@ -80,8 +80,8 @@ func (v *view) changes(watched map[string]client.Condition, f *flushed) (ops []c
 }
 
 // writeIf is write, and tells a changed key of WATCH from other conflicts.
-func (v *view) writeIf(ops []client.Op, watched map[string]client.Condition) error {
-	results, err := v.write(ops)
+func (at *attempt) writeIf(ops []client.Op, watched map[string]client.Condition) error {
+	results, err := at.write(ops)
 	if kverr.CodeOf(err) != kverr.PreconditionFailed {
 		return err
 	}
@@ -95,20 +95,20 @@ func (v *view) writeIf(ops []client.Op, watched map[string]client.Condition) err
 			changed = append(changed, key)
 		}
 	}
-	return v.conflict(changed...)
+	return at.conflict(changed...)
 }
 
 // conflict notes that other writers have changed keys, and returns errConflict. These writers could win every time, so the next
-// try reserves the keys. For a second, the other views of this gateway do so too.
-func (v *view) conflict(keys ...string) error {
+// try reserves the keys. For a second, the other attempts of this gateway do so too.
+func (at *attempt) conflict(keys ...string) error {
 	const most = 64
 	for _, key := range keys[:min(len(keys), most)] {
-		v.hot.add(strings.Clone(key))
-		v.lessons.contested = append(v.lessons.contested, key)
+		at.hot.add(strings.Clone(key))
+		at.lessons.contested = append(at.lessons.contested, key)
 	}
-	v.lessons.used = append(v.lessons.used, v.undeclared...)
-	slices.SortFunc(v.lessons.used, func(a, b use) int { return strings.Compare(a.key, b.key) })
-	v.lessons.used = slices.CompactFunc(v.lessons.used, func(a, b use) bool { return a.key == b.key })
+	at.lessons.used = append(at.lessons.used, at.undeclared...)
+	slices.SortFunc(at.lessons.used, func(a, b use) int { return strings.Compare(a.key, b.key) })
+	at.lessons.used = slices.CompactFunc(at.lessons.used, func(a, b use) bool { return a.key == b.key })
 	return errConflict
 }
 
@@ -120,7 +120,7 @@ func versionOf(c *client.Condition) uint64 {
 	return c.IfVersions[0]
 }
 
-// lateCommit is the error of a commit that continues after its view's time. Only blocking commands wait for its outcome.
+// lateCommit is the error of a commit that continues after its attempt's time. Only blocking commands wait for its outcome.
 type lateCommit struct {
 	done    chan struct{}
 	results []client.OpResult
@@ -132,7 +132,7 @@ var errLate = kverr.New(kverr.OutcomeUnknown, "the cluster has not confirmed the
 func (*lateCommit) Error() string { return errLate.Error() }
 func (*lateCommit) Unwrap() error { return errLate }
 
-// awaitCommit returns the final outcome of a view that has ended with err.
+// awaitCommit returns the final outcome of an attempt that has ended with err.
 func awaitCommit(err error) error {
 	late, ok := errors.AsType[*lateCommit](err)
 	if !ok {
@@ -145,38 +145,38 @@ func awaitCommit(err error) error {
 	return late.err
 }
 
-func (v *view) write(ops []client.Op) ([]client.OpResult, error) {
-	if !v.takes {
-		return v.send(v.ctx, ops)
+func (at *attempt) write(ops []client.Op) ([]client.OpResult, error) {
+	if !at.takes {
+		return at.send(at.ctx, ops)
 	}
 	late := &lateCommit{done: make(chan struct{})}
-	v.background.Go(func() {
+	at.background.Go(func() {
 		defer close(late.done)
-		ctx, cancel := context.WithTimeout(v.Server.ctx, blockingPatience)
+		ctx, cancel := context.WithTimeout(at.Server.ctx, blockingPatience)
 		defer cancel()
-		late.results, late.err = v.send(ctx, ops)
+		late.results, late.err = at.send(ctx, ops)
 	})
 	select {
 	case <-late.done:
 		return late.results, late.err
-	case <-v.ctx.Done():
+	case <-at.ctx.Done():
 		return nil, late
 	}
 }
 
-func (v *view) send(ctx context.Context, ops []client.Op) ([]client.OpResult, error) {
+func (at *attempt) send(ctx context.Context, ops []client.Op) ([]client.OpResult, error) {
 	op := &ops[0]
 	if len(ops) > 1 || op.Kind == client.OpCheck {
-		return v.Client.Atomic(ctx, ops, client.Reserve(v.reservation))
+		return at.Client.Atomic(ctx, ops, client.Reserve(at.reservation))
 	}
-	if v.reservation != 0 {
-		op.Options = append(op.Options, client.Reserve(v.reservation))
+	if at.reservation != 0 {
+		op.Options = append(op.Options, client.Reserve(at.reservation))
 	}
 	var err error
 	if op.Kind == client.OpPut {
-		_, err = v.Client.Put(ctx, op.Key, op.Value, op.Options...)
+		_, err = at.Client.Put(ctx, op.Key, op.Value, op.Options...)
 	} else {
-		_, err = v.Client.Delete(ctx, op.Key, op.Options...)
+		_, err = at.Client.Delete(ctx, op.Key, op.Options...)
 	}
 	if err != nil {
 		return []client.OpResult{{Err: err}}, err

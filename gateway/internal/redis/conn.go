@@ -240,7 +240,7 @@ func (c *conn) flush() {
 }
 
 func (c *conn) close() {
-	c.hub.leave(c.subscriber)
+	c.broker.leave(c.subscriber)
 	c.memory.release(c.memory.used)
 	defer c.socket.Close()
 	if !c.out.finish() {

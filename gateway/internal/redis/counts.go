@@ -19,7 +19,7 @@ import (
 // The keys are countsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
 // counts in turns. Any subscriber causes these writes, so both their size and their rate are bounded.
 type counts struct {
-	hub     *hub
+	broker  *broker
 	started sync.Once
 	changed chan struct{}
 	stop    chan struct{}
@@ -52,7 +52,7 @@ func (c *counts) run() {
 		case <-c.stop:
 			stopped = true
 		case <-ticker.C:
-			c.hub.dropEndedTokens()
+			c.broker.dropEndedTokens()
 			ticks++
 			if ticks%renewalTicks != 0 {
 				continue
@@ -60,7 +60,7 @@ func (c *counts) run() {
 		}
 		parts, size := c.encode()
 		if err := c.store(parts); err != nil {
-			c.hub.server.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
+			c.broker.server.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
 		}
 		select {
 		case <-time.After(countsPause + time.Duration(size)*time.Second/countsPerSecond):
@@ -69,12 +69,12 @@ func (c *counts) run() {
 	}
 }
 
-func (h *hub) dropEndedTokens() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for s := range h.subscribers {
+func (b *broker) dropEndedTokens() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for s := range b.subscribers {
 		if s.caller.Check() != nil {
-			h.disconnect(s)
+			b.disconnect(s)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (h *hub) dropEndedTokens() {
 func (s *Server) ownCountsPrefix() string { return countsPrefix + s.ID + "/" }
 
 func (c *counts) store(parts [][]string) error {
-	s := c.hub.server
+	s := c.broker.server
 	ctx, cancel := s.command()
 	defer cancel()
 	c.parts = max(c.parts, len(parts))
@@ -104,7 +104,7 @@ func (c *counts) store(parts [][]string) error {
 // encode returns the texts of each part, and their size.
 func (c *counts) encode() (parts [][]string, total int) {
 	const maxPartBytes = 256 << 10
-	h := c.hub
+	h := c.broker
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	size, long := maxPartBytes, 0
@@ -135,26 +135,26 @@ func (c *conn) pubsub(call *call) resp.Value {
 	case word == "numsub":
 		return c.numSub(call, args)
 	case word == "numpat" && len(args) == 0:
-		return resp.Int(len(c.hub.names(true, "*", call)))
+		return resp.Int(len(c.broker.names(true, "*", call)))
 	case word == "channels" && len(args) == 0:
-		return resp.Bulks(c.hub.names(false, "*", call))
+		return resp.Bulks(c.broker.names(false, "*", call))
 	case word == "channels" && len(args) == 1:
 		if refusal := command.CheckPattern(args[0]); refusal.Failed() {
 			return refusal
 		}
-		return resp.Bulks(c.hub.names(false, args[0], call))
+		return resp.Bulks(c.broker.names(false, args[0], call))
 	}
 	return unknownSubcommand(call.args)
 }
 
 // names returns this gateway's channels or patterns that match filter, if the caller could subscribe to them.
-func (h *hub) names(patterns bool, filter string, call *call) []string {
+func (b *broker) names(patterns bool, filter string, call *call) []string {
 	var names []string
-	h.mu.Lock()
-	for name := range h.topicsOf(patterns) {
+	b.mu.Lock()
+	for name := range b.topicsOf(patterns) {
 		names = append(names, name)
 	}
-	h.mu.Unlock()
+	b.mu.Unlock()
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(name string) bool {
 		return !command.Match(filter, name) || topic{name, patterns}.check(call.rights) != nil
@@ -167,9 +167,9 @@ func (c *conn) numSub(call *call, channels []string) resp.Value {
 		if err := call.rights.Read(resp.Bytes(channel)); err != nil {
 			return answerOf(c.explain(err))
 		}
-		c.hub.mu.Lock()
-		totals[channel] = int64(len(c.hub.channels[channel]))
-		c.hub.mu.Unlock()
+		c.broker.mu.Lock()
+		totals[channel] = int64(len(c.broker.channels[channel]))
+		c.broker.mu.Unlock()
 		totals[digestOf(channel)] = 0
 	}
 	ctx, cancel := c.command()

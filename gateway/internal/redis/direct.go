@@ -10,7 +10,7 @@ import (
 )
 
 // direct runs tasks that one call of the client serves. Such a call needs no read, and cannot conflict. If done is false,
-// nothing was written and the tasks need a view.
+// nothing was written and the tasks need an attempt.
 func (s *Server) direct(ctx context.Context, tasks []*task) (done bool, err error) {
 	first := tasks[0].single()
 	if first == nil || len(first.uses) != 1 || !tasks[0].writes || first.uses[0].key == emptyKey {
@@ -60,7 +60,7 @@ func sumOfIncrements(tasks []*task) (sum int64, ok bool) {
 func (s *Server) increment(ctx context.Context, key []byte, sum int64, tasks []*task) (done bool, err error) {
 	n, _, err := s.Client.Incr(ctx, key, sum)
 	if kverr.CodeOf(err) == kverr.NotANumber {
-		return false, nil // a view finds Redis's error
+		return false, nil // an attempt finds Redis's error
 	}
 	n -= sum
 	for _, t := range tasks {

@@ -27,16 +27,16 @@ const (
 	steering
 )
 
-// verb is a command that the door knows. Exactly one of spec, inView, evaluate and local is set.
+// verb is a command that the door knows. Exactly one of spec, inAttempt, evaluate and local is set.
 type verb struct {
 	name   string
 	arity  int
 	traits trait
 
-	spec     *command.Spec                                    // a command on keys
-	inView   func(*view, *task, []string) (resp.Value, error) // a command without keys that a MULTI or a script can run
-	evaluate *evalForm
-	local    func(*conn, *call) resp.Value // runs alone, after all earlier commands of the connection
+	spec      *command.Spec                                       // a command on keys
+	inAttempt func(*attempt, *task, []string) (resp.Value, error) // a command without keys that a MULTI or a script can run
+	evaluate  *evalForm
+	local     func(*conn, *call) resp.Value // runs alone, after all earlier commands of the connection
 }
 
 // call is a command that has passed the general checks.
@@ -61,10 +61,10 @@ func init() {
 		add(verb{name: name, arity: -3, traits: stored, evaluate: form})
 	}
 	for _, v := range []verb{
-		{name: "ping", arity: -1, traits: subscribed, inView: (*view).ping},
-		{name: "echo", arity: 2, inView: (*view).echo},
-		{name: "time", arity: 1, inView: (*view).time},
-		{name: "publish", arity: 3, traits: stored, inView: (*view).publish},
+		{name: "ping", arity: -1, traits: subscribed, inAttempt: (*attempt).ping},
+		{name: "echo", arity: 2, inAttempt: (*attempt).echo},
+		{name: "time", arity: 1, inAttempt: (*attempt).time},
+		{name: "publish", arity: 3, traits: stored, inAttempt: (*attempt).publish},
 
 		{name: "hello", arity: -1, traits: beforeAuth, local: (*conn).hello},
 		{name: "auth", arity: -2, traits: beforeAuth, local: (*conn).auth},

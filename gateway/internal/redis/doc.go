@@ -10,11 +10,11 @@
 //   - pipeline.go joins the consecutive tasks of a connection into a job. backlog.go drops them after a timeout, or if the
 //     client has left.
 //   - turns.go lets one round at a time write a key. The jobs that wait for any common key form a round, which rounds.go runs.
-//   - view.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
+//   - attempt.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
 //     request, on the condition that no key that was read has changed. After a conflict, the tasks run again.
-//   - fetch.go reads the keys of a view, and pages.go the pages of large collections. sweeper.go deletes unused pages.
-//   - direct.go skips the view where one call of the client does the same.
-//   - blocking.go makes a command that has found nothing a waiter (waiters.go). A later view runs it again (serve.go).
+//   - fetch.go reads the keys of an attempt, and pages.go the pages of large collections. sweeper.go deletes unused pages.
+//   - direct.go skips the attempt where one call of the client does the same.
+//   - blocking.go makes a command that has found nothing a waiter (waiters.go). A later attempt runs it again (serve.go).
 //
 // Only the condition of the commit makes a task atomic. Rounds and reservations just make conflicts rare.
 //

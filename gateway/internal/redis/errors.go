@@ -16,7 +16,7 @@ var (
 	errNotInt = resp.Error("ERR value is not an integer or out of range")
 )
 
-// errConflict says that a key has changed since a view read it. Nothing was written.
+// errConflict says that a key has changed since an attempt read it. Nothing was written.
 var errConflict = kverr.New(kverr.Unavailable, "other writers changed the keys during every try: nothing was written, so try again")
 
 var errStopping = kverr.New(kverr.Unavailable, "the gateway is stopping: nothing was written, so try again")
@@ -26,8 +26,8 @@ var errWaitedTooLong = kverr.New(kverr.Unavailable, "the commands have spent the
 // limitError says that a task is too large. Nothing of the task is written.
 type limitError struct {
 	message string
-	// ofView says that the limit is that of a whole transaction. The task may fit in a view of its own.
-	ofView bool
+	// ofAttempt says that the limit is that of a whole transaction. The task may fit in an attempt of its own.
+	ofAttempt bool
 }
 
 func (e *limitError) Error() string { return e.message }
@@ -36,7 +36,7 @@ func limitf(format string, args ...any) *limitError {
 	return &limitError{message: fmt.Sprintf(format, args...)}
 }
 
-// isLimit reports whether err comes from the size of what a view has tried, and not from the state of the cluster.
+// isLimit reports whether err comes from the size of what an attempt has tried, and not from the state of the cluster.
 func isLimit(err error) bool {
 	_, own := errors.AsType[*limitError](err)
 	_, ofScript := errors.AsType[script.LimitError](err)

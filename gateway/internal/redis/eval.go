@@ -25,7 +25,7 @@ func (s *step) scriptArguments() (keys, args []string) {
 	return s.args[3 : 3+n], s.args[3+n:]
 }
 
-// declareKeys notes the keys of a script, so that the view reads them in one request and takes their turn. Scripts also
+// declareKeys notes the keys of a script, so that the attempt reads them in one request and takes their turn. Scripts also
 // pass channels and prefixes as keys. So a key that the caller cannot use is only an error when a command uses it.
 func (s *step) declareKeys() resp.Value {
 	switch n, ok := resp.ParseInt(s.args[2]); {
@@ -46,13 +46,13 @@ func (s *step) declareKeys() resp.Value {
 }
 
 // evaluate runs a script. After an ordinary error, its earlier writes stay, as in Redis. After a limit, none does.
-func (v *view) evaluate(t *task, s *step) (resp.Value, error) {
-	h := &scriptHost{v: v, task: t, step: s, db: s.db}
+func (at *attempt) evaluate(t *task, s *step) (resp.Value, error) {
+	h := &scriptHost{at: at, task: t, step: s, db: s.db}
 	keys, args := s.scriptArguments()
-	deadline, _ := v.ctx.Deadline()
+	deadline, _ := at.ctx.Deadline()
 	answer, err := s.script.Run(h, keys, args, deadline)
 	if errors.Is(err, script.ErrOutOfTime) {
-		return resp.Null, v.outOfTime(err)
+		return resp.Null, at.outOfTime(err)
 	}
 	if err == nil && h.limit != nil && answer.Failed() && strings.Contains(answer.Text, h.limit.message) {
 		return resp.Null, h.limit
@@ -60,20 +60,20 @@ func (v *view) evaluate(t *task, s *step) (resp.Value, error) {
 	return answer, err
 }
 
-// scriptHost runs the commands of a script in a view.
+// scriptHost runs the commands of a script in an attempt.
 type scriptHost struct {
-	v     *view
+	at    *attempt
 	task  *task
 	step  *step
 	db    database    // SELECT changes it for the script only
 	limit *limitError // the last one that the script was given to catch
 }
 
-func (h *scriptHost) Take(bytes int) error { return h.v.take(bytes) }
+func (h *scriptHost) Take(bytes int) error { return h.at.take(bytes) }
 
 func (h *scriptHost) Call(args []string) (resp.Value, error) {
 	answer, err := h.call(args)
-	if limit, ok := errors.AsType[*limitError](err); ok && (!limit.ofView || !h.v.shared) {
+	if limit, ok := errors.AsType[*limitError](err); ok && (!limit.ofAttempt || !h.at.shared) {
 		h.limit = limit
 		return answerOf(err), nil
 	}
@@ -99,9 +99,9 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 		if err := rights.Write(resp.Bytes(args[1])); err != nil {
 			return answerOf(err), nil
 		}
-		return h.v.publish(h.task, args)
-	case verb.inView != nil:
-		return verb.inView(h.v, h.task, args)
+		return h.at.publish(h.task, args)
+	case verb.inAttempt != nil:
+		return verb.inAttempt(h.at, h.task, args)
 	case verb.name == "keys" || verb.name == "scan":
 		return h.list(args)
 	case verb.traits&listing != 0:
@@ -121,13 +121,13 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 	case err != nil:
 		return answerOf(err), nil
 	}
-	result, err := h.v.apply(operation{verb.spec, args, h.db, rights, uses}, nil)
+	result, err := h.at.apply(operation{verb.spec, args, h.db, rights, uses}, nil)
 	return result.Answer, err
 }
 
 // list runs KEYS or SCAN. They show the script's own changes, but other writers can add and delete keys until the script commits.
 func (h *scriptHost) list(args []string) (resp.Value, error) {
-	m := matches{db: h.db, memory: allowance{budget: h.v.Answers}}
+	m := matches{db: h.db, memory: allowance{budget: h.at.Answers}}
 	defer func() { m.memory.release(m.memory.used) }()
 	o, refusal := command.ScanOptions{Pattern: args[1]}, command.CheckPattern(args[1])
 	isScan := strings.EqualFold(args[0], "scan")
@@ -141,9 +141,9 @@ func (h *scriptHost) list(args []string) (resp.Value, error) {
 	var err error
 	m.pattern = o.Pattern
 	if isScan {
-		next, err = h.v.scanPage(h.v.ctx, o, h.step.rights, &m)
+		next, err = h.at.scanPage(h.at.ctx, o, h.step.rights, &m)
 	} else {
-		err = h.v.listAll(h.v.ctx, h.step.rights, &m)
+		err = h.at.listAll(h.at.ctx, h.step.rights, &m)
 	}
 	if code := kverr.CodeOf(err); code == kverr.Forbidden || code == kverr.BadRequest {
 		return answerOf(err), nil
@@ -151,10 +151,10 @@ func (h *scriptHost) list(args []string) (resp.Value, error) {
 		return resp.Null, ofRead(err)
 	}
 	keys := slices.DeleteFunc(m.keys, func(key string) bool {
-		s := h.v.slots[h.db.nameOf(key)]
+		s := h.at.slots[h.db.nameOf(key)]
 		return s != nil && s.changed && (s.entry == nil || next == 0)
 	})
-	for stored, s := range h.v.slots {
+	for stored, s := range h.at.slots {
 		key, ok := strings.CutPrefix(stored, string(h.db))
 		if ok && next == 0 && s.changed && s.entry != nil && (h.db != "" || !strings.HasPrefix(key, reservedPrefix)) &&
 			command.Match(o.Pattern, key) && (o.Type == "" || o.Type == s.entry.Type.String()) {

@@ -36,7 +36,7 @@ func (c *conn) flushKeys(call *call) resp.Value {
 			break
 		}
 	}
-	c.sweeper.suspect("")
+	c.sweeper.suspectAll()
 	c.Log.Info("a Redis client has flushed keys", "command", call.name, "prefix", string(targets[0]), "keys", deleted, "token", c.caller.Name())
 	switch {
 	case err == nil:

@@ -48,7 +48,7 @@ func TestLimitsOfATransaction(t *testing.T) {
 	p.requireAnswer("-LIMIT a command, MULTI or script may write at most 16 MiB…", p.do(numbered("mset", 17, "k#", large)...))
 	p.expect("dbsize => :0")
 
-	// These run in pieces, and a pipeline of any size runs in several views.
+	// These run in pieces, and a pipeline of any size runs in several attempts.
 	var sets [][]string
 	for key := range slices.Chunk(numbered("", 3000, "k#", "#"), 2) {
 		sets = append(sets, []string{"set", key[0], key[1]})

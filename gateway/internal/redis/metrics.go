@@ -21,7 +21,7 @@ func newMetrics(s *Server) *metrics {
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "connections", Help: "Open Redis connections."},
 		func() float64 { return float64(s.connections()) })
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "subscribers", Help: "Redis connections with a subscription."},
-		func() float64 { return float64(s.hub.size()) })
+		func() float64 { return float64(s.broker.size()) })
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "blocked_clients", Help: "Redis connections that wait in a blocking command."},
 		func() float64 { return float64(s.waiters.count.Load()) })
 	return &metrics{

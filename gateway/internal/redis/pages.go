@@ -12,9 +12,9 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// pageHost is a view as the tree.Host of its collections. It reads pages with the gateway's own identity: the caller's right to
+// pageHost is an attempt as the tree.Host of its collections. It reads pages with the gateway's own identity: the caller's right to
 // the head, and the anchor, have been checked before.
-type pageHost struct{ *view }
+type pageHost struct{ *attempt }
 
 // pageOpBytes is what a page adds to a transaction besides its entries, with a key of the usual length.
 const pageOpBytes = 2 * opBytes
@@ -48,7 +48,7 @@ func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 	if len(missing) == 0 {
 		return values, nil
 	}
-	if h.reservation != 0 && h.pagesRead == 0 { // other gateways wait for this view, and have probably changed the same pages
+	if h.reservation != 0 && h.pagesRead == 0 { // other gateways wait for this attempt, and have probably changed the same pages
 		for _, key := range h.pages.lastWritten(missing[0]) {
 			if !slices.Contains(missing, key) {
 				missing = append(missing, key)
@@ -79,7 +79,7 @@ func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 }
 
 // ofTrees converts an error with which a command on these keys has ended halfway. No script may catch the result.
-func (v *view) ofTrees(err error, uses []use) error {
+func (at *attempt) ofTrees(err error, uses []use) error {
 	if limit, ok := errors.AsType[*limitError](err); ok {
 		return command.TooLargeError(limit.message)
 	}
@@ -89,30 +89,32 @@ func (v *view) ofTrees(err error, uses []use) error {
 	if !errors.Is(err, tree.ErrChanged) {
 		return err
 	}
-	for key := range v.treesOf(uses) {
-		now, err := v.Client.Head(v.ctx, resp.Bytes(key))
+	for key := range at.treesOf(uses) {
+		now, err := at.Client.Head(at.ctx, resp.Bytes(key))
 		if err != nil && kverr.CodeOf(err) != kverr.NotFound {
 			return ofRead(err)
 		}
-		if now.Version != v.known[key].Version {
-			return v.conflict(key)
+		if now.Version != at.known[key].Version {
+			return at.conflict(key)
 		}
 	}
-	v.Log.Error("a Redis collection has lost a page", "key", uses[0].key)
+	at.Log.Error("a Redis collection has lost a page", "key", uses[0].key)
 	return kverr.New(kverr.BadRequest, "the collection has lost a page, because keys below .redis/ were changed or a copy of its head was stored: "+
 		"restore the key from a backup, or delete it")
 }
 
-// treesOf returns the stored heads that a command may have used: its own, or after a RENAME any of the view.
-func (v *view) treesOf(uses []use) func(func(string) bool) {
+// treesOf returns the stored heads that a command may have used: its own, or after a RENAME any of the attempt.
+func (at *attempt) treesOf(uses []use) func(func(string) bool) {
 	return func(yield func(string) bool) {
-		isHead := func(key string) bool { return v.known[key] != nil && tree.IsHead(v.known[key].Attributes.ContentType) }
+		isHead := func(key string) bool {
+			return at.known[key] != nil && tree.IsHead(at.known[key].Attributes.ContentType)
+		}
 		for _, u := range uses {
 			if isHead(u.key) && !yield(u.key) {
 				return
 			}
 		}
-		for key, s := range v.slots {
+		for key, s := range at.slots {
 			if s.changed && isHead(key) && !yield(key) {
 				return
 			}
@@ -120,18 +122,18 @@ func (v *view) treesOf(uses []use) func(func(string) bool) {
 	}
 }
 
-// expectEvery is the number of steps whose pages a view reads together.
+// expectEvery is the number of steps whose pages an attempt reads together.
 const expectEvery = 64
 
 // expect lets each tree read the pages of the members that the next steps look up.
-func (v *view) expect(steps []*step) error {
+func (at *attempt) expect(steps []*step) error {
 	var names map[string][]string
 	for _, s := range steps {
 		if s.verb == nil || s.spec == nil || len(s.uses) != 1 {
 			continue
 		}
 		key := s.uses[0].key
-		if name, ok := s.spec.Member(s.args); ok && v.slots[key] != nil && v.slots[key].entry.Paged() {
+		if name, ok := s.spec.Member(s.args); ok && at.slots[key] != nil && at.slots[key].entry.Paged() {
 			if names == nil {
 				names = map[string][]string{}
 			}
@@ -139,8 +141,8 @@ func (v *view) expect(steps []*step) error {
 		}
 	}
 	for key := range names {
-		if err := v.slots[key].entry.Expect(v.env, names[key]); err != nil {
-			return v.ofTrees(err, []use{{key: key}})
+		if err := at.slots[key].entry.Expect(at.env, names[key]); err != nil {
+			return at.ofTrees(err, []use{{key: key}})
 		}
 	}
 	return nil
@@ -164,22 +166,22 @@ func (f *flushed) operations(ops []client.Op) []client.Op {
 	return ops
 }
 
-// afterCommit keeps the pages that the view has written, and tells the sweeper what has become garbage.
-func (v *view) afterCommit(f *flushed) {
+// afterCommit keeps the pages that the attempt has written, and tells the sweeper what has become garbage.
+func (at *attempt) afterCommit(f *flushed) {
 	for _, w := range f.writes {
-		v.pages.put(w.Key, resp.Text(w.Value))
+		at.pages.put(w.Key, resp.Text(w.Value))
 	}
-	if v.reservation != 0 {
-		v.pages.noteWritten(f.writes)
+	if at.reservation != 0 {
+		at.pages.noteWritten(f.writes)
 	}
 	for _, name := range f.garbage {
-		v.sweeper.suspect(name)
+		at.sweeper.suspect(name)
 	}
-	for key, s := range v.slots {
+	for key, s := range at.slots {
 		if t := s.entry.Tree(); s.changed && t != nil {
-			v.sweeper.replaced(key, t.Name)
+			at.sweeper.replaced(key, t.Name)
 		} else if s.changed && !s.entry.Paged() {
-			v.sweeper.replaced(key, "")
+			at.sweeper.replaced(key, "")
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 // pipeline holds the tasks of a connection that have not begun.
 //
 // Some clients send the commands of all their callers over one connection. If each write waited for the sync of the one
-// before, they would get about 1,000 writes a second. So the tasks run in one view, and end in one transaction. That keeps
+// before, they would get about 1,000 writes a second. So the tasks run in one attempt, and end in one transaction. That keeps
 // their order: Redis may also run consecutive commands without interruption.
 type pipeline struct {
 	tasks       []*task
@@ -51,7 +51,7 @@ func (c *conn) runPipeline() {
 	c.pipeline = pipeline{tasks: tasks[:0]}
 }
 
-// runInOrder runs tasks in one view. If that fails in time and nothing was written, it runs them in smaller groups. So a
+// runInOrder runs tasks in one attempt. If that fails in time and nothing was written, it runs them in smaller groups. So a
 // command that fails, fails alone, and a hot key does not abort a long pipeline repeatedly.
 func (c *conn) runInOrder(tasks []*task) {
 	if slices.ContainsFunc(tasks, (*task).needsCluster) {

@@ -15,8 +15,8 @@ import (
 // Messages travel as versions of messagesKey. Each version is a RESP array: an ID, then channels and messages in turns.
 // Every gateway with subscribers watches that key. So all subscribers see one order, also through failovers.
 //
-// A view that uses keys writes its messages in its own transaction. So they have the order of the writes, and exist only
-// if the writes do. All other views give their messages to the publisher, which joins them.
+// An attempt that uses keys writes its messages in its own transaction. So they have the order of the writes, and exist only
+// if the writes do. All other attempts give their messages to the publisher, which joins them.
 const (
 	messagesTTL         = 10 * time.Second
 	maxUnpublishedBytes = 16 << 20
@@ -54,9 +54,9 @@ type receipt struct {
 	index int
 }
 
-// send passes the operation that stores a parcel to write. Meanwhile, the hub waits for the parcel to count its receivers.
-func (h *hub) send(p *parcel, write func(client.Op) error) error {
-	h.expect(p)
+// send passes the operation that stores a parcel to write. Meanwhile, the broker waits for the parcel to count its receivers.
+func (b *broker) send(p *parcel, write func(client.Op) error) error {
+	b.expect(p)
 	err := write(client.Op{
 		Kind: client.OpPut, Key: []byte(messagesKey), Value: resp.AppendStrings(make([]byte, 0, p.bytes), p.texts),
 		Options: []client.Option{client.TTL(messagesTTL)},
@@ -64,43 +64,43 @@ func (h *hub) send(p *parcel, write func(client.Op) error) error {
 	switch {
 	case p.counted == nil:
 	case err != nil:
-		h.stopExpecting(p)
+		b.stopExpecting(p)
 	default:
 		const lateDelivery = time.Second
-		time.AfterFunc(lateDelivery, func() { h.stopExpecting(p) })
+		time.AfterFunc(lateDelivery, func() { b.stopExpecting(p) })
 	}
 	return err
 }
 
-// publish adds a message to the view.
-func (v *view) publish(t *task, args []string) (resp.Value, error) {
+// publish adds a message to the attempt.
+func (at *attempt) publish(t *task, args []string) (resp.Value, error) {
 	m := message{args[1], args[2]}
 	if len(m.channel) > ring.MaxKeyBytes {
 		return resp.Null, limitf("the channel has %d bytes: give at most %d", len(m.channel), ring.MaxKeyBytes)
 	}
-	if m.bytes()+parcelBytes > v.env.MaxValue {
+	if m.bytes()+parcelBytes > at.env.MaxValue {
 		return resp.Null, limitf("the message has %d bytes with its channel, and this gateway allows %d (--max-value-bytes)",
-			m.bytes()+parcelBytes, v.env.MaxValue)
+			m.bytes()+parcelBytes, at.env.MaxValue)
 	}
 	bytes := m.bytes()
-	if len(v.messages) == 0 {
+	if len(at.messages) == 0 {
 		bytes += len(messagesKey) + opBytes + parcelBytes
 	}
 	switch {
-	case len(v.messages) == 0 && v.operations() >= v.keyLimit:
-		return resp.Null, v.tooManyKeys()
-	case v.bytes+bytes > client.MaxAtomicBytes && v.bytes > 0:
+	case len(at.messages) == 0 && at.operations() >= at.keyLimit:
+		return resp.Null, at.tooManyKeys()
+	case at.bytes+bytes > client.MaxAtomicBytes && at.bytes > 0:
 		return resp.Null, errTooManyBytes
 	}
-	if err := v.take(2*m.bytes() + resp.ItemBytes); err != nil { // with its copy in the parcel
+	if err := at.take(2*m.bytes() + resp.ItemBytes); err != nil { // with its copy in the parcel
 		return resp.Null, err
 	}
-	t.published = len(v.messages) + 1
-	v.messages, v.bytes = append(v.messages, m), v.bytes+bytes
-	return resp.Int(v.hub.receivers(m.channel)), nil
+	t.published = len(at.messages) + 1
+	at.messages, at.bytes = append(at.messages, m), at.bytes+bytes
+	return resp.Int(at.broker.receivers(m.channel)), nil
 }
 
-// countReceivers waits until this gateway has delivered the messages of a committed view, and corrects the answers of
+// countReceivers waits until this gateway has delivered the messages of a committed attempt, and corrects the answers of
 // PUBLISH. A subscriber may leave as soon as it has a message, and another may have left just before. Only the delivery knows.
 func (t *task) countReceivers() {
 	r := t.receipt
@@ -176,7 +176,7 @@ func (p *publisher) write(next *shipment) {
 	s := p.server
 	ctx, cancel := context.WithDeadline(s.ctx, next.deadline)
 	defer cancel()
-	next.err = s.hub.send(next.parcel, func(op client.Op) error {
+	next.err = s.broker.send(next.parcel, func(op client.Op) error {
 		_, err := s.Client.Put(ctx, op.Key, op.Value, op.Options...)
 		return err
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// job is the tasks of one connection that run in one view.
+// job is the tasks of one connection that run in one attempt.
 type job struct {
 	tasks    []*task
 	keys     []string // sorted; empty if the job needs no turn
@@ -18,7 +18,7 @@ type job struct {
 	err      error
 }
 
-// perform runs tasks in one view, and sets their answers. After an error, the answers are not valid.
+// perform runs tasks in one attempt, and sets their answers. After an error, the answers are not valid.
 func (s *Server) perform(tasks []*task) error {
 	if err := s.Requests.Take(1); err != nil {
 		return err
@@ -38,7 +38,7 @@ func (s *Server) perform(tasks []*task) error {
 	return j.err
 }
 
-// keysToWrite returns all declared keys of the tasks that write. Reads need no turn, because they disturb no other view.
+// keysToWrite returns all declared keys of the tasks that write. Reads need no turn, because they disturb no other attempt.
 func keysToWrite(tasks []*task) (keys []string) {
 	for _, t := range tasks {
 		if t.writes {
@@ -56,7 +56,7 @@ func keysToWrite(tasks []*task) (keys []string) {
 // watches reports whether j is an EXEC after WATCH. Its conditions must not fail other jobs.
 func (j *job) watches() bool { return j.tasks[0].watched != nil }
 
-// runRound runs jobs in one view, and sets their errors. If that fails and nothing was written, it runs them in halves. So a job
+// runRound runs jobs in one attempt, and sets their errors. If that fails and nothing was written, it runs them in halves. So a job
 // that fails, fails alone.
 func (s *Server) runRound(jobs []*job) {
 	tasks, deadline, oneKey := slices.Clip(jobs[0].tasks), jobs[0].deadline, len(jobs[0].keys) == 1
@@ -88,10 +88,10 @@ func (s *Server) runOfflineApart(jobs []*job) []*job {
 	return slices.DeleteFunc(jobs, func(j *job) bool { return len(j.keys) > 1 && s.anyOffline(j.keys) })
 }
 
-// triesOfManyKeys is how often a view of several tasks and keys may conflict. Smaller views then conflict less.
+// triesOfManyKeys is how often an attempt of several tasks and keys may conflict. Smaller attempts then conflict less.
 const triesOfManyKeys = 4
 
-// settle runs tasks until their view commits. Without persist, it gives up after a few conflicts.
+// settle runs tasks until their attempt commits. Without persist, it gives up after a few conflicts.
 func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err error) {
 	defer func() { // other connections wait for this round, so it must end
 		if r := recover(); r != nil {
@@ -106,7 +106,7 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 	}
 	lessons := lessons{mostServed: maxServed}
 	for conflicts := 0; ; {
-		err := s.runView(ctx, tasks, &lessons)
+		err := s.runAttempt(ctx, tasks, &lessons)
 		if errors.Is(err, errServeFewer) {
 			continue
 		}
@@ -129,9 +129,9 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 	}
 }
 
-// lessons is what a view learns from the earlier tries of its tasks.
+// lessons is what an attempt learns from the earlier tries of its tasks.
 type lessons struct {
-	contested  []string // keys that another writer has changed: the view reserves them
-	used       []use    // keys that scripts did not declare: the view reads them at its start
+	contested  []string // keys that another writer has changed: the attempt reserves them
+	used       []use    // keys that scripts did not declare: the attempt reads them at its start
 	mostServed int      // waiters
 }

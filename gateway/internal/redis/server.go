@@ -50,11 +50,11 @@ type Server struct {
 	census         census
 	cursors        *cursors
 	publisher      publisher
-	hub            *hub
+	broker         *broker
 	waiters        waiters
 	pages          pageCache
 	sweeper        sweeper
-	hot            recent[string]           // keys whose views have conflicted
+	hot            recent[string]           // keys whose attempts have conflicted
 	silent         recent[ring.PartitionID] // partitions whose reads have timed out
 
 	ctx        context.Context // ends when Shutdown stops waiting
@@ -84,10 +84,10 @@ func New(c *core.Core, config Config) *Server {
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(context.Background()))
-	s.hub, s.cursors, s.publisher.server = newHub(s), newCursors(s), s
+	s.broker, s.cursors, s.publisher.server = newBroker(s), newCursors(s), s
 	s.census.server, s.metrics = s, newMetrics(s)
 	s.waiters.server, s.waiters.keys = s, map[string]*awaited{}
-	s.sweeper.server, s.sweeper.suspects, s.sweeper.trees = s, make(chan tree.Name, maxSuspects), map[string]tree.Name{}
+	s.sweeper = sweeper{server: s, suspects: make(chan tree.Name, maxSuspects), flushed: make(chan struct{}, 1), trees: map[string]tree.Name{}}
 	return s
 }
 
@@ -163,7 +163,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		}
 	})
 	s.running.Wait()
-	s.hub.close()
+	s.broker.close()
 	s.cancel()
 	s.census.running.Wait()
 	s.background.Wait()
@@ -187,7 +187,7 @@ func (s *Server) level() uint32 {
 func (s *Server) maxKeys() int { return client.MaxAtomicOpsAt(max(s.level(), ring.AnyKeysLevel)) }
 
 func (s *Server) tooManyKeys() error {
-	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", s.maxKeys()), ofView: true}
+	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", s.maxKeys()), ofAttempt: true}
 }
 
 func (s *Server) answerTooLarge() error {

@@ -31,7 +31,7 @@ func (c *conn) logIn(secret string) resp.Value {
 		return answerOf(err)
 	}
 	c.caller, c.trusted = caller, true
-	c.hub.update(c)
+	c.broker.update(c)
 	return resp.OK
 }
 
@@ -71,7 +71,7 @@ func (c *conn) hello(call *call) resp.Value {
 		return answer
 	}
 	c.protocol = int(protocol)
-	c.hub.update(c)
+	c.broker.update(c)
 	return resp.Map(
 		resp.Bulk("server"), resp.Bulk("redis"), resp.Bulk("version"), resp.Bulk(script.RedisVersion),
 		resp.Bulk("proto"), resp.Int(protocol), resp.Bulk("id"), resp.Int(c.id), resp.Bulk("mode"), resp.Bulk("standalone"),
@@ -129,7 +129,7 @@ func (c *conn) quit(*call) resp.Value {
 
 func (c *conn) reset(*call) resp.Value {
 	c.endMulti()
-	c.leaveHub()
+	c.leaveBroker()
 	c.caller, c.protocol, c.db, c.name = c.Caller(""), 2, "", ""
 	c.trusted = c.caller.Check() == nil
 	return resp.Status("RESET")

@@ -45,15 +45,15 @@ func (c *conn) subscribe(call *call) resp.Value {
 	}
 	c.flush() // the confirmations go to the output directly
 	if c.subscriber == nil {
-		c.subscriber = c.hub.join(c)
+		c.subscriber = c.broker.join(c)
 	}
 	ctx, cancel := c.command()
 	defer cancel()
-	err := c.hub.catchUp(ctx, c.subscriber.feed)
+	err := c.broker.catchUp(ctx, c.subscriber.feed)
 	if err == nil {
 		err = c.addTopics(call.name, topics)
 	}
-	c.leaveHubIfIdle()
+	c.leaveBrokerIfIdle()
 	if err != nil {
 		return answerOf(err)
 	}
@@ -61,9 +61,9 @@ func (c *conn) subscribe(call *call) resp.Value {
 	return answered
 }
 
-// addTopics subscribes and confirms under the hub's mutex. So no message precedes its confirmation, and none is missed after it.
+// addTopics subscribes and confirms under the broker's mutex. So no message precedes its confirmation, and none is missed after it.
 func (c *conn) addTopics(name string, topics []topic) error {
-	h, s := c.hub, c.subscriber
+	h, s := c.broker, c.subscriber
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if _, joined := h.subscribers[s]; !joined {
@@ -111,12 +111,12 @@ func (c *conn) unsubscribe(call *call) resp.Value {
 		// as it would by disconnecting.
 		ctx, cancel := c.command()
 		defer cancel()
-		if err := c.hub.catchUp(ctx, s.feed); err != nil {
+		if err := c.broker.catchUp(ctx, s.feed); err != nil {
 			c.Log.Debug("a Redis client unsubscribes without the last messages", "error", err)
 		}
 	}
 	c.dropTopics(s, call.name, topicsOf(call))
-	c.leaveHubIfIdle()
+	c.leaveBrokerIfIdle()
 	c.Observe(core.NoLatency, false)
 	c.closing = c.closing || !c.out.awaitRoom()
 	return answered
@@ -124,8 +124,8 @@ func (c *conn) unsubscribe(call *call) resp.Value {
 
 // dropTopics unsubscribes and confirms. Without topics, it drops all channels or all patterns.
 func (c *conn) dropTopics(s *subscriber, name string, topics []topic) {
-	c.hub.mu.Lock()
-	defer c.hub.mu.Unlock()
+	c.broker.mu.Lock()
+	defer c.broker.mu.Unlock()
 	if len(topics) == 0 {
 		for t := range s.topics {
 			if t.pattern == (name[0] == 'p') {
@@ -137,7 +137,7 @@ func (c *conn) dropTopics(s *subscriber, name string, topics []topic) {
 	var confirmations []byte
 	for _, t := range topics {
 		if _, known := s.topics[t]; known {
-			c.hub.drop(s, t)
+			c.broker.drop(s, t)
 			c.memory.release(t.bytes())
 			c.subscribed -= t.bytes()
 		}
@@ -149,14 +149,14 @@ func (c *conn) dropTopics(s *subscriber, name string, topics []topic) {
 	c.out.send(confirmations)
 }
 
-func (c *conn) leaveHubIfIdle() {
+func (c *conn) leaveBrokerIfIdle() {
 	if c.subscribed == 0 {
-		c.leaveHub()
+		c.leaveBroker()
 	}
 }
 
-func (c *conn) leaveHub() {
-	c.hub.leave(c.subscriber)
+func (c *conn) leaveBroker() {
+	c.broker.leave(c.subscriber)
 	c.memory.release(c.subscribed)
 	c.subscriber, c.subscribed = nil, 0
 }
@@ -171,32 +171,32 @@ func (c *conn) deliverEarlierMessages() {
 	c.caughtUp = true
 	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
-	if err := c.hub.catchUp(ctx, c.subscriber.feed); err != nil {
+	if err := c.broker.catchUp(ctx, c.subscriber.feed); err != nil {
 		c.Log.Debug("a Redis subscriber gets an answer before earlier messages", "error", err)
 	}
 }
 
 // catchUp waits until the feed has delivered every message that was published before the call. A subscription that begins
 // afterwards gets none of those.
-func (h *hub) catchUp(ctx context.Context, f *feed) error {
-	if err := h.await(ctx, f, 0); err != nil {
+func (b *broker) catchUp(ctx context.Context, f *feed) error {
+	if err := b.await(ctx, f, 0); err != nil {
 		return err
 	}
-	last, err := h.server.Client.Head(ctx, []byte(messagesKey))
+	last, err := b.server.Client.Head(ctx, []byte(messagesKey))
 	switch {
 	case kverr.CodeOf(err) == kverr.NotFound:
 		return nil
 	case err != nil:
 		return ofRead(err)
 	}
-	return h.await(ctx, f, last.Version)
+	return b.await(ctx, f, last.Version)
 }
 
-func (h *hub) await(ctx context.Context, f *feed, version uint64) error {
+func (b *broker) await(ctx context.Context, f *feed, version uint64) error {
 	for {
-		h.mu.Lock()
+		b.mu.Lock()
 		reached, err, changed := f.synced && f.version >= version, f.err, f.changed
-		h.mu.Unlock()
+		b.mu.Unlock()
 		if err != nil || reached {
 			return err
 		}

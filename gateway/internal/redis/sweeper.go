@@ -20,7 +20,8 @@ import (
 // whole subtrees. Names and page numbers are never used again, so the sweepers of several gateways need no lock.
 type sweeper struct {
 	server   *Server
-	suspects chan tree.Name // the empty name means all
+	suspects chan tree.Name
+	flushed  chan struct{} // says that many heads are gone
 
 	mu    sync.Mutex
 	trees map[string]tree.Name // some keys whose trees this gateway has written
@@ -37,6 +38,13 @@ const (
 func (s *sweeper) suspect(name tree.Name) {
 	select {
 	case s.suspects <- name:
+	default:
+	}
+}
+
+func (s *sweeper) suspectAll() {
+	select {
+	case s.flushed <- struct{}{}:
 	default:
 	}
 }
@@ -68,6 +76,7 @@ func (s *sweeper) run(ctx context.Context) {
 		var name tree.Name
 		select {
 		case name = <-s.suspects:
+		case <-s.flushed:
 		case <-timer.C:
 		case <-ctx.Done():
 			return
@@ -82,7 +91,7 @@ func (s *sweeper) run(ctx context.Context) {
 	}
 }
 
-// sweep examines one tree, or all. It returns the time that it has spent on trees without garbage.
+// sweep examines one tree, or all if the name is empty. It returns the time that it has spent on trees without garbage.
 func (s *sweeper) sweep(ctx context.Context, name tree.Name) (search time.Duration, failure error) {
 	if s.server.level() < ring.TreeLevel {
 		return 0, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // task is what must be atomic: one command, one script, or the commands of a MULTI. A task without steps has its answer
-// from the beginning. If it has uses, it makes a view serve the waiters of those keys.
+// from the beginning. If it has uses, it makes an attempt serve the waiters of those keys.
 type task struct {
 	steps   []step
 	multi   bool
@@ -23,8 +23,8 @@ type task struct {
 	answer    resp.Value
 	wait      *command.Wait // of a blocking command that has found nothing
 	undo      []string      // see command.Result
-	published int           // the number of its last message in the view, from 1; 0: it has none
-	receipt   receipt       // of that message, once the view is committed
+	published int           // the number of its last message in the attempt, from 1; 0: it has none
+	receipt   receipt       // of that message, once the attempt is committed
 	held      int           // of the gateway's budget for answers, until the answer is encoded
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// turns lets one round at a time write a key at this gateway. Concurrent views of one key would mostly conflict.
+// turns lets one round at a time write a key at this gateway. Concurrent attempts of one key would mostly conflict.
 //
-// A job joins the newest round that has any of its keys, unless that has begun or is full. The jobs of a round run in one view,
+// A job joins the newest round that has any of its keys, unless that has begun or is full. The jobs of a round run in one attempt,
 // and share one write. So the more jobs wait, the fewer writes they need. A round waits only for older rounds, so rounds cannot
 // deadlock or starve.
 type turns struct {

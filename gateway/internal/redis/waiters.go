@@ -17,8 +17,8 @@ import (
 
 // waiters has the clients of this gateway that wait in a blocking command.
 //
-// A view that may have filled a key runs the commands of its waiters itself (serve.go). For the changes of other gateways and of
-// REST, the gateway watches each key that has waiters, and then starts such a view. So a waiter causes no polling and no writes.
+// An attempt that may have filled a key runs the commands of its waiters itself (serve.go). For the changes of other gateways and of
+// REST, the gateway watches each key that has waiters, and then starts such an attempt. So a waiter causes no polling and no writes.
 type waiters struct {
 	server  *Server
 	count   atomic.Int64
@@ -35,7 +35,7 @@ type awaited struct {
 	endWithKey int       // waiters whose wait ends when the key is deleted
 	changedAt  uint64    // waiters.changes at its last change
 	emptySince time.Time
-	due        chan struct{} // says that a view must look at the key
+	due        chan struct{} // says that an attempt must look at the key
 }
 
 // waiter is one blocking command.
@@ -45,13 +45,13 @@ type waiter struct {
 	db      database
 	caller  *core.Caller
 	socket  *net.TCPConn
-	outcome chan outcome // gets one value when a view has removed the waiter
+	outcome chan outcome // gets one value when an attempt has removed the waiter
 
 	// Guarded by waiters.mu.
 	places  map[*awaited]*list.Element
-	claim   *view // that runs its command, or commits it
-	missed  bool  // another view has passed it meanwhile
-	leaving bool  // the client has stopped waiting meanwhile
+	claim   *attempt // that runs its command, or commits it
+	missed  bool     // another attempt has passed it meanwhile
+	leaving bool     // the client has stopped waiting meanwhile
 }
 
 // outcome is the end of a wait.
@@ -148,7 +148,7 @@ func (ws *waiters) changed(a *awaited) {
 	}
 }
 
-// attend starts a view of a key whenever one is due. It returns when the key has had no waiters for a while.
+// attend starts an attempt of a key whenever one is due. It returns when the key has had no waiters for a while.
 func (ws *waiters) attend(ctx context.Context, a *awaited) {
 	idle := time.NewTicker(linger)
 	defer idle.Stop()
@@ -192,7 +192,7 @@ func (ws *waiters) any(key string) bool {
 	return ws.keys[key] != nil && ws.keys[key].queue.Len() > 0
 }
 
-// poke makes a view look at a key again.
+// poke makes an attempt look at a key again.
 func (ws *waiters) poke(key string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -201,9 +201,9 @@ func (ws *waiters) poke(key string) {
 	}
 }
 
-// claim gives a view the next waiter of a key, or nil. The view must have claimed after, unless that is nil. With absent, claim
+// claim gives an attempt the next waiter of a key, or nil. The attempt must have claimed after, unless that is nil. With absent, claim
 // returns only a waiter whose wait ends with the key.
-func (ws *waiters) claim(v *view, key string, after *waiter, absent bool) *waiter {
+func (ws *waiters) claim(at *attempt, key string, after *waiter, absent bool) *waiter {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	a := ws.keys[key]
@@ -216,11 +216,11 @@ func (ws *waiters) claim(v *view, key string, after *waiter, absent bool) *waite
 	}
 	for ; e != nil; e = e.Next() {
 		switch w := e.Value.(*waiter); {
-		case absent && !w.EndsWithKey, w.claim == v:
+		case absent && !w.EndsWithKey, w.claim == at:
 		case w.claim != nil:
 			w.missed = true
 		default:
-			w.claim = v
+			w.claim = at
 			return w
 		}
 	}
@@ -254,7 +254,7 @@ func (ws *waiters) end(w *waiter, o outcome) {
 	w.outcome <- o
 }
 
-// leave ends a wait, and returns its outcome. If a view has claimed the waiter, that view decides.
+// leave ends a wait, and returns its outcome. If an attempt has claimed the waiter, that attempt decides.
 func (ws *waiters) leave(w *waiter) outcome {
 	ws.mu.Lock()
 	w.leaving = true

@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// view is one try to run tasks.
-type view struct {
+// attempt is one try to run tasks.
+type attempt struct {
 	*Server
 	reading
 	pass
@@ -32,54 +32,54 @@ type view struct {
 	pagesRead int
 }
 
-// pass is one run of a view's tasks. It holds the keys that they have used, with their changes.
+// pass is one run of an attempt's tasks. It holds the keys that they have used, with their changes.
 type pass struct {
 	slots    map[string]*slot
 	messages []message
-	bytes    int  // of the transaction that would commit the view
+	bytes    int  // of the transaction that would commit the attempt
 	pageOps  int  // of that transaction
 	takes    bool // a blocking command has removed an element
 
 	ready    []string // keys whose waiters are still to be served
 	served   []service
-	unserved []string // keys whose waiters need another view
+	unserved []string // keys whose waiters need another attempt
 	delayed  bool     // a waiter needs a partition that is offline
 }
 
-// slot is one key of a view.
+// slot is one key of an attempt.
 type slot struct {
 	entry    *command.Entry // nil: absent
 	fetched  bool
 	version  uint64 // as fetched; 0: absent
 	used     bool   // a command has depended on the fetched state, so the commit needs its version as a condition
 	changed  bool
-	anchored bool // view.pageOps counts its anchor
-	bytes    int  // of view.bytes
+	anchored bool // attempt.pageOps counts its anchor
+	bytes    int  // of attempt.bytes
 }
 
 var (
 	errTooManyBytes = &limitError{
-		message: fmt.Sprintf("a command, MULTI or script may write at most %d MiB: split it", client.MaxAtomicBytes>>20), ofView: true,
+		message: fmt.Sprintf("a command, MULTI or script may write at most %d MiB: split it", client.MaxAtomicBytes>>20), ofAttempt: true,
 	}
 	// errWatchFailed says that a key has changed since WATCH.
 	errWatchFailed = errors.New("a watched key has changed")
 )
 
-// runView runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
-func (s *Server) runView(ctx context.Context, tasks []*task, lessons *lessons) error {
-	v := &view{
+// runAttempt runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
+func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons) error {
+	at := &attempt{
 		Server: s, ctx: ctx, lessons: lessons, shared: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
 		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
 	}
-	v.known, v.env.Host = map[string]*client.OpResult{}, pageHost{v}
+	at.known, at.env.Host = map[string]*client.OpResult{}, pageHost{at}
 	if s.level() >= ring.TreeLevel {
-		v.env.PageBytes = s.config.pageBytes
+		at.env.PageBytes = s.config.pageBytes
 	}
 	defer func() {
-		v.releaseServed() // after a panic
-		v.memory.release(v.memory.used)
+		at.releaseServed() // after a panic
+		at.memory.release(at.memory.used)
 	}()
-	err := v.endService(tasks, v.run(tasks))
+	err := at.endService(tasks, at.run(tasks))
 	if errors.Is(err, errWatchFailed) {
 		tasks[0].answer = resp.NullArray
 		return nil
@@ -89,54 +89,54 @@ func (s *Server) runView(ctx context.Context, tasks []*task, lessons *lessons) e
 	}
 	for _, t := range tasks {
 		if t.published > 0 {
-			t.receipt = receipt{v.first.parcel, v.first.index + t.published - 1}
+			t.receipt = receipt{at.first.parcel, at.first.index + t.published - 1}
 		}
 	}
 	for _, t := range slices.Backward(tasks) {
 		if len(t.steps) > 0 {
-			t.held = v.memory.pass() // the answers point into the values that were read
+			t.held = at.memory.pass() // the answers point into the values that were read
 			break
 		}
 	}
 	return nil
 }
 
-func (v *view) run(tasks []*task) error {
-	uses, err := v.prefetch(tasks, v.lessons)
+func (at *attempt) run(tasks []*task) error {
+	uses, err := at.prefetch(tasks, at.lessons)
 	if err != nil {
 		return err
 	}
 	for {
-		err := v.runPass(tasks, uses)
-		if len(v.guessed) > 0 {
-			right, failure := v.checkGuesses()
+		err := at.runPass(tasks, uses)
+		if len(at.guessed) > 0 {
+			right, failure := at.checkGuesses()
 			if failure != nil {
 				return failure
 			}
 			if !right {
-				v.releaseServed()
-				v.memory.release(v.memory.used)
+				at.releaseServed()
+				at.memory.release(at.memory.used)
 				continue
 			}
 		}
 		if err != nil {
 			return err
 		}
-		return v.commit(tasks[0].watched)
+		return at.commit(tasks[0].watched)
 	}
 }
 
-func (v *view) runPass(tasks []*task, uses []use) error {
-	v.pass, v.env.Now = pass{slots: make(map[string]*slot, len(uses))}, time.Now().UnixMilli()
-	if err := v.fetch(uses); err != nil {
+func (at *attempt) runPass(tasks []*task, uses []use) error {
+	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, time.Now().UnixMilli()
+	if err := at.fetch(uses); err != nil {
 		return err
 	}
 	for _, u := range uses {
-		if v.writes && !v.headOnly && v.slots[u.key].fetched && v.waiters.any(u.key) {
-			v.ready = append(v.ready, u.key)
+		if at.writes && !at.headOnly && at.slots[u.key].fetched && at.waiters.any(u.key) {
+			at.ready = append(at.ready, u.key)
 		}
 	}
-	if err := v.serveAll(); err != nil {
+	if err := at.serveAll(); err != nil {
 		return err
 	}
 	for batch := range slices.Chunk(tasks, expectEvery) {
@@ -147,15 +147,15 @@ func (v *view) runPass(tasks []*task, uses []use) error {
 					steps = append(steps, &t.steps[i])
 				}
 			}
-			if err := v.expect(steps); err != nil {
+			if err := at.expect(steps); err != nil {
 				return err
 			}
 		}
 		for _, t := range batch {
-			if err := v.runTask(t); err != nil {
+			if err := at.runTask(t); err != nil {
 				return err
 			}
-			if err := v.serveAll(); err != nil {
+			if err := at.serveAll(); err != nil {
 				return err
 			}
 		}
@@ -163,7 +163,7 @@ func (v *view) runPass(tasks []*task, uses []use) error {
 	return nil
 }
 
-func (v *view) runTask(t *task) (err error) {
+func (at *attempt) runTask(t *task) (err error) {
 	t.published = 0
 	bytes := 0
 	if t.multi {
@@ -175,13 +175,13 @@ func (v *view) runTask(t *task) (err error) {
 			for j := i; j < min(i+expectEvery, len(t.steps)); j++ {
 				steps = append(steps, &t.steps[j])
 			}
-			if err := v.expect(steps); err != nil {
+			if err := at.expect(steps); err != nil {
 				return err
 			}
 		}
-		used := v.memory.used
-		answer, err := v.runStep(t, &t.steps[i])
-		if limit, ok := errors.AsType[*limitError](err); ok && !t.multi && t.steps[0].script == nil && !limit.ofView {
+		used := at.memory.used
+		answer, err := at.runStep(t, &t.steps[i])
+		if limit, ok := errors.AsType[*limitError](err); ok && !t.multi && t.steps[0].script == nil && !limit.ofAttempt {
 			answer, err = answerOf(err), nil // the command has changed nothing, so it fails alone
 		}
 		if err != nil {
@@ -194,58 +194,58 @@ func (v *view) runTask(t *task) (err error) {
 		}
 		size := answer.Size()
 		bytes += size
-		if bytes > v.maxAnswer() {
-			return v.answerTooLarge()
+		if bytes > at.maxAnswer() {
+			return at.answerTooLarge()
 		}
 		// The text of an answer usually is that of a value, which is counted. But an answer can repeat a value.
-		if err := v.take(max(len(answer.Items)*resp.ItemBytes-(v.memory.used-used), size-v.memory.used, 0)); err != nil {
+		if err := at.take(max(len(answer.Items)*resp.ItemBytes-(at.memory.used-used), size-at.memory.used, 0)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// take counts memory until the view's answers are encoded.
-func (v *view) take(bytes int) error {
-	if limit := int(v.Answers.Limit()); v.memory.used+bytes > limit {
-		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it", limit>>20), ofView: true}
+// take counts memory until the attempt's answers are encoded.
+func (at *attempt) take(bytes int) error {
+	if limit := int(at.Answers.Limit()); at.memory.used+bytes > limit {
+		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it", limit>>20), ofAttempt: true}
 	}
-	return v.memory.take(bytes)
+	return at.memory.take(bytes)
 }
 
-func (v *view) runStep(t *task, s *step) (resp.Value, error) {
+func (at *attempt) runStep(t *task, s *step) (resp.Value, error) {
 	switch {
 	case s.verb == nil || s.local != nil:
 		return s.fixed, nil
 	case s.script != nil:
-		return v.evaluate(t, s)
-	case s.inView != nil:
-		return s.inView(v, t, s.args)
+		return at.evaluate(t, s)
+	case s.inAttempt != nil:
+		return s.inAttempt(at, t, s.args)
 	}
-	result, err := v.apply(operation{s.spec, s.args, s.db, s.rights, s.uses}, nil)
+	result, err := at.apply(operation{s.spec, s.args, s.db, s.rights, s.uses}, nil)
 	if s.spec.Blocks && !t.multi {
 		t.wait, t.undo = result.Wait, result.Undo
-		v.takes = v.takes || result.Wait == nil && s.spec.Writes()
+		at.takes = at.takes || result.Wait == nil && s.spec.Writes()
 	}
 	return result.Answer, err
 }
 
-// outOfTime returns the error of a view whose deadline has passed. That is limit only if the view's own work has used most of
+// outOfTime returns the error of an attempt whose deadline has passed. That is limit only if the attempt's own work has used most of
 // the time. Otherwise, the time went into reads, earlier tries, or the wait for a turn.
-func (v *view) outOfTime(limit error) error {
-	if time.Since(v.began)-v.waited > v.config.commandTimeout/2 {
+func (at *attempt) outOfTime(limit error) error {
+	if time.Since(at.began)-at.waited > at.config.commandTimeout/2 {
 		return limit
 	}
 	return errWaitedTooLong
 }
 
 // nearDeadline reports whether the client of the cluster may have ended a call for lack of time.
-func (v *view) nearDeadline() bool {
-	deadline, _ := v.ctx.Deadline()
-	return time.Until(deadline) < v.config.commandTimeout/4
+func (at *attempt) nearDeadline() bool {
+	deadline, _ := at.ctx.Deadline()
+	return time.Until(deadline) < at.config.commandTimeout/4
 }
 
-func (*view) ping(_ *task, args []string) (resp.Value, error) {
+func (*attempt) ping(_ *task, args []string) (resp.Value, error) {
 	switch len(args) {
 	case 1:
 		return resp.Status("PONG"), nil
@@ -255,9 +255,9 @@ func (*view) ping(_ *task, args []string) (resp.Value, error) {
 	return command.WrongArity("ping"), nil
 }
 
-func (*view) echo(_ *task, args []string) (resp.Value, error) { return resp.Bulk(args[1]), nil }
+func (*attempt) echo(_ *task, args []string) (resp.Value, error) { return resp.Bulk(args[1]), nil }
 
-func (*view) time(*task, []string) (resp.Value, error) {
+func (*attempt) time(*task, []string) (resp.Value, error) {
 	now := time.Now()
 	return resp.Bulks([]string{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)}), nil
 }

@@ -21,7 +21,7 @@ type topic struct {
 	pattern bool
 }
 
-// subscriber is a connection with subscriptions. The hub's mutex guards its fields.
+// subscriber is a connection with subscriptions. The broker's mutex guards its fields.
 type subscriber struct {
 	out      *output
 	caller   *core.Caller
@@ -32,10 +32,10 @@ type subscriber struct {
 
 type audience = map[*subscriber]struct{}
 
-// hub delivers messages to the subscribers of this gateway.
+// broker delivers messages to the subscribers of this gateway.
 //
-// A subscriber never misses a message silently. If it would, the hub disconnects it, and its client subscribes again.
-type hub struct {
+// A subscriber never misses a message silently. If it would, the broker disconnects it, and its client subscribes again.
+type broker struct {
 	server  *Server
 	counts  counts
 	running sync.WaitGroup
@@ -47,7 +47,7 @@ type hub struct {
 	expected           map[string]*parcel // this gateway's parcels whose receivers must be counted, by ID
 }
 
-// feed is one watch of messagesKey. The hub's mutex guards its fields.
+// feed is one watch of messagesKey. The broker's mutex guards its fields.
 type feed struct {
 	cancel  context.CancelFunc
 	synced  bool
@@ -56,33 +56,33 @@ type feed struct {
 	changed chan struct{} // closed and replaced when another field changes
 }
 
-func newHub(s *Server) *hub {
-	h := &hub{
+func newBroker(s *Server) *broker {
+	b := &broker{
 		server: s, subscribers: audience{}, channels: map[string]audience{}, patterns: map[string]audience{}, expected: map[string]*parcel{},
 	}
-	h.counts = counts{hub: h, changed: make(chan struct{}, 1), stop: make(chan struct{})}
-	return h
+	b.counts = counts{broker: b, changed: make(chan struct{}, 1), stop: make(chan struct{})}
+	return b
 }
 
-// close waits for the hub's goroutines. All connections have ended before.
-func (h *hub) close() {
-	close(h.counts.stop)
-	h.running.Wait()
+// close waits for the broker's goroutines. All connections have ended before.
+func (b *broker) close() {
+	close(b.counts.stop)
+	b.running.Wait()
 }
 
-func (h *hub) size() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.subscribers)
+func (b *broker) size() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.subscribers)
 }
 
 // countTopics returns the numbers of the subscriptions of s, which may be nil.
-func (h *hub) countTopics(s *subscriber) (channels, patterns int) {
+func (b *broker) countTopics(s *subscriber) (channels, patterns int) {
 	if s == nil {
 		return 0, 0
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for t := range s.topics {
 		if t.pattern {
 			patterns++
@@ -91,104 +91,104 @@ func (h *hub) countTopics(s *subscriber) (channels, patterns int) {
 	return len(s.topics) - patterns, patterns
 }
 
-func (h *hub) topicsOf(pattern bool) map[string]audience {
+func (b *broker) topicsOf(pattern bool) map[string]audience {
 	if pattern {
-		return h.patterns
+		return b.patterns
 	}
-	return h.channels
+	return b.channels
 }
 
 // join returns a subscriber without topics. The first one starts the feed.
-func (h *hub) join(c *conn) *subscriber {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.feed == nil {
-		ctx, cancel := context.WithCancel(h.server.ctx)
+func (b *broker) join(c *conn) *subscriber {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.feed == nil {
+		ctx, cancel := context.WithCancel(b.server.ctx)
 		f := &feed{cancel: cancel, changed: make(chan struct{})}
-		h.feed = f
-		h.running.Go(func() { h.follow(ctx, f) })
-		h.counts.started.Do(func() { h.running.Go(h.counts.run) })
+		b.feed = f
+		b.running.Go(func() { b.follow(ctx, f) })
+		b.counts.started.Do(func() { b.running.Go(b.counts.run) })
 	}
-	s := &subscriber{out: c.out, caller: c.caller, protocol: c.protocol, topics: map[topic]struct{}{}, feed: h.feed}
-	h.subscribers[s] = struct{}{}
+	s := &subscriber{out: c.out, caller: c.caller, protocol: c.protocol, topics: map[topic]struct{}{}, feed: b.feed}
+	b.subscribers[s] = struct{}{}
 	return s
 }
 
-// update tells the hub that a connection has another caller or protocol.
-func (h *hub) update(c *conn) {
+// update tells the broker that a connection has another caller or protocol.
+func (b *broker) update(c *conn) {
 	if c.subscriber != nil {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+		b.mu.Lock()
+		defer b.mu.Unlock()
 		c.subscriber.caller, c.subscriber.protocol = c.caller, c.protocol
 	}
 }
 
 // leave ends all subscriptions of s, which may be nil. The last subscriber ends the feed.
-func (h *hub) leave(s *subscriber) {
+func (b *broker) leave(s *subscriber) {
 	if s != nil {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.remove(s)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.remove(s)
 	}
 }
 
-func (h *hub) remove(s *subscriber) {
+func (b *broker) remove(s *subscriber) {
 	for t := range s.topics {
-		h.drop(s, t)
+		b.drop(s, t)
 	}
-	delete(h.subscribers, s)
-	if len(h.subscribers) == 0 && h.feed != nil {
-		h.feed.cancel()
-		h.feed = nil
+	delete(b.subscribers, s)
+	if len(b.subscribers) == 0 && b.feed != nil {
+		b.feed.cancel()
+		b.feed = nil
 	}
 }
 
-func (h *hub) drop(s *subscriber, t topic) {
-	topics := h.topicsOf(t.pattern)
+func (b *broker) drop(s *subscriber, t topic) {
+	topics := b.topicsOf(t.pattern)
 	delete(s.topics, t)
 	delete(topics[t.name], s)
 	if len(topics[t.name]) == 0 {
 		delete(topics, t.name)
 	}
-	h.counts.notify()
+	b.counts.notify()
 }
 
 // disconnect ends a subscriber's connection.
-func (h *hub) disconnect(s *subscriber) {
-	h.server.metrics.dropped.Inc()
-	h.remove(s)
+func (b *broker) disconnect(s *subscriber) {
+	b.server.metrics.dropped.Inc()
+	b.remove(s)
 	s.out.abort()
 }
 
 // follow delivers the versions of messagesKey until the feed is canceled or cannot continue without a gap.
-func (h *hub) follow(ctx context.Context, f *feed) {
+func (b *broker) follow(ctx context.Context, f *feed) {
 	r := client.OneKey([]byte(messagesKey))
 	r.Values = true
 	var failure error
-	for changes, err := range h.server.Client.WatchBatches(ctx, r, client.WatchOptions{Initial: true}) {
+	for changes, err := range b.server.Client.WatchBatches(ctx, r, client.WatchOptions{Initial: true}) {
 		failure = err
 		if failure == nil {
-			failure = h.receive(f, changes)
+			failure = b.receive(f, changes)
 		}
 		if failure != nil {
 			break
 		}
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	f.err = kverr.Newf(kverr.Unavailable, "the gateway cannot receive messages: %v", failure)
 	f.notify()
-	if h.feed != f {
+	if b.feed != f {
 		return
 	}
 	f.cancel()
-	h.feed = nil
-	h.server.Log.Warn("disconnecting Redis subscribers, because they could miss messages", "subscribers", len(h.subscribers), "error", failure)
-	for s := range h.subscribers {
+	b.feed = nil
+	b.server.Log.Warn("disconnecting Redis subscribers, because they could miss messages", "subscribers", len(b.subscribers), "error", failure)
+	for s := range b.subscribers {
 		if len(s.topics) > 0 {
-			h.disconnect(s)
+			b.disconnect(s)
 		} else { // its first SUBSCRIBE is waiting, and gets f.err
-			delete(h.subscribers, s)
+			delete(b.subscribers, s)
 		}
 	}
 }
@@ -198,13 +198,13 @@ func (f *feed) notify() {
 	f.changed = make(chan struct{})
 }
 
-func (h *hub) receive(f *feed, changes []*client.Change) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (b *broker) receive(f *feed, changes []*client.Change) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	defer f.notify()
 	for _, change := range changes {
 		switch {
-		case h.feed != f:
+		case b.feed != f:
 			return context.Canceled
 		case change.Kind == client.ChangeSynced:
 			f.synced = true
@@ -213,37 +213,37 @@ func (h *hub) receive(f *feed, changes []*client.Change) error {
 		case change.Kind == client.ChangeStalled:
 			return kverr.New(kverr.Unavailable, "the partition of messages has sent nothing for 10 s")
 		case change.Kind == client.ChangePut && f.synced:
-			h.deliverParcel(change.Value)
+			b.deliverParcel(change.Value)
 		}
 		f.version = max(f.version, change.Version)
 	}
 	return nil
 }
 
-func (h *hub) deliverParcel(value []byte) {
+func (b *broker) deliverParcel(value []byte) {
 	texts, ok := resp.ParseStrings(resp.Text(value))
 	if !ok || len(texts)%2 != 1 {
-		h.server.Log.Warn("ignoring a value that holds no Redis messages", "key", messagesKey)
+		b.server.Log.Warn("ignoring a value that holds no Redis messages", "key", messagesKey)
 		return
 	}
-	if p := h.expected[texts[0]]; p != nil {
-		h.count(p)
+	if p := b.expected[texts[0]]; p != nil {
+		b.count(p)
 	}
 	for i := 1; i < len(texts); i += 2 {
 		m := message{texts[i], texts[i+1]}
-		for t, receivers := range h.audiences(m.channel) {
-			h.deliver(m, t, receivers)
+		for t, receivers := range b.audiences(m.channel) {
+			b.deliver(m, t, receivers)
 		}
 	}
 }
 
 // audiences returns the subscribers of a channel, and those of each pattern that matches it.
-func (h *hub) audiences(channel string) iter.Seq2[topic, audience] {
+func (b *broker) audiences(channel string) iter.Seq2[topic, audience] {
 	return func(yield func(topic, audience) bool) {
-		if a := h.channels[channel]; a != nil && !yield(topic{name: channel}, a) {
+		if a := b.channels[channel]; a != nil && !yield(topic{name: channel}, a) {
 			return
 		}
-		for pattern, a := range h.patterns {
+		for pattern, a := range b.patterns {
 			if command.Match(pattern, channel) && !yield(topic{pattern, true}, a) {
 				return
 			}
@@ -251,7 +251,7 @@ func (h *hub) audiences(channel string) iter.Seq2[topic, audience] {
 	}
 }
 
-func (h *hub) deliver(m message, t topic, receivers audience) {
+func (b *broker) deliver(m message, t topic, receivers audience) {
 	push := resp.Push(resp.Bulk("message"), resp.Bulk(m.channel), resp.Bulk(m.text))
 	if t.pattern {
 		push = resp.Push(resp.Bulk("pmessage"), resp.Bulk(t.name), resp.Bulk(m.channel), resp.Bulk(m.text))
@@ -262,50 +262,50 @@ func (h *hub) deliver(m message, t topic, receivers audience) {
 			encoded[s.protocol] = &chunk{data: push.Append(make([]byte, 0, m.bytes()+len(t.name)+32), s.protocol)}
 		}
 		if s.caller.Read(resp.Bytes(m.channel)) != nil || !s.out.push(encoded[s.protocol]) {
-			h.disconnect(s)
+			b.disconnect(s)
 		}
 	}
 }
 
 // receivers returns how many times this gateway would deliver a message.
-func (h *hub) receivers(channel string) int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.receiversLocked(channel)
+func (b *broker) receivers(channel string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.receiversLocked(channel)
 }
 
-func (h *hub) receiversLocked(channel string) (n int) {
-	for _, a := range h.audiences(channel) {
+func (b *broker) receiversLocked(channel string) (n int) {
+	for _, a := range b.audiences(channel) {
 		n += len(a)
 	}
 	return n
 }
 
-// expect makes the hub count the receivers of a parcel when it arrives, if any of its messages has one now.
-func (h *hub) expect(p *parcel) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// expect makes the broker count the receivers of a parcel when it arrives, if any of its messages has one now.
+func (b *broker) expect(p *parcel) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for i := 1; i < len(p.texts); i += 2 {
-		if h.receiversLocked(p.texts[i]) > 0 {
-			p.counted, h.expected[p.texts[0]] = make(chan struct{}), p
+		if b.receiversLocked(p.texts[i]) > 0 {
+			p.counted, b.expected[p.texts[0]] = make(chan struct{}), p
 			return
 		}
 	}
 }
 
 // stopExpecting counts the receivers of a parcel that has not arrived.
-func (h *hub) stopExpecting(p *parcel) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (b *broker) stopExpecting(p *parcel) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if p.counts == nil {
-		h.count(p)
+		b.count(p)
 	}
 }
 
-func (h *hub) count(p *parcel) {
+func (b *broker) count(p *parcel) {
 	for i := 1; i < len(p.texts); i += 2 {
-		p.counts = append(p.counts, h.receiversLocked(p.texts[i]))
+		p.counts = append(p.counts, b.receiversLocked(p.texts[i]))
 	}
-	delete(h.expected, p.texts[0])
+	delete(b.expected, p.texts[0])
 	close(p.counted)
 }
