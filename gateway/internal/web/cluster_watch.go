@@ -11,12 +11,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// getWatch streams all that a live view of the cluster needs: the partition map and its changes, the state of the
+// watchCluster streams all that a live view of the cluster needs: the partition map and its changes, the state of the
 // members, and events. The stream starts at once with what this gateway knows, whether or not a coordinator answers.
 //
 // A slow client costs no memory. The stream remembers what it has sent. When the client is ready for more, the stream
 // sends the difference to the newest state.
-func (srv *Server) getWatch(x *exchange, r *http.Request) error {
+func (srv *Server) watchCluster(x *exchange, r *http.Request) error {
 	req, err := eventsAsked(r)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -25,7 +26,7 @@ var (
 // putKey serves PUT, and POST with a value. It checks everything else before it reads the body. The request's timeout
 // starts after the body has arrived, because the body has a deadline of its own.
 func (srv *Server) putKey(x *exchange, r *http.Request) error {
-	m, err := srv.parseMutation(r, "ttl", "ID")
+	m, err := srv.parseMutation(r, "ttl", lockParameter)
 	if err != nil {
 		return err
 	}
@@ -62,10 +63,11 @@ func (srv *Server) putKey(x *exchange, r *http.Request) error {
 		return err
 	}
 	defer cancel()
-	answered, err := srv.refusedByLock(ctx, x, &m)
-	if answered || err != nil {
-		return err
-	}
+	return srv.unlessLocked(ctx, x, &m, func() error { return srv.storeValue(ctx, x, &m, body) })
+}
+
+// storeValue writes the value of a PUT, and answers.
+func (srv *Server) storeValue(ctx context.Context, x *exchange, m *mutation, body []byte) error {
 	result, err := srv.keys.Put(ctx, m.key, body, append(m.options, client.WantExisted())...)
 	x.node = time.Since(x.waits)
 	x.appendOrigin(&result)

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -65,7 +66,7 @@ func (srv *Server) operationRoutes(mux *chi.Mux, get func(string, http.HandlerFu
 	mux.Delete(api.DefaultTTLsPath, srv.handle(srv.changeDefaultTTL))
 	srv.sidelineRoutes(mux, get)
 	get("/v1/cluster/events", srv.handle(srv.getEvents))
-	get("/v1/cluster/watch", srv.handle(srv.getWatch))
+	get("/v1/cluster/watch", srv.handle(srv.watchCluster))
 }
 
 // ask parses the query, and returns it with a context for one call to the coordinators.
@@ -203,7 +204,7 @@ func checkFields(o *api.OperationRequest) error {
 		{"node", o.Node != ""}, {"by", o.By != ""}, {"weight", o.Weight != 0}, {"zone", o.Zone != ""}, {"none", o.None},
 		{"replicas", o.Replicas != 0}, {"min_in_sync", o.MinInSync != 0},
 	} {
-		if field.set && !contains(takes, field.name) {
+		if field.set && !slices.Contains(takes, field.name) {
 			return kverr.Newf(kverr.BadRequest, "%s does not take %s: it takes %s", o.Kind, field.name, strings.Join(takes, ", "))
 		}
 	}

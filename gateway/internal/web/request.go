@@ -2,17 +2,12 @@ package web
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
-	"fmt"
-	"hash"
 	"net/http"
 	"net/textproto"
 	"net/url"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,8 +17,8 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// This file parses the parts of a request in the order in which handlers need them: the key, the query, the time limit,
-// the conditions, the attributes and the idempotency key.
+// This file parses the parts of a request in the order in which handlers need them: the key, the query, the time limit
+// and the attributes.
 
 const (
 	keyPrefix       = "/v1/kv/"
@@ -109,7 +104,7 @@ func parseQuery(raw string, allowed ...string) (query, error) {
 		switch {
 		case later[name]:
 			return query{}, kverr.Newf(kverr.BadRequest, "%s= is not yet supported", name)
-		case !contains(allowed, name):
+		case !slices.Contains(allowed, name):
 			return query{}, kverr.Newf(kverr.BadRequest, "unknown query parameter %q: here are known %s",
 				name, strings.Join(allowed, ", "))
 		case len(values[name]) > 1:
@@ -125,15 +120,6 @@ func (q *query) get(name string) (string, bool) {
 		return "", false
 	}
 	return v[0], true
-}
-
-func contains(set []string, s string) bool {
-	for _, have := range set {
-		if have == s {
-			return true
-		}
-	}
-	return false
 }
 
 func boolOf(q *query, name string) (bool, error) {
@@ -182,158 +168,6 @@ func (srv *Server) limit(r *http.Request, timeout time.Duration) (context.Contex
 		return r.Context(), nothing
 	}
 	return context.WithTimeout(r.Context(), timeout)
-}
-
-// maxTags bounds the number of tags in one If-Match or If-None-Match.
-const maxTags = 256
-
-// tagList is a parsed If-Match or If-None-Match.
-type tagList struct {
-	present bool
-	any     bool     // "*"
-	strong  []uint64 // versions that strong tags name
-	weak    []uint64 // versions that strong and weak tags name
-}
-
-// parseTags parses "*" or a list of entity tags (1#entity-tag in RFC 9110). It drops tags that no version has, such as
-// `"abc"` and `"05"`, because they match nothing. Malformed text is an error: if the gateway ignored a condition, the
-// write would be unconditional.
-func parseTags(name string, lines []string) (tagList, error) {
-	list := tagList{present: len(lines) > 0}
-	if !list.present {
-		return list, nil
-	}
-	rest := strings.Join(lines, ",")
-	if strings.Trim(rest, " \t") == "*" {
-		list.any = true
-		return list, nil
-	}
-	for count := 0; ; {
-		rest = strings.TrimLeft(rest, " \t,") // RFC 9110 allows empty elements
-		if rest == "" {
-			if count == 0 {
-				return tagList{}, badTags(name)
-			}
-			return list, nil
-		}
-		count++
-		if count > maxTags {
-			return tagList{}, kverr.Newf(kverr.BadRequest, "%s names more than %d entity tags", name, maxTags)
-		}
-		weak, opaque, after, ok := cutTag(rest)
-		after = strings.TrimLeft(after, " \t")
-		if !ok || after != "" && after[0] != ',' {
-			return tagList{}, badTags(name)
-		}
-		rest = after
-		if version, ours := versionOfTag(opaque); ours {
-			list.weak = append(list.weak, version)
-			if !weak {
-				list.strong = append(list.strong, version)
-			}
-		}
-	}
-}
-
-func badTags(name string) error {
-	return kverr.Newf(kverr.BadRequest, `%s must be * or a list of entity tags in double quotes, such as "17"`, name)
-}
-
-// cutTag cuts one entity tag off the front of s.
-func cutTag(s string) (weak bool, opaque, rest string, ok bool) {
-	s, weak = strings.CutPrefix(s, "W/")
-	s, ok = strings.CutPrefix(s, `"`)
-	if !ok {
-		return false, "", "", false
-	}
-	end := strings.IndexByte(s, '"')
-	if end < 0 {
-		return false, "", "", false
-	}
-	for i := range end {
-		if c := s[i]; c < 0x21 || c == 0x7f {
-			return false, "", "", false
-		}
-	}
-	return weak, s[:end], s[end+1:], true
-}
-
-// versionOfTag returns the version that a tag names. Versions start at 1 and have no sign and no leading zeros.
-func versionOfTag(opaque string) (uint64, bool) {
-	version, err := strconv.ParseUint(opaque, 10, 64)
-	return version, err == nil && version != 0 && opaque[0] != '0' && opaque[0] != '+'
-}
-
-func has(versions []uint64, version uint64) bool {
-	for _, v := range versions {
-		if v == version {
-			return true
-		}
-	}
-	return false
-}
-
-// conditions are the preconditions of one request.
-type conditions struct {
-	ifMatch, ifNoneMatch tagList
-}
-
-func parseConditions(h http.Header) (c conditions, err error) {
-	if c.ifMatch, err = parseTags("If-Match", h["If-Match"]); err != nil {
-		return c, err
-	}
-	c.ifNoneMatch, err = parseTags("If-None-Match", h["If-None-Match"])
-	return c, err
-}
-
-// forMutation returns the condition that the node checks. The second result is false if the request has none.
-func (c *conditions) forMutation() (client.Condition, bool) {
-	var out client.Condition
-	switch {
-	case c.ifMatch.any:
-		out.IfExists = true
-	case c.ifMatch.present:
-		out.IfVersions = c.ifMatch.strong
-		if len(out.IfVersions) == 0 {
-			// No key has version 0. So the condition fails, and the error contains the current version.
-			out.IfVersions = []uint64{0}
-		}
-	}
-	switch {
-	case c.ifNoneMatch.any:
-		out.IfAbsent = true
-	case c.ifNoneMatch.present:
-		out.IfNotVersions = c.ifNoneMatch.weak
-	}
-	return out, c.ifMatch.present || c.ifNoneMatch.present
-}
-
-// forRead checks the conditions for an existing key at version. It returns 0 to continue, or the status 304 or 412.
-func (c *conditions) forRead(version uint64) int {
-	if c.ifMatch.present && !c.ifMatch.any && !has(c.ifMatch.strong, version) {
-		return http.StatusPreconditionFailed
-	}
-	if c.ifNoneMatch.present && (c.ifNoneMatch.any || has(c.ifNoneMatch.weak, version)) {
-		return http.StatusNotModified
-	}
-	return 0
-}
-
-// unmatchable explains an If-Match that fails because of the form of its tags, and otherwise returns "". Proxies that
-// compress answers change the tags: nginx marks them as weak, and Apache adds to them.
-func unmatchable(h http.Header, version uint64) string {
-	list, err := parseTags("If-Match", h["If-Match"])
-	switch {
-	case err != nil || !list.present || list.any || has(list.strong, version):
-		return ""
-	case has(list.weak, version):
-		return fmt.Sprintf(`; If-Match never matches a weak tag such as W/"%d": send it without W/, as "%d"`, version, version)
-	case len(list.strong) == 0 && len(list.weak) > 0:
-		return `; If-Match never matches a weak tag (W/): send tags without W/`
-	case len(list.strong) == 0:
-		return fmt.Sprintf(`; no version has the tag in If-Match: send the ETag as Kring gave it, such as "%d"`, version)
-	}
-	return ""
 }
 
 const metaPrefix = "Kring-Meta-" // in the canonical form of http.Header
@@ -400,85 +234,4 @@ func printable(value string) string {
 		}
 	}
 	return string(clean)
-}
-
-// checkIdempotencyKey refuses an Idempotency-Key that the cluster would refuse, before the gateway reads the body.
-func checkIdempotencyKey(lines []string) error {
-	switch {
-	case len(lines) == 0:
-		return nil
-	case len(lines) > 1:
-		return kverr.New(kverr.BadRequest, "Idempotency-Key is given twice")
-	case lines[0] == "" || len(lines[0]) > client.MaxIdempotencyKeyBytes:
-		return kverr.Newf(kverr.BadRequest, "Idempotency-Key must have 1 to %d bytes; a UUID will do", client.MaxIdempotencyKeyBytes)
-	}
-	return nil
-}
-
-// identify adds the request's Idempotency-Key, if there is one, and a hash of the request. The cluster remembers the
-// mutation under both. The hash covers the method, the conditions and what rest adds. It leaves out the key in the
-// path, because the Go client keeps the Idempotency-Keys of different keys apart.
-func (m *mutation) identify(r *http.Request, rest func(*fingerprint)) {
-	lines := r.Header["Idempotency-Key"]
-	if len(lines) == 0 {
-		return
-	}
-	h := &fingerprint{hash: sha256.New()}
-	h.text(r.Method)
-	h.condition(&m.conditions)
-	rest(h)
-	m.options = append(m.options, client.IdempotencyKey(lines[0], h.hash.Sum(nil)))
-}
-
-// fingerprint is a hash over several parts, written so that no part can run into the next.
-type fingerprint struct{ hash hash.Hash }
-
-func (h *fingerprint) number(n int64) {
-	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], uint64(n))
-	h.hash.Write(b[:]) // writing to a hash never fails
-}
-
-func (h *fingerprint) bytes(b []byte) {
-	h.number(int64(len(b)))
-	h.hash.Write(b)
-}
-
-func (h *fingerprint) text(s string) { h.bytes([]byte(s)) }
-
-func (h *fingerprint) flag(set bool) {
-	if set {
-		h.number(1)
-	} else {
-		h.number(0)
-	}
-}
-
-func (h *fingerprint) versions(versions []uint64) {
-	h.number(int64(len(versions)))
-	for _, v := range versions {
-		h.number(int64(v))
-	}
-}
-
-func (h *fingerprint) condition(c *client.Condition) {
-	h.flag(c.IfExists)
-	h.flag(c.IfAbsent)
-	h.versions(c.IfVersions)
-	h.versions(c.IfNotVersions)
-}
-
-func (h *fingerprint) attributes(a *client.Attributes) {
-	h.text(a.ContentType)
-	h.text(a.ContentEncoding)
-	names := make([]string, 0, len(a.Metadata))
-	for name := range a.Metadata {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	h.number(int64(len(names)))
-	for _, name := range names {
-		h.text(name)
-		h.text(a.Metadata[name])
-	}
 }

@@ -14,11 +14,12 @@ import (
 // The http backend of Terraform and OpenTofu locks its state with the methods LOCK and UNLOCK. Their body is a JSON object
 // that describes the holder, with its ID. The lock of a key is an ordinary key beside it, which has that object as its value.
 const (
-	methodLock   = "LOCK"
-	methodUnlock = "UNLOCK"
-	lockSuffix   = ".tflock"
-	maxLockBytes = 64 << 10
-	lockAttempts = 5 // while the lock changes between a read and a write
+	methodLock    = "LOCK"
+	methodUnlock  = "UNLOCK"
+	lockSuffix    = ".tflock"
+	lockParameter = "ID" // of a write by the holder
+	maxLockBytes  = 64 << 10
+	lockAttempts  = 5 // while the lock changes between a read and a write
 )
 
 var errLockChanges = kverr.Retry(kverr.Busy, time.Second, "the lock changes its holder too often")
@@ -105,17 +106,20 @@ func (srv *Server) changeLock(x *exchange, r *http.Request) error {
 	return errLockChanges
 }
 
-// refusedByLock answers 423 if a write with ID= meets the lock of another holder. Without a lock, the write is allowed:
-// Terraform may keep its lock at another address.
-func (srv *Server) refusedByLock(ctx context.Context, x *exchange, m *mutation) (answered bool, err error) {
-	id, given := m.query.get("ID")
+// unlessLocked calls write, but answers 423 if a write with ID= meets the lock of another holder. Without a lock, the write
+// is allowed: Terraform may keep its lock at another address. The body must have arrived, or a slow one would outlast the check.
+func (srv *Server) unlessLocked(ctx context.Context, x *exchange, m *mutation, write func() error) error {
+	id, given := m.query.get(lockParameter)
 	if !given {
-		return false, nil
+		return write()
 	}
 	l, err := srv.readLock(ctx, m.key)
-	if err != nil || l.Version == 0 || l.id == id {
-		return false, err
+	switch {
+	case err != nil:
+		return err
+	case l.Version == 0 || l.id == id:
+		return write()
 	}
 	x.sendHolder(&l)
-	return true, nil
+	return nil
 }
