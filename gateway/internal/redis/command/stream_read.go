@@ -105,12 +105,12 @@ func (c *call) source(o *readOptions, i int) source {
 	if o.grouped && s.group(o.group) == nil {
 		panic(refusal("NOGROUP No such key '" + c.args[i] + "' or consumer group '" + o.group + "' in XREADGROUP with GROUP option"))
 	}
-	switch {
-	case id == "$":
+	switch id {
+	case "$":
 		require(!o.grouped, "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "+
 			"specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.")
 		return source{position: i, after: cmp.Or(s, &stream{}).last}
-	case id == ">":
+	case ">":
 		require(o.grouped, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
 		return source{position: i, fresh: true}
 	}
