@@ -45,7 +45,8 @@ func (c *conn) runBlocking(t *task, bytes int) {
 func (c *conn) tryBlocking(t *task, bytes int) (o outcome, seen uint64) {
 	tasks := []*task{t}
 	defer c.ticket.Leave()
-	if o.err = c.mayBegin(); o.err == nil {
+	o.err = c.mayBegin()
+	if o.err == nil {
 		o.err = c.enter(tasks, len(t.uses), bytes)
 	}
 	for began := time.Now(); o.err == nil; o.err = nil {
