@@ -203,10 +203,19 @@ func TestRedisUnderFaults(t *testing.T) {
 		end    func(string) error
 	}{{"n1", f.Kill}, {"g2", f.Kill}, {"n2", f.Stop}, {"g2", f.Stop}, {"n3", f.Kill}} {
 		h.progress(t)
-		require.NoError(t, fault.end(fault.member))
-		h.progress(t)
-		require.NoError(t, f.Start(fault.member))
-		f.waitHealthy(t)
+		// Keys of several partitions stay absent, so the EXEC must succeed whichever primaries change.
+		var absent []string
+		for i := range 12 {
+			absent = append(absent, fmt.Sprint("absent-", i))
+		}
+		require.NoError(t, clients[0].Watch(ctx, func(tx *redis.Tx) error {
+			require.NoError(t, fault.end(fault.member))
+			h.progress(t)
+			require.NoError(t, f.Start(fault.member))
+			f.waitHealthy(t)
+			_, err := tx.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Set(ctx, "guarded", 1, 0).Err() })
+			return err
+		}, absent...))
 	}
 	h.progress(t)
 	stop()

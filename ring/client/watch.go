@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strconv"
 
 	"github.com/kringdb/kring/internal/keyfilter"
@@ -49,12 +50,17 @@ type Change struct {
 	// ChangeStalled of a watch that has not begun.
 	Position Position
 	Stall    *Stall // of ChangeStalled
+	// Absence is set in ChangeSynced of a watch with WatchOptions.Absent. It is valid unless a put or a reset came before.
+	Absence Absence
 }
 
 // WatchOptions say where a watch begins. By default, it begins now.
 type WatchOptions struct {
 	Initial bool     // begin with the present state
 	Since   Position // resume after this position; Initial then has no effect
+	// Absent makes a watch of OneKey begin after the read that has returned it. If Condition.AbsentSince has failed for a key that
+	// is absent, the history tells whether the key has existed meanwhile.
+	Absent Absence
 }
 
 // OneKey returns the Range that has only key.
@@ -110,6 +116,9 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			return
 		}
 		run := &watchRun{client: c, watch: newWatch(r, len(c.Table().Partitions)), yield: yield}
+		if o.Absent != 0 && run.scope.count == 1 {
+			o.Since, run.absence = run.scopeNow().encode([]uint64{uint64(o.Absent)}), true
+		}
 		if err := run.run(ctx, o); !errors.Is(err, errLeft) {
 			yield(nil, err)
 		}
@@ -138,8 +147,20 @@ var (
 // watchRun is the part of a watch that runs in the caller's goroutine.
 type watchRun struct {
 	*watch
-	client *Client
-	yield  func([]*Change, error) bool
+	client  *Client
+	yield   func([]*Change, error) bool
+	absence bool // see Change.Absence
+}
+
+// withAbsence returns the batch with Change.Absence.
+func (w *watchRun) withAbsence(batch []*Change) []*Change {
+	batch = slices.Clone(batch)
+	for i, c := range batch {
+		if at := w.scopeNow().decode(c.Position); c.Kind == ChangeSynced && at != nil {
+			batch[i] = &Change{Kind: ChangeSynced, Position: c.Position, Absence: Absence(at[0])}
+		}
+	}
+	return batch
 }
 
 func (w *watchRun) send(batch ...*Change) error {
@@ -227,6 +248,9 @@ func (w *watchRun) follow(ctx context.Context) error {
 			end = errClosed
 		}
 		batch, end := feeds.take(w.watch, end)
+		if w.absence {
+			batch = w.withAbsence(batch)
+		}
 		if len(batch) > 0 && !w.yield(batch, nil) {
 			return errLeft
 		}

@@ -166,5 +166,5 @@ func keyAfter(line []byte) (key []byte, err error) {
 
 // IsEarlyPart reports whether a line of an export is a part of a collection, and not its last one.
 func IsEarlyPart(line []byte) bool {
-	return bytes.HasSuffix(line, []byte(`,"content_type":"`+tree.PartType+"\"}\n"))
+	return bytes.Contains(line, []byte(`"content_type":"`+tree.PartType+`"`))
 }

@@ -102,6 +102,23 @@ func TestWatch(t *testing.T) {
 	p.expect("watch present => -UNAVAILABLE offline", "multi => +OK", "set present unguarded => +QUEUED", "exec => *nil")
 }
 
+func TestWatchOfAnAbsentKeySurvivesAFailover(t *testing.T) {
+	d := open(t, newMemory())
+	p, other := d.dial(), d.dial()
+	for _, existed := range []bool{false, true} {
+		p.expect("del job => …", "watch job => +OK")
+		other.expect("set unrelated 1 => +OK")
+		if existed {
+			other.expect("set job 1 => +OK")
+			other.expect("del job => :1")
+		}
+		d.store.mu.Lock()
+		d.store.failedOver = d.store.version
+		d.store.mu.Unlock()
+		p.expect("multi => +OK", "set job 1 => +QUEUED", "exec => "+map[bool]string{false: "*[+OK]", true: "*nil"}[existed])
+	}
+}
+
 // awaitJobs waits until so many jobs have the turn of a key, or wait for it.
 func (d *door) awaitJobs(key string, n int) {
 	await.Until(d.t, "the command to wait", func() bool {

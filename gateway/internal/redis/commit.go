@@ -88,14 +88,44 @@ func (at *attempt) writeIf(ops []client.Op, watched map[string]client.Condition)
 	var changed []string
 	for i := range results {
 		key := resp.Text(ops[i].Key)
-		if _, isWatched := watched[key]; isWatched && results[i].Err != nil {
-			return errWatchFailed
-		}
-		if results[i].Err != nil {
+		switch _, isWatched := watched[key]; {
+		case results[i].Err == nil:
+		case !isWatched:
 			changed = append(changed, key)
+		case kverr.As(results[i].Err).Version != 0:
+			return errWatchFailed
+		default:
+			if err := at.renewAbsence(watched, key); err != nil {
+				return err
+			}
 		}
 	}
 	return at.conflict(changed...)
+}
+
+// renewAbsence handles a watched key that is absent, and whose condition has failed. A primary remembers only the newest deletes,
+// and none from before a failover. Some clients take a failed EXEC as proof that the key exists, and drop their job. So the
+// partition's history decides.
+func (at *attempt) renewAbsence(watched map[string]client.Condition, key string) error {
+	since := watched[key].AbsentSince
+	if since == 0 {
+		return errWatchFailed
+	}
+	for changes, err := range at.Client.WatchBatches(at.ctx, client.OneKey(resp.Bytes(key)), client.WatchOptions{Absent: since}) {
+		if err != nil {
+			return ofRead(err)
+		}
+		for _, change := range changes {
+			switch change.Kind {
+			case client.ChangePut, client.ChangeReset:
+				return errWatchFailed
+			case client.ChangeSynced:
+				watched[key] = client.Condition{IfAbsent: true, AbsentSince: max(change.Absence, since)}
+				return nil
+			}
+		}
+	}
+	return errWaitedTooLong
 }
 
 // conflict notes that other writers have changed keys, and returns errConflict. These writers could win every time, so the next

@@ -28,6 +28,7 @@ type memory struct {
 	defaults     ring.DefaultTTLs
 	version      uint64
 	values       map[string]client.Value
+	failedOver   uint64 // the version up to which deletes are forgotten
 	deleted      map[string]uint64
 	changes      []*client.Change
 	reservations atomic.Int64 // reads with one
@@ -148,8 +149,8 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.
 		case op.Kind == client.OpGet:
 			r.Value, r.Err, r.Absence, size = old, absent, client.Absence(m.version+1), size+len(old.Value)
 		case c.IfAbsent && absent == nil, len(c.IfVersions) > 0 && c.IfVersions[0] != old.Version,
-			c.AbsentSince != 0 && m.deleted[string(op.Key)] >= uint64(c.AbsentSince):
-			r.Err = client.ErrPreconditionFailed
+			c.AbsentSince != 0 && max(m.deleted[string(op.Key)], m.failedOver) >= uint64(c.AbsentSince):
+			r.Err = &kverr.Error{Code: kverr.PreconditionFailed, Version: old.Version}
 			return results, r.Err
 		}
 	}
@@ -281,6 +282,10 @@ func (m *memory) WatchBatches(ctx context.Context, r client.Range, o client.Watc
 	return func(yield func([]*client.Change, error) bool) {
 		m.mu.Lock()
 		sent, changed, batch := len(m.changes), m.changed, []*client.Change{{Kind: client.ChangeSynced}}
+		if o.Absent != 0 {
+			batch[0].Absence = client.Absence(m.version + 1)
+			batch = append(slices.DeleteFunc(since(0), func(c *client.Change) bool { return c.Version < uint64(o.Absent) }), batch...)
+		}
 		if o.Initial {
 			earlier := since(0)
 			batch = append(earlier[max(len(earlier)-1, 0):], batch...)
