@@ -171,6 +171,9 @@ func (a *allCalls) requireNoPages(t *testing.T) {
 	_, err := a.client.DeletePrefix(t.Context(), []byte("calls/"), nil)
 	require.NoError(t, err)
 	require.Nil(t, a.play(t.Context(), "pages", 0, func(r *round) {
+		c := r.dial()
+		defer c.Close()
+		c.expect("select 1 => OK", "flushdb => OK") // starts a sweep at once
 		r.within(roundWithin, "no page remains", func() bool {
 			staged := map[tree.Name]bool{}
 			for _, prefix := range slices.Backward(tree.Hidden[:]) { // the anchors first
