@@ -26,5 +26,11 @@ export const button = (text, onclick, props) => h('button', { type: 'button', on
 // literal has the properties of a field whose text the browser must not correct.
 export const literal = { spellcheck: 'false', autocomplete: 'off', autocapitalize: 'off', autocorrect: 'off' }
 
-// focusOn gives an element the keyboard, once the page is drawn.
-export const focusOn = selector => requestAnimationFrame(() => requestAnimationFrame(() => document.querySelector(selector)?.focus()))
+// focusOn gives an element the keyboard, once the page is drawn. If the user has chosen a field meanwhile, that keeps it.
+export function focusOn(selector) {
+  const before = document.activeElement
+  requestAnimationFrame(() => requestAnimationFrame(() => {
+    const now = document.activeElement
+    if (now === before || !now?.matches('input, textarea')) document.querySelector(selector)?.focus()
+  }))
+}
