@@ -21,6 +21,7 @@ let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are 
 // read shows the keys that a query selects, after those that stay.
 /** @param {Api['Key'][]} stay */
 async function read(query, stay, changed) {
+  clearTimeout(timer) // this reading has the typed prefix; a later one would undo "Show more"
   const number = ++newest
   reading++
   try {
