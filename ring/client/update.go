@@ -76,7 +76,7 @@ func (c *Client) tryUpdate(ctx context.Context, gets []Op, change func([]OpResul
 	return errors.Is(err, ErrPreconditionFailed), err
 }
 
-// endReservation passes the keys of a read to the next caller. It ignores errors, because a reservation also ends by itself.
+// endReservation passes the keys of a read to the next caller. It ignores errors, because the node also ends a reservation after a timeout.
 func (c *Client) endReservation(ctx context.Context, gets []Op, reservation Reservation) {
 	if reservation == 0 {
 		return

@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -104,7 +105,7 @@ func (at *attempt) ofTrees(err error, uses []use) error {
 }
 
 // treesOf returns the stored heads that a command may have used: its own, or after a RENAME any of the attempt.
-func (at *attempt) treesOf(uses []use) func(func(string) bool) {
+func (at *attempt) treesOf(uses []use) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		isHead := func(key string) bool {
 			return at.known[key] != nil && tree.IsHead(at.known[key].Attributes.ContentType)

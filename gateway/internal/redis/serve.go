@@ -24,7 +24,7 @@ const maxServed = 256
 // errServeFewer says that an attempt has failed, perhaps because of a waiter's command. Nothing was written.
 var errServeFewer = errors.New("the attempt must run again with fewer waiters")
 
-// serveAll serves the waiters of the keys in v.ready. Their commands can add more keys.
+// serveAll serves the waiters of the keys in at.ready. Their commands can add more keys.
 func (at *attempt) serveAll() error {
 	for i := 0; i < len(at.ready); i++ {
 		if err := at.serve(at.ready[i]); err != nil {
