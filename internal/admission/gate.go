@@ -23,6 +23,9 @@ const (
 	leastInside = 8
 	// manyCallers is how many requests may wait while their number grows, unless their callers give up.
 	manyCallers = 2048
+	// manyWhileLagging replaces it while the server lags, and includes the requests in progress. More callers then wait in
+	// their sockets, and their patience runs out unseen. It leaves room for a closed loop of 1,024 callers.
+	manyWhileLagging = 1200
 	// mostWaiting bounds the queues, whatever the trend is.
 	mostWaiting = 1 << 16
 	// longestWait is the wait of a request without a deadline.

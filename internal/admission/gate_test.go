@@ -254,3 +254,49 @@ func BenchmarkOpenGate(b *testing.B) {
 		ticket.Leave()
 	}
 }
+
+// lagging returns a cluster whose requests have waited in their sockets, until the test ends.
+func lagging(t *testing.T, capacity int, waited time.Duration) *cluster {
+	c := newCluster(capacity)
+	go func() {
+		for t.Context().Err() == nil {
+			c.gate.NoteLag(waited)
+			select {
+			case <-time.After(300 * time.Millisecond):
+				c.gate.NoteLag(waited)
+				c.gate.NoteLag(0) // a server that catches up for a moment
+			case <-t.Context().Done():
+			}
+		}
+	}()
+	return c
+}
+
+func TestALaggingServerShedsSooner(t *testing.T) {
+	virtual(t, "open loop", func(t *testing.T) {
+		got := lagging(t, 1000, 300*time.Millisecond).open(Caller{}, 2500, time.Second, time.Minute)
+		assert.Positive(t, got.refused, "fewer than manyCallers have waited")
+	})
+	virtual(t, "closed loop", func(t *testing.T) {
+		got := lagging(t, 1000, 300*time.Millisecond).closed(Caller{}, 1024, time.Second, 4*time.Second)
+		assert.Zero(t, got.refused+got.unknown)
+	})
+	virtual(t, "many in progress, and none waits", func(t *testing.T) {
+		g := NewGate()
+		g.NoteLag(time.Second)
+		g.NoteLag(time.Second)
+		g.inside, g.trend.score = 2*manyWhileLagging, mostScore
+		g.tick()
+		assert.False(t, g.Sheds())
+	})
+}
+
+func TestAPastOverloadHidesNoGrowth(t *testing.T) {
+	virtual(t, "shedding ends", func(t *testing.T) {
+		g := NewGate()
+		g.trend.peak = manyCallers
+		g.sheds.Store(true)
+		g.tick()
+		assert.Zero(t, g.trend.peak)
+	})
+}

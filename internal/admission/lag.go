@@ -8,11 +8,23 @@ import "time"
 type lag struct {
 	previous time.Duration // the last sample
 	until    time.Duration // the server counts as lagging
+
+	longest     time.Duration // of the samples since the server began to lag
+	recentUntil time.Duration // a short sample does not end this
+}
+
+// at returns how long a request that has arrived recently may have waited in its socket.
+func (l *lag) at(now time.Duration) time.Duration {
+	if now >= l.recentUntil {
+		return 0
+	}
+	return l.longest
 }
 
 const (
-	longLag  = 40 * time.Millisecond
-	lagLasts = 200 * time.Millisecond
+	longLag     = 40 * time.Millisecond
+	lagLasts    = 200 * time.Millisecond
+	lagIsRecent = time.Second
 )
 
 // NoteLag takes a sample of how long a request has waited before the server read it.
@@ -23,7 +35,9 @@ func (g *Gate) NoteLag(waited time.Duration) {
 	case waited < longLag:
 		g.lag.until = 0
 	case g.lag.previous >= longLag: // a single request may have waited behind another one of its connection
-		g.lag.until = g.now() + lagLasts
+		now := g.now()
+		g.lag.longest = max(g.lag.at(now), waited)
+		g.lag.until, g.lag.recentUntil = now+lagLasts, now+lagIsRecent
 		g.limit.saturated = g.limit.saturated || g.ticking
 	}
 	g.lag.previous = waited

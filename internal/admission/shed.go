@@ -19,7 +19,7 @@ func (g *Gate) tick() {
 		g.looked = now
 		g.trend.look(g.inside + g.queues.waiting)
 	}
-	if g.trend.growing() && g.limit.saturated && g.queues.waiting > manyCallers {
+	if g.trend.growing() && g.crowded(now) {
 		g.shedLongest(now)
 	}
 	sheds := false
@@ -33,7 +33,9 @@ func (g *Gate) tick() {
 			delete(g.queues.clients, caller)
 		}
 	}
-	g.sheds.Store(sheds)
+	if g.sheds.Swap(sheds) && !sheds {
+		g.trend = trend{} // the peak of the past overload would hide the next one
+	}
 	g.fill(now)
 	g.ticking = len(g.queues.clients) > 0
 	if g.ticking {
@@ -41,11 +43,19 @@ func (g *Gate) tick() {
 	}
 }
 
+// crowded reports whether so many requests wait that they must not grow any further.
+func (g *Gate) crowded(now time.Duration) bool {
+	if now < g.lag.recentUntil {
+		return g.queues.waiting > 0 && g.inside+g.queues.waiting > manyWhileLagging
+	}
+	return g.limit.saturated && g.queues.waiting > manyCallers
+}
+
 // shedLongest sheds the clients whose queues are at least as long as the average, and have been waiting for a while.
 func (g *Gate) shedLongest(now time.Duration) {
 	average := g.queues.waiting / g.queues.turns.Len()
 	for _, c := range g.queues.clients {
-		if !c.Patient && c.waiters.Len() >= average && now-c.oldest().arrived > 4*g.limit.target {
+		if !c.Patient && c.waiters.Len() >= average && now-c.oldest().arrived+g.lag.at(now) > 4*g.limit.target {
 			g.shed(now, c)
 			g.trend = trend{}
 		}
