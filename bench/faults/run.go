@@ -8,7 +8,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"github.com/kringdb/kring/bench/internal/health"
 )
 
 // Config configures one run. The zero value of a field that names a default selects that default.
@@ -87,7 +90,7 @@ type runner struct {
 	clock   Clock
 	load    *Load
 	hotKeys []string
-	watch   *watch
+	watch   *health.Watch
 	faults  *findings // violations that the faults themselves showed
 	stores  *stores
 	report  *Report
@@ -106,8 +109,12 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	r.report = &Report{Seed: c.Seed, Began: r.clock.At(0), LeastEffective: c.LeastEffective, LeastAcknowledged: c.LeastAcknowledged}
 	r.stores = newStores()
 	r.choose()
-	r.watch = startWatch(ctx, r.clock, c.Cluster)
-	defer r.watch.end()
+	r.watch = health.NewWatch(r.clock.Now)
+	watching, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { r.watch.Run(watching, 2*askPause, c.Cluster.Whole) })
+	defer watcher.Wait()
+	defer stop()
 
 	begin := r.load.Gaps().Mark()
 	r.load.Start(ctx)
@@ -260,7 +267,9 @@ func (s *strike) do(ctx context.Context) Fault {
 	s.awaitWrites(ctx, begun, &f)
 	f.Written, f.Gaps = begun.End().First, mark.End()
 	f.Healed = missing == "" && f.Written > 0
-	f.Detected, f.WasDetected = s.watch.firstAway(f.Begin, f.Whole)
+	if at, ok := s.watch.Noticed(f.Begin, f.Whole+1); ok {
+		f.Detected, f.WasDetected = at-f.Begin, true
+	}
 	f.Evidence = append(s.where, f.Evidence...)
 	f.Acknowledged = s.load.Counts().Acknowledged() - before
 	failed := s.load.shared.tally.soFar()

@@ -134,14 +134,14 @@ func (r *run) step(s *step, until time.Duration, after map[uint32][]string, resu
 		v := (at - s.begun).Seconds()
 		return &v
 	}
-	if at, ok := r.watch.noticed(s.begun, until); ok {
+	if at, ok := r.watch.Noticed(s.begun, until); ok {
 		t.Noticed = since(at)
 	}
 	if s.gaps.First > 0 {
 		t.Writable = since(s.begun + s.gaps.First)
 	}
-	if look, ok := r.watch.firstSteady(s.done, until); ok {
-		t.Replicated = since(look.at)
+	if at, ok := r.watch.FirstSteady(s.done, until); ok {
+		t.Replicated = since(at)
 	}
 	if s.before != nil && after != nil {
 		moved, least := changes(s.before, after)

@@ -89,10 +89,10 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	}
 	r.clock = faults.NewClock()
 	r.sampled = faults.NewLoad(c.Store, r.clock, c.Scenario.Load.Seed, c.Sampled)
-	r.watch = newWatch(r.clock.Now, c.Cluster.Look)
+	r.watch = newWatch(r.clock.Now)
 	watching, stop := context.WithCancel(ctx)
 	var others sync.WaitGroup
-	others.Go(func() { r.watch.run(watching) })
+	others.Go(func() { r.watch.run(watching, c.Cluster) })
 	defer others.Wait()
 	defer stop()
 	r.sampled.Start(ctx)
@@ -205,7 +205,7 @@ func (r *run) awaitHealthy(ctx context.Context) (missing string) {
 	for _, s := range r.steps {
 		from = max(from, s.done)
 	}
-	return r.watch.await(ctx, from)
+	return r.watch.Await(ctx, from)
 }
 
 // act carries out one event. Work that the event started in the cluster may continue after act returns.
@@ -252,7 +252,7 @@ func (r *run) rolling(ctx context.Context) error {
 			return err
 		}
 		waiting, cancel := context.WithTimeout(ctx, r.Scenario.Settle)
-		missing := r.watch.await(waiting, r.clock.Now())
+		missing := r.watch.Await(waiting, r.clock.Now())
 		cancel()
 		if missing != "" {
 			return fmt.Errorf("after the restart of %s: %s", id, missing)

@@ -285,32 +285,11 @@ func TestChangesCountsTheFewestCopies(t *testing.T) {
 
 func TestReceivedSurvivesRestarts(t *testing.T) {
 	now := time.Duration(0)
-	w := newWatch(func() time.Duration { now += time.Second; return now }, nil)
+	w := newWatch(func() time.Duration { now += time.Second; return now })
 	for _, n := range []uint64{500, 700, 50, 80} { // the node restarts before the third
-		w.take(Look{Received: map[string]uint64{"n1": n}}, nil)
+		w.take(Look{Received: map[string]uint64{"n1": n}})
 	}
-	w.take(Look{Received: map[string]uint64{"n1": 80, "n2": 9}}, nil) // n2 joins
-	w.take(Look{}, errors.New("away"))
+	w.take(Look{Received: map[string]uint64{"n1": 80, "n2": 9}}) // n2 joins
 	assert.EqualValues(t, 200+50+30+9, w.receivedAt(time.Hour))
 	assert.EqualValues(t, 200, w.receivedAt(3*time.Second))
-	at, ok := w.noticed(0, time.Hour)
-	assert.True(t, ok)
-	assert.Equal(t, time.Second, at)
-	_, ok = w.noticed(1500*time.Millisecond, time.Hour)
-	assert.False(t, ok, "it was not healthy before")
-}
-
-func TestNoticedIsWhatChanged(t *testing.T) {
-	now := time.Duration(0)
-	w := newWatch(func() time.Duration { now += time.Second; return now }, nil)
-	for _, healthy := range []bool{true, true, false, false, true, true} {
-		w.take(Look{Healthy: healthy}, nil)
-	}
-	at, ok := w.noticed(1500*time.Millisecond, time.Hour)
-	assert.True(t, ok)
-	assert.Equal(t, 3*time.Second, at)
-	for _, span := range [][2]time.Duration{{1500 * time.Millisecond, 2500 * time.Millisecond}, {3500 * time.Millisecond, time.Hour}, {4500 * time.Millisecond, time.Hour}, {5500 * time.Millisecond, time.Hour}} {
-		_, ok = w.noticed(span[0], span[1])
-		assert.False(t, ok, "%v", span)
-	}
 }

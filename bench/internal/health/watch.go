@@ -1,0 +1,121 @@
+// Package health polls a cluster, and tells afterwards when it was healthy.
+package health
+
+import (
+	"context"
+	"math"
+	"sync"
+	"time"
+)
+
+// askTimeout bounds one question. If it takes longer, the cluster counts as not healthy.
+const askTimeout = 3 * time.Second
+
+// Ask reports whether the cluster is healthy, and otherwise what is missing.
+type Ask func(ctx context.Context) (healthy bool, missing string, err error)
+
+// look is one answer.
+type look struct {
+	at      time.Duration
+	healthy bool
+}
+
+// Watch keeps the answers of a cluster. It is safe for concurrent use.
+type Watch struct {
+	now func() time.Duration
+
+	mu      sync.Mutex
+	all     []look
+	missing string        // at the last look
+	changed chan struct{} // closed and replaced with every look
+}
+
+// NewWatch returns a Watch whose times are readings of now.
+func NewWatch(now func() time.Duration) *Watch {
+	return &Watch{now: now, missing: "nobody looked yet", changed: make(chan struct{})}
+}
+
+// Run asks until ctx ends, with a pause after each answer.
+func (w *Watch) Run(ctx context.Context, pause time.Duration, ask Ask) {
+	for {
+		asking, cancel := context.WithTimeout(ctx, askTimeout)
+		healthy, missing, err := ask(asking)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			healthy, missing = false, err.Error()
+		}
+		w.take(healthy, missing)
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (w *Watch) take(healthy bool, missing string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.all, w.missing = append(w.all, look{w.now(), healthy}), missing
+	close(w.changed)
+	w.changed = make(chan struct{})
+}
+
+// steadyLooks is the number of successive looks that must be healthy. Just after a change, the cluster may not have
+// noticed it yet.
+const steadyLooks = 4
+
+// FirstSteady returns when the first series of healthy looks between from and until began. It returns false if there is none.
+func (w *Watch) FirstSteady(from, until time.Duration) (time.Duration, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	run := 0
+	for i, l := range w.all {
+		switch {
+		case l.at < from || l.at >= until:
+			continue
+		case !l.healthy:
+			run = 0
+		default:
+			run++
+		}
+		if run == steadyLooks {
+			return w.all[i-steadyLooks+1].at, true
+		}
+	}
+	return 0, false
+}
+
+// Noticed returns the time of the first look between from and until at which the cluster had stopped being healthy. It returns false
+// if there is none. A cluster that was already ill at from does not count, because that shows nothing about a later change.
+func (w *Watch) Noticed(from, until time.Duration) (time.Duration, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i, l := range w.all {
+		if l.at >= from && l.at < until && !l.healthy && (i == 0 || w.all[i-1].healthy) {
+			return l.at, true
+		}
+	}
+	return 0, false
+}
+
+// Await waits until the cluster stays healthy after from. If ctx ends first, it returns what is missing.
+func (w *Watch) Await(ctx context.Context, from time.Duration) (missing string) {
+	for {
+		w.mu.Lock()
+		changed := w.changed
+		missing = w.missing
+		w.mu.Unlock()
+		if _, ok := w.FirstSteady(from, math.MaxInt64); ok {
+			return ""
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return missing
+		}
+	}
+}
