@@ -62,7 +62,7 @@ linters:
           deny:
             - {pkg: github.com/kringdb/kring/cmd, desc: only cmd sees cmd}
         only-the-lab-sees-bench:
-          files: ["!$test", "!${base-path}/bench/**", "!${base-path}/cmd/internal/lab/**", "!${base-path}/cmd/internal/chaos/**"]
+          files: ["!$test", "!${base-path}/bench/**", "!${base-path}/cmd/internal/lab/**", "!${base-path}/cmd/internal/chaos/**", "!${base-path}/cmd/e2e/**"]
           deny:
             - {pkg: github.com/kringdb/kring/bench, desc: "only lab, chaos and tests import what measures and breaks Kring"}
         ring-is-pure:

@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/sheet"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -215,6 +216,8 @@ func (c *scaleCluster) sizes() {
 	require.Less(c.t, whole, consensus.MaxCommandBytes, "the layout would not fit in one command")
 }
 
+var eventTable = sheet.New("scale", "event", "lasts", "leader's cores", "leader's peak MiB", "kB/s to all nodes")
+
 // during logs what the coordinators use while f runs.
 func (c *scaleCluster) during(what string, f func()) {
 	c.t.Helper()
@@ -238,15 +241,15 @@ func (c *scaleCluster) during(what string, f func()) {
 		cmd := c.children[p.id]
 		if cmd == nil {
 			if p.id == leader {
-				c.log("result: | %s | %s | | | |", what, took.Round(time.Second/10))
+				eventTable.Row(c.t, what, took.Round(time.Second/10).String())
 			}
 			continue
 		}
 		role, u := "follows", usageOf(c.t, cmd.Process.Pid)
 		if p.id == leader {
 			role = "leads"
-			c.log("result: | %s | %s | %.2f | %d | %.0f |", what, took.Round(time.Second/10), (u.cpu-before[p.id].cpu).Seconds()/seconds, u.resident>>20,
-				float64(s.watched.Load()-bytes)/seconds/1e3)
+			eventTable.Row(c.t, what, took.Round(time.Second/10).String(), fmt.Sprintf("%.2f", (u.cpu-before[p.id].cpu).Seconds()/seconds),
+				fmt.Sprint(u.resident>>20), fmt.Sprintf("%.0f", float64(s.watched.Load()-bytes)/seconds/1e3))
 		}
 		c.log("    %s (%s): %.2f s of CPU, %.2f cores; %d MiB at most so far", p.id, role, (u.cpu - before[p.id].cpu).Seconds(),
 			(u.cpu-before[p.id].cpu).Seconds()/seconds, u.resident>>20)

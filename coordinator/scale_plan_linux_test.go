@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/sheet"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -154,9 +155,9 @@ func TestScalePlans(t *testing.T) {
 	perNode := 3 * s.partitions / s.nodes
 	t.Logf("| %d nodes, %d partitions: plan after | ms | ms of CPU | allocations | MiB allocated | copies to make |", s.nodes, s.partitions)
 	form := leastOf(s.runs, func() { _, err := ring.Initial(table.Settings, table.Members); require.NoError(t, err) })
-	t.Log(form.row("the first layout", ""))
+	form.record(t, "the first layout", "")
 	preferred := leastOf(s.runs, func() { _, err := table.PreferredOwners(); require.NoError(t, err) })
-	t.Log(preferred.row("the hash ring, once for each change of members", ""))
+	preferred.record(t, "the hash ring, once for each change of members", "")
 	for _, c := range []struct {
 		name        string
 		in          *plan.Input
@@ -181,7 +182,7 @@ func TestScalePlans(t *testing.T) {
 				copies++
 			}
 		}
-		t.Log(cost.row(c.name, fmt.Sprint(copies)))
+		cost.record(t, c.name, fmt.Sprint(copies))
 		require.GreaterOrEqual(t, copies, c.least, c.name)
 		require.LessOrEqual(t, copies, c.most, c.name)
 		if s.full {
@@ -217,7 +218,7 @@ func TestScalePlanAfterMany(t *testing.T) {
 	}
 	require.Equal(t, 3*s.partitions, copies)
 	require.Positive(t, most, "nothing for those that came back")
-	t.Log(cost.row("300 nodes return empty, and 300 are unreachable", ""))
+	cost.record(t, "300 nodes return empty, and 300 are unreachable", "")
 	require.Less(t, cost.cpu, 5*scaleGoal*raceFactor)
 }
 
@@ -247,8 +248,10 @@ func leastOf(runs int, f func()) cost {
 	return least
 }
 
-// row returns a row of a table in bench/results/scale.md. bench/measure collects these rows.
-func (c cost) row(name, copies string) string {
-	return fmt.Sprintf("plan: | %s | %.1f | %.1f | %d | %.1f | %s |", name, c.wall.Seconds()*1e3, c.cpu.Seconds()*1e3, c.mallocs,
-		float64(c.bytes)/(1<<20), copies)
+// record adds a row to the table of plans in bench/results/scale.md.
+func (c cost) record(t *testing.T, name, copies string) {
+	t.Helper()
+	sheet.New("scale", "plan after", "ms", "ms of CPU", "allocations", "MiB allocated", "copies to make").Row(t, name,
+		fmt.Sprintf("%.1f", c.wall.Seconds()*1e3), fmt.Sprintf("%.1f", c.cpu.Seconds()*1e3), fmt.Sprint(c.mallocs),
+		fmt.Sprintf("%.1f", float64(c.bytes)/(1<<20)), copies)
 }

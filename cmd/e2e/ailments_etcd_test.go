@@ -15,10 +15,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 // etcdSettle is the time that etcd gets to react to an illness. It is longer than an election, which is all that etcd does.
@@ -32,9 +33,13 @@ type ailingEtcd struct {
 	ill   *local.Process
 }
 
-// figureEtcdAilments gives etcd the illnesses of figureAilments: first a follower, then the leader. It needs etcd and strace in PATH.
+// figureEtcdAilments gives etcd the illnesses of figureAilments: first a follower, then the leader. Last, it kills each of them.
+// It needs etcd and strace in PATH.
 func figureEtcdAilments(t *testing.T) {
 	require.NoError(t, netns.Possible())
+	out := sheet.New("ailments-etcd", "illness", "a follower is ill: write", "read", "failed", "the leader is ill: write", "read", "failed")
+	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
+	out.Note(t, strings.Replace(version, " Version:", "", 1)+".")
 	for _, one := range chosen(hostAilments) {
 		cells := []string{one.text}
 		for _, leader := range []string{"e1", "e3"} {
@@ -43,7 +48,7 @@ func figureEtcdAilments(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprint(one.kind, ", ", leader, " leads"), func(t *testing.T) {
-				illness := chaos.Illnesses[one.kind]
+				illness := breakage.Illnesses[one.kind]
 				e := startEtcd(t, illness.Sync)
 				await.Until(t, leader+" leads", func() bool { return e.makeLeader(t.Context(), leader) })
 				if illness.Period > 0 {
@@ -57,7 +62,16 @@ func figureEtcdAilments(t *testing.T) {
 				cells = append(cells, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed))
 			})
 		}
-		result(t, cells...)
+		out.Row(t, cells...)
+	}
+	for _, killed := range []struct{ role, leader string }{{"a follower", "e1"}, {"the leader", "e3"}} {
+		t.Run(killed.role+" is killed", func(t *testing.T) {
+			e := startEtcd(t, 0)
+			await.Until(t, killed.leader+" leads", func() bool { return e.makeLeader(t.Context(), killed.leader) })
+			offer(t, e.request, 2*time.Second, 0) // opens the connections
+			require.NoError(t, e.ill.Kill())
+			sheet.New(out.Sheet, "killed", "after a kill").Row(t, killed.role, gapText(slowest(t, e.request)))
+		})
 	}
 }
 

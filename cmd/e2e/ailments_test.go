@@ -17,11 +17,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 // These measurements make one host ill, and show what clients see. Environment variables change them:
@@ -160,7 +161,7 @@ func startAiling(t *testing.T, coordinators, nodes int, kind faults.Kind) ailing
 		t.Skip(err)
 	}
 	request := local.Request{Coordinators: coordinators, Nodes: nodes, Gateways: 1, OutAfter: coordinator.DefaultOutAfter}
-	a := ailing{startBreakable(t, request, isolation{networks: true, syncs: chaos.Illnesses[kind].Sync > 0})}
+	a := ailing{startBreakable(t, request, isolation{networks: true, syncs: breakage.Illnesses[kind].Sync > 0})}
 	offer(t, a.request, 2*time.Second, 0) // opens the connections, and lets each partition have a first write
 	return a
 }
@@ -176,8 +177,18 @@ func (a ailing) request(ctx context.Context, write bool, key string) (*http.Requ
 func (a ailing) gapAfterKill(t *testing.T, id string) (longest time.Duration, failed int) {
 	t.Helper()
 	require.NoError(t, a.Kill(id))
-	s := offer(t, a.request, 0, afterKill)
+	return slowest(t, a.request)
+}
+
+// slowest sends requests for a while, and returns the latency of the slowest one that has succeeded.
+func slowest(t *testing.T, request requester) (longest time.Duration, failed int) {
+	t.Helper()
+	s := offer(t, request, 0, afterKill)
 	return max(quantileOf(s.writes, 1), quantileOf(s.reads, 1)), s.failed
+}
+
+func gapText(gap time.Duration, failed int) string {
+	return fmt.Sprintf("%.1f s, %d failed", gap.Seconds(), failed)
 }
 
 // met returns the cell that says whether the goal was met.
@@ -190,7 +201,8 @@ func met(t *testing.T, yes bool) string {
 }
 
 // figureAilments makes n3 ill, and in the end kills n1 too.
-func figureAilments(t *testing.T, nodes int) {
+func figureAilments(t *testing.T, name string, nodes int) {
+	out := sheet.New(name, "illness", "write", "read", "failed", "sidelined", "goal met", "after a kill")
 	var calm *seen
 	for _, one := range chosen(hostAilments) {
 		t.Run(string(one.kind), func(t *testing.T) {
@@ -207,8 +219,8 @@ func figureAilments(t *testing.T, nodes int) {
 			require.NotNil(t, calm, "the healthy cluster was not measured")
 			found, named := a.firstSideline(t, began)
 			gap, failed := a.gapAfterKill(t, "n1")
-			result(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), found,
-				met(t, s.near(calm) && named == (one.kind != noAilment)), fmt.Sprintf("%.1f s, %d failed", gap.Seconds(), failed))
+			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), found,
+				met(t, s.near(calm) && named == (one.kind != noAilment)), gapText(gap, failed))
 			if one.kind != noAilment {
 				require.NoError(t, a.ward().Heal("n3", one.kind))
 			}
@@ -232,6 +244,7 @@ func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named
 // figureOtherAilments makes the leading coordinator ill, or the link between the gateway and one node.
 func figureOtherAilments(t *testing.T) {
 	const ofGateway = "gateway-"
+	out := sheet.New("ailments-others", "illness", "write", "read", "failed", "reaction", "goal met", "after a kill")
 	var calm *seen
 	for _, one := range chosen([]ailment{
 		{noAilment, "none"},
@@ -250,7 +263,7 @@ func figureOtherAilments(t *testing.T) {
 			case one.kind == noAilment:
 				settle = 0
 			case gateway:
-				require.NoError(t, chaos.Illnesses[faults.Kind(kind)].Impair(a.links, "n3", a.control.Gateways()))
+				require.NoError(t, breakage.Illnesses[faults.Kind(kind)].Impair(a.links, "n3", a.control.Gateways()))
 			default:
 				require.NoError(t, a.ward().Infect(leader, one.kind))
 			}
@@ -261,8 +274,8 @@ func figureOtherAilments(t *testing.T) {
 			require.NotNil(t, calm, "the healthy cluster was not measured")
 			answer := a.answerTo(t, leader)
 			gap, failed := a.gapAfterKill(t, "n1")
-			result(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), answer, met(t, s.near(calm) && gap < gapGoal),
-				fmt.Sprintf("%.1f s, %d failed", gap.Seconds(), failed))
+			out.Row(t, one.text, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed), answer, met(t, s.near(calm) && gap < gapGoal),
+				gapText(gap, failed))
 		})
 	}
 }
@@ -305,7 +318,7 @@ func figureFalseAlarms(t *testing.T) {
 			sidelined += value
 		}
 	}))
-	result(t, fmt.Sprintf("%v at %.0f requests a second, with a join, a doubled weight and %d backups", time.Since(began).Round(time.Second), rate, backups),
+	failureTable.Row(t, fmt.Sprintf("%v at %.0f requests a second, with a join, a doubled weight and %d backups", time.Since(began).Round(time.Second), rate, backups),
 		fmt.Sprintf("%.0f nodes sidelined, %.0f declared failed", sidelined, b.failovers(t)), "none")
 	require.Zero(t, sidelined)
 }

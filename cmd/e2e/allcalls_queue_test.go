@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -66,7 +66,7 @@ func (r *round) requireJobs(done, pushed string, jobs []string) {
 
 // queueBackups also checks the queue in each backup of a soak.
 type queueBackups struct {
-	*chaos.Backups
+	*breakage.Backups
 	calls *allCalls
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
 )
@@ -57,7 +57,7 @@ func figureBackupTargets(t *testing.T) {
 	o.fill(t, 300_000)
 	t.Run("S3", func(t *testing.T) { failingS3(t, o) })
 	t.Run("Full", func(t *testing.T) {
-		dir, unmount, err := chaos.MountSmall(40 << 20)
+		dir, unmount, err := breakage.MountSmall(40 << 20)
 		if err != nil {
 			t.Skipf("no small file system: %v", err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
@@ -29,12 +30,12 @@ type breakable struct {
 	control *chaos.Cluster
 	network faults.Network // nil: the members share the machine's network
 	links   *netns.Network // the same network
-	disks   *chaos.Disks
-	syncs   *chaos.Syncs // nil: the binary was built without the tag faults
+	disks   *breakage.Disks
+	syncs   *breakage.Syncs // nil: the binary was built without the tag faults
 	store   *faults.REST
 
-	strangers *chaos.Strangers
-	backups   *chaos.Backups
+	strangers *breakage.Strangers
+	backups   *breakage.Backups
 }
 
 // isolation sets the resources that members of a breakable cluster do not share, and other options.
@@ -76,7 +77,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	layout, err := local.NewTopology(request)
 	require.NoError(t, err)
 	b := &breakable{}
-	syncs := chaos.Syncs{Dir: filepath.Join(dir, "faults")}
+	syncs := breakage.Syncs{Dir: filepath.Join(dir, "faults")}
 	if i.syncs {
 		b.syncs = &syncs
 	}
@@ -87,7 +88,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 			continue
 		}
 		if len(small) < i.smallDisks {
-			disk, unmount, err := chaos.MountSmall(smallDiskBytes)
+			disk, unmount, err := breakage.MountSmall(smallDiskBytes)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, unmount()) })
 			small = append(small, m.ID)
@@ -95,7 +96,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 		}
 		dirs[m.ID] = layout.Members[n].Data
 	}
-	b.disks = chaos.NewDisks(dirs, small)
+	b.disks = breakage.NewDisks(dirs, small)
 	if i.networks {
 		b.links = connect(t, layout)
 		b.network = b.links
@@ -110,7 +111,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 			if at := slices.Index(c.Args, "--data"); at >= 0 && m.Role == local.Node {
 				c.Args[at+1] = b.disks.Dir(m.ID)
 			}
-			c.Env, c.Piped = append(c.Env, chaos.Environment+"="+syncs.Of(m.ID)), true
+			c.Env, c.Piped = append(c.Env, breakage.Environment+"="+syncs.Of(m.ID)), true
 			if b.links != nil {
 				b.moveTo(m.ID, c)
 			}
@@ -121,7 +122,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	b.control, err = chaos.NewCluster(b.Cluster)
 	require.NoError(t, err)
 	t.Cleanup(b.control.Close)
-	b.backups, err = chaos.NewBackups(b.control, t.TempDir())
+	b.backups, err = breakage.NewBackups(b.control, t.TempDir())
 	require.NoError(t, err)
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: b.bases, Connections: 128, Timeout: 10 * time.Second})
 	require.NoError(t, err)
@@ -142,7 +143,7 @@ func (b *breakable) addStrangers(t *testing.T, kring, dir string) {
 		host = b.links.Address(elsewhere)
 		adapt = func(_ local.Member, c *local.Command) { b.moveTo(elsewhere, c) }
 	}
-	b.strangers = chaos.NewStrangers(b.control, kring, host, dir, adapt)
+	b.strangers = breakage.NewStrangers(b.control, kring, host, dir, adapt)
 	t.Cleanup(func() { require.NoError(t, b.strangers.Close()) })
 }
 
@@ -187,7 +188,7 @@ func (b *breakable) config(seed uint64) faults.Config {
 	c := faults.Config{
 		Seed: seed, Store: b.store, Cluster: b.control, Network: b.network, Disks: b.disks, Logs: b.control, Addresses: b.control,
 		Strangers: b.strangers, Versions: b.control, Weights: b.control, Locks: b.control, Illnesses: b.ward(),
-		Repairs: chaos.Repairs{Cluster: b.control, Disks: b.disks},
+		Repairs: breakage.Repairs{Cluster: b.control, Disks: b.disks},
 		Load:    faults.LoadConfig{Prefix: "faults/", Listings: 2, Transfers: 2, Watchers: 2, Bank: 3, Appends: 6, Backups: b.backups},
 	}
 	if b.syncs != nil {
@@ -196,8 +197,8 @@ func (b *breakable) config(seed uint64) faults.Config {
 	return c
 }
 
-func (b *breakable) ward() chaos.Ward {
-	return chaos.Ward{Cluster: b.control, Syncs: b.syncs, Links: b.links}
+func (b *breakable) ward() breakage.Ward {
+	return breakage.Ward{Cluster: b.control, Syncs: b.syncs, Links: b.links}
 }
 
 // show logs a report.

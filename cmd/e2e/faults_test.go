@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/local"
 )
 
@@ -69,7 +69,7 @@ var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBo
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
 	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
-		_, illness := chaos.Illnesses[k]
+		_, illness := breakage.Illnesses[k]
 		long := k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart || k == faults.FlipEverywhere
 		return illness || long
 	})...)

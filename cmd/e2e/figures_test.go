@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/coordinator"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 // TestFigures takes the measurements for bench/results, most on 5 nodes with the default settings. Run it with
@@ -24,6 +25,7 @@ import (
 //
 // Environment variables change the measurements:
 //
+//   - KRING_FIGURES_DIR: where the figures are kept as JSON, see internal/sheet
 //   - KRING_FIGURES_TIMES: how often a node is killed or stopped (20)
 //   - KRING_FIGURES_AWAY: how long a node is down (60s)
 //   - KRING_FIGURES_NO_COORDINATORS: how long no coordinator runs (5m)
@@ -51,13 +53,15 @@ func TestFigures(t *testing.T) {
 		{"Absence", figureAbsence},
 		{"Zones", figureZones},
 		{"Watch", figureWatch},
+		{"Redis", figureRedis},
 		{"Queues", figureQueues},
+		{"Security", figureSecurity},
 		{"BackupLive", figureBackupLive},
 		{"BackupFaults", figureBackupFaults},
 		{"BackupTargets", figureBackupTargets},
 		{"BackupPeers", figureBackupPeers},
-		{"Ailments", func(t *testing.T) { figureAilments(t, 3) }},
-		{"FiveAiling", func(t *testing.T) { figureAilments(t, 5) }},
+		{"Ailments", func(t *testing.T) { figureAilments(t, "ailments", 3) }},
+		{"FiveAiling", func(t *testing.T) { figureAilments(t, "ailments-five", 5) }},
 		{"EtcdAiling", figureEtcdAilments},
 		{"OthersAiling", figureOtherAilments},
 		{"FalseAlarms", figureFalseAlarms},
@@ -65,6 +69,8 @@ func TestFigures(t *testing.T) {
 		t.Run(f.name, f.run)
 	}
 }
+
+var failureTable = sheet.New("failures", "fault", "result", "goal")
 
 func setting[T any](t *testing.T, name string, standard T, parse func(string) (T, error)) T {
 	t.Helper()
@@ -151,7 +157,7 @@ func figureGaps(t *testing.T, what, goal string, of probing, end func(b *breakab
 		b.waitHealthy(t)
 	}
 	slices.Sort(longest)
-	result(t, fmt.Sprintf("%s, %d times", what, times), fmt.Sprintf("longest gap of any of %d keys: median %v, worst %v; %d requests failed", of.keys,
+	failureTable.Row(t, fmt.Sprintf("%s, %d times", what, times), fmt.Sprintf("longest gap of any of %d keys: median %v, worst %v; %d requests failed", of.keys,
 		longest[len(longest)/2].Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond), failedSince(first, p.Counts())), goal)
 }
 
@@ -195,7 +201,7 @@ func figureNoCoordinators(t *testing.T) {
 	letPass(t, away)
 	after := p.Counts()
 	g := m.End()
-	result(t, fmt.Sprintf("no coordinators for %.0f s", away.Seconds()), fmt.Sprintf("%d writes acknowledged, longest gap %v; %d requests failed",
+	failureTable.Row(t, fmt.Sprintf("no coordinators for %.0f s", away.Seconds()), fmt.Sprintf("%d writes acknowledged, longest gap %v; %d requests failed",
 		after.Acknowledged()-before.Acknowledged(), g.Longest.Round(time.Millisecond), failedSince(before, after)), "none fails")
 	for _, id := range b.control.Coordinators() {
 		require.NoError(t, b.Start(id))
@@ -268,7 +274,7 @@ func figureReturn(t *testing.T) {
 	b.waitHealthy(t)
 	took := time.Since(began)
 	sent := bytes() - before
-	result(t, fmt.Sprintf("a node with %s returns after %.0f s", mib(float64(held)), away.Seconds()),
+	failureTable.Row(t, fmt.Sprintf("a node with %s returns after %.0f s", mib(float64(held)), away.Seconds()),
 		fmt.Sprintf("in sync after %v; it receives %s, of which %s are its usual traffic", rounded(took), mib(float64(sent)),
 			mib(float64(usual)*took.Seconds())), "no full copy")
 	logMetrics(t, b, id)

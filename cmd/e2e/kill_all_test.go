@@ -46,7 +46,7 @@ func figureKillAll(t *testing.T) {
 		mark.End()
 	}
 	require.NoError(t, probe.Stop(t.Context()), "every acknowledged write is there")
-	result(t, fmt.Sprintf("`kill -9` of all three nodes under full load, %d times", rounds),
+	failureTable.Row(t, fmt.Sprintf("`kill -9` of all three nodes under full load, %d times", rounds),
 		fmt.Sprintf("every key takes writes %v to %v after the start", slices.Min(took), slices.Max(took)), fmt.Sprintf("%.0f s", goal.Seconds()))
 	for _, d := range took {
 		require.Less(t, d, goal)

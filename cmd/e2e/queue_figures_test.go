@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 // figureQueues compares queues and large collections with redis-server, in turns. It needs Redis's tools in PATH. For BullMQ,
@@ -62,6 +63,8 @@ func figureQueues(t *testing.T) {
 			return rate
 		}})
 	}
+	out := sheet.New("queues", "load", "gateways", "Kring", "Redis", "ratio", "goal", "met")
+	noteRedis(t, out, "Jobs or commands", rounds)
 	for _, l := range loads {
 		rates := make([][]float64, 1+len(l.goals))
 		for range rounds {
@@ -71,13 +74,13 @@ func figureQueues(t *testing.T) {
 			}
 		}
 		for i, goal := range l.goals {
-			ours, base := slices.Sorted(slices.Values(rates[1+i]))[rounds/2], slices.Sorted(slices.Values(rates[0]))[rounds/2]
-			t.Logf("result: | %s | %d | %.0f | %.0f | %.3f | ≥ %g | %s |", l.name, 1+i, ours, base, ours/base, goal,
-				map[bool]string{true: "yes", false: "no"}[ours/base >= goal])
+			ours, base := median(rates[1+i]), median(rates[0])
+			out.Row(t, l.name, strconv.Itoa(1+i), fmt.Sprintf("%.0f", ours), fmt.Sprintf("%.0f", base), fmt.Sprintf("%.3f", ours/base),
+				fmt.Sprintf("≥ %g", goal), met(t, ours/base >= goal))
 		}
 	}
-	t.Logf("delay: A waiter at one gateway has the element %.1f ms after the start of a push at the other, in the median.",
-		wakeDelay(t, redisClient(t, f.redis[0], 2, 0), redisClient(t, f.redis[1], 2, 0)).Seconds()*1000)
+	out.Note(t, fmt.Sprintf("A waiter at one gateway has the element %.1f ms after the start of a push at the other, in the median.",
+		wakeDelay(t, redisClient(t, f.redis[0], 2, 0), redisClient(t, f.redis[1], 2, 0)).Seconds()*1000))
 }
 
 // startSyncedRedis returns the address of a new redis-server that syncs each write.

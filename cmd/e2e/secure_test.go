@@ -22,10 +22,10 @@ var exported = regexp.MustCompile(`(KRING_[A-Z]+)=(\S+)`)
 
 // startSecure runs kring dev --secure, and returns the administrator's token. Commands use HTTPS, as the printed line
 // says.
-func startSecure(t *testing.T) (d *devRun, token string) {
+func startSecure(t *testing.T, flags ...string) (d *devRun, token string) {
 	t.Helper()
 	data := filepath.Join(t.TempDir(), "data")
-	d = startDev(t, "--secure", "--data", data)
+	d = startDev(t, append([]string{"--secure", "--data", data}, flags...)...)
 	text, err := os.ReadFile(filepath.Join(data, "token"))
 	require.NoError(t, err)
 	for _, set := range exported.FindAllStringSubmatch(d.text.String(), -1) {

@@ -3,15 +3,12 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"path/filepath"
-	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
-	"github.com/kringdb/kring/internal/table"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 // figures is a table with a line for each measure and a column for each step.
@@ -20,14 +17,10 @@ type figures struct {
 	conditions  []string
 	columns     []string
 	rows        [][]string
-	began       time.Time
 }
 
 func newFigures(name, title string) *figures {
-	return &figures{
-		name: name, title: title, began: time.Now(),
-		conditions: []string{fmt.Sprintf("load average at the beginning: %s, on %d cores", loadAverage(), runtime.NumCPU())},
-	}
+	return &figures{name: name, title: title, conditions: []string{"load average at the beginning: " + loadAverage()}}
 }
 
 // loadAverage returns the load average of the machine, or "unknown" if the system does not report it.
@@ -57,41 +50,23 @@ func measured(what, format string, args ...any) measure {
 	return measure{what, fmt.Sprintf(format, args...)}
 }
 
-func (f *figures) text() string {
-	return f.title + "\n" + strings.Join(f.conditions, "; ") + "\n\n" + f.table().Text()
-}
-
-func (f *figures) table() table.Table {
-	return table.Table{Header: append([]string{""}, f.columns...), Rows: f.rows}
-}
-
-func (f *figures) markdown() string {
-	return "## " + f.began.UTC().Format(time.RFC3339) + "\n\n- " + strings.Join(append([]string{f.title}, f.conditions...), "\n- ") + "\n\n" + f.table().Markdown()
-}
-
-// show logs the figures and saves them as Markdown in the directory for reports. It also shows the measurements of a
-// failed run.
+// show logs the figures, and adds them to their sheet. It also shows the measurements of a failed run.
 func (f *figures) show(t *testing.T) {
 	t.Helper()
 	if len(f.columns) == 0 {
 		return
 	}
-	t.Log("\n" + f.text())
-	dir := os.Getenv("KRING_E2E_REPORTS")
-	if dir == "" {
-		return
+	out := sheet.New(f.name, append([]string{""}, f.columns...)...)
+	for _, note := range append([]string{f.title}, f.conditions...) {
+		out.Note(t, "- "+note)
 	}
-	require.NoError(t, os.MkdirAll(dir, 0o750))
-	path := filepath.Join(dir, fmt.Sprintf("%s-%s.md", f.name, f.began.UTC().Format("20060102T150405")))
-	require.NoError(t, os.WriteFile(path, []byte(f.markdown()), 0o600))
-	t.Logf("kept as %s", path)
+	t.Log(strings.Join(out.Header, " | "))
+	for _, row := range f.rows {
+		out.Row(t, row...)
+	}
 }
 
-// result logs a row of a table in bench/results. bench/measure collects these rows.
-func result(t *testing.T, cells ...string) {
-	t.Helper()
-	t.Log("result: | " + strings.Join(cells, " | ") + " |")
-}
+func median(rates []float64) float64 { return slices.Sorted(slices.Values(rates))[len(rates)/2] }
 
 func mib(bytes float64) string { return fmt.Sprintf("%.1f MiB", bytes/(1<<20)) }
 

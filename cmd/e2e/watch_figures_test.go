@@ -25,8 +25,11 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/ring/client"
 )
+
+var watchTable = sheet.New("watch", "watchers", "result")
 
 // figureWatch measures many watchers on one gateway that sizes itself for 256 MiB. If KRING_FIGURES_CGROUP names the
 // directory of a control group with that limit, the gateway runs in it.
@@ -127,7 +130,7 @@ func figureIdleWatchers(t *testing.T, f *fixture, c *client.Client) {
 		require.NoError(t, err)
 		memory, err := metric(ctx, f.bases[0], "process_resident_memory_bytes")
 		require.NoError(t, err)
-		result(t, fmt.Sprintf("%d idle ones", n), fmt.Sprintf("%s in %v; the gateway has %.0f MiB resident", what, rounded(took), memory/(1<<20)))
+		watchTable.Row(t, fmt.Sprintf("%d idle ones", n), fmt.Sprintf("%s in %v; the gateway has %.0f MiB resident", what, rounded(took), memory/(1<<20)))
 		require.NoError(t, f.Stop("g1"))
 		for i := range all {
 			for lines := json.NewDecoder(all[i].lines); lines.More(); {
@@ -179,7 +182,7 @@ func figureWatchersOfOneKey(t *testing.T, f *fixture, c *client.Client) {
 	require.NoError(t, readers.Wait())
 	require.Equal(t, []int{writes}, slices.Compact(counts))
 	sorted := slices.Sorted(slices.Values(slices.Concat(delays...)))
-	result(t, fmt.Sprintf("%d of one key, with %d writes in 15 s", len(all), writes),
+	watchTable.Row(t, fmt.Sprintf("%d of one key, with %d writes in 15 s", len(all), writes),
 		fmt.Sprintf("delay: median %v, p99 %v", sorted[len(sorted)/2].Round(time.Millisecond), sorted[len(sorted)*99/100].Round(time.Millisecond)))
 }
 
@@ -211,6 +214,6 @@ func figureDeafWatchers(t *testing.T, f *fixture, c *client.Client) {
 		ratios = append(ratios, puts(100)/puts(0), 1/(puts(0)/puts(100)))
 	}
 	slices.Sort(ratios)
-	result(t, "100 that read nothing", fmt.Sprintf("PUT has %.2f of its rate without them (median of ten turns, %.2f to %.2f)",
+	watchTable.Row(t, "100 that read nothing", fmt.Sprintf("PUT has %.2f of its rate without them (median of ten turns, %.2f to %.2f)",
 		(ratios[4]+ratios[5])/2, ratios[0], ratios[9]))
 }

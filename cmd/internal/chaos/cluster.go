@@ -1,5 +1,5 @@
 // Package chaos injects faults into a cluster of processes on this machine. It implements the interfaces of package
-// bench/faults for processes (Cluster), for data directories (Disks), and for failing disks and wrong clocks (Syncs).
+// bench/faults that kill, pause and ask members. The faults that only tests inject are in cmd/e2e/internal/breakage.
 package chaos
 
 import (
@@ -37,8 +37,8 @@ var (
 	_ faults.Logs      = (*Cluster)(nil)
 )
 
-// askTimeout limits one request to the cluster. A broken cluster may never answer.
-const askTimeout = 3 * time.Second
+// AskTimeout limits one request to the cluster. A broken cluster may never answer.
+const AskTimeout = 3 * time.Second
 
 // NewCluster returns a Cluster that injects faults into c, whose members must run as processes. Call Close at the end.
 func NewCluster(c *local.Cluster) (*Cluster, error) {
@@ -51,7 +51,7 @@ func NewCluster(c *local.Cluster) (*Cluster, error) {
 		return nil, err
 	}
 	return &Cluster{
-		cluster: c, rest: client, backups: client.Backups(raiseTimeout, 1), http: &http.Client{Transport: &http.Transport{}, Timeout: askTimeout},
+		cluster: c, rest: client, backups: client.Backups(raiseTimeout, 1), http: &http.Client{Transport: &http.Transport{}, Timeout: AskTimeout},
 		ready: make(map[string]local.Handle),
 	}, nil
 }
@@ -61,6 +61,12 @@ func (c *Cluster) Close() {
 	c.rest.Close()
 	c.http.CloseIdleConnections()
 }
+
+// Local returns the processes.
+func (c *Cluster) Local() *local.Cluster { return c.cluster }
+
+// REST returns a client of all gateways.
+func (c *Cluster) REST() *rest.Client { return c.rest }
 
 func (c *Cluster) ids(role local.Role) []string {
 	var ids []string
@@ -131,7 +137,7 @@ func (c *Cluster) State(id string) (faults.State, error) {
 
 // Whole implements faults.Cluster.
 func (c *Cluster) Whole(ctx context.Context) (whole bool, missing string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	for _, m := range c.cluster.Topology().Members {
 		state, err := c.State(m.ID)
@@ -163,7 +169,7 @@ func (c *Cluster) isReady(ctx context.Context, m local.Member) error {
 	if seen {
 		return nil
 	}
-	if err := c.askReady(ctx, m); err != nil {
+	if err := c.AskReady(ctx, m); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -172,7 +178,8 @@ func (c *Cluster) isReady(ctx context.Context, m local.Member) error {
 	return nil
 }
 
-func (c *Cluster) askReady(ctx context.Context, m local.Member) error {
+// AskReady returns an error unless the process at the address of m says that it is ready.
+func (c *Cluster) AskReady(ctx context.Context, m local.Member) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, m.Endpoint()+"/readyz", nil)
 	if err != nil {
 		return err
@@ -194,7 +201,7 @@ func (c *Cluster) Ready(ctx context.Context, id string) (bool, error) {
 	if !ok {
 		return false, fmt.Errorf("no member is called %s", id)
 	}
-	if err := c.askReady(ctx, m); err != nil {
+	if err := c.AskReady(ctx, m); err != nil {
 		return false, err
 	}
 	return true, nil
@@ -205,7 +212,7 @@ func (c *Cluster) StartElsewhere(ids ...string) error { return c.cluster.StartEl
 
 // Primary implements faults.Cluster.
 func (c *Cluster) Primary(ctx context.Context, key string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	l := &api.Location{}
 	if err := c.rest.JSON(ctx, api.LocatePath, rest.KeyQuery([]byte(key)), l); err != nil {
@@ -219,7 +226,7 @@ func (c *Cluster) Primary(ctx context.Context, key string) (string, error) {
 
 // Leader implements faults.Cluster.
 func (c *Cluster) Leader(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	members, err := c.rest.Members(ctx)
 	if err != nil {
@@ -235,7 +242,7 @@ func (c *Cluster) Leader(ctx context.Context) (string, error) {
 
 // Node implements faults.Cluster.
 func (c *Cluster) Node(ctx context.Context, id string) (faults.NodeState, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	members, err := c.rest.Members(ctx)
 	if err != nil {
@@ -252,12 +259,12 @@ func (c *Cluster) Node(ctx context.Context, id string) (faults.NodeState, error)
 	return faults.NodeState{}, fmt.Errorf("no member is called %s", id)
 }
 
-// copiesTimeout limits a comparison of all copies, for which the nodes read every byte of them.
-const copiesTimeout = time.Minute
+// CopiesTimeout limits a comparison of all copies, for which the nodes read every byte of them.
+const CopiesTimeout = time.Minute
 
 // Unequal implements faults.Cluster.
 func (c *Cluster) Unequal(ctx context.Context) (unequal []string, equal int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, copiesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, CopiesTimeout)
 	defer cancel()
 	copies := &api.Copies{}
 	if err := c.rest.JSON(ctx, api.CopiesPath, nil, copies); err != nil {

@@ -34,7 +34,7 @@ func (c *Cluster) RaiseVersions(ctx context.Context, chosen func(partition uint3
 		return 0, err
 	}
 	// The coordinators skip partitions that have changed since. Primaries learn of the others in a moment.
-	for end := time.Now().Add(askTimeout); raised == 0 && time.Now().Before(end); {
+	for end := time.Now().Add(AskTimeout); raised == 0 && time.Now().Before(end); {
 		after, err := c.backups.Positions(ctx, false)
 		if err != nil {
 			return 0, err

@@ -19,7 +19,7 @@ func (c *Cluster) SetWeight(ctx context.Context, id string, weight uint32) error
 
 // Moving implements faults.Weights.
 func (c *Cluster) Moving(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	all, err := c.rest.Operations(ctx)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/internal/table"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -59,18 +60,21 @@ func (s *overloadSystem) sentence() string {
 func (r *overloadReport) WriteText(w io.Writer) error { return r.WriteMarkdown(w, "") }
 
 func (r *overloadReport) WriteMarkdown(w io.Writer, _ string) error {
-	var sentences, rows strings.Builder
+	var sentences strings.Builder
+	t := table.Table{Header: []string{"system", "offered", "sent a second", "succeed a second", "of the capacity", "p99 ms", "refused", "outcome unknown"}}
+	whole := func(v float64) string { return fmt.Sprintf("%.0f", v) }
 	for _, s := range r.Systems {
 		fmt.Fprintf(&sentences, "- %s\n", s.sentence())
-		fmt.Fprintf(&rows, "| %s (%s) | %d callers | | %.0f | 100%% | | | |\n", s.Title, s.Version, overloadCallers, s.Capacity)
+		t.Rows = append(t.Rows, []string{s.Title + " (" + s.Version + ")", fmt.Sprint(overloadCallers, " callers"), "", whole(s.Capacity), "100%", "", "", ""})
 		for _, step := range s.Steps {
-			fmt.Fprintf(&rows, "| | %g × | %.0f | %.0f | %.0f%% | %.0f | %.1f%% | %.1f%% |\n", step.Times, step.Sent, step.Succeeded,
-				100*step.Succeeded/s.Capacity, step.P99, 100*step.Refused, 100*step.Unknown)
+			t.Rows = append(t.Rows, []string{
+				"", fmt.Sprintf("%g ×", step.Times), whole(step.Sent), whole(step.Succeeded), whole(100*step.Succeeded/s.Capacity) + "%", whole(step.P99),
+				fmt.Sprintf("%.1f%%", 100*step.Refused), fmt.Sprintf("%.1f%%", 100*step.Unknown),
+			})
 		}
 	}
-	_, err := fmt.Fprintf(w, "%s\nTaken on %s: %d cores, values of %d bytes, %s a step.\n\n"+
-		"| system | offered | sent a second | succeed a second | of the capacity | p99 ms | refused | outcome unknown |\n"+
-		"|---|---|---|---|---|---|---|---|\n%s", &sentences, r.Started.Format(time.DateOnly), r.Cores, r.ValueSize, r.Duration, &rows)
+	_, err := fmt.Fprintf(w, "%s\nTaken on %s: %d cores, values of %d bytes, %s a step.\n\n%s", &sentences, r.Started.Format(time.DateOnly), r.Cores,
+		r.ValueSize, r.Duration, t.Markdown())
 	return err
 }
 

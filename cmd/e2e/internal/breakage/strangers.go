@@ -1,4 +1,4 @@
-package chaos
+package breakage
 
 import (
 	"context"
@@ -9,13 +9,14 @@ import (
 	"sync"
 
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 )
 
 // Strangers implements faults.Strangers. All its processes run at one IP address.
 type Strangers struct {
-	first  *Cluster
+	first  *chaos.Cluster
 	host   string
 	dir    string
 	runner local.Processes
@@ -35,9 +36,9 @@ type copied struct {
 
 // NewStrangers returns a Strangers for processes beside the cluster first. They run at the IP address host and keep
 // their data and logs below dir. Adapt changes their commands as for a local.Processes, and may be nil.
-func NewStrangers(first *Cluster, binary, host, dir string, adapt func(local.Member, *local.Command)) *Strangers {
+func NewStrangers(first *chaos.Cluster, binary, host, dir string, adapt func(local.Member, *local.Command)) *Strangers {
 	s := &Strangers{first: first, host: host, dir: dir, copies: make(map[string]copied)}
-	s.runner = local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(first.cluster.Topology().Members)), Adapt: adapt}
+	s.runner = local.Processes{Binary: binary, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(first.Local().Topology().Members)), Adapt: adapt}
 	return s
 }
 
@@ -46,7 +47,7 @@ func (s *Strangers) Close() error { return s.EndSecond() }
 
 // StartCopy implements faults.Strangers.
 func (s *Strangers) StartCopy(id string, empty bool) error {
-	now := s.first.cluster.Topology()
+	now := s.first.Local().Topology()
 	original, ok := now.Member(id)
 	if !ok {
 		return fmt.Errorf("no member is called %s", id)
@@ -98,7 +99,7 @@ func (s *Strangers) Copy(ctx context.Context, id string) (faults.CopyState, erro
 	if !ok {
 		return faults.CopyState{}, fmt.Errorf("%s has no copy", id)
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, chaos.AskTimeout)
 	defer cancel()
 	state := faults.CopyState{Detail: "it runs"}
 	select {
@@ -108,9 +109,9 @@ func (s *Strangers) Copy(ctx context.Context, id string) (faults.CopyState, erro
 			state.Noticed, state.Detail = true, "it has ended: "+refusal
 		}
 	default:
-		state.Serves = s.first.askReady(ctx, c.member) == nil
+		state.Serves = s.first.AskReady(ctx, c.member) == nil
 	}
-	status, err := s.first.rest.Cluster(ctx)
+	status, err := s.first.REST().Cluster(ctx)
 	if err != nil {
 		return state, err
 	}

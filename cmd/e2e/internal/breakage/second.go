@@ -1,4 +1,4 @@
-package chaos
+package breakage
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -86,7 +87,7 @@ func (s *Strangers) layOut() error {
 
 // joinBoth adds addresses of the first cluster to --join of the bridges and the gateway.
 func (s *Strangers) joinBoth(m local.Member, c *local.Command) {
-	at, first := slices.Index(c.Args, "--join")+1, s.first.cluster.Topology().Join()
+	at, first := slices.Index(c.Args, "--join")+1, s.first.Local().Topology().Join()
 	switch {
 	case s.second.bridged && slices.Contains(bridges, m.ID):
 		c.Args[at] = strings.Join(append(first, c.Args[at]), ",")
@@ -131,7 +132,7 @@ func (s *Strangers) EndSecond() error {
 
 // CheckSecond implements faults.Strangers.
 func (s *Strangers) CheckSecond(ctx context.Context) (keys int, wrong []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, copiesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, chaos.CopiesTimeout)
 	defer cancel()
 	two := &s.second
 	for _, key := range two.written {

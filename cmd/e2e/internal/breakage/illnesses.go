@@ -1,4 +1,4 @@
-package chaos
+package breakage
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
 	"github.com/kringdb/kring/gateway/api"
@@ -48,7 +49,7 @@ func (i Illness) Impair(links *netns.Network, id string, others []string) error 
 
 // Ward implements faults.Illnesses.
 type Ward struct {
-	Cluster *Cluster
+	Cluster *chaos.Cluster
 	Syncs   *Syncs         // nil: the members were not built with faults
 	Links   *netns.Network // nil: the members share the machine's network
 }
@@ -102,16 +103,16 @@ func (w Ward) Cure(ctx context.Context, id string, k faults.Kind) error {
 	if err := w.Heal(id, k); err != nil {
 		return err
 	}
-	_, err := w.Cluster.rest.Sideline(ctx, id, false)
+	_, err := w.Cluster.REST().Sideline(ctx, id, false)
 	return err
 }
 
 // Sidelined implements faults.Illnesses.
 func (w Ward) Sidelined(ctx context.Context, id string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, chaos.AskTimeout)
 	defer cancel()
 	var all api.Sidelined
-	err := w.Cluster.rest.JSON(ctx, api.SidelinedPath, nil, &all)
+	err := w.Cluster.REST().JSON(ctx, api.SidelinedPath, nil, &all)
 	for _, s := range all.Nodes {
 		if s.Node == id {
 			return s.Reason, err
@@ -121,7 +122,7 @@ func (w Ward) Sidelined(ctx context.Context, id string) (string, error) {
 }
 
 func (w Ward) process(id string) (*local.Process, error) {
-	p, ok := w.Cluster.cluster.Handle(id).(*local.Process)
+	p, ok := w.Cluster.Local().Handle(id).(*local.Process)
 	if !ok {
 		return nil, fmt.Errorf("%s is no process of its own", id)
 	}
@@ -129,7 +130,7 @@ func (w Ward) process(id string) (*local.Process, error) {
 }
 
 func (w Ward) everybody() (ids []string) {
-	for _, m := range w.Cluster.cluster.Topology().Members {
+	for _, m := range w.Cluster.Local().Topology().Members {
 		ids = append(ids, m.ID)
 	}
 	return ids

@@ -1,4 +1,4 @@
-package chaos
+package breakage
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/chaos"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -25,12 +26,12 @@ const (
 )
 
 // NewBackups returns a Backups that keeps the newest backup of c in dir.
-func NewBackups(c *Cluster, dir string) (*Backups, error) {
+func NewBackups(c *chaos.Cluster, dir string) (*Backups, error) {
 	t, err := target.Open(dir, target.Options{Timeout: backupTimeout})
 	if err != nil {
 		return nil, err
 	}
-	return &Backups{cluster: c.rest.Backups(backupTimeout, backupParallel), target: t}, nil
+	return &Backups{cluster: c.REST().Backups(backupTimeout, backupParallel), target: t}, nil
 }
 
 // BackUpAndRestore implements faults.Backups. It restores into memory, so that no fault can interrupt the restore.

@@ -1,4 +1,4 @@
-package chaos
+package breakage
 
 import (
 	"bytes"
@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
 )
 
 // Repairs implements faults.Repairs.
 type Repairs struct {
-	Cluster *Cluster
+	Cluster *chaos.Cluster
 	Disks   *Disks
 }
 
@@ -51,7 +52,7 @@ func (r Repairs) Check(ctx context.Context) error {
 	defer cancel()
 	stalled := time.AfterFunc(patience, cancel)
 	defer stalled.Stop()
-	v, err := r.Cluster.rest.StartCheck(ctx)
+	v, err := r.Cluster.REST().StartCheck(ctx)
 	for read := uint64(0); err == nil && slices.ContainsFunc(v.Nodes, func(n api.NodeCheck) bool { return n.Running }); {
 		var sum uint64
 		for i := range v.Nodes {
@@ -62,7 +63,7 @@ func (r Repairs) Check(ctx context.Context) error {
 			stalled.Reset(patience)
 		}
 		backoff.Pause(ctx, askEvery)
-		v, err = r.Cluster.rest.Check(ctx)
+		v, err = r.Cluster.REST().Check(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("check: %w", err)
@@ -77,9 +78,9 @@ func (r Repairs) Check(ctx context.Context) error {
 
 // Repaired implements faults.Repairs.
 func (r Repairs) Repaired(ctx context.Context, id string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, copiesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, chaos.CopiesTimeout)
 	defer cancel()
-	v, err := r.Cluster.rest.Check(ctx)
+	v, err := r.Cluster.REST().Check(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/sheet"
+)
+
+func TestASheetReplacesOnlyItsPlace(t *testing.T) {
+	dir, pages := t.TempDir(), t.TempDir()
+	t.Setenv(sheet.DirVariable, dir)
+	page := filepath.Join(pages, "watch.md")
+	require.NoError(t, os.WriteFile(page, []byte("before\n<!-- watch: begin -->\nold\n<!-- watch: end -->\nafter\n"), 0o600))
+	require.ErrorContains(t, publishSheets(dir, "Today.", pages), "has no sheet")
+
+	sheet.New("watch", "watchers").Row(t, "100")
+	require.NoError(t, publishSheets(dir, "Today.", pages))
+	text, err := os.ReadFile(page)
+	require.NoError(t, err)
+	require.Equal(t, "before\n<!-- watch: begin -->\n\nToday.\n\n| watchers |\n|---|\n| 100 |\n\n<!-- watch: end -->\nafter\n", string(text))
+
+	sheet.New("lost", "a").Row(t, "1")
+	require.ErrorContains(t, publishSheets(dir, "Today.", pages), "<!-- lost: begin -->")
+}
+
+func TestStrainNeedsEveryFigure(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv(sheet.DirVariable, dir)
+	sheet.New("ailments", "illness", "write").Row(t, "none", "2 / 8")
+	sheet.New("ailments-etcd", "killed", "after a kill").Row(t, "the leader", "1 s")
+	err := publishStrain(dir, t.TempDir())
+	require.ErrorContains(t, err, `"a follower"`)
+	require.ErrorContains(t, err, "overload.json")
+}
