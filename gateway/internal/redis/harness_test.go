@@ -34,14 +34,19 @@ type door struct {
 // open starts a door. At the end of the test, it checks that the door has returned all its memory and turns.
 func open(t *testing.T, store *memory, change ...func(*core.Config, *Config)) *door {
 	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	return openAt(t, l, store, change...)
+}
+
+func openAt(t *testing.T, l net.Listener, store *memory, change ...func(*core.Config, *Config)) *door {
+	t.Helper()
 	config, own := core.DefaultConfig(), Config{AllowFlush: true}
 	config.ID, config.Client, config.Logger = "g1", store, slog.New(slog.DiscardHandler)
 	for _, c := range change {
 		c(&config, &own)
 	}
 	c, err := core.New(config)
-	require.NoError(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	d := &door{Server: New(c, own), t: t, store: store, address: l.Addr().String()}
 	served, stopped := make(chan error), false
