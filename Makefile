@@ -53,7 +53,7 @@ run: build
 build:
 	$(GO) build -trimpath -ldflags '-X main.version=$(VERSION)' -o $(BIN)/kring ./cmd/kring
 
-# The replication protocol's simulator: 10,000 seeds with the tests, a million at leisure (`make sim`, from seed FIRST on). What
+# The replication protocol's simulator: 20,000 seeds with the tests, a million at leisure (`make sim`, from seed FIRST on). What
 # fails is printed with the command that replays it.
 SIM   := $(GO) test ./node/replica -run 'TestSimulator$$' -v
 SEEDS ?= 1000000
@@ -65,7 +65,7 @@ test: $(TOOLS)/gotestsum
 test-all: $(TOOLS)/gotestsum
 	@.ci/tests rest $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 	cd $(PEERS) && $(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
-	$(SIM) -timeout $(TEST_TIMEOUT) -seeds 10000 -first 1000000
+	$(SIM) -timeout $(TEST_TIMEOUT) -seeds 20000 -first 1000000
 
 # No part of .ci/run, because it needs npm.
 test-clients: build
