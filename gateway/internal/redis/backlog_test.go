@@ -72,6 +72,29 @@ func TestPipelineEndsWithItsClient(t *testing.T) {
 	}
 }
 
+func TestFlushEndsWithItsClient(t *testing.T) {
+	for flush, db := range map[string]string{"flushdb": "0", "flushall": "1"} {
+		d := open(t, newMemory())
+		p, next := d.dial(), d.dial()
+		p.expect("set a old => +OK")
+		begun, failover := make(chan struct{}), make(chan struct{})
+		d.store.intercept(func(_ context.Context, ops []client.Op) error {
+			if len(ops) == 1 && string(ops[0].Key) == "a" {
+				close(begun)
+				<-failover
+			}
+			return nil
+		})
+		p.send([]string{flush})
+		<-begun
+		require.NoError(t, p.Close())
+		next.expect("select "+db+" => +OK", "set b new => +OK")
+		time.AfterFunc(commandTimeout/4, func() { close(failover) })
+		await.Until(t, "the connection to end", func() bool { return d.connections() == 1 })
+		next.expect("get b => $new")
+	}
+}
+
 // TestClientThatSendsNeedNotRead sends for longer than a client may leave its answers unread.
 func TestClientThatSendsNeedNotRead(t *testing.T) {
 	const timeout, large = 2 * time.Second, 1000

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -47,9 +48,21 @@ func (c *conn) flushKeys(call *call) resp.Value {
 	return answerOf(err)
 }
 
-func (s *Server) flushDatabase(db database, deleted *uint64) error {
+// mayFlushMore returns an error if the client has stopped waiting. The deletion of one prefix spares the values that are written
+// after its start, so it may finish. The deletion of a further prefix would take what the client has written since it left.
+func (c *conn) mayFlushMore() error {
+	if c.late() && socket.Finished(c.tcp) {
+		return errClientLeft
+	}
+	return nil
+}
+
+func (c *conn) flushDatabase(db database, deleted *uint64) error {
 	if db != "" {
-		n, err := s.Client.DeletePrefix(s.ctx, []byte(db), nil)
+		if err := c.mayFlushMore(); err != nil {
+			return err
+		}
+		n, err := c.Client.DeletePrefix(c.ctx, []byte(db), nil)
 		*deleted += n
 		return err
 	}
@@ -60,7 +73,7 @@ func (s *Server) flushDatabase(db database, deleted *uint64) error {
 	}
 	for start := []byte(nil); ; {
 		var key []byte
-		for item, err := range s.list(s.ctx, ranges, start, 1) {
+		for item, err := range c.list(c.ctx, ranges, start, 1) {
 			if err != nil {
 				return err
 			}
@@ -70,7 +83,10 @@ func (s *Server) flushDatabase(db database, deleted *uint64) error {
 		if key == nil {
 			return nil
 		}
-		if start, err = s.flushFrom(key, deleted); err != nil || start == nil {
+		if err := c.mayFlushMore(); err != nil {
+			return err
+		}
+		if start, err = c.flushFrom(key, deleted); err != nil || start == nil {
 			return err
 		}
 	}
