@@ -33,7 +33,7 @@ func figureBackupLive(t *testing.T) {
 		p := tr.next()
 		failed, _ := tr.failures(p, tr.load.Counts())
 		out.column(name, measured("time", "%v", rounded(p.ended.Sub(p.began))), measured("p50", "%v", rounded10(p.quantile(50))),
-			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed), measured("load", "%s", loadAverage()))
+			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed), measured("load average", "%s", loadAverage()))
 		t.Logf("%s: p50 %v, p99 %v, load %s", name, p.quantile(50), p.quantile(99), loadAverage())
 		return p.ended.Sub(p.began)
 	}

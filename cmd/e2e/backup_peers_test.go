@@ -38,12 +38,13 @@ func figureBackupPeers(t *testing.T) {
 	defer out.show(t)
 	t.Log(program(t, "etcd", "--version"), program(t, "redis-server", "--version"))
 	savers := []saver{kringSaver(t, keys, 3), kringSaver(t, keys, 1), etcdSaver(t, keys), redisSaver(t, keys)}
-	for range setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi) {
+	for round := range setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi) {
 		for _, s := range savers {
 			t.Run(s.name, func(t *testing.T) {
 				path, began := filepath.Join(t.TempDir(), "dump.rdb"), time.Now()
 				size := s.save(t, path)
-				out.column(s.name, measured("backup", "%.2fs", time.Since(began).Seconds()), measured("size", "%s", output.Size(uint64(size))),
+				out.column(fmt.Sprintf("%s, round %d", s.name, round+1),
+					measured("backup", "%.2fs", time.Since(began).Seconds()), measured("size", "%s", output.Size(uint64(size))),
 					measured("restore", "%.2fs", s.restore(t, path).Seconds()), measured("load average", "%s", loadAverage()))
 			})
 		}
