@@ -133,6 +133,28 @@ func TestVirtualCallersTakeTurns(t *testing.T) {
 	}
 }
 
+func TestVirtualSlowUpdateGetsItsTurn(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		v := newSlowSyncs(t, 10*time.Millisecond)
+		cl := v.client()
+		slowest := inBackgroundUntilStopped(func() time.Duration {
+			began := time.Now()
+			_, err := cl.Put(t.Context(), sharedKey, []byte("fast"))
+			assert.NoError(t, err)
+			return time.Since(began)
+		})
+		tries := 0
+		err := cl.Update(t.Context(), [][]byte{sharedKey}, func([]client.OpResult) ([]client.Op, error) {
+			tries++
+			v.pass(300 * time.Millisecond)
+			return puts("slow", sharedKey), nil
+		})
+		require.Less(t, slowest(), 450*time.Millisecond, "the write ends the reservation")
+		require.NoError(t, err)
+		require.Equal(t, 2, tries)
+	})
+}
+
 // inBackgroundUntilStopped repeats measure. stop returns its largest result.
 func inBackgroundUntilStopped(measure func() time.Duration) (stop func() time.Duration) {
 	var stopped atomic.Bool

@@ -219,8 +219,10 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Delta:          req.Increment,
 		Touch:          req.Op == kringv1.Op_OP_TOUCH,
 		TTLMillis:      req.TtlMillis,
-		Reservation:    req.Reservation,
 		ReadLimit:      int(req.ReadLimit),
+
+		Reservation:        req.Reservation,
+		ReserveExtraMillis: req.ReserveExtraMillis,
 
 		Checks: checks,
 		TTLs:   ttls,

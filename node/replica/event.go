@@ -62,6 +62,8 @@ type Propose struct {
 	// Reservation is the ID under which a transaction of gets reserves its keys. Any other proposal passes that reservation
 	// and ends it. 0: none.
 	Reservation uint64
+	// ReserveExtraMillis is the extra time that a transaction of gets asks for its reservation.
+	ReserveExtraMillis uint32
 	// ReadLimit lowers MaxReadBytes for a transaction of gets within this partition. 0: no other limit.
 	ReadLimit int
 }

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
 )
@@ -128,7 +130,7 @@ func (l *partitionLog) readAgain(ev *Read) {
 // useReservation makes or ends the reservation of a proposal that was evaluated.
 func (l *partitionLog) useReservation(ev *Propose) {
 	if own := ev.share(); ev.reserves() {
-		l.p.table.Reserve(ev.Reservation, own.Keys())
+		l.p.table.ReserveLonger(ev.Reservation, own.Keys(), time.Duration(ev.ReserveExtraMillis)*time.Millisecond)
 	} else if len(ev.Others) == 0 {
 		l.p.table.Release(ev.Reservation)
 	}

@@ -32,8 +32,10 @@ const (
 	waitFor      = time.Second            // how long a run that holds locks waits; nothing waits for a lock that stands still for so long
 	forgetAfter  = 500 * time.Millisecond // how long a complete decision waits for an OpDecide that forgets it
 	answerMargin = 50 * time.Millisecond  // a request is refused so long before its deadline, so that the refusal arrives
-	// ReserveFor is how long a reservation lasts at most.
+	// ReserveFor is how long a reservation lasts at most, unless its client asks for extra time.
 	ReserveFor = 50 * time.Millisecond
+	// maxReserveExtra is well below waitFor, so that a run that waits for a reservation outlasts it.
+	maxReserveExtra = 500 * time.Millisecond
 )
 
 // Machine holds the transactions of one node. It is not safe for concurrent use.

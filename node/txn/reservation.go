@@ -1,6 +1,9 @@
 package txn
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // reservation delays the writes of some keys, so that a client can write them on the condition that they have not changed
 // since its read. It is not logged, and decides nothing.
@@ -11,12 +14,15 @@ type reservation struct {
 }
 
 // Reserve reserves keys for ReserveFor. It leaves out keys that are reserved already, so a client cannot extend its time.
-func (t *Table) Reserve(id uint64, keys [][]byte) {
+func (t *Table) Reserve(id uint64, keys [][]byte) { t.ReserveLonger(id, keys, 0) }
+
+// ReserveLonger is Reserve with extra time, of which it grants at most 500 ms.
+func (t *Table) ReserveLonger(id uint64, keys [][]byte, extra time.Duration) {
 	t.expireReservations()
 	if t.machine.reservedKeys+len(keys) > maxReservedKeys {
 		return
 	}
-	r := &reservation{id: id, until: t.after(ReserveFor)}
+	r := &reservation{id: id, until: t.after(ReserveFor + min(extra, maxReserveExtra))}
 	for _, key := range keys {
 		if t.reserved[string(key)] == nil {
 			r.keys = append(r.keys, string(key))

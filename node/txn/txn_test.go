@@ -182,6 +182,16 @@ func TestReservationsTakeTurns(t *testing.T) {
 	r.requireEmpty()
 }
 
+func TestExtraTimeOfAReservationIsBounded(t *testing.T) {
+	r := newRig(t)
+	r.of("B").table.ReserveLonger(1, [][]byte{[]byte("b")}, 100*maxReserveExtra)
+	r.do("T0: b=0", "wait 500ms")
+	require.Equal(t, "waits", r.outcome("T0"))
+	r.do("wait 100ms")
+	require.Equal(t, "ok", r.outcome("T0"))
+	r.requireEmpty()
+}
+
 func TestDeleteMarks(t *testing.T) {
 	marks := NewDeleteMarks(5)
 	e := entry.Entry{Op: entry.OpResolve, Parts: []entry.Entry{{Op: entry.OpDelete, Key: []byte("gone")}, {Op: entry.OpPut, Key: []byte("put")}}}

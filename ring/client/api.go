@@ -116,6 +116,7 @@ type options struct {
 	idempotencyHash []byte
 	once            bool // IdempotencyKey was given, even an empty one
 	reservation     Reservation
+	reserveExtra    time.Duration
 }
 
 // If makes a mutation conditional. If c does not hold, the call fails with kverr.PreconditionFailed and the current

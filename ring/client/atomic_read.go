@@ -160,7 +160,7 @@ func (r *acrossRead) read(ctx context.Context, together int, reservation Reserva
 
 func (r *acrossRead) readShare(ctx context.Context, s *share, reservation Reservation, limit int) (err error) {
 	q := r.round(s.parts, reservation)
-	q.readLimit = limit
+	q.readLimit, q.reserveExtra = limit, r.call.reserveExtra
 	s.results, err = r.client.transact(ctx, q)
 	for i := range s.results {
 		if r.size.Add(int64(s.results[i].Size)) > MaxAtomicBytes {

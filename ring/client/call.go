@@ -30,6 +30,7 @@ type call struct {
 	idempotencyHash []byte
 	parts           []*kringv1.Request_Part // of a transaction
 	reservation     Reservation             // 0: none
+	reserveExtra    time.Duration           // see ReserveLonger
 	reserved        bool                    // it is a later round of a read with a reservation
 	readLimit       int                     // of the values that a transaction reads; 0: MaxAtomicBytes
 	slot            *sharedSlot             // of the read that this call is a part of; nil: none
@@ -139,7 +140,7 @@ func (c *Client) fill(w *waiter, q *call) {
 		c.newRequestID(q, w)
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
-	r.ReadLimit = uint32(q.readLimit)
+	r.ReadLimit, r.ReserveExtraMillis = uint32(q.readLimit), uint32(q.reserveExtra.Milliseconds())
 	r.Parts, w.reserved = q.parts, q.reservation != 0 || q.reserved
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()

@@ -114,7 +114,8 @@ func (q *call) apply(opts []Option) {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	q.unary, q.wantExisted, q.reservation = o.unary, o.wantExisted && q.mutation, o.reservation
+	q.unary, q.wantExisted = o.unary, o.wantExisted && q.mutation
+	q.reservation, q.reserveExtra = o.reservation, o.reserveExtra
 	if q.op == kringv1.Op_OP_PUT {
 		q.attributes, q.ttl = fromAttributes(&o.attributes), o.ttl
 	}

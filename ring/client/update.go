@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"slices"
+	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -12,7 +13,8 @@ import (
 
 // Update reads keys, passes their states to change, and writes what change returns, all as one transaction. If another
 // caller changes one of the keys in between, Update starts again. So change may run several times, and must have no other
-// effects. Update retries until ctx ends, or for Config.Timeout if ctx has no deadline.
+// effects. Update retries until ctx ends, or for Config.Timeout if ctx has no deadline. After a conflict, other writers of
+// the keys wait for change, for up to about 500 ms.
 //
 // read has a result for each key, in the order of keys, all of the same moment. An absent key has ErrNotFound in Err.
 // change returns operations of kind OpPut and OpDelete, without conditions. They may also name keys that were not read. If
@@ -33,8 +35,15 @@ func (c *Client) Update(ctx context.Context, keys [][]byte, change func(read []O
 	if c.contended.hasAny(keys) {
 		reservation = NewReservation()
 	}
+	var work time.Duration // of the slowest call of change
+	timed := func(read []OpResult) ([]Op, error) {
+		began := time.Now()
+		writes, err := change(read)
+		work = max(work, time.Since(began))
+		return writes, err
+	}
 	for {
-		conflict, err := c.tryUpdate(ctx, gets, change, opts, reservation)
+		conflict, err := c.tryUpdate(ctx, gets, timed, opts, reservation, 2*work)
 		if !conflict {
 			return err
 		}
@@ -45,9 +54,10 @@ func (c *Client) Update(ctx context.Context, keys [][]byte, change func(read []O
 }
 
 // tryUpdate is one try of Update.
-func (c *Client) tryUpdate(ctx context.Context, gets []Op, change func([]OpResult) ([]Op, error), opts []Option, reservation Reservation,
+func (c *Client) tryUpdate(ctx context.Context, gets []Op, change func([]OpResult) ([]Op, error), opts []Option,
+	reservation Reservation, extra time.Duration,
 ) (conflict bool, err error) {
-	read, err := c.atomic(ctx, gets, []Option{Reserve(reservation)}, reservation != 0)
+	read, err := c.atomic(ctx, gets, []Option{ReserveLonger(reservation, extra)}, reservation != 0)
 	if errors.Is(err, errChanged) {
 		return true, nil
 	}

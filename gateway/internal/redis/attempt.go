@@ -80,6 +80,7 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 		at.memory.release(at.memory.used)
 	}()
 	err := at.endService(tasks, at.run(tasks))
+	at.endReservation()
 	if errors.Is(err, errWatchFailed) {
 		tasks[0].answer = resp.NullArray
 		return nil
@@ -119,6 +120,7 @@ func (at *attempt) run(tasks []*task) error {
 				continue
 			}
 		}
+		at.lessons.work = max(at.lessons.work, time.Since(at.workBegan))
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -32,7 +31,7 @@ func (at *attempt) commit(watched map[string]client.Condition) error {
 		at.first = newParcel().add(at.messages)
 		// The first key's partition decides the transaction, and locks none of its keys. So publishers do not wait for each other.
 		err = at.broker.send(at.first.parcel, func(op client.Op) error { return at.writeIf(slices.Insert(ops, 0, op), watched) })
-	case len(ops) == 0 || !writes && at.reads <= 1 && len(watched) == 0 && at.reservation == 0:
+	case len(ops) == 0 || !writes && at.reads <= 1 && len(watched) == 0:
 	default:
 		err = at.writeIf(ops, watched)
 	}
@@ -82,6 +81,9 @@ func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops
 // writeIf is write, and tells a changed key of WATCH from other conflicts.
 func (at *attempt) writeIf(ops []client.Op, watched map[string]client.Condition) error {
 	results, err := at.write(ops)
+	if at.holds && (err == nil || slices.ContainsFunc(ops, func(op client.Op) bool { return op.Kind != client.OpCheck })) {
+		at.holds = false // a write ends the reservation even if it fails, but checks stop at the first partition that has changed
+	}
 	if kverr.CodeOf(err) != kverr.PreconditionFailed {
 		return err
 	}
@@ -126,20 +128,6 @@ func (at *attempt) renewAbsence(watched map[string]client.Condition, key string)
 		}
 	}
 	return errWaitedTooLong
-}
-
-// conflict notes that other writers have changed keys, and returns errConflict. These writers could win every time, so the next
-// try reserves the keys. For a second, the other attempts of this gateway do so too.
-func (at *attempt) conflict(keys ...string) error {
-	const most = 64
-	for _, key := range keys[:min(len(keys), most)] {
-		at.hot.add(strings.Clone(key))
-		at.lessons.contested = append(at.lessons.contested, key)
-	}
-	at.lessons.used = append(at.lessons.used, at.undeclared...)
-	slices.SortFunc(at.lessons.used, func(a, b use) int { return strings.Compare(a.key, b.key) })
-	at.lessons.used = slices.CompactFunc(at.lessons.used, func(a, b use) bool { return a.key == b.key })
-	return errConflict
 }
 
 // versionOf returns the version that a condition of WATCH requires; 0: the key must be absent.

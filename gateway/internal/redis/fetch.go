@@ -26,6 +26,8 @@ type reading struct {
 	headOnly    bool // no command needs a value
 	reservation client.Reservation
 	reserved    []string
+	holds       bool      // the reservation was made, and no commit has ended it
+	workBegan   time.Time // after the wait for a reservation
 
 	undeclared []use
 	guesses    int      // passes that may still guess
@@ -76,7 +78,7 @@ func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 			wanted = append(wanted, u)
 		}
 	}
-	keys, err := at.reserve(wanted, lessons.contested)
+	keys, err := at.reserve(wanted)
 	for _, key := range at.reserved {
 		if !seen[key] { // the commit ends the reservation of each key that has a slot
 			uses = append(uses, use{key, command.Looks})
@@ -85,36 +87,12 @@ func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 	if err != nil {
 		return nil, err
 	}
-	return uses, at.learn(keys)
-}
-
-// reserve reads those keys that other writers change all the time, and makes these writers wait for this attempt. The other keys of
-// their partitions come in the same request. It returns the keys that it has not read.
-func (at *attempt) reserve(uses []use, contested []string) (rest []string, err error) {
-	var table *ring.Table
-	var hot map[ring.PartitionID]bool
-	if len(contested) > 0 || at.writes && !at.hot.empty() {
-		table, hot = at.Client.Table(), map[ring.PartitionID]bool{}
-		for _, u := range uses {
-			if u.access&unwritable == 0 && (at.writes && at.hot.has(u.key) || slices.Contains(contested, u.key)) {
-				hot[partitionOf(table, u.key)] = true
-			}
-		}
+	at.workBegan = time.Now()
+	pages, err := at.pagesWith(keys)
+	if err != nil {
+		return nil, err
 	}
-	for _, u := range uses {
-		if len(hot) > 0 && u.access&unwritable == 0 && hot[partitionOf(table, u.key)] {
-			at.reserved = append(at.reserved, u.key)
-		} else {
-			rest = append(rest, u.key)
-		}
-	}
-	if len(at.reserved) == 0 {
-		return rest, nil
-	}
-	at.reservation = client.NewReservation()
-	return rest, at.record(at.reserved, func() ([]client.OpResult, error) {
-		return at.readAtomic(at.ctx, at.reserved, client.Reserve(at.reservation))
-	})
+	return uses, at.learn(append(keys, pages...))
 }
 
 // fetch gives each key a slot, and fills those that a command needs.
@@ -198,7 +176,7 @@ func (at *attempt) learn(keys []string) error {
 		return nil
 	}
 	return at.record(keys, func() ([]client.OpResult, error) {
-		if at.writes && len(keys) > 1 {
+		if at.writes && !at.lessons.onlyReads && len(keys) > 1 {
 			return at.readApart(keys)
 		}
 		return at.readTogether(at.ctx, keys)

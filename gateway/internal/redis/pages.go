@@ -34,6 +34,22 @@ func (h pageHost) Charge(keys, bytes int) error {
 }
 
 func (h pageHost) Read(pages []tree.Page) ([]string, error) {
+	values, err := h.read(pages)
+	if err == nil && h.lessons.onlyReads {
+		h.notePages(pages, values)
+	}
+	return values, err
+}
+
+// inMemory returns a page that came with its head, or that is in the cache.
+func (h pageHost) inMemory(page tree.Page) (string, bool) {
+	if r := h.known[page.Key]; r != nil && r.Err == nil && tree.StampOf(resp.Text(r.Value.Value)) == page.Stamp {
+		return resp.Text(r.Value.Value), true
+	}
+	return h.pages.get(page)
+}
+
+func (h pageHost) read(pages []tree.Page) ([]string, error) {
 	if h.ctx.Err() != nil {
 		return nil, h.outOfTime(h.tookTooLong())
 	}
@@ -42,7 +58,7 @@ func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 	var places []int
 	for i, page := range pages {
 		var cached bool
-		if values[i], cached = h.pages.get(page); !cached {
+		if values[i], cached = h.inMemory(page); !cached {
 			missing, places = append(missing, page.Key), append(places, i)
 		}
 	}

@@ -128,10 +128,3 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 		}
 	}
 }
-
-// lessons is what an attempt learns from the earlier tries of its tasks.
-type lessons struct {
-	contested  []string // keys that another writer has changed: the attempt reserves them
-	used       []use    // keys that scripts did not declare: the attempt reads them at its start
-	mostServed int      // waiters
-}

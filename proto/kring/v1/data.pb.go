@@ -205,9 +205,11 @@ type Request struct {
 	NoDefaultTtl bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
 	// A transaction of gets within one partition fails with VALUE_TOO_LARGE if its values exceed this many bytes. 0: only the
 	// limit of 16 MiB applies. Nodes of earlier releases ignore it.
-	ReadLimit     uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReadLimit uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
+	// The reservation of a transaction of gets lasts so much longer, at most 500 ms. Nodes of earlier releases ignore it.
+	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
@@ -383,6 +385,13 @@ func (x *Request) GetNoDefaultTtl() bool {
 func (x *Request) GetReadLimit() uint32 {
 	if x != nil {
 		return x.ReadLimit
+	}
+	return 0
+}
+
+func (x *Request) GetReserveExtraMillis() uint32 {
+	if x != nil {
+		return x.ReserveExtraMillis
 	}
 	return 0
 }
@@ -1663,7 +1672,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xcb\a\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xfd\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1691,7 +1700,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\vreservation\x18\x13 \x01(\x06R\vreservation\x12$\n" +
 	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x12\x1d\n" +
 	"\n" +
-	"read_limit\x18P \x01(\rR\treadLimit\x1a\xfa\x01\n" +
+	"read_limit\x18P \x01(\rR\treadLimit\x120\n" +
+	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +

@@ -228,6 +228,13 @@ func (m *Request) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ReserveExtraMillis != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReserveExtraMillis))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0x88
+	}
 	if m.ReadLimit != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReadLimit))
 		i--
@@ -1676,6 +1683,9 @@ func (m *Request) SizeVT() (n int) {
 	if m.ReadLimit != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.ReadLimit))
 	}
+	if m.ReserveExtraMillis != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.ReserveExtraMillis))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3086,6 +3096,25 @@ func (m *Request) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ReadLimit |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 81:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ReserveExtraMillis", wireType)
+			}
+			m.ReserveExtraMillis = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ReserveExtraMillis |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -7036,6 +7065,25 @@ func (m *Request) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ReadLimit |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 81:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ReserveExtraMillis", wireType)
+			}
+			m.ReserveExtraMillis = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ReserveExtraMillis |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
