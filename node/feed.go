@@ -145,7 +145,7 @@ func (n *Node) Feed(stream feedStream) error {
 func (f *feed) serve() (err error) {
 	requests, ended := make(chan *kringv1.FeedRequest), make(chan error, 1)
 	f.node.receiving.Go(func() { ended <- f.receive(requests) })
-	// A tick reads every followed partition. If the ticks of many feeds came together, they would delay new changes.
+	// A tick looks at every followed partition. If the ticks of many feeds came together, they would delay new changes.
 	ticker, rested := time.NewTicker(backoff.Phase(feedEvery)), time.NewTimer(0)
 	defer ticker.Stop()
 	defer rested.Stop()
@@ -162,7 +162,7 @@ func (f *feed) serve() (err error) {
 			changed = f.changed
 		case <-ticker.C:
 			ticker.Reset(feedEvery)
-			err = f.sendProgress(slices.Collect(maps.Values(f.followed)))
+			err = f.sendProgress(f.unsettled())
 		case err = <-ended:
 		case <-f.node.closing:
 			err = kverr.New(kverr.Unavailable, "this node is stopping")
@@ -280,6 +280,16 @@ func (f *feed) sendNew() error {
 		}
 	}
 	return nil
+}
+
+// unsettled returns the cursors that have something to read or to report.
+func (f *feed) unsettled() (cursors []*cursor) {
+	for id, c := range f.followed {
+		if c.sent != c.read || c.read != f.history.LastApplied(id) {
+			cursors = append(cursors, c)
+		}
+	}
+	return cursors
 }
 
 // sendProgress tells the client how far the feed has read. It also marks the partitions, because a snapshot or a jump

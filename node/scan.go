@@ -119,7 +119,7 @@ func (n *Node) scannedPartitions(req *kringv1.ScanRequest) ([]ring.PartitionID, 
 	if len(req.GetPartitions()) == 0 || len(req.GetPartitions()) > int(count) {
 		return nil, kverr.Newf(kverr.BadRequest, "%d partitions in a listing: name 1 to %d", len(req.GetPartitions()), count)
 	}
-	seen := make(map[uint32]bool, len(req.GetPartitions()))
+	seen := make([]bool, count)
 	out := make([]ring.PartitionID, 0, len(req.GetPartitions()))
 	for _, p := range req.GetPartitions() {
 		if p.GetId() >= count || seen[p.GetId()] {
@@ -161,46 +161,54 @@ func (n *Node) mayAnswer(
 		patience = min(patience, time.Duration(millis)*time.Millisecond)
 	}
 	wait := &scanWait{done: make(chan struct{})}
-	wait.left.Store(int64(len(req.GetPartitions())))
-	requests := make([]request, len(req.GetPartitions()))
-	reads := make([]replica.Read, len(requests))
-	for i, p := range req.GetPartitions() {
-		requests[i].sink = wait
-		reads[i] = replica.Read{
-			Token: &requests[i], Partition: ring.PartitionID(p.GetId()), Epoch: ring.Epoch(p.GetEpoch()),
-			Deadline: at + replica.Time(patience), ReadAt: at,
-		}
-	}
+	wait.left.Store(1) // until all partitions are asked
+	// Each watching client asks about all partitions every 2 s, and nearly all answer at once. A request for each of them would
+	// keep the garbage collector busy, which delays changes.
+	var open []scanned
+	committed = make([]uint64, len(req.GetPartitions()))
 	n.engine.do(func(t replica.Time, core *replica.Core) {
-		for i := range reads {
-			core.Step(t, &reads[i])
+		r, read := &request{sink: wait}, new(replica.Read)
+		for i, p := range req.GetPartitions() {
+			*read = replica.Read{
+				Token: r, Partition: ring.PartitionID(p.GetId()), Epoch: ring.Epoch(p.GetEpoch()),
+				Deadline: at + replica.Time(patience), ReadAt: at,
+			}
+			core.Step(t, read)
+			if read.Result == replica.ReadAllowed {
+				committed[i] = read.Committed
+				continue
+			}
+			wait.left.Add(1)
+			open = append(open, scanned{i, r, read})
+			r, read = &request{sink: wait}, new(replica.Read)
 		}
 	})
-	for i := range reads {
-		switch reads[i].Result {
-		case replica.ReadAllowed:
-			requests[i].response.Committed = reads[i].Committed
-			wait.respond(nil)
-		case replica.ReadRefused:
-			requests[i].finish(&reads[i].Answer)
-		case replica.ReadWaits:
+	for _, s := range open {
+		if s.read.Result == replica.ReadRefused {
+			s.request.finish(&s.read.Answer)
 		}
 	}
+	wait.respond(nil)
 	select {
 	case <-wait.done:
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}
-	committed = make([]uint64, len(requests))
-	for i := range requests {
-		committed[i] = requests[i].response.Committed
-		if requests[i].response.Code != 0 {
-			refused = append(refused, &kringv1.ScanResponse_Refusal{
-				Partition: req.GetPartitions()[i].GetId(), Answer: &requests[i].response,
-			})
+	for _, s := range open {
+		answer := &s.request.response
+		committed[s.index] = answer.Committed
+		if answer.Code != 0 {
+			refused = append(refused, &kringv1.ScanResponse_Refusal{Partition: req.GetPartitions()[s.index].GetId(), Answer: answer})
 		}
 	}
 	return refused, committed, nil
+}
+
+// scanned is a partition of a scan that the protocol has not allowed at once.
+type scanned struct {
+	index   int // in the scan's request
+	request *request
+	read    *replica.Read
 }
 
 // scanWait is the sink of a scan's requests. done is closed when all are answered.

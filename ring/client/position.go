@@ -52,16 +52,20 @@ func (s scope) checksum(b []byte) uint64 {
 }
 
 func (s scope) encode(seqs []uint64) Position {
-	median := medianOf(seqs)
-	folded := make([]uint64, len(seqs))
-	for i, seq := range seqs {
+	scratch := slices.Clone(seqs)
+	median := medianOf(scratch)
+	fold := func(seq uint64) uint64 {
 		d := int64(seq - median)
-		folded[i] = uint64(d<<1 ^ d>>63)
+		return uint64(d<<1 ^ d>>63)
 	}
-	k := bits.Len64(medianOf(folded))
+	for i, seq := range scratch {
+		scratch[i] = fold(seq)
+	}
+	k := bits.Len64(medianOf(scratch))
 	w := bitString{bytes: append(binary.AppendUvarint([]byte{positionFormat}, median), byte(k))}
 	w.at = 8 * len(w.bytes)
-	for _, d := range folded {
+	for _, seq := range seqs {
+		d := fold(seq)
 		n := bits.Len64(d >> k)
 		w.write(^uint64(0), n)
 		w.write(0, 1)
@@ -70,10 +74,10 @@ func (s scope) encode(seqs []uint64) Position {
 	return Position(base64.RawURLEncoding.EncodeToString(binary.LittleEndian.AppendUint64(w.bytes, s.checksum(w.bytes))))
 }
 
+// medianOf sorts numbers, and returns the middle one.
 func medianOf(numbers []uint64) uint64 {
-	sorted := slices.Clone(numbers)
-	slices.Sort(sorted)
-	return sorted[len(sorted)/2]
+	slices.Sort(numbers)
+	return numbers[len(numbers)/2]
 }
 
 // decode returns nil unless p is a position of s.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
@@ -69,14 +70,25 @@ func newStall(t *ring.Table, partitions []ring.PartitionID, watched int, offline
 	return s
 }
 
+// questions has requests whose answers have arrived. New ones would be a quarter of a watching client's garbage.
+var questions = sync.Pool{New: func() any {
+	return &kringv1.ScanRequest{Positions: true, TimeoutMillis: uint32(confirmLease.Milliseconds())}
+}}
+
 // question returns the request with which the node of f confirms its partitions; nil: it has none.
 func (h *hub) question(f *feed) *kringv1.ScanRequest {
-	req := &kringv1.ScanRequest{Positions: true, TimeoutMillis: uint32(confirmLease.Milliseconds())}
+	req, count := questions.Get().(*kringv1.ScanRequest), 0
 	for id := range h.partitions {
-		if h.partitions[id].feed == f {
-			req.Partitions = append(req.Partitions, &kringv1.ScanRequest_Partition{Id: uint32(id), Epoch: uint64(h.table.Partitions[id].Epoch)})
+		if h.partitions[id].feed != f {
+			continue
 		}
+		if count == len(req.Partitions) {
+			req.Partitions = append(req.Partitions, new(kringv1.ScanRequest_Partition))
+		}
+		req.Partitions[count].Id, req.Partitions[count].Epoch = uint32(id), uint64(h.table.Partitions[id].Epoch)
+		count++
 	}
+	req.Partitions, req.From, req.To = req.Partitions[:count], nil, nil
 	if len(req.Partitions) == 0 {
 		return nil
 	}
@@ -235,6 +247,7 @@ func (fs *feeds) keepConfirming(ctx context.Context, f *feed) {
 			fs.client.overlay(r.GetAnswer().GetConfiguration())
 		}
 		fs.do(func(h *hub) { h.confirmed(f, req, resp) })
+		questions.Put(req)
 	}
 }
 

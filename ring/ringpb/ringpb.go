@@ -4,6 +4,7 @@ package ringpb
 
 import (
 	"fmt"
+	"slices"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -117,7 +118,37 @@ func ToTable(t *kringv1.Table) (*ring.Table, error) {
 		}
 		out.Partitions = append(out.Partitions, ToPartition(p))
 	}
+	compact(out)
 	return out, nil
+}
+
+// compact puts the in-sync sets into one array, and lets all replicas of a node share its name. Every client keeps a table, and
+// each garbage collection follows all its pointers.
+func compact(t *ring.Table) {
+	names := make(map[ring.NodeID]ring.NodeID, len(t.Members))
+	shared := func(r ring.Replica) ring.Replica {
+		name, known := names[r.Node]
+		if !known {
+			name, names[r.Node] = r.Node, r.Node
+		}
+		return ring.Replica{Node: name, Store: r.Store}
+	}
+	count := 0
+	for i := range t.Partitions {
+		count += len(t.Partitions[i].InSync)
+	}
+	all := make([]ring.Replica, 0, count)
+	t.Partitions = slices.Clone(t.Partitions) // without the spare room of append
+	for i := range t.Partitions {
+		p, from := &t.Partitions[i], len(all)
+		for _, r := range p.InSync {
+			all = append(all, shared(r))
+		}
+		p.Primary = shared(p.Primary)
+		if len(all) > from {
+			p.InSync = slices.Clip(all[from:])
+		}
+	}
 }
 
 func fromReplicas(rs []ring.Replica) []*kringv1.Replica {

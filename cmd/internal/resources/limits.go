@@ -45,10 +45,20 @@ func TuneGC(garbage int) {
 	if memory := Memory(); memory > 0 && os.Getenv("GOMEMLIMIT") != "off" {
 		debug.SetMemoryLimit(memory)
 	}
-	if garbage > 0 && os.Getenv("GOGC") == "" {
+	switch {
+	case os.Getenv("GOGC") != "":
+	case garbage > 0:
 		debug.SetGCPercent(garbage)
+	default:
+		ballast = make([]byte, min(Memory()/ballastShare, maxBallast))
 	}
 }
+
+// ballast counts as memory in use, and so allows as much more garbage. It is never touched, so it takes no memory itself. A new
+// node has a small heap, and would otherwise collect many times a second while it receives its copies.
+var ballast []byte
+
+const ballastShare, maxBallast = 64, 32 << 20
 
 // Outside lowers the memory limit of Go's runtime by what the process uses outside Go's heap, but not below a quarter
 // of Memory.
