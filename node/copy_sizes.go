@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -13,6 +14,8 @@ import (
 const (
 	surveyWork     = 16 << 20
 	surveyCopyWork = surveyWork / 8
+	// All nodes measure at the same moment. So they rest between two copies, and let requests pass. surveyRest is the sum.
+	surveyRest = 400 * time.Millisecond
 )
 
 // copyMeasurer is a store that can measure a copy.
@@ -93,6 +96,7 @@ func measureCopies(store copyMeasurer, ids []ring.PartitionID, sizes *kringv1.Co
 			return err
 		}
 		sizes.Bytes, left = append(sizes.Bytes, bytes), left-work
+		time.Sleep(surveyRest * time.Duration(min(work, surveyCopyWork)) / surveyWork)
 	}
 	measured := slices.Sorted(slices.Values(sizes.Bytes))
 	for len(sizes.Bytes) < len(ids) {

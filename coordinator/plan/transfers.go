@@ -166,8 +166,8 @@ func repairsOf(t *ring.Table, v View) map[ring.NodeID][]uint32 {
 }
 
 // fetchesApart spreads the small copies that one decision starts, while clients send requests. If a node took them all at once,
-// its writes would wait for a core until the last one is stored.
-const fetchesApart = 7 * time.Millisecond
+// its writes would wait for a core until the last one is stored. A small copy costs its two nodes about 8 ms of CPU time.
+const fetchesApart = 16 * time.Millisecond
 
 // Limits returns the transfer limits for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
