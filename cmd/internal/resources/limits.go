@@ -56,7 +56,7 @@ func TuneGC(garbage int) {
 
 // ballast counts as memory in use, and so allows as much more garbage. It is never touched, so it takes no memory itself. A new
 // node has a small heap, and would otherwise collect many times a second while it receives its copies.
-var ballast []byte
+var ballast []byte //nolint:unused // only the garbage collector looks at it
 
 const ballastShare, maxBallast = 64, 32 << 20
 

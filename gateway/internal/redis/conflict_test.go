@@ -56,16 +56,16 @@ func TestReadOnlyTokenReadsABusyTree(t *testing.T) {
 func TestFailedAttemptEndsItsReservation(t *testing.T) {
 	d := open(t, newMemory())
 	p := d.dial()
-	d.store.once(anyWrite, func() { d.store.set(t, "a", "other") })
-	p.expect("append a ! => :6")
 	var checks atomic.Int64
+	var changed atomic.Bool
 	d.store.intercept(func(_ context.Context, ops []client.Op) error {
 		if ops[0].Kind == client.OpCheck {
 			checks.Add(1)
+		} else if anyWrite(ops) && changed.CompareAndSwap(false, true) {
+			d.store.set(t, "a", "other")
 		}
 		return nil
 	})
-	before := d.store.reservations.Load()
-	p.requireAnswer("-LIMIT…", p.do("eval", "while true do end", "1", "a"))
-	require.Equal(t, d.store.reservations.Load()-before, checks.Load())
+	p.requireAnswer("-LIMIT…", p.do("eval", "local v = redis.call('get', 'a') while v do end redis.call('set', 'a', 1)", "1", "a"))
+	require.Equal(t, []int64{1, 1}, []int64{d.store.reservations.Load(), checks.Load()})
 }
