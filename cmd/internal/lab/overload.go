@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/resources"
 )
 
 const (
@@ -78,6 +79,11 @@ func (f *compareFlags) overloadSystem(ctx context.Context, dir string, s experim
 		System: s.Name, Dir: dir, Binaries: f.binaries, Keys: d.Keys, ValueSize: d.ValueSize, Seed: d.Seed, Connections: overloadOpen,
 	})
 	if err != nil {
+		return err
+	}
+	// The turn is the generator, and its children are the servers. On shared cores, the generator times out before it has read
+	// answers that have arrived.
+	if err := resources.SplitCores(); err != nil {
 		return err
 	}
 	closed, err := turn.Do(ctx, experiment.Step{Workload: "put", Workers: overloadCallers, WarmUp: d.WarmUp, Duration: d.Duration})

@@ -1,0 +1,58 @@
+package resources
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+// SplitCores gives half of this process's cores to its children, and the others to their children. With one core, it does nothing.
+func SplitCores() error {
+	var first, second unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &second); err != nil || second.Count() < 2 {
+		return os.NewSyscallError("sched_getaffinity", err)
+	}
+	for core := 0; first.Count()+1 < second.Count(); core++ {
+		if second.IsSet(core) {
+			first.Set(core)
+			second.Clear(core)
+		}
+	}
+	all, err := procfs.AllProcs()
+	if err != nil {
+		return err
+	}
+	parents := map[int]int{}
+	for _, p := range all {
+		if stat, err := p.Stat(); err == nil { // otherwise it has ended, or belongs to another user
+			parents[p.PID] = stat.PPID
+		}
+	}
+	for pid, parent := range parents {
+		switch os.Getpid() {
+		case parent:
+			err = errors.Join(err, bind(pid, &first))
+		case parents[parent]:
+			err = errors.Join(err, bind(pid, &second))
+		}
+	}
+	return err
+}
+
+// bind binds all threads of a process to cores. A process or thread that has ended is no error.
+func bind(pid int, cores *unix.CPUSet) error {
+	threads, err := procfs.AllThreads(pid)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, t := range threads {
+		if err := unix.SchedSetaffinity(t.PID, cores); err != nil && !errors.Is(err, unix.ESRCH) {
+			return fmt.Errorf("bind process %d to its cores: %w", pid, err)
+		}
+	}
+	return nil
+}
