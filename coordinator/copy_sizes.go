@@ -12,6 +12,7 @@ import (
 
 const (
 	surveyEvery    = 30 * time.Second // while copies have to move
+	surveyRecent   = 5 * time.Second  // operations that start within this time share a survey
 	surveyPatience = 2 * time.Second  // how long the start of an operation waits for the nodes
 	surveySilence  = time.Second      // it does not wait for a node that has been silent for this long
 )
@@ -90,11 +91,24 @@ func (s *copySizes) take(t *ring.Table, told *kringv1.CopySizes) {
 	}
 }
 
+// younger reports whether the last survey began less than age ago.
+func (s *copySizes) younger(age time.Duration, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.survey != 0 && now.Sub(s.begun) < age
+}
+
 // refresh starts a survey and waits for the nodes, at most for surveyPatience. Late nodes keep their earlier sizes.
-func (s *copySizes) refresh(ctx context.Context) {
+//
+// If another operation is open, a recent survey is enough. While the second of two drains waited, the first would move copies
+// to its node.
+func (s *copySizes) refresh(ctx context.Context, othersOpen bool) {
+	now := time.Now()
+	if othersOpen && s.younger(surveyRecent, now) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, surveyPatience)
 	defer cancel()
-	now := time.Now()
 	survey := s.begin(0, now)
 	for changed := s.awaited(survey, now); changed != nil; changed = s.awaited(survey, now) {
 		select {

@@ -25,7 +25,7 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Equal(t, []uint64{7, 7, 7}, sizes())
 
 		begun, done := time.Now(), make(chan struct{})
-		go func() { s.refresh(t.Context()); close(done) }()
+		go func() { s.refresh(t.Context(), false); close(done) }()
 		synctest.Wait()
 		survey := beat("n1", &kringv1.CopySizes{})
 		require.NotZero(t, survey)
@@ -35,10 +35,17 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Zero(t, time.Since(begun), "an older release is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
-		s.refresh(t.Context())
+		s.refresh(t.Context(), true)
+		require.Zero(t, time.Since(begun), "operations in a row share a survey")
+		s.refresh(t.Context(), false)
 		require.Equal(t, surveyPatience, time.Since(begun), "n1 does not answer")
-		s.refresh(t.Context())
+		s.refresh(t.Context(), false)
 		require.Equal(t, surveyPatience, time.Since(begun), "a silent node is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
+
+		time.Sleep(surveyRecent)
+		before := s.survey
+		s.refresh(t.Context(), true)
+		require.Greater(t, s.survey, before, "an old survey is not shared")
 	})
 }

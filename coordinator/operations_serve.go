@@ -48,7 +48,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	c.sizes.refresh(ctx)
+	c.sizes.refresh(ctx, slices.ContainsFunc(c.machine.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
 	trial := c.machine.times()
 	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)
