@@ -222,6 +222,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 		for more := true; more; {
 			var err error
 			frame = replica.Frame{Appends: frame.Appends[:0], Acks: frame.Acks[:0], Messages: frame.Messages[:0], Pace: pace}
+			frame.PreferSnapshots = l.node.pacer.yieldsToClients()
 			pace.reset()
 			if more, err = l.node.engine.collect(l.peer, &frame); err != nil {
 				l.node.engine.fail(fmt.Errorf("node: the log cannot be read, so this node stops: %w", err))

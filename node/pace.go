@@ -203,6 +203,13 @@ func (p *pacer) fetchesApart() time.Duration {
 	return time.Duration(p.told.GetFetchesApartMicros()) * time.Microsecond
 }
 
+// yieldsToClients reports whether the coordinators pace transfers for the sake of clients, and this node sends no repair.
+func (p *pacer) yieldsToClients() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.told.GetFetchesApartMicros() > 0 && len(p.repair) == 0
+}
+
 // linkPace applies the limits to what one link sends. It records how long something has to be held back.
 type linkPace struct {
 	pacer *pacer

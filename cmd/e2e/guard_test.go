@@ -46,7 +46,9 @@ func figureGuard(t *testing.T) {
 			out.column(name, slices.Concat(o.latencies(), o.pace())...)
 			require.Empty(t, o.tally.early)
 			r.conclude(stop())
-			r.requireNoFailure(&o, name)
+			if guarded { // without the guard, failures are a result, and the table shows them
+				r.requireNoFailure(&o, name)
+			}
 		})
 	}
 	t.Run("no load", func(t *testing.T) {

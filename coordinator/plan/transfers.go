@@ -185,9 +185,20 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		FetchesApartMicros:   uint32(apart.Microseconds()),
 		BytesPerSecond:       max(uint64(rate), 1), // 0 would mean no limit
 		RepairBytesPerSecond: max(uint64(rate), m.settings.GetRepairFloorBytesPerSecond(), 1),
-		Transfers:            m.settings.GetTransfersPerNode(),
+		Transfers:            m.atOnce(),
 		Repairs:              m.repairs[id],
 	}
+}
+
+// atOnce returns how many snapshots a node may send at once, and receive at once. The guard's share applies to that number too.
+// The rate alone would not protect the link of a joiner, because it limits each of many senders. During a repair, all places
+// stay open, so that no slow move holds the only one. The caller must hold mu.
+func (m *Moves) atOnce() uint32 {
+	all := m.settings.GetTransfersPerNode()
+	if len(m.repairs) > 0 {
+		return all
+	}
+	return max(uint32(float64(all)*m.guard.share), 1)
 }
 
 // Report adds the transfers and the state of the guard to resp. A transfer has a reason only if its partition lacks

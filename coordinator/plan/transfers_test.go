@@ -131,6 +131,13 @@ func TestLimits(t *testing.T) {
 	look(viewOf(table, Failed, "n2"), 1, 20_000, moving)
 	require.Equal(t, []uint32{1}, m.Limits(other).Repairs, "one of its copies has failed")
 	require.Positive(t, m.Limits("n5").BytesPerSecond)
+	require.EqualValues(t, state.DefaultTransfersPerNode, m.Limits("n4").Transfers, "a repair waits for no move")
+
+	table.Partitions[0].Joining = nil
+	look(viewOf(table, Healthy), 1, 20_000, moving)
+	require.EqualValues(t, 1, m.Limits("n4").Transfers, "the joiner fetches from one sender at a time")
+	look(viewOf(table, Healthy), 90, 1000, moving)
+	require.EqualValues(t, state.DefaultTransfersPerNode, m.Limits("n4").Transfers)
 }
 
 func TestMeter(t *testing.T) {

@@ -42,7 +42,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			continue // until the promise is durable (rule 6), or until the jump; syncedTo or jumpIfReady marks it as due again
 		}
 		allowance, paced := c.allowance(p, m, f.Pace)
-		if allowance == 0 && m.knows || !q.hasEntries(&c.loader, p, m, allowance) {
+		if allowance == 0 && m.knows || !m.skipsLog(p, f) && !q.hasEntries(&c.loader, p, m, allowance) {
 			m.due = true
 			q.due = append(q.due, p)
 			held++
@@ -149,7 +149,9 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 		config := p.config
 		a.Configuration = &config
 	}
-	if used, err = c.entriesFor(p, m, &a, m.lastAllowed(p, allowance), room); err != nil {
+	if m.skipsLog(p, f) {
+		m.needsSnapshot, a.FetchSnapshot = true, true
+	} else if used, err = c.entriesFor(p, m, &a, m.lastAllowed(p, allowance), room); err != nil {
 		return 0, err
 	}
 	m.next += uint64(len(a.Entries))
@@ -160,6 +162,15 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 	}
 	f.Appends = append(f.Appends, a)
 	return used, nil
+}
+
+// snapshotWorth is the least number of entries that a snapshot replaces without need. Fewer are cheaper to send.
+const snapshotWorth = 16
+
+// skipsLog reports whether m is to fetch a snapshot, although the log may still hold all that m lacks. For the protocol, this
+// is the same as a log whose first entry was trimmed.
+func (m *member) skipsLog(p *partition, f *Frame) bool {
+	return f.PreferSnapshots && !m.inSync && m.next == 1 && m.match == 0 && p.applied >= snapshotWorth
 }
 
 // joinerWindow bounds the bytes that a joiner was sent and has not acked. Nothing else bounds them, because no request

@@ -21,6 +21,7 @@ type rig struct {
 	// appendsLost is a node whose appends get lost while everything else arrives.
 	appendsLost ring.NodeID
 	pace        Pace        // for the frames of all nodes
+	snapshots   bool        // the same, for Frame.PreferSnapshots
 	transcript  *transcript // nil: none is written
 }
 
@@ -138,7 +139,7 @@ func (r *rig) drain(i int) (moved bool) {
 
 func (r *rig) send(n *rigNode, to ring.Replica) {
 	for more := true; more; {
-		f := Frame{Pace: r.pace}
+		f := Frame{Pace: r.pace, PreferSnapshots: r.snapshots}
 		var err error
 		more, err = n.core.Collect(r.now, to, &f)
 		require.NoError(r.t, err)

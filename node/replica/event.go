@@ -374,6 +374,9 @@ type Frame struct {
 	Messages  []*txn.Message   // of transactions across partitions
 
 	Pace Pace // set by the caller of Collect; nil: nothing is held back
+	// If the caller of Collect sets PreferSnapshots, joiners without entries fetch snapshots. A joiner fetches only as fast as
+	// its link allows. Entries are pushed by all primaries at once, and delay the clients' writes on that link.
+	PreferSnapshots bool
 }
 
 // Pace limits how fast joiners catch up. No request waits for them, but they share disks and network with other

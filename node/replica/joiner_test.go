@@ -177,3 +177,36 @@ func TestRepeatsTakeOnePlace(t *testing.T) {
 	require.Len(t, c.ids.attempts.highest, 1)
 	require.Equal(t, 1, c.ids.attempts.order.len())
 }
+
+// TestEmptyJoinerSkipsTheLog adds a joiner to a partition whose whole log is still there.
+func TestEmptyJoinerSkipsTheLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		preferred        bool
+		entries, fetches int
+	}{
+		"preferred":     {true, snapshotWorth, 1},
+		"not preferred": {false, snapshotWorth, 0},
+		"few entries":   {true, snapshotWorth / 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.snapshots = c.preferred
+			config := r.partition(1, 0)
+			joiner := config.InSync[2:]
+			config.InSync = config.InSync[:2]
+			r.configure(config)
+			r.settle()
+			r.pass(2 * tickEvery)
+			for range c.entries {
+				r.put(0, "w", "a", 1, nil)
+				r.settle()
+			}
+			config.Epoch, config.Joining = 2, joiner
+			r.configure(config)
+			r.settle()
+			r.pass(2 * tickEvery)
+			require.Len(t, r.nodes[2].fetches, c.fetches)
+			require.Equal(t, c.fetches == 0, r.nodes[2].core.partitions[0].last >= uint64(c.entries), "it has got the log")
+		})
+	}
+}

@@ -407,6 +407,7 @@ func (n *simNode) send(to *simNode) {
 	pace := &simPace{node: n}
 	if n.w.paced {
 		f.Pace = pace
+		f.PreferSnapshots = time.Duration(n.clock())/time.Second%3 != 0
 	}
 	more, err := n.core.Collect(n.clock(), l.peer, &f)
 	if pace.held {
