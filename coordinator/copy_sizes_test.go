@@ -43,7 +43,7 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Equal(t, surveyPatience, time.Since(begun), "a silent node is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
-		time.Sleep(surveyRecent)
+		time.Sleep(surveyRecent) //nolint:forbidigo // the clock is simulated
 		before := s.survey
 		s.refresh(t.Context(), true)
 		require.Greater(t, s.survey, before, "an old survey is not shared")

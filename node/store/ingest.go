@@ -5,24 +5,31 @@ import (
 	"time"
 )
 
-// ingestEvery is the time between two ingestions while several installs are in progress.
-const ingestEvery = 100 * time.Millisecond
+const (
+	ingestEvery    = 100 * time.Millisecond // between two ingestions that are not full, while several installs are in progress
+	ingestInstalls = 8                      // in a full ingestion
+	ingestRestMax  = time.Second
+)
 
 // ingester lets installs that finish at about the same time share one ingestion. An ingestion and its record in the synced file
 // take four syncs, which cost more than the data of a small copy.
+//
+// During an ingestion, Pebble completes no write, and a second ingestion waits in a busy loop. So ingestions are small and run one
+// at a time. After each, writes get as much time as it took.
 type ingester struct {
 	ingest func(paths []string) error
 
 	mu     sync.Mutex
-	open   *ingestion // accepts more tables; nil: there is none
-	last   time.Time  // when the last one began
-	shared bool       // it had several installs, so more are likely to follow
+	newest *ingestion // nil: there was none
 }
 
 type ingestion struct {
 	paths    []string
 	installs int
-	done     chan struct{} // closed when err is set
+	begun    time.Time     // zero: it accepts tables until it is full
+	full     chan struct{} // closed by the last install that fits
+	done     chan struct{} // closed when err and rested are set
+	rested   time.Time     // the next ingestion does not begin earlier
 	err      error
 }
 
@@ -30,25 +37,46 @@ type ingestion struct {
 // installs of the ingestion.
 func (g *ingester) add(paths []string, alone bool) error {
 	g.mu.Lock()
-	in, first := g.open, g.open == nil
+	previous := g.newest
+	first := previous == nil || !previous.begun.IsZero() || previous.installs == ingestInstalls
 	if first {
-		in = &ingestion{done: make(chan struct{})}
-		g.open = in
+		g.newest = &ingestion{full: make(chan struct{}), done: make(chan struct{})}
 	}
+	in := g.newest
 	in.paths, in.installs = append(in.paths, paths...), in.installs+1
-	wait := time.Until(g.last.Add(ingestEvery))
-	if alone && !g.shared {
-		wait = 0
+	if in.installs == ingestInstalls {
+		close(in.full)
 	}
 	g.mu.Unlock()
 	if first {
-		time.Sleep(wait)
-		g.mu.Lock()
-		g.open, g.last, g.shared = nil, time.Now(), in.installs > 1
-		g.mu.Unlock()
-		in.err = g.ingest(in.paths)
-		close(in.done)
+		in.awaitTurn(previous, alone)
+		g.run(in)
 	}
 	<-in.done
 	return in.err
+}
+
+// awaitTurn waits for the previous ingestion, which may be nil, and for more installs if any are likely to follow.
+func (in *ingestion) awaitTurn(previous *ingestion, alone bool) {
+	if previous == nil {
+		return
+	}
+	<-previous.done
+	time.Sleep(time.Until(previous.rested))
+	if alone && previous.installs == 1 {
+		return
+	}
+	select {
+	case <-in.full:
+	case <-time.After(time.Until(previous.begun.Add(ingestEvery))):
+	}
+}
+
+func (g *ingester) run(in *ingestion) {
+	g.mu.Lock()
+	in.begun = time.Now()
+	g.mu.Unlock()
+	in.err = g.ingest(in.paths)
+	in.rested = time.Now().Add(min(time.Since(in.begun), ingestRestMax))
+	close(in.done)
 }
