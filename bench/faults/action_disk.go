@@ -46,7 +46,7 @@ var diskActions = map[Kind]action{
 	FlipTable: flipped(func(s *strike, id string) (string, error) {
 		return s.config.Disks.FlipTable(id, s.random.IntN)
 	}),
-	FlipEverywhere: {begin: flipEverywhere, end: func(context.Context, *strike) error { return nil }, must: true},
+	FlipEverywhere: {begin: flipEverywhere, end: endResets, must: true},
 	EmptyDisk: {
 		begin: func(_ context.Context, s *strike) ([]string, error) {
 			targets, err := s.kill(s.plan.Nodes[0])

@@ -25,8 +25,10 @@ const (
 )
 
 // flipEverywhere flips a bit in a value on every running node, each in another key, and one in a table of the first node.
-// Clients must read the right values, and every node must repair itself with the store that it has.
+// Clients must read the right values, and every node must repair itself with the store that it has. A node drops its history
+// with a damaged log file. Here all replicas do so at once, so a watch that resumes may get a reset.
 func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
+	s.allowResets()
 	nodes, repairs := s.config.Cluster.Nodes(), s.config.Repairs
 	written, before := make(map[string][]byte), make(map[string]uint64)
 	for _, id := range nodes {

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"math"
 	"time"
 )
@@ -12,15 +13,22 @@ type Versions interface {
 	RaiseVersions(ctx context.Context, chosen func(partition uint32) bool) (raised int, err error)
 }
 
-// resetsFor is how long after a raise a watch may still get the reset that it causes.
+// resetsFor is how long after a fault a watch may still get the reset that it causes.
 const resetsFor = 30 * time.Second
+
+// allowResets accepts resets of watches until resetsFor after endResets.
+func (s *strike) allowResets() { s.load.shared.resetsUntil.Store(math.MaxInt64) }
+
+func endResets(_ context.Context, s *strike) error {
+	s.load.shared.resetsUntil.Store(int64(s.clock.Now() + resetsFor))
+	return nil
+}
 
 var versionActions = map[Kind]action{
 	RaisedVersions: {
 		begin: beginRaise,
-		end: func(_ context.Context, s *strike) error {
-			s.load.shared.resetsUntil.Store(int64(s.clock.Now() + resetsFor))
-			return s.startEnded(s.targets)
+		end: func(ctx context.Context, s *strike) error {
+			return errors.Join(endResets(ctx, s), s.startEnded(s.targets))
 		},
 	},
 }
@@ -28,7 +36,7 @@ var versionActions = map[Kind]action{
 // beginRaise raises the versions of a quarter of the partitions. With probability 1/2, it then kills a node, which is the only
 // in-sync replica of some of them.
 func beginRaise(ctx context.Context, s *strike) ([]string, error) {
-	s.load.shared.resetsUntil.Store(math.MaxInt64)
+	s.allowResets()
 	quarter := s.random.Uint32N(4)
 	raised, err := s.config.Versions.RaiseVersions(ctx, func(partition uint32) bool { return partition%4 == quarter })
 	if err != nil || raised == 0 {

@@ -97,7 +97,7 @@ type shared struct {
 	tally     *tally
 	gaps      *Gaps
 	primaries *primaries
-	// resetsUntil is the time of the clock until which a watch may get a reset, because versions were raised.
+	// resetsUntil is the time of the clock until which a watch may get a reset, because a fault has dropped history.
 	resetsUntil atomic.Int64
 }
 
