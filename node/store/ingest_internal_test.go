@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -33,5 +34,36 @@ func TestInstallsShareAnIngestion(t *testing.T) {
 		installs.Wait()
 		require.Equal(t, ingestEvery, time.Since(begun))
 		require.Equal(t, [][]string{{"a"}, {"b"}, {"c", "d", "e"}}, ingested)
+	})
+}
+
+// TestSlowIngestionsLeaveTimeForWrites lets installs finish faster than the store ingests them.
+func TestSlowIngestionsLeaveTimeForWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const takes = 300 * time.Millisecond
+		var mu sync.Mutex
+		var starts []time.Time
+		var want, got []string
+		g := ingester{ingest: func(paths []string) error {
+			mu.Lock()
+			starts, got = append(starts, time.Now()), append(got, paths...)
+			mu.Unlock()
+			assert.LessOrEqual(t, len(paths), ingestInstalls)
+			time.Sleep(takes) //nolint:forbidigo // the clock is simulated
+			return nil
+		}}
+		var installs sync.WaitGroup
+		for i := range 1 + 5*ingestInstalls {
+			path := strconv.Itoa(i)
+			want = append(want, path)
+			installs.Go(func() { assert.NoError(t, g.add([]string{path}, false)) })
+			time.Sleep(7 * time.Millisecond) //nolint:forbidigo // the clock is simulated
+		}
+		installs.Wait()
+		require.Equal(t, want, got)
+		require.Len(t, starts, 6)
+		for i := 1; i < len(starts); i++ {
+			require.Equal(t, 2*takes, starts[i].Sub(starts[i-1]))
+		}
 	})
 }
