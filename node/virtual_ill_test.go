@@ -27,6 +27,8 @@ func (v *virtual) stutter(ctx context.Context, host ring.NodeID, stopped, period
 }
 
 func (v *virtual) sideline(id ring.NodeID, sidelined bool) {
+	v.coordinator.mu.Lock()
+	defer v.coordinator.mu.Unlock()
 	v.coordinator.update(func(t *ring.Table) *ring.Table {
 		m := *t.Member(id)
 		m.Sidelined = sidelined
