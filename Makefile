@@ -37,7 +37,7 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 TEST_FLAGS  ?=
 TEST_TIMEOUT ?= 20m
 RACE_TIMEOUT ?= 30m
-RACE_PACKAGES ?= ./bench/... ./coordinator/... ./gateway/... ./node/... ./ring/... ./cmd/internal/...
+RACE_PACKAGES ?= ./bench/... ./coordinator/... ./gateway/... ./node/... ./ring/... ./cmd/internal/... ./internal/...
 BENCH       ?= .
 BENCH_FLAGS ?= -benchtime=1s -benchmem
 
