@@ -146,7 +146,7 @@ func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local
 func startInProcess(t *testing.T, request local.Request) *fixture {
 	t.Helper()
 	return start(t, request, func(string, *local.Topology) local.Runner {
-		logger := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo}))
+		logger := slog.New(slog.NewTextHandler(newTestLog(t), &slog.HandlerOptions{Level: slog.LevelInfo}))
 		return local.InProcess{Logger: logger, Version: "test"}
 	})
 }
