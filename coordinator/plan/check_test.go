@@ -31,7 +31,7 @@ func (w *world) check(c *kringv1.ChangePartitionCommand) {
 	for i, r := range slices.Concat(p.InSync, p.Joining) {
 		m, c := w.table.Member(r.Node), w.view[r.Node]
 		joins, drains := i >= len(p.InSync), m.State == ring.MemberDraining
-		if m.Store != r.Store || w.out[r.Node] || drains && (joins || c.Health == Failed) || joins && c.Full {
+		if m.Store != r.Store || w.out[r.Node] || drains && (joins || c.Health == Failed) || joins && c.Full && !c.Leaving {
 			continue // lost permanently, or in transfer to a node where it must not stay
 		}
 		counted++

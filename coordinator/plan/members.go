@@ -16,6 +16,7 @@ type planMember struct {
 	failed       bool
 	gone         bool // its copies no longer count: it is out, or draining and failed
 	full         bool
+	leaving      bool // it stops cleanly, or has done so
 	receives     bool // may receive copies
 	mayBePrimary bool
 	fit          bool // healthy, not stopping and not sidelined
@@ -30,7 +31,7 @@ func membersOf(in *Input) []planMember {
 		c := in.View[m.Node]
 		draining, failed := m.State == ring.MemberDraining, c.Health == Failed
 		out[i] = planMember{
-			node: m.Node, store: m.Store, zone: m.Zone, weight: m.Weight, draining: draining, failed: failed, full: c.Full,
+			node: m.Node, store: m.Store, zone: m.Zone, weight: m.Weight, draining: draining, failed: failed, full: c.Full, leaving: c.Leaving,
 			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m),
 			mayBePrimary: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving && !m.Sidelined, sidelined: m.Sidelined,
 		}
@@ -76,10 +77,10 @@ func (m *Plan) standsBy(r ring.Replica) bool { return m.lives(r) && m.member(r).
 func (m *Plan) transfers(r ring.Replica) bool { return m.lives(r) && !m.member(r).sidelined }
 
 // comes reports whether r, a joiner, may still complete its transfer. It may not if its node is draining or its disk is
-// full.
+// full. After a clean stop, the disk is judged only when the node returns: an operator may stop it to make space.
 func (m *Plan) comes(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && !c.gone && !c.draining && !c.full
+	return c != nil && !c.gone && !c.draining && (!c.full || c.leaving)
 }
 
 // shortage describes which copies a partition has and how many it needs.

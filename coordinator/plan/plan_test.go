@@ -125,6 +125,21 @@ func TestRepair(t *testing.T) {
 	}
 }
 
+// TestRestartWithAFullDiskMovesNoData: a clean stop makes all copies of a node joiners. They count until the node returns or is out.
+func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
+	table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB), Joining: reps(rC)})
+	repairs := func(c Condition, out bool) int {
+		v := viewOf(table, Failed)
+		v["c"] = c
+		return planOf(t, table, v, map[ring.NodeID]bool{"c": out}).state.Begun
+	}
+	require.Zero(t, repairs(Condition{Full: true, Leaving: true}, false), "it stops")
+	require.Zero(t, repairs(Condition{Full: true, Leaving: true, Health: Failed}, false), "it has stopped")
+	require.Equal(t, 1, repairs(Condition{Full: true, Leaving: true, Health: Failed}, true), "it stays away")
+	require.Equal(t, 1, repairs(Condition{Full: true}, false), "it returns without space")
+	require.Equal(t, 1, repairs(Condition{Full: true, Health: Failed}, false), "it has crashed")
+}
+
 // TestRepairHoldsForAnyTable checks random clusters and failures. The rules must allow every change. No partition loses
 // a live copy that it needs, and only nodes that may receive copies get them. After all changes are applied and all
 // joiners have caught up, repairs end. Every partition with a live copy then has as many copies as the nodes allow.
