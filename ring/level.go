@@ -13,7 +13,8 @@ package ring
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
-const NewestLevel = 7
+//	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full
+const NewestLevel = 8
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5
