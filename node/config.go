@@ -33,6 +33,9 @@ type Config struct {
 	Services func(grpc.ServiceRegistrar)
 	// Concerns adds to what this node reports about itself, such as certificates that expire. nil: nothing.
 	Concerns concern.Source
+	// Cores returns how many cores the process can keep busy, such as 0.25 in a container. The node reports its CPU use as a
+	// share of that. nil: GOMAXPROCS.
+	Cores func() float64
 
 	Lease          time.Duration // default 1 s
 	Drift          float64       // default 0.2

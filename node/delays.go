@@ -31,8 +31,8 @@ type delayReports struct {
 	chores bool          // since then
 }
 
-// report adds the delays to a heartbeat if they are due.
-func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *store.Stats, now time.Time) {
+// report adds the delays to a heartbeat if they are due. limit is Config.Cores.
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *store.Stats, limit func() float64, now time.Time) {
 	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.at)
 	if passed < delaysEvery {
@@ -43,10 +43,14 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	e.mu.Unlock()
 	sync = cmp.Or(sync, time.Duration(d.probed.Swap(0)))
 	losses := e.takeLosses()
-	cpu, cores := stall.CPU()
+	cpu, threads := stall.CPU()
+	cores := float64(threads)
+	if limit != nil {
+		cores = limit()
+	}
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
-		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / float64(cores)),
+		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / cores),
 	}
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/node/store"
@@ -112,7 +113,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 		config.Weight = n.config.Weight
 	}
 	config.CheckEvery = cmp.Or(n.config.CheckEvery, config.CheckEvery)
-	config.Joined, config.Concerns = n.joined, n.concerns
+	config.Joined, config.Concerns, config.Cores = n.joined, n.concerns, resources.Cores
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()
