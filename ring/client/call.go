@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -300,7 +301,7 @@ func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *b
 	if time.Until(w.deadline) < d+retryMargin {
 		return q.giveUpError(o.err, d).Because(context.DeadlineExceeded)
 	}
-	if err := c.takePlace(q, o, d); err != nil {
+	if err := c.takePlace(q, o, d, admission.Admitted(ctx)); err != nil {
 		return err
 	}
 	if !c.pauseOrNews(ctx, q, d, known) {
@@ -316,14 +317,14 @@ func (c *Client) retry(ctx context.Context, q *call, o *outcome, w *waiter, b *b
 
 // takePlace takes a slot for a waiting request, unless it has one already. A request in doubt needs none. There are
 // never more of those than were on the wire, and dropping one would leave its caller with an unknown outcome.
-func (c *Client) takePlace(q *call, o *outcome, d time.Duration) error {
+func (c *Client) takePlace(q *call, o *outcome, d time.Duration, admitted bool) error {
 	if q.waits || q.doubt {
 		return nil
 	}
-	if q.slot != nil && q.slot.enter(q.node) {
+	if q.slot != nil && q.slot.enter(q.node, admitted) {
 		return nil
 	}
-	if q.slot == nil && c.waiting.enter(q.node) {
+	if q.slot == nil && c.waiting.enter(q.node, admitted) {
 		q.waits, q.waitsFor = true, q.node
 		return nil
 	}

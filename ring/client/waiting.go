@@ -3,6 +3,7 @@ package client
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kringdb/kring/ring"
 )
@@ -19,20 +20,34 @@ type waiting struct {
 
 	mu    sync.Mutex
 	held  int
-	nodes map[ring.NodeID]int // slots held, by the node that refused first; no zeros
+	nodes map[ring.NodeID]int       // slots held, by the node that refused first; no zeros
+	since map[ring.NodeID]time.Time // when the node's slots were last unused; it has the keys of nodes
 }
 
-func newWaiting(most int) *waiting { return &waiting{most: most, nodes: map[ring.NodeID]int{}} }
+// failoverTime covers the failover of a node that has become silent.
+const failoverTime = 4 * time.Second
+
+func newWaiting(most int) *waiting {
+	return &waiting{most: most, nodes: map[ring.NodeID]int{}, since: map[ring.NodeID]time.Time{}}
+}
 
 // enter takes a slot for a request that node refused, and reports whether there was one. Requests to one node get half
 // of the slots. So a node that is down for long leaves some for a node that only restarts.
-func (w *waiting) enter(node ring.NodeID) bool {
+//
+// A gateway bounds its admitted requests, and shares them between its clients. During a failover, each of those gets a slot.
+// Otherwise, a flood would take the slots of all other clients.
+func (w *waiting) enter(node ring.NodeID, admitted bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.held >= w.most || w.nodes[node] >= (w.most+1)/2 {
+	since, known := w.since[node]
+	if !known {
+		since = time.Now()
+	}
+	if full := w.held >= w.most || w.nodes[node] >= (w.most+1)/2; full && (!admitted || time.Since(since) > failoverTime) {
 		w.refused.Add(1)
 		return false
 	}
+	w.since[node] = since
 	w.held++
 	w.nodes[node]++
 	return true
@@ -46,6 +61,7 @@ func (w *waiting) leave(node ring.NodeID) {
 	w.nodes[node]--
 	if w.nodes[node] == 0 {
 		delete(w.nodes, node)
+		delete(w.since, node)
 	}
 }
 
@@ -66,11 +82,11 @@ type sharedSlot struct {
 }
 
 // enter is waiting.enter, unless an earlier call has taken the slot.
-func (s *sharedSlot) enter(node ring.NodeID) bool {
+func (s *sharedSlot) enter(node ring.NodeID, admitted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.held {
-		s.held, s.node = s.waiting.enter(node), node
+		s.held, s.node = s.waiting.enter(node, admitted), node
 	}
 	return s.held
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -151,4 +152,18 @@ func first(codes ...kverr.Code) handler {
 		}
 		return &kringv1.Response{Code: code, RetryAfterMillis: 1}, nil
 	}
+}
+
+func TestAGatewaysRequestsOutlastAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWaiting(2)
+		require.True(t, w.enter("n1", false))
+		require.False(t, w.enter("n1", false))
+		require.True(t, w.enter("n1", true))
+		<-time.After(failoverTime + time.Second)
+		require.False(t, w.enter("n1", true), "the node stays away")
+		w.leave("n1")
+		w.leave("n1")
+		require.Empty(t, w.since)
+	})
 }
