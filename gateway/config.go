@@ -65,10 +65,10 @@ type Config struct {
 	MaxValueBytes   int64         // of the body of a PUT; at most 16 MiB
 	DefaultTimeout  time.Duration // of a request that sets none; 0: client.Config.Timeout, which is cheaper
 	MaxTimeout      time.Duration // longer values of Request-Timeout and timeout= are reduced to this
-	MaxInFlight     int           // requests under /v1 and Redis commands at a time; more return 503
-	MaxBodyBytes    int64         // of all PUT bodies in memory together; more return 503
-	MaxAnswerBytes  int64         // of all values being sent together; more return 503
-	MaxConnections  int           // open at a time, at all listeners together; more wait to be accepted
+	MaxInFlight     int           // requests under /v1 and Redis commands at a time; more wait
+	MaxBodyBytes    int64         // of all PUT bodies in memory together; more wait
+	MaxAnswerBytes  int64         // of all values being sent together; more wait
+	MaxConnections  int           // served at a time, at all listeners together; more wait
 	MaxEventStreams int           // event streams at a time; more return 503
 	MaxWatchers     int           // of keys at a time, besides MaxConnections; more return 503. 0: the default
 	MaxWatchBytes   int64         // that wait for watchers, also in their sockets; above it, slow ones are disconnected. 0: the default
@@ -89,6 +89,12 @@ type Config struct {
 	// AllowedOrigins are the origins whose pages may use the gateway from a browser (CORS), such as
 	// "https://app.example.org". "*" allows every page to use the routes of keys. Tokens apply as usual.
 	AllowedOrigins []string
+	// TrustedProxies are the addresses of proxies, such as "10.0.0.7" or "10.0.0.0/8". Behind them, X-Forwarded-For says which
+	// host has sent a request. The gateway ignores that header from any other address.
+	TrustedProxies []string
+	// MaxWaitingConnections is how many connections may wait besides MaxConnections. Above it, those of the client with
+	// the most get 503. 0: the default.
+	MaxWaitingConnections int
 
 	Version  string // of the binary, shown at /
 	Logger   *slog.Logger
@@ -116,6 +122,8 @@ func DefaultConfig() Config {
 		MaxHeaderBytes:  rest.MaxHeaderBytes,
 		HeaderTimeout:   rest.HeaderTimeout,
 		IdleTimeout:     rest.IdleTimeout,
+
+		MaxWaitingConnections: shared.MaxWaitingConnections,
 	}
 }
 
@@ -140,6 +148,7 @@ func (c *Config) Validate() error {
 		"MaxBodyBytes is %d: set at least MaxValueBytes (%d)", c.MaxBodyBytes, c.MaxValueBytes)
 	check(c.MaxAnswerBytes > 0, "MaxAnswerBytes is %d: set 256 MiB (%d)", c.MaxAnswerBytes, 256<<20)
 	check(c.MaxConnections > 0, "MaxConnections is %d: set at least 1", c.MaxConnections)
+	check(c.MaxWaitingConnections >= 0, "MaxWaitingConnections is %d: set at least 1", c.MaxWaitingConnections)
 	check(c.MaxEventStreams > 0, "MaxEventStreams is %d: set at least 1", c.MaxEventStreams)
 	check(c.MaxWatchers >= 0, "MaxWatchers is %d: set at least 1", c.MaxWatchers)
 	check(c.MaxWatchBytes >= 0, "MaxWatchBytes is %d: set 128 MiB (%d)", c.MaxWatchBytes, web.DefaultConfig().MaxWatchBytes)
@@ -161,7 +170,7 @@ func (c *Config) forCore() core.Config {
 		Logger: c.Logger, Registry: c.Registry,
 		Limits: core.Limits{
 			MaxValueBytes: c.MaxValueBytes, MaxBodyBytes: c.MaxBodyBytes, MaxAnswerBytes: c.MaxAnswerBytes,
-			MaxInFlight: c.MaxInFlight, MaxConnections: c.MaxConnections,
+			MaxInFlight: c.MaxInFlight, MaxConnections: c.MaxConnections, MaxWaitingConnections: c.MaxWaitingConnections,
 			DefaultTimeout: c.DefaultTimeout, MaxTimeout: c.MaxTimeout,
 			BodyGrace: c.BodyGrace, BodyBytesPerSec: c.BodyBytesPerSec,
 			ShutdownDelay: c.ShutdownDelay, StopTimeout: c.StopTimeout,
@@ -172,7 +181,7 @@ func (c *Config) forCore() core.Config {
 func (c *Config) forWeb() web.Config {
 	return web.Config{
 		Address: c.Listener.Addr(), AdvertiseAddress: c.AdvertiseAddress,
-		AllowedHosts: c.AllowedHosts, AllowedOrigins: c.AllowedOrigins,
+		AllowedHosts: c.AllowedHosts, AllowedOrigins: c.AllowedOrigins, TrustedProxies: c.TrustedProxies,
 		Control: c.Control, Secure: c.Secure, Debug: c.Debug, Dev: c.Dev,
 		ClusterName: c.ClusterName, JoinAddresses: c.JoinAddresses, Program: c.Program, Identity: c.Identity,
 		MaxEventStreams: c.MaxEventStreams, MaxWatchers: c.MaxWatchers, MaxWatchBytes: c.MaxWatchBytes,

@@ -18,7 +18,9 @@ type redisConn struct {
 }
 
 func (r *round) dial() *redisConn {
-	conn, err := new(net.Dialer).DialContext(r.ctx, "tcp", r.redis[r.gateway()])
+	i := r.gateway()
+	secure := i == len(r.redis)-1 && r.redisTLS != ""
+	conn, err := dialGateway(r.ctx, map[bool]string{false: r.redis[i], true: r.redisTLS}[secure], secure)
 	r.ok(err)
 	return &redisConn{Conn: conn, round: r, in: bufio.NewReader(conn)}
 }

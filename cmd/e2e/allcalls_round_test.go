@@ -104,6 +104,15 @@ func (r *round) gateway() int {
 	return (r.number + r.calls) % len(r.bases)
 }
 
+// base returns the address of another gateway than the last call's, with TLS if that gateway has it.
+func (r *round) base() string {
+	i := r.gateway()
+	if i == len(r.bases)-1 && r.https != "" {
+		return "https://" + r.https
+	}
+	return r.bases[i]
+}
+
 // answer is a complete answer of a gateway.
 type answer struct {
 	status int
@@ -111,12 +120,14 @@ type answer struct {
 	body   string
 }
 
-var allCallsHTTP = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: 5 * time.Second}}
+var allCallsHTTP = &http.Client{Transport: &http.Transport{
+	MaxIdleConnsPerHost: 32, IdleConnTimeout: 5 * time.Second, TLSClientConfig: anyCertificate(),
+}}
 
 // open sends a request. headers are names and values in turn. The caller closes the body.
 func (r *round) open(method, path, body string, headers ...string) *http.Response {
 	r.use(routeName(method, path))
-	req, err := http.NewRequestWithContext(r.ctx, method, r.bases[r.gateway()]+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(r.ctx, method, r.base()+path, strings.NewReader(body))
 	r.ok(err)
 	req.Header.Set("Request-Timeout", callWithin.String())
 	for i := 0; i < len(headers); i += 2 {
@@ -186,7 +197,7 @@ func (r *round) try(input, name string, args ...string) (code int, output, error
 	c := exec.CommandContext(r.ctx, r.kring, append(strings.Fields(name), args...)...)
 	var stdout, stderr bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr, c.Dir = strings.NewReader(input), &stdout, &stderr, r.dir
-	c.Env = []string{"HOME=" + r.dir}
+	c.Env = []string{"HOME=" + r.dir, "SSL_CERT_FILE=" + r.certificate}
 	if err := c.Run(); !errors.As(err, new(*exec.ExitError)) {
 		r.ok(err)
 	}
@@ -197,7 +208,7 @@ func (r *round) offline(name string, args ...string) string { return r.execute(0
 
 // at adds the flags with which a command reaches the cluster.
 func (r *round) at(args ...string) []string {
-	return append(args, "--addr", r.bases[r.gateway()], "--timeout", (2 * callWithin).String())
+	return append(args, "--addr", r.base(), "--timeout", (2 * callWithin).String())
 }
 
 func (r *round) cli(name string, args ...string) string {

@@ -193,11 +193,12 @@ func (a *allCalls) requireNoPages(t *testing.T) {
 	}))
 }
 
-// playOnHealthyCluster runs all scenes. nodes is the scene that changes the members.
+// playOnHealthyCluster runs all scenes. The calls take turns between a gateway with TLS and one without.
+// nodes is the scene that changes the members.
 func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
 	t.Helper()
 	skipIfShort(t)
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
+	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
 	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
 	played["operator/nodes"], played["operator/looks"], played["operator/settings"] = nodes, (*round).lookAtCluster, (*round).changeSettings

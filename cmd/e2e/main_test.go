@@ -99,7 +99,10 @@ type fixture struct {
 	bases []string       // addresses of the gateways: http://IP:PORT
 	rest  []*rest.Client // one for each gateway
 	redis []string       // with Request.Redis, one for each gateway: IP:PORT
-	loads int            // calls of loaded
+	// With startEncrypted, the last gateway has further ports for TLS.
+	https, redisTLS string
+	certificate     string // its file
+	loads           int    // calls of loaded
 }
 
 // start creates a cluster, starts it and waits until it is healthy. The cluster stops cleanly at the end of the test.

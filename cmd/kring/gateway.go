@@ -102,6 +102,8 @@ func requestFlags(flags *pflag.FlagSet, f *member.HTTP) {
 		"host names that clients may use, besides localhost, IP addresses and the name in --advertise-http; * for any")
 	flags.StringSliceVar(&f.AllowedOrigins, "allow-origin", nil,
 		"origins whose web pages may use this gateway (CORS), such as https://app.example.org; * allows any page to use keys")
+	flags.StringSliceVar(&f.TrustedProxies, "trusted-proxy", nil,
+		"addresses or ranges of proxies, such as 10.0.0.0/8; behind them, X-Forwarded-For tells clients without a token apart")
 	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes, "largest value, at most 16M")
 	config.Sizes(flags, "max-value-bytes")
 }
@@ -114,6 +116,9 @@ func requestArgs(f *member.HTTP) []string {
 	}
 	for _, origin := range f.AllowedOrigins {
 		args = append(args, "--allow-origin", origin)
+	}
+	for _, proxy := range f.TrustedProxies {
+		args = append(args, "--trusted-proxy", proxy)
 	}
 	if f.DevSocket != "" {
 		args = append(args, "--"+devSocketFlag, f.DevSocket)

@@ -1,12 +1,8 @@
-// Package admission keeps a server working at its capacity when more requests arrive than it can serve.
+// Package admission shares scarce things between clients, and refuses only what cannot be served in time.
 //
-// A Gate stands before the work. It has three parts:
-//
-//   - The limit (limit.go) says how much work may be in progress. It follows the latency, so that admitted requests are
-//     served quickly. Slots (slots.go) counts that work, except for requests that are stuck.
-//   - Other requests wait in one queue for each client (queue.go). The clients take turns.
-//   - A long queue alone is no overload: a fixed number of callers that wait for their answers is only slowed. The gate
-//     refuses a client's requests only if the number of callers keeps growing (trend.go).
+// A Gate shares the capacity of the cluster, and finds that capacity from the latency (limit.go, slots.go). A Budget shares a
+// fixed amount, such as memory. Both let requests wait in one queue for each client (queue.go), and both refuse by the same
+// rule (refuse.go).
 //
 // A Backlog is for a server that cannot let requests wait, and knows their timeouts.
 //

@@ -108,7 +108,7 @@ func virtual(t *testing.T, name string, test func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			test(t)
-			<-time.After(2 * shedFor) // the gate's timer ends
+			<-time.After(2 * longestStand) // the gate's timer ends
 		})
 	})
 }
@@ -117,7 +117,7 @@ func TestOverloadKeepsTheCapacity(t *testing.T) {
 	for _, load := range []struct {
 		capacity, rate int
 		patience       time.Duration
-	}{{500, 750, time.Second}, {500, 1500, time.Second}, {500, 5000, time.Second}, {2000, 6000, time.Second}, {1000, 4000, time.Minute}} {
+	}{{500, 750, time.Second}, {500, 1500, time.Second}, {500, 5000, time.Second}, {2000, 6000, time.Second}} {
 		virtual(t, fmt.Sprint(load), func(t *testing.T) {
 			c := newCluster(load.capacity)
 			got := c.open(Caller{}, load.rate, 8*time.Second, load.patience)
@@ -152,13 +152,84 @@ func TestClosedLoopIsOnlySlowed(t *testing.T) {
 	for _, loop := range []struct {
 		callers int
 		ramp    time.Duration
-	}{{1024, 0}, {1024, 2 * time.Second}, {2000, time.Second}, {4000, 50 * time.Millisecond}} {
+	}{{1024, 0}, {1024, 2 * time.Second}, {2000, time.Second}, {4000, 0}, {4000, 3 * time.Second}} {
 		virtual(t, fmt.Sprint(loop), func(t *testing.T) {
 			got := newCluster(800).closed(Caller{}, loop.callers, loop.ramp, 8*time.Second)
 			assert.Zero(t, got.refused+got.unknown)
 			assert.Greater(t, len(got.latencies), 800*8*9/10)
 		})
 	}
+}
+
+// TestBurstIsServed has a few callers with a short timeout in the middle of a burst.
+func TestBurstIsServed(t *testing.T) {
+	virtual(t, "5 s of work", func(t *testing.T) {
+		c, patient, hasty := newCluster(1000), &tally{}, &tally{}
+		var all sync.WaitGroup
+		for range 5000 {
+			all.Go(func() { c.request(Caller{}, 10*time.Second, patient) })
+		}
+		<-time.After(time.Second)
+		for range 4 * leastInVain {
+			all.Go(func() { c.request(Caller{}, 200*time.Millisecond, hasty) })
+		}
+		all.Wait()
+		assert.Len(t, patient.latencies, 5000)
+	})
+}
+
+func TestCallersThatNeverLeaveAreRefused(t *testing.T) {
+	virtual(t, "open loop", func(t *testing.T) {
+		c := newCluster(100)
+		got := c.open(Caller{}, 400, time.Minute, time.Hour)
+		assert.Zero(t, got.unknown)
+		assert.Greater(t, len(got.latencies), 100*60*9/10)
+		assert.Less(t, got.latencies[len(got.latencies)-1], longestWait/3)
+	})
+}
+
+// TestLoopOutlastsAFlood has a client that continues with a loop, and ignores Retry-After.
+func TestLoopOutlastsAFlood(t *testing.T) {
+	virtual(t, "200 callers", func(t *testing.T) {
+		c := newCluster(1000)
+		assert.Positive(t, c.open(Caller{}, 3000, 3*time.Second, time.Second).refused)
+		c.closed(Caller{}, 200, 0, 2*time.Second)
+		assert.Zero(t, c.closed(Caller{}, 200, 0, time.Second).refused)
+	})
+}
+
+func TestBudgetIsShared(t *testing.T) {
+	virtual(t, "80 units", func(t *testing.T) {
+		b, tickets := NewBudget(80), make(chan Ticket, 100)
+		take := func(client string, cost int) {
+			go func() {
+				ticket, err := b.Enter(t.Context(), Request{Caller: Caller{Client: client}, Cost: cost})
+				assert.NoError(t, err)
+				tickets <- ticket
+			}()
+			synctest.Wait()
+		}
+		for range 20 {
+			take("flood", 10)
+		}
+		assert.EqualValues(t, 70, b.Used())
+		take("modest", 5)
+		assert.EqualValues(t, 75, b.Used())
+		var extra Ticket
+		assert.False(t, b.Resize(&extra, Caller{Client: "flood"}, 1, false), "it may not pass its own queue")
+		take("large", 60)
+		var order []int
+		for range 22 {
+			ticket := <-tickets
+			order = append(order, ticket.Cost())
+			ticket.Leave()
+			synctest.Wait()
+		}
+		assert.Equal(t, 8, slices.Index(order, 60), "small requests do not starve a large one")
+		assert.Zero(t, b.Used())
+		<-time.After(2 * tickEvery)
+		assert.Empty(t, b.clients)
+	})
 }
 
 // TestTroubleIsNoOverload offers half the capacity. After 1 s, the cluster gets slow or stuck.
@@ -190,10 +261,12 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 		g := NewGate()
 		var first Ticket
 		var err error
-		for start := time.Now(); g.inside < leastInside; require.Zero(t, time.Since(start), "large requests keep no others out") {
+		start := time.Now()
+		for range leastInside {
 			first, err = g.Enter(t.Context(), Request{Cost: mostLimit})
 			require.NoError(t, err)
 		}
+		require.Zero(t, time.Since(start), "large requests keep no others out")
 		_, err = g.Enter(t.Context(), Request{Cost: 1, Gone: func() bool { return true }})
 		require.ErrorIs(t, err, ErrGone)
 		_, err = g.Enter(t.Context(), Request{Cost: 1, Deadline: time.Now().Add(tickEvery)})
@@ -206,18 +279,20 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 		_, err = g.Enter(t.Context(), Request{Cost: 1})
 		require.NoError(t, err)
 		assert.Zero(t, time.Since(began), "a request that blocks has given up its place")
-		assert.Equal(t, leastInside, g.inside)
 	})
 }
 
 func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
-	g := NewGate()
-	g.NoteLag(time.Second)
-	assert.Equal(t, initialLimit, g.room(0), "a single sample")
-	g.NoteLag(time.Second)
-	assert.Equal(t, leastLimit, g.room(0))
-	g.NoteLag(0)
-	assert.Equal(t, initialLimit, g.room(0))
+	virtual(t, "half full", func(t *testing.T) {
+		g := NewGate()
+		g.slots.held = initialLimit / 2
+		g.NoteLag(time.Second)
+		assert.True(t, g.fits(0, 1), "a single sample")
+		g.NoteLag(time.Second)
+		assert.False(t, g.fits(0, 1))
+		g.NoteLag(0)
+		assert.True(t, g.fits(0, 1))
+	})
 }
 
 func TestBacklog(t *testing.T) {
@@ -253,50 +328,4 @@ func BenchmarkOpenGate(b *testing.B) {
 		}
 		ticket.Leave()
 	}
-}
-
-// lagging returns a cluster whose requests have waited in their sockets, until the test ends.
-func lagging(t *testing.T, capacity int, waited time.Duration) *cluster {
-	c := newCluster(capacity)
-	go func() {
-		for t.Context().Err() == nil {
-			c.gate.NoteLag(waited)
-			select {
-			case <-time.After(300 * time.Millisecond):
-				c.gate.NoteLag(waited)
-				c.gate.NoteLag(0) // a server that catches up for a moment
-			case <-t.Context().Done():
-			}
-		}
-	}()
-	return c
-}
-
-func TestALaggingServerShedsSooner(t *testing.T) {
-	virtual(t, "open loop", func(t *testing.T) {
-		got := lagging(t, 1000, 300*time.Millisecond).open(Caller{}, 2500, time.Second, time.Minute)
-		assert.Positive(t, got.refused, "fewer than manyCallers have waited")
-	})
-	virtual(t, "closed loop", func(t *testing.T) {
-		got := lagging(t, 1000, 300*time.Millisecond).closed(Caller{}, 1024, time.Second, 4*time.Second)
-		assert.Zero(t, got.refused+got.unknown)
-	})
-	virtual(t, "many in progress, and none waits", func(t *testing.T) {
-		g := NewGate()
-		g.NoteLag(time.Second)
-		g.NoteLag(time.Second)
-		g.inside, g.trend.score = 2*manyWhileLagging, mostScore
-		g.tick()
-		assert.False(t, g.Sheds())
-	})
-}
-
-func TestAPastOverloadHidesNoGrowth(t *testing.T) {
-	virtual(t, "shedding ends", func(t *testing.T) {
-		g := NewGate()
-		g.trend.peak = manyCallers
-		g.sheds.Store(true)
-		g.tick()
-		assert.Zero(t, g.trend.peak)
-	})
 }

@@ -27,9 +27,8 @@ const (
 //   - If half the value leaves the latency as it was, the cluster is slow, for example because of its disks. Then it needs
 //     more work in progress, so the target rises.
 type limit struct {
-	value     int
-	target    time.Duration
-	saturated bool // seen since requests began to wait
+	value  int
+	target time.Duration
 
 	round   uint32 // requests that were admitted in other rounds are no samples
 	began   time.Duration
@@ -73,7 +72,7 @@ func (l *limit) rest(now time.Duration) {
 	} else {
 		l.target = leastTarget
 	}
-	l.saturated, l.last, l.anchor = false, trial{}, trial{}
+	l.last, l.anchor = trial{}, trial{}
 	l.begin(now, value)
 }
 
@@ -82,7 +81,7 @@ func (l *limit) adjust(now time.Duration) {
 	elapsed := now - l.began
 	if l.served == 0 && elapsed > l.lease() {
 		// A saturated cluster answers something. These requests are stuck, and those behind them may not be.
-		l.last, l.anchor, l.saturated = trial{}, trial{}, false
+		l.last, l.anchor = trial{}, trial{}
 		l.begin(now, 2*l.value)
 		return
 	}
@@ -97,12 +96,10 @@ func (l *limit) adjust(now time.Duration) {
 
 // next returns the value after a round.
 func (l *limit) next(this trial) int {
-	follows := l.last.followedBy(this)
-	if follows && this.value < l.last.value {
+	if l.last.followedBy(this) && this.value < l.last.value {
 		l.target = max(leastTarget, l.target*2/3)
 	}
 	l.last = this
-	l.saturated = l.saturated || follows && this.latency > l.target/2
 	factor := float64(l.target) / float64(this.latency)
 	if factor >= 1 {
 		l.anchor = trial{}
@@ -116,7 +113,7 @@ func (l *limit) next(this trial) int {
 		if l.anchor.followedBy(this) {
 			value = this.value
 		}
-		l.target, l.saturated, l.last, l.anchor = min(2*this.latency, mostTarget), false, trial{}, trial{}
+		l.target, l.last, l.anchor = min(2*this.latency, mostTarget), trial{}, trial{}
 		return value
 	}
 	return int(float64(this.value) * min(max(factor, 0.3), 0.7))

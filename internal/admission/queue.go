@@ -2,88 +2,284 @@ package admission
 
 import (
 	"container/list"
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// waiter is a request in a queue. The gate's lock guards it until done is closed.
+// Request describes what wants to pass a Gate, or to take from a Budget.
+type Request struct {
+	Caller
+	Cost int
+	// Deadline is when the caller stops waiting. Zero: that of the context, if it has one.
+	Deadline time.Time
+	// Gone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
+	Gone func() bool
+}
+
+// resource is the scarce thing. The lock of its queues is held during each call.
+type resource interface {
+	// fits reports whether a client that holds so much may take cost more.
+	fits(held, cost int) bool
+	// take counts a ticket, and may lower its cost. give undoes that.
+	take(now time.Duration, t Ticket) Ticket
+	give(now time.Duration, t Ticket, served bool)
+	// advance does what follows from the time alone.
+	advance(now time.Duration, ticking bool)
+}
+
+// queues lets requests wait for a resource. The client that holds the least goes next. A timer runs only while requests
+// wait, or a client floods.
+type queues struct {
+	of      resource
+	start   time.Time
+	floods  atomic.Bool // of any client
+	waiting atomic.Int64
+	refused atomic.Uint64
+
+	mu      sync.Mutex
+	clients map[Caller]*client
+	active  list.List // of the *client that have waiters or flood, in the order of their last turn
+	served  uint64    // tickets
+	ticking bool
+	swept   time.Duration // when tick last looked at all waiters
+}
+
+// client exists while it holds something, or is active.
+type client struct {
+	Caller
+	flood
+	held    int
+	waiters list.List     // of *waiter, the oldest first
+	turn    *list.Element // in queues.active
+	turns   int           // since the last sweep
+	pace    float64       // recent turns in a nanosecond
+	longest int           // of waiters at a sweep, since there were none
+	grows   bool          // the last sweep has raised longest
+}
+
+// first returns the request that gets the client's next turn. While a young queue grows, that is the newest. If callers
+// have a short timeout that they did not declare, the oldest then show it early, and admitted requests still succeed.
+func (c *client) first() *waiter {
+	const young = 2500 * time.Millisecond // most short timeouts are 1 s or 2 s
+	oldest, newest := c.oldest(), c.waiters.Back().Value.(*waiter)
+	if c.grows && !c.Patient && newest.arrived-oldest.arrived < young && oldest.deadline-oldest.arrived > 2*young {
+		return newest
+	}
+	return oldest
+}
+
+func (c *client) oldest() *waiter { return c.waiters.Front().Value.(*waiter) }
+
+// waiter is a request in a queue. The lock of the queues guards it until done is closed.
 type waiter struct {
 	Request
-	arrived  time.Duration
-	deadline time.Duration
-	left     <-chan struct{} // of its context
-	client   *client
-	place    *list.Element // nil: it has left the queue
+	arrived, admitted, deadline time.Duration
 
-	round    uint32 // of the limit, if its latency is a sample; otherwise 0
-	admitted time.Duration
+	served uint64          // of the queues, when it arrived
+	left   <-chan struct{} // of its context
+	place  *list.Element   // nil: it has left the queue
+	round  uint32          // of a gate's limit, if its latency is a sample; otherwise 0
 
 	done   chan struct{}
 	ticket Ticket
 	err    error
 }
 
-// client has the waiting requests of one Caller. It exists while it has some, or is shed.
-type client struct {
-	Caller
-	waiters list.List // of *waiter, the oldest first
-	cost    int       // of waiters
-	turn    *list.Element
-	credit  int // the cost that it may still use in its turn
-
-	gaveUp    int           // its requests that have left without a turn, since the callers began to grow
-	shedUntil time.Duration // until then, it gets refusals instead of a long wait
+// Ticket is what an admitted request holds. The zero Ticket holds nothing.
+type Ticket struct {
+	queues *queues
+	client *client
+	cost   int
+	step   int64   // see slots
+	waiter *waiter // nil: the request did not wait
 }
 
-func (c *client) oldest() *waiter { return c.waiters.Front().Value.(*waiter) }
+func (q *queues) init(of resource) { q.of, q.start, q.clients = of, time.Now(), map[Caller]*client{} }
 
-// queues lets clients take turns, with equal costs (deficit round robin).
-type queues struct {
-	clients map[Caller]*client
-	turns   list.List // of the *client that have waiters
-	waiting int
-}
+func (q *queues) now() time.Duration { return time.Since(q.start) }
 
-// turnCost is the cost that a client may use in one turn.
-const turnCost = 16
-
-func (q *queues) push(w *waiter) {
-	c := q.clients[w.Caller]
+func (q *queues) clientOf(caller Caller) *client {
+	c := q.clients[caller]
 	if c == nil {
-		c = &client{Caller: w.Caller}
-		q.clients[w.Caller] = c
+		c = &client{Caller: caller}
+		q.clients[caller] = c
 	}
-	if c.turn == nil {
-		c.turn, c.credit = q.turns.PushBack(c), turnCost
-	}
-	w.client, w.place = c, c.waiters.PushBack(w)
-	c.cost += w.Cost
-	q.waiting++
+	return c
 }
 
-func (q *queues) remove(w *waiter) {
-	c := w.client
-	c.waiters.Remove(w.place)
-	w.place = nil
-	c.cost -= w.Cost
-	q.waiting--
-	if c.waiters.Len() == 0 {
-		q.turns.Remove(c.turn)
-		c.turn = nil
+func (q *queues) forget(c *client) {
+	if c.held == 0 && c.turn == nil {
+		delete(q.clients, c.Caller)
 	}
 }
 
-// next returns the request whose turn it is, and leaves it in its queue. There must be one.
-func (q *queues) next(newest bool) *waiter {
-	c := q.turns.Front().Value.(*client)
-	for c.credit <= 0 {
-		c.credit += turnCost
-		q.turns.MoveToBack(c.turn)
-		c = q.turns.Front().Value.(*client)
+// Enter waits for the request's turn. After success, the caller must call Leave or Skip. The errors are those of this
+// package, that of ctx, and context.DeadlineExceeded.
+func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
+	now := q.now()
+	q.mu.Lock()
+	if !q.ticking {
+		q.of.advance(now, false)
 	}
-	w := c.oldest()
-	if newest && !c.Patient && c.waiters.Len() > shortQueue {
-		w = c.waiters.Back().Value.(*waiter)
+	c := q.clientOf(r.Caller)
+	var w *waiter
+	switch {
+	case q.passes(c, r.Cost):
+		t = q.admit(now, c, r.Cost, nil)
+	case q.refuses(now, c):
+		err = ErrOverload
+		q.forget(c)
+	default:
+		w = q.enqueue(ctx, now, c, r)
 	}
-	c.credit -= w.Cost
+	q.mu.Unlock()
+	if w == nil {
+		return t, err
+	}
+	select {
+	case <-w.done:
+		return w.ticket, w.err
+	case <-ctx.Done():
+	}
+	q.mu.Lock()
+	if w.place != nil {
+		q.giveUp(q.now(), c, w, nil)
+		q.sweep(q.now(), c, false) // the next callers are about to give up, so their refusals must not wait for a tick
+	}
+	q.mu.Unlock()
+	w.ticket.Skip()
+	return Ticket{}, ctx.Err()
+}
+
+// passes reports whether a new request of c need not wait.
+func (q *queues) passes(c *client, cost int) bool {
+	if c.waiters.Len() > 0 || !q.of.fits(c.held, cost) {
+		return false
+	}
+	for e := q.active.Front(); e != nil && c.held > 0; e = e.Next() {
+		if other := e.Value.(*client); other.waiters.Len() > 0 && other.held < c.held {
+			return false
+		}
+	}
+	return true
+}
+
+func (q *queues) admit(now time.Duration, c *client, cost int, w *waiter) Ticket {
+	t := q.of.take(now, Ticket{queues: q, client: c, cost: cost, waiter: w})
+	c.held += t.cost
+	return t
+}
+
+func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
+	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, served: q.served, left: ctx.Done(), done: make(chan struct{})}
+	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
+		r.Deadline = d
+	}
+	if !r.Deadline.IsZero() {
+		w.deadline = r.Deadline.Sub(q.start)
+	}
+	w.place = c.waiters.PushBack(w)
+	q.waiting.Add(1)
+	q.activate(c)
 	return w
 }
+
+func (q *queues) activate(c *client) {
+	if c.turn == nil {
+		c.turn = q.active.PushBack(c)
+	}
+	if !q.ticking {
+		q.ticking = true
+		q.of.advance(q.now(), true)
+		time.AfterFunc(tickEvery, q.tick)
+	}
+}
+
+func (q *queues) end(c *client, w *waiter, err error) {
+	c.waiters.Remove(w.place)
+	q.waiting.Add(-1)
+	w.place, w.err = nil, err
+	if c.waiters.Len() == 0 {
+		c.longest, c.grows = 0, false
+	}
+	close(w.done)
+}
+
+// fill admits the waiting requests that fit.
+func (q *queues) fill(now time.Duration) {
+	for c := q.next(); c != nil; c = q.next() {
+		w := c.first()
+		if err := q.hopeless(now, w, true); err != nil {
+			q.giveUp(now, c, w, err)
+			continue
+		}
+		w.admitted, w.ticket = now, q.admit(now, c, w.Cost, w)
+		c.turns++
+		q.active.MoveToBack(c.turn)
+		q.end(c, w, nil)
+	}
+}
+
+// next returns the client whose turn it is, or nil. A request that does not fit holds back the clients that hold more than
+// its own. Otherwise, small requests would starve a large one.
+func (q *queues) next() (best *client) {
+	if q.waiting.Load() == 0 || !q.of.fits(0, 1) {
+		return nil
+	}
+	blocked := math.MaxInt
+	for e := q.active.Front(); e != nil && (best == nil || best.held > 0); e = e.Next() {
+		switch c := e.Value.(*client); {
+		case c.waiters.Len() == 0:
+		case !q.of.fits(c.held, c.first().Cost):
+			blocked = min(blocked, c.held)
+		case best == nil || c.held < best.held:
+			best = c
+		}
+	}
+	if best == nil || best.held > blocked {
+		return nil
+	}
+	return best
+}
+
+// Leave ends a request that was worked on. It must precede the end of the context, unless the caller has given up. Further
+// calls do nothing.
+func (t *Ticket) Leave() { t.leave(true) }
+
+// Skip ends a request whose duration says nothing about the load: it was refused elsewhere, or it begins to wait for an
+// event. Further calls of Skip and Leave do nothing.
+func (t *Ticket) Skip() { t.leave(false) }
+
+func (t *Ticket) leave(served bool) {
+	q, c := t.queues, t.client
+	if q == nil {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := q.now()
+	if w := t.waiter; served && w != nil && w.abandoned(now) {
+		q.noteInVain(now, c, w)
+		q.sweep(now, c, false)
+		w.round = 0 // the answer would have come later
+	} else if served {
+		q.served++
+	}
+	q.of.give(now, *t, served)
+	c.held -= t.cost
+	*t = Ticket{}
+	q.forget(c)
+	q.fill(now)
+}
+
+// Stats describes a Gate or a Budget at one moment.
+type Stats struct {
+	Waiting int    // requests
+	Refused uint64 // requests, since the start
+}
+
+// Stats returns the present figures.
+func (q *queues) Stats() Stats { return Stats{int(q.waiting.Load()), q.refused.Load()} }

@@ -22,11 +22,20 @@ func Of(c net.Conn) *net.TCPConn {
 }
 
 // Broken reports whether the peer has reset the connection, or the socket is closed. It is false for nil.
-func Broken(socket *net.TCPConn) bool {
-	return ask(socket, func(fd int) bool {
-		_, err := unix.Getpeername(fd)
-		return err != nil
-	})
+func Broken(socket *net.TCPConn) bool { return ask(socket, broken) }
+
+func broken(fd int) bool {
+	_, err := unix.Getpeername(fd)
+	return err != nil
+}
+
+// AwaitBroken returns nil once the peer has reset the connection. It counts as a read, so the read deadline ends it.
+func AwaitBroken(socket *net.TCPConn) error {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Read(func(fd uintptr) bool { return broken(int(fd)) })
 }
 
 // Readable reports whether a read would return at once. It is false for nil.

@@ -40,6 +40,9 @@ func (f *File) track(raw net.Conn) *tracked {
 	return t
 }
 
+// NetConn returns the connection below, as tls.Conn does.
+func (t *tracked) NetConn() net.Conn { return t.Conn }
+
 // secured records the result of the handshake. It returns an error if the identity has changed meanwhile and does not
 // accept the other side.
 func (t *tracked) secured(state tls.ConnectionState) error {

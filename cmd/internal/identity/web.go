@@ -258,6 +258,9 @@ func (c hiddenConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// NetConn returns the connection below TLS. The gateway asks its socket whether the client has left.
+func (c hiddenConn) NetConn() net.Conn { return c.secured.NetConn() }
+
 // CloseWrite closes only the sending direction, as net/http does so that a client that is still sending can read the
 // answer.
 func (c hiddenConn) CloseWrite() error { return c.secured.CloseWrite() }

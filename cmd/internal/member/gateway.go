@@ -28,6 +28,7 @@ type HTTP struct {
 	Advertise      string   // empty: Listen
 	AllowedHosts   []string // see gateway.Config
 	AllowedOrigins []string // likewise
+	TrustedProxies []string // likewise
 	MaxValueBytes  int64    // 0: the default
 	Version        string   // version of this program
 
@@ -163,7 +164,7 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 	config := gateway.DefaultConfig()
 	config.ID, config.Listener, config.AdvertiseAddress, config.Logger = c.ID, l, advertised, c.Logger
 	config.AllowedHosts, config.Version, config.ClusterName = h.AllowedHosts, h.Version, c.ClusterName
-	config.ShutdownDelay, config.AllowedOrigins = h.ShutdownDelay, h.AllowedOrigins
+	config.ShutdownDelay, config.AllowedOrigins, config.TrustedProxies = h.ShutdownDelay, h.AllowedOrigins, h.TrustedProxies
 	config.RedisAllowFlush, config.RedisKeyOrder = h.Redis.AllowFlush, h.Redis.KeyOrder
 	if program, err := os.Executable(); err == nil { // without it, operators complete the command themselves
 		config.Program = program

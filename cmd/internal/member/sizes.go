@@ -27,6 +27,7 @@ func sizeGateway(c *gateway.Config, memory int64) {
 	c.MaxBodyBytes = max(share(memory, 12, 4<<20, c.MaxBodyBytes), c.MaxValueBytes)
 	c.MaxAnswerBytes = max(share(memory, 12, 4<<20, c.MaxAnswerBytes), c.MaxValueBytes)
 	c.MaxConnections = int(share(memory, connection, 256, int64(c.MaxConnections)))
+	c.MaxWaitingConnections = int(share(memory, connection/2, 512, int64(c.MaxWaitingConnections)))
 	c.MaxWatchers = int(share(memory, watcher, 256, int64(c.MaxWatchers)))
 	c.MaxWatchBytes = share(memory, 8, 4<<20, c.MaxWatchBytes)
 	c.MaxInFlight = int(share(memory, connection, 256, int64(c.MaxInFlight)))
@@ -41,7 +42,8 @@ func limitSockets(c *gateway.Config, files int) {
 	const mostReserved = 4096
 	sockets := files - min(files/2, mostReserved)
 	c.MaxConnections = max(min(c.MaxConnections, sockets/2), 1)
-	c.MaxWatchers = max(min(c.MaxWatchers, sockets-c.MaxConnections), 1)
+	c.MaxWaitingConnections = max(min(c.MaxWaitingConnections, (sockets-c.MaxConnections)/3), 1)
+	c.MaxWatchers = max(min(c.MaxWatchers, sockets-c.MaxConnections-c.MaxWaitingConnections), 1)
 }
 
 // OutsideHeap returns the memory in bytes that the kernel charges a gateway for the sockets of its watchers, with the data

@@ -54,10 +54,10 @@ func TestSizesInASmallContainer(t *testing.T) {
 }
 
 func TestSocketsStayBelowTheOpenFiles(t *testing.T) {
-	for files, watchers := range map[int]int{0: 65536, 512: 128, 65536: 45056, 1 << 20: 65536} {
+	for files, watchers := range map[int]int{0: 65536, 512: 86, 65536: 36864, 1 << 20: 65536} {
 		g := gateway.DefaultConfig()
 		limitSockets(&g, files)
 		require.Equal(t, watchers, g.MaxWatchers, "%d files", files)
-		require.True(t, files == 0 || g.MaxWatchers+g.MaxConnections <= files-256, "%d files", files)
+		require.True(t, files == 0 || g.MaxWatchers+g.MaxConnections+g.MaxWaitingConnections <= files-256, "%d files", files)
 	}
 }

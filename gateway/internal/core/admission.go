@@ -23,14 +23,21 @@ var ErrOverload = kverr.Retry(kverr.Busy, time.Second, "the cluster is overloade
 var errNoTurn = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
 
 // Admission decides when the requests of all doors reach the cluster. Reads and writes have a gate each, because a slow
-// disk or a failover can hold up all writes and no read.
+// disk or a failover can hold up all writes and no read. It also reports the queues of the budgets.
 type Admission struct {
 	reads, writes *admission.Gate
+	requests      *Budget
+	stats         map[string]func() admission.Stats // of all queues, by their kind in the metrics
 	report        admission.Report
 }
 
-func newAdmission() *Admission {
-	return &Admission{reads: admission.NewGate(), writes: admission.NewGate()}
+func newAdmission(c *Core) *Admission {
+	a := &Admission{reads: admission.NewGate(), writes: admission.NewGate(), requests: c.Requests}
+	a.stats = map[string]func() admission.Stats{
+		"read": a.reads.Stats, "write": a.writes.Stats,
+		"request": c.Requests.Stats, "body": c.Bodies.Stats, "answer": c.Answers.Stats, "connection": c.Connections.Stats,
+	}
+	return a
 }
 
 // ClientName returns the name under which requests wait: their token, or without one, the host of their address.
@@ -51,15 +58,20 @@ func (a *Admission) gate(writes bool) *admission.Gate {
 // Enter waits for the turn of a request that has arrived completely. After success, the caller must end the ticket.
 func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request) (admission.Ticket, error) {
 	ticket, err := a.gate(writes).Enter(ctx, r)
+	return ticket, explainRefusal(err, errNoTurn)
+}
+
+// explainRefusal returns the error for a client. late is that of a request whose time is over.
+func explainRefusal(err, late error) error {
 	switch {
 	case err == nil:
-		return ticket, nil
+		return nil
 	case errors.Is(err, admission.ErrOverload):
-		return ticket, ErrOverload
+		return ErrOverload
 	case errors.Is(err, admission.ErrGone), errors.Is(err, context.Canceled):
-		return ticket, kverr.New(kverr.Canceled, "the client has left")
+		return kverr.New(kverr.Canceled, "the client has left")
 	}
-	return ticket, errNoTurn
+	return late
 }
 
 // NoteRead follows the first read of a request. For a sample of the requests, it measures how long they have waited in
@@ -73,14 +85,27 @@ func (a *Admission) NoteRead(from net.Conn) {
 	}
 }
 
-// Sheds reports whether Refuses may be true for any caller. It costs almost nothing.
-func (a *Admission) Sheds() bool { return a.reads.Sheds() || a.writes.Sheds() }
+// Crowded reports whether any request waits for its turn.
+func (a *Admission) Crowded() bool {
+	return a.reads.Stats().Waiting+a.writes.Stats().Waiting+a.requests.Stats().Waiting > 0
+}
+
+// Floods reports whether Refuses may be true for any caller. It costs almost nothing.
+func (a *Admission) Floods() bool {
+	return a.reads.Floods() || a.writes.Floods() || a.requests.Floods()
+}
 
 // Refuses reports whether a door should answer with ErrOverload, without reading the rest of the request.
-func (a *Admission) Refuses(writes bool, c admission.Caller) bool { return a.gate(writes).Refuses(c) }
+func (a *Admission) Refuses(writes bool, c admission.Caller) bool {
+	return a.gate(writes).Refuses(c) || a.requests.Refuses(c)
+}
 
 func (a *Admission) concerns(now time.Time) []*kringv1.Concern {
-	return concern.OfOverload(a.report.Read(now, a.reads.Stats().Refused+a.writes.Stats().Refused))
+	var refused uint64
+	for _, stats := range a.stats {
+		refused += stats().Refused
+	}
+	return concern.OfOverload(a.report.Read(now, refused))
 }
 
 var (
@@ -97,11 +122,13 @@ func (*Admission) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect reads the figures of both gates.
+// Collect reads the figures of all queues.
 func (a *Admission) Collect(out chan<- prometheus.Metric) {
-	for kind, s := range map[string]admission.Stats{"read": a.reads.Stats(), "write": a.writes.Stats()} {
+	for kind, stats := range a.stats {
+		s := stats()
 		out <- prometheus.MustNewConstMetric(refusedDesc, prometheus.CounterValue, float64(s.Refused), kind)
 		out <- prometheus.MustNewConstMetric(queuedDesc, prometheus.GaugeValue, float64(s.Waiting), kind)
-		out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(s.Limit), kind)
 	}
+	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.reads.Limit()), "read")
+	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.writes.Limit()), "write")
 }

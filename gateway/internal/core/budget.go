@@ -3,59 +3,51 @@ package core
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
-// Budget bounds the requests or the bytes that all doors hold together. It never waits: above the limit, it refuses.
+// Budget bounds the requests or the bytes that all doors hold together. A client's request waits for its share with Enter,
+// or holds a ticket that Resize changes. Take is for what belongs to no single client, and never waits.
 type Budget struct {
-	used  atomic.Int64
-	limit int64
-	full  error
+	*admission.Budget
+	// Full is the refusal of what cannot wait. Its code is kverr.Busy.
+	Full error
 }
 
 // newBudget returns a Budget whose refusals name what it counts.
 func newBudget(limit int64, what string) *Budget {
-	return &Budget{limit: limit, full: kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of "+what)}
+	return &Budget{admission.NewBudget(limit), kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of "+what)}
 }
 
-// Take counts n more. If that exceeds the limit, Take counts nothing and returns an error with the code kverr.Busy.
+// Enter waits until the request's cost fits its client's share. After success, the caller must end the ticket.
+func (b *Budget) Enter(ctx context.Context, r admission.Request) (admission.Ticket, error) {
+	ticket, err := b.Budget.Enter(ctx, r)
+	return ticket, explainRefusal(err, b.Full)
+}
+
+// Take counts n more. If that exceeds the limit, Take counts nothing and returns Full. An amount above the whole limit fits
+// if nothing else is counted.
 func (b *Budget) Take(n int64) error {
-	if b.used.Add(n) > b.limit {
-		b.used.Add(-n)
-		return b.full
-	}
-	return nil
-}
-
-// TakeLarge is Take for an amount that may exceed the whole limit. If nothing else is counted, it succeeds.
-func (b *Budget) TakeLarge(n int64) error {
-	now := b.used.Add(n)
-	if now > b.limit && now > n {
-		b.used.Add(-n)
-		return b.full
+	if now := b.Add(n); now > b.Limit() && now > n {
+		b.Add(-n)
+		return b.Full
 	}
 	return nil
 }
 
 // Force counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
-func (b *Budget) Force(n int64) { b.used.Add(n) }
+func (b *Budget) Force(n int64) { b.Add(n) }
 
-// Release gives back n of what was counted.
-func (b *Budget) Release(n int64) { b.used.Add(-n) }
+// Release gives back n of what Take or Force has counted.
+func (b *Budget) Release(n int64) { b.Add(-n) }
 
-// Used returns how much is counted now.
-func (b *Budget) Used() int64 { return b.used.Load() }
-
-// Limit returns the limit.
-func (b *Budget) Limit() int64 { return b.limit }
-
-// SmallValue is the size up to which a value that is being sent is not counted. With the default MaxInFlight, such
-// values take at most 32 MiB together. Most of them fit into the buffers of a connection, so a slow client does not hold
-// them.
+// SmallValue is the size up to which a body, or a value that is being sent, is not counted. With the default MaxInFlight,
+// such values take at most 32 MiB together. Most of them fit into the buffers of a connection, so a slow client does not
+// hold them.
 const SmallValue = 4 << 10
 
 // HoldAnswer counts a value that is being sent in Answers. It returns the bytes that the caller must release.
@@ -63,7 +55,7 @@ func (c *Core) HoldAnswer(size int) (held int64, err error) {
 	if size <= SmallValue {
 		return 0, nil
 	}
-	if err := c.Answers.TakeLarge(int64(size)); err != nil {
+	if err := c.Answers.Take(int64(size)); err != nil {
 		return 0, err
 	}
 	return int64(size), nil

@@ -37,21 +37,24 @@ type Config struct {
 	Limits
 }
 
+const defaultWaitingConnections = 8192
+
 // DefaultConfig returns a Config with every limit set.
 func DefaultConfig() Config {
 	return Config{
 		Version:        "development",
 		HeartbeatEvery: 200 * time.Millisecond,
 		Limits: Limits{
-			MaxValueBytes:   1 << 20,
-			MaxBodyBytes:    256 << 20,
-			MaxAnswerBytes:  256 << 20,
-			MaxInFlight:     8192,
-			MaxConnections:  16384,
-			MaxTimeout:      time.Minute,
-			BodyGrace:       5 * time.Second,
-			BodyBytesPerSec: 64 << 10,
-			StopTimeout:     1500 * time.Millisecond,
+			MaxValueBytes:         1 << 20,
+			MaxBodyBytes:          256 << 20,
+			MaxAnswerBytes:        256 << 20,
+			MaxInFlight:           8192,
+			MaxConnections:        16384,
+			MaxWaitingConnections: defaultWaitingConnections,
+			MaxTimeout:            time.Minute,
+			BodyGrace:             5 * time.Second,
+			BodyBytesPerSec:       64 << 10,
+			StopTimeout:           1500 * time.Millisecond,
 		},
 	}
 }
@@ -96,15 +99,15 @@ func New(config Config) (*Core, error) {
 		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
 		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
 
-		Admission:   newAdmission(),
 		Requests:    newBudget(int64(config.MaxInFlight), "requests in flight"),
 		Bodies:      newBudget(config.MaxBodyBytes, "bytes for values that it receives"),
 		Answers:     newBudget(config.MaxAnswerBytes, "bytes for values that it sends"),
-		Connections: NewSlots(config.MaxConnections),
+		Connections: NewSlots(config.MaxConnections, cmp.Or(config.MaxWaitingConnections, defaultWaitingConnections)),
 
 		config: config, latencies: newLatencies(now), ending: make(chan struct{}), learned: make(chan struct{}),
 		refusals: rate.Sometimes{Interval: time.Second}, reads: semaphore.NewWeighted(config.MaxAnswerBytes),
 	}
+	c.Admission = newAdmission(c)
 	if err := c.register(); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}

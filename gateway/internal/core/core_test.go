@@ -47,9 +47,8 @@ func newCore(t *testing.T, change ...func(*Config)) *Core {
 
 func TestBudget(t *testing.T) {
 	b := newBudget(10, "bytes")
-	require.Equal(t, kverr.Busy, kverr.CodeOf(b.Take(11)))
-	require.NoError(t, b.TakeLarge(11), "nothing else is counted")
-	require.Error(t, b.TakeLarge(1))
+	require.NoError(t, b.Take(11), "nothing else is counted")
+	require.Equal(t, kverr.Busy, kverr.CodeOf(b.Take(1)))
 	b.Release(11)
 	require.NoError(t, b.Take(10))
 	require.ErrorContains(t, b.Take(1), "has reached its limit of bytes")

@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -78,24 +79,28 @@ func TestAFailedListenerStopsAllDoors(t *testing.T) {
 	})
 }
 
-func TestListenersShareTheSlots(t *testing.T) {
+func TestLobby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		slots := NewSlots(1)
-		first, second := slots.Listener(waiting{}), slots.Listener(waiting{})
-		_, err := first.Accept()
-		require.NoError(t, err)
-		accepted := make(chan error, 2)
-		go func() {
-			for range 2 {
-				_, err := second.Accept()
-				accepted <- err
-			}
-		}()
-		synctest.Wait()
-		require.Empty(t, accepted)
-		slots.Release()
-		require.NoError(t, <-accepted)
-		require.NoError(t, second.Close())
-		require.ErrorIs(t, <-accepted, net.ErrClosed)
+		slots, results := NewSlots(1, 3), make(chan string, 4)
+		first := slots.Try("flood")
+		require.Nil(t, slots.Try("other"))
+		for _, client := range []string{"flood", "flood", "flood", "modest"} {
+			go func() {
+				slot, err := slots.Await(t.Context(), "proxy", func(context.Context) (string, error) { return client, nil })
+				results <- fmt.Sprint(client, " ", err == nil)
+				if err == nil {
+					slot.Release()
+				}
+			}()
+			synctest.Wait()
+		}
+		require.Equal(t, "flood false", <-results)
+		require.False(t, first.Wanted())
+		<-time.After(SlotTurn)
+		require.True(t, first.Wanted())
+		first.Release()
+		require.ElementsMatch(t, []string{"flood true", "flood true", "modest true"}, []string{<-results, <-results, <-results})
+		<-time.After(time.Second) // the timer of the queues ends
+		require.Empty(t, slots.groups)
 	})
 }

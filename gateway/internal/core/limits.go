@@ -16,17 +16,18 @@ const (
 
 // Limits are the limits that all doors share. gateway.Config explains them.
 type Limits struct {
-	MaxValueBytes   int64
-	MaxBodyBytes    int64
-	MaxAnswerBytes  int64
-	MaxInFlight     int
-	MaxConnections  int
-	DefaultTimeout  time.Duration
-	MaxTimeout      time.Duration
-	BodyGrace       time.Duration
-	BodyBytesPerSec int64
-	ShutdownDelay   time.Duration
-	StopTimeout     time.Duration
+	MaxValueBytes         int64
+	MaxBodyBytes          int64
+	MaxAnswerBytes        int64
+	MaxInFlight           int
+	MaxConnections        int
+	MaxWaitingConnections int
+	DefaultTimeout        time.Duration
+	MaxTimeout            time.Duration
+	BodyGrace             time.Duration
+	BodyBytesPerSec       int64
+	ShutdownDelay         time.Duration
+	StopTimeout           time.Duration
 }
 
 var (

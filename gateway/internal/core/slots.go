@@ -1,54 +1,171 @@
 package core
 
 import (
+	"container/list"
+	"context"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/internal/admission"
 )
 
-// Slots bounds the open connections of all doors together.
+// Slots shares the open connections of all doors between clients.
+//
+// The doors accept every connection, because only then can they tell a probe from a flood. A connection without a slot
+// waits in the lobby, where it takes little memory.
 type Slots struct {
-	taken chan struct{} // contains one element for each open connection
+	budget  *Budget
+	most    int // guests
+	evicted atomic.Uint64
+
+	mu     sync.Mutex
+	guests int
+	groups map[group]*list.List // of the context.CancelCauseFunc of each guest, the oldest first
 }
 
-// NewSlots returns slots for that many connections.
-func NewSlots(most int) *Slots { return &Slots{taken: make(chan struct{}, most)} }
-
-// Listener returns a listener whose Accept takes a slot for each connection. When the connection ends, the door must call
-// Release once.
-func (s *Slots) Listener(inner net.Listener) net.Listener {
-	return &slotListener{Listener: inner, slots: s, closed: make(chan struct{})}
+// group has the guests of one client.
+type group struct {
+	client string
+	silent bool // they have not said who they are, so client is their host
 }
 
-// Release frees the slot of one connection.
-func (s *Slots) Release() { <-s.taken }
-
-type slotListener struct {
-	net.Listener
-	slots  *Slots
-	closed chan struct{}
-	once   sync.Once
+// NewSlots returns slots for so many open connections, and a lobby for so many more.
+func NewSlots(open, waiting int) *Slots {
+	return &Slots{budget: newBudget(int64(open), "connections"), most: waiting, groups: map[group]*list.List{}}
 }
 
-// Accept waits for a connection, and then for a slot. In the other order, a listener without clients would keep a slot
-// from the other listeners.
-func (l *slotListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
+// Slot is the place of one connection. It is safe for concurrent use.
+type Slot struct {
+	slots *Slots
+	taken time.Time
+
+	mu     sync.Mutex
+	caller admission.Caller
+	ticket admission.Ticket
+}
+
+// Try returns a slot while slots are plentiful, and otherwise nil. The last quarter is for connections whose client is known.
+func (s *Slots) Try(client string) *Slot {
+	slot := &Slot{slots: s, taken: time.Now(), caller: admission.Caller{Client: client}}
+	if s.budget.Used()*4 >= s.budget.Limit()*3 || !s.budget.Resize(&slot.ticket, slot.caller, 1, false) {
+		return nil
+	}
+	return slot
+}
+
+// Await waits in the lobby for a slot. identify returns the connection's client, and must return soon after its context has
+// ended. If the lobby is full, a guest of the largest group must leave, with ErrOverload.
+func (s *Slots) Await(ctx context.Context, host string, identify func(context.Context) (client string, err error)) (*Slot, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	leave := s.join(group{host, true}, cancel)
+	client, err := identify(ctx)
+	leave()
+	slot := &Slot{slots: s, caller: admission.Caller{Client: client}}
+	if err == nil && ctx.Err() == nil {
+		defer s.join(group{client, false}, cancel)()
+		slot.ticket, err = s.budget.Enter(ctx, admission.Request{Caller: slot.caller, Cost: 1})
+	}
+	if ctx.Err() != nil {
+		slot.Release()
+		err = context.Cause(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case l.slots.taken <- struct{}{}:
-		return conn, nil
-	case <-l.closed:
-		_ = conn.Close() // nothing was read from it
-		return nil, net.ErrClosed
+	slot.taken = time.Now()
+	return slot, nil
+}
+
+func (s *Slots) join(g group, evict context.CancelCauseFunc) (leave func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.guests >= s.most {
+		s.evict()
+	}
+	if s.groups[g] == nil {
+		s.groups[g] = list.New()
+	}
+	s.guests++
+	place := s.groups[g].PushBack(evict)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.remove(g, place)
 	}
 }
 
-// Close also stops an Accept that waits for a slot.
-func (l *slotListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return l.Listener.Close()
+// evict removes the guest that has waited least. Of silent guests, it removes the one that has been silent longest.
+func (s *Slots) evict() {
+	var largest group
+	size := 0
+	for g, guests := range s.groups {
+		if guests.Len() > size {
+			largest, size = g, guests.Len()
+		}
+	}
+	place := s.groups[largest].Back()
+	if largest.silent {
+		place = s.groups[largest].Front()
+	}
+	place.Value.(context.CancelCauseFunc)(ErrOverload)
+	s.remove(largest, place)
+	s.evicted.Add(1)
+}
+
+func (s *Slots) remove(g group, place *list.Element) {
+	if place.Value == nil {
+		return // it was evicted
+	}
+	s.groups[g].Remove(place)
+	place.Value = nil
+	s.guests--
+	if s.groups[g].Len() == 0 {
+		delete(s.groups, g)
+	}
+}
+
+// Stats counts the connections that wait for a slot, and those that were refused.
+func (s *Slots) Stats() admission.Stats {
+	stats := s.budget.Stats()
+	stats.Refused += s.evicted.Load()
+	return stats
+}
+
+// Rename counts the slot for another client.
+func (s *Slot) Rename(client string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if client == s.caller.Client || s.ticket.Cost() == 0 {
+		return
+	}
+	old := s.ticket
+	s.caller.Client, s.ticket = client, admission.Ticket{}
+	s.slots.budget.Resize(&s.ticket, s.caller, 1, true)
+	old.Skip()
+}
+
+// SlotTurn is how long a connection keeps its slot while others wait. A shorter turn would cost more TLS handshakes.
+const SlotTurn = time.Second
+
+// Wanted reports whether the connection should end, because others wait and its client holds many slots.
+func (s *Slot) Wanted() bool {
+	if s.slots.budget.Stats().Waiting == 0 || time.Since(s.taken) < SlotTurn {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	share, queued := s.slots.budget.Share(s.caller)
+	return queued > 0 || share >= 0.5
+}
+
+// Release frees the slot. Further calls do nothing.
+func (s *Slot) Release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ticket.Leave()
 }
 
 // Renewable is implemented by connections that can become outdated, because their certificate has been replaced. The

@@ -1,7 +1,9 @@
 package redis
 
 import (
+	"context"
 	"slices"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
@@ -12,33 +14,111 @@ import (
 // reads, so waiting slows it down.
 const longPipeline = 16
 
-// enter waits for the turn of a pipeline. If it returns an error, none of the tasks may reach the cluster.
-func (c *conn) enter(tasks []*task, keys, bytes int) error {
+// admitted is a connection's part in admission.
+type admitted struct {
+	slot *core.Slot // nil: it has none
+	// request and ticket are the places of the pipeline that runs. A command that blocks must end them before it waits.
+	request, ticket admission.Ticket
+	gone            func() bool // hasLeft
+	halfClosed      bool        // the client's data has ended right behind its commands
+	waited          bool        // for the memory of the next command
+	address         string      // of the client
+}
+
+// clientName returns the name under which the connection's commands wait.
+func (c *conn) clientName() string { return core.ClientName(c.caller.Secret(), c.address) }
+
+// takeSlot waits briefly for a slot, which a connection of REST may give up. Redis's connections last, so they cannot take
+// turns. They count for their host, apart from its REST connections.
+func (c *conn) takeSlot() (slot *core.Slot, ok bool) {
+	host := "redis " + core.ClientName("", c.address)
+	if slot = c.Connections.Try(host); slot == nil {
+		ctx, cancel := context.WithTimeout(c.ctx, c.config.commandTimeout)
+		defer cancel()
+		var err error
+		if slot, err = c.Connections.Await(ctx, host, func(context.Context) (string, error) { return host, nil }); err != nil {
+			return nil, false
+		}
+	}
+	if c.seated.Add(1) > int64(c.maxConnections()) {
+		c.releaseSlot(slot)
+		return nil, false
+	}
+	return slot, true
+}
+
+func (s *Server) releaseSlot(slot *core.Slot) {
+	if slot != nil {
+		s.seated.Add(-1)
+		slot.Release()
+	}
+}
+
+// hasLeft reports whether the client has given up. A client may send commands and close its sending direction at once, so
+// the first call must come before the connection waits.
+func (c *conn) hasLeft() bool {
+	finished := socket.Finished(c.tcp)
+	if !c.late() {
+		c.halfClosed = finished
+		return false
+	}
+	return finished && (!c.halfClosed || socket.Broken(c.tcp))
+}
+
+// takeMemory counts an argument of a command that has count arguments. A connection that holds no memory waits for its share.
+// It can wait only once, so it assumes that the other arguments are as large.
+func (c *conn) takeMemory(count, bytes int) error {
+	m := &c.memory
+	if m.ticket.Cost() > 0 || m.used+bytes <= freeBytes {
+		return m.take(bytes)
+	}
+	m.caller.Client = c.clientName()
+	m.reserved = max(bytes, min(bytes*min(count-2, maxCommandBytes/bytes), c.maxCommand()/2))
+	if m.take(bytes) == nil {
+		return nil
+	}
+	c.beginBacklog()
+	c.hasLeft()
+	c.waited = true
+	if err := m.reserve(c.ctx, m.reserved, c.gone); err != nil {
+		return err
+	}
+	return m.take(bytes)
+}
+
+// enter waits for the turn of a pipeline. If it returns an error, none of the tasks may reach the cluster. The caller must
+// call leave in any case.
+func (c *conn) enter(tasks []*task, keys, bytes int) (err error) {
 	if !slices.ContainsFunc(tasks, (*task).needsCluster) {
 		return nil
 	}
-	if c.gone == nil {
-		// A client may send commands and close at once. It has given up only if it has also waited for long.
-		c.gone = func() bool { return c.late() && socket.Finished(c.tcp) }
-		c.address = c.socket.RemoteAddr().String()
+	r := admission.Request{Caller: admission.Caller{Client: c.clientName()}, Cost: 1, Deadline: time.Now().Add(c.config.clientTimeout), Gone: c.gone}
+	for _, t := range tasks {
+		t.caller = r.Caller
 	}
-	caller := admission.Caller{
-		Client:  core.ClientName(c.caller.Secret(), c.address),
-		Patient: len(tasks) >= longPipeline || c.reader.Begun(),
+	r.Patient = len(tasks) >= longPipeline || c.reader.Begun()
+	waited := c.waited
+	c.waited = false
+	switch {
+	case r.Patient: // its data may end at any time, and mayBegin finds out whether it has left
+		r.Gone = nil
+	case waited && c.hasLeft():
+		return errClientLeft
+	case c.Admission.Crowded():
+		c.hasLeft()
 	}
-	if !caller.Patient {
+	if !r.Patient {
 		c.Admission.NoteRead(c.socket)
 	}
-	writes := slices.ContainsFunc(tasks, func(t *task) bool { return t.writes })
-	var err error
-	c.ticket, err = c.Admission.Enter(c.ctx, writes, admission.Request{Caller: caller, Cost: admission.Cost(keys, bytes), Gone: c.gone})
+	if c.request, err = c.Requests.Enter(c.ctx, r); err != nil {
+		return err
+	}
+	r.Cost = admission.Cost(keys, bytes)
+	c.ticket, err = c.Admission.Enter(c.ctx, slices.ContainsFunc(tasks, func(t *task) bool { return t.writes }), r)
 	return err
 }
 
-// admitted is a connection's part in admission.
-type admitted struct {
-	// ticket is the place of the pipeline that runs. A command that blocks must call ticket.Skip before it waits.
-	ticket  admission.Ticket
-	gone    func() bool
-	address string // of the client
+func (c *conn) leave() {
+	c.ticket.Leave()
+	c.request.Leave()
 }

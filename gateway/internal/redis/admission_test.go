@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -99,7 +100,7 @@ func TestOverload(t *testing.T) {
 			}
 			return nil
 		})
-		openAt(t, p, store)
+		openAt(t, p, store, func(_ *core.Config, c *Config) { c.clientTimeout = time.Second })
 		var patient sync.WaitGroup
 		patient.Go(func() {
 			for i := range 2 * seconds {

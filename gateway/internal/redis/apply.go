@@ -82,10 +82,7 @@ func (at *attempt) assumeStored(u use) {
 
 // save returns copies of the slots, to undo a command that exceeds a limit. It copies a collection only if that can happen.
 func (at *attempt) save(args []string, uses []use) []slot {
-	growth := 8 << 10 // the longest result of HINCRBYFLOAT, and the attributes' share
-	for _, arg := range args {
-		growth += len(arg) + resp.ArgumentBytes
-	}
+	growth := sizeOf(args) + 8<<10 // with the longest result of HINCRBYFLOAT, and the attributes' share
 	saved, clones := make([]slot, len(uses)), map[*command.Entry]*command.Entry(nil)
 	for i, u := range uses {
 		saved[i] = *at.slots[u.key]
@@ -139,7 +136,7 @@ func (at *attempt) recount(uses []use) error {
 	if at.bytes > client.MaxAtomicBytes && at.operations() > 1 {
 		return errTooManyBytes
 	}
-	return nil
+	return at.room(0)
 }
 
 // operations returns the size of the transaction that would commit the attempt. All messages together are one operation.

@@ -38,6 +38,8 @@ type pass struct {
 	messages []message
 	bytes    int  // of the transaction that would commit the attempt
 	pageOps  int  // of that transaction
+	covered  int  // the most of those bytes that the gateway has counted; see room
+	answered int  // bytes of all answers
 	takes    bool // a blocking command has removed an element
 
 	ready    []string // keys whose waiters are still to be served
@@ -71,12 +73,20 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 		Server: s, ctx: ctx, lessons: lessons, shared: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
 		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
 	}
+	at.memory.caller = tasks[0].caller
+	if lessons.memory > 0 {
+		if err := at.memory.reserve(ctx, lessons.memory, nil); err != nil {
+			return err
+		}
+	}
 	at.known, at.env.Host = map[string]*client.OpResult{}, pageHost{at}
+	at.env.Room = at.room
 	if s.level() >= ring.TreeLevel {
 		at.env.PageBytes = s.config.pageBytes
 	}
 	defer func() {
 		at.releaseServed() // after a panic
+		at.memory.unreserve()
 		at.memory.release(at.memory.used)
 	}()
 	err := at.endService(tasks, at.run(tasks))
@@ -130,6 +140,11 @@ func (at *attempt) run(tasks []*task) error {
 
 func (at *attempt) runPass(tasks []*task, uses []use) error {
 	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, time.Now().UnixMilli()
+	for _, t := range tasks {
+		for i := range t.steps {
+			at.covered += sizeOf(t.steps[i].args) // the connection counts what it has received
+		}
+	}
 	if err := at.fetch(uses); err != nil {
 		return err
 	}
@@ -195,12 +210,13 @@ func (at *attempt) runTask(t *task) (err error) {
 			t.answer = answer
 		}
 		size := answer.Size()
-		bytes += size
+		bytes, at.answered = bytes+size, at.answered+size-resp.ItemBytes
 		if bytes > at.maxAnswer() {
 			return at.answerTooLarge()
 		}
-		// The text of an answer usually is that of a value, which is counted. But an answer can repeat a value.
-		if err := at.take(max(len(answer.Items)*resp.ItemBytes-(at.memory.used-used), size-at.memory.used, 0)); err != nil {
+		// The text of an answer usually is that of a value, which is counted. But answers can repeat a value, or keep
+		// one that a later command has replaced.
+		if err := at.take(max(len(answer.Items)*resp.ItemBytes-(at.memory.used-used), at.answered-at.memory.used, 0)); err != nil {
 			return err
 		}
 	}
@@ -212,7 +228,33 @@ func (at *attempt) take(bytes int) error {
 	if limit := int(at.Answers.Limit()); at.memory.used+bytes > limit {
 		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it", limit>>20), ofAttempt: true}
 	}
-	return at.memory.take(bytes)
+	if at.memory.take(bytes) != nil {
+		// Doubling bounds the number of attempts.
+		need := at.memory.used + bytes
+		at.lessons.memory = max(need, min(2*need, int(at.Answers.Limit())*3/4))
+		return errNeedsMemory
+	}
+	return nil
+}
+
+// room counts the attempt's writes, and so many further bytes. It counts their peak, because a new value mostly replaces one.
+func (at *attempt) room(bytes int) error {
+	more := at.bytes + bytes - at.covered
+	if more <= 0 {
+		return nil
+	}
+	if err := at.take(more); err != nil {
+		return err
+	}
+	at.covered += more
+	return nil
+}
+
+func sizeOf(args []string) (bytes int) {
+	for _, arg := range args {
+		bytes += len(arg) + resp.ArgumentBytes
+	}
+	return bytes
 }
 
 func (at *attempt) runStep(t *task, s *step) (resp.Value, error) {

@@ -33,9 +33,15 @@ func (c *conn) beginBacklog() {
 
 // endBacklog follows the commands of one read. It must precede their last answers, after which a client sends new commands.
 func (c *conn) endBacklog() {
-	if !c.late() || !c.reader.Begun() && !socket.Readable(c.tcp) {
+	if !c.late() || !c.hasInput() {
 		c.backlog = backlog{}
 	}
+}
+
+// hasInput reports whether more has arrived. A read without patience finds what TLS has taken from the socket.
+func (c *conn) hasInput() bool {
+	c.patience = time.Nanosecond
+	return socket.Readable(c.tcp) || c.reader.Wait() == nil
 }
 
 // isTimeout reports whether a command that took so long has waited for the cluster in vain.

@@ -44,7 +44,7 @@ func (c *conn) runBlocking(t *task, bytes int) {
 // tryBlocking runs a command as if it did not block. seen is the argument for waiters.join.
 func (c *conn) tryBlocking(t *task, bytes int) (o outcome, seen uint64) {
 	tasks := []*task{t}
-	defer c.ticket.Leave()
+	defer c.leave()
 	o.err = c.mayBegin()
 	if o.err == nil {
 		o.err = c.enter(tasks, len(t.uses), bytes)

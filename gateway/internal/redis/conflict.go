@@ -29,6 +29,7 @@ type lessons struct {
 	pages      map[string]bool // that such tries have used
 	pageBytes  int
 	mostServed int // waiters
+	memory     int // bytes that an earlier try lacked: the attempt waits for them at its start
 }
 
 const (

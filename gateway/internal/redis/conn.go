@@ -24,7 +24,6 @@ const (
 type conn struct {
 	*Server
 	id       int64
-	surplus  bool // it exceeds the limit of connections, and only gets an error
 	socket   net.Conn
 	tcp      *net.TCPConn // below socket; nil if it has none
 	reader   *resp.Reader
@@ -65,8 +64,7 @@ func newConn(s *Server, accepted net.Conn) *conn {
 		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted), out: newOutput(accepted, s.Answers, s.config.clientTimeout),
 		memory: allowance{budget: s.Bodies}, caller: s.Caller(""), protocol: 2,
 	}
-	c.reader = resp.NewReader(c)
-	c.reader.Admit = c.admit
+	c.address, c.gone = accepted.RemoteAddr().String(), c.hasLeft
 	c.shown.opened = time.Now()
 	c.showProfile(false)
 	return c
@@ -79,11 +77,14 @@ func (c *conn) serve() {
 			c.reportPanic(r)
 		}
 	}()
-	if c.surplus {
+	var admitted bool
+	if c.slot, admitted = c.takeSlot(); !admitted {
 		c.answer(resp.Error("ERR max number of clients reached"), core.NoLatency)
 		c.flush()
 		return
 	}
+	c.reader = resp.NewReader(c)
+	c.reader.Admit = c.admit
 	c.trusted = c.caller.Check() == nil
 	var requests []request
 	for !c.closing {
@@ -126,10 +127,14 @@ func (c *conn) readRequests(requests []request) ([]request, error) {
 		}
 		requests, bytes = append(requests, request{command, c.arriving}), bytes+c.arriving
 		c.arriving = 0
+		c.memory.unreserve()
 		// The rest of a command that has begun is usually in the socket already. If it is not, the others must not wait.
 		c.patience = time.Millisecond
 		if !c.trusted {
 			break // this may be AUTH, which lifts the limits of admit
+		}
+		if c.memory.used > freeBytes && c.Bodies.Used() > c.Bodies.Limit()/2 {
+			break // the next command can wait for memory only if the connection holds none
 		}
 	}
 	return requests, nil
@@ -175,19 +180,23 @@ func (c *conn) admit(count, size int) error {
 	}
 	switch {
 	case c.arriving+bytes > most:
-		return limitf("the command has more than %d MiB: split it", most>>20)
+		return commandTooLarge(most)
 	case count <= 2 && size <= tiny:
 		// Refusing MULTI or SELECT would change the meaning of the commands that the client has sent after it.
 		c.memory.force(bytes)
 	case c.multi != nil && c.multi.bytes+c.arriving+bytes > most:
 		return c.multiTooLarge()
 	default:
-		if err := c.memory.take(bytes); err != nil {
+		if err := c.takeMemory(count, bytes); err != nil {
 			return err
 		}
 	}
 	c.arriving += bytes
 	return nil
+}
+
+func commandTooLarge(most int) error {
+	return limitf("the command has more than %d MiB: split it", most>>20)
 }
 
 // run runs commands, and answers them in order.
@@ -241,6 +250,7 @@ func (c *conn) flush() {
 
 func (c *conn) close() {
 	c.broker.leave(c.subscriber)
+	c.memory.unreserve()
 	c.memory.release(c.memory.used)
 	defer c.socket.Close()
 	if !c.out.finish() {
@@ -251,50 +261,5 @@ func (c *conn) close() {
 	if half, ok := c.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil &&
 		c.socket.SetReadDeadline(time.Now().Add(linger)) == nil {
 		_, _ = io.Copy(io.Discard, c.socket) // ends with the client's close or with the deadline
-	}
-}
-
-// allowance counts memory against one of the gateway's budgets. The first bytes are free, so that small commands work
-// while large ones have used up the budget.
-type allowance struct {
-	budget *core.Budget
-	used   int
-}
-
-const freeBytes = 4 << 10
-
-// counted returns how many of n more bytes the budget must count.
-func (a *allowance) counted(n int) int64 {
-	return int64(max(a.used+n-freeBytes, 0) - max(a.used-freeBytes, 0))
-}
-
-// pass empties the allowance, and returns the bytes that the caller must release from the budget.
-func (a *allowance) pass() int {
-	counted := max(a.used-freeBytes, 0)
-	a.used = 0
-	return counted
-}
-
-func (a *allowance) take(n int) error {
-	if counted := a.counted(n); counted > 0 {
-		if err := a.budget.Take(counted); err != nil {
-			return err
-		}
-	}
-	a.used += n
-	return nil
-}
-
-func (a *allowance) force(n int) {
-	if counted := a.counted(n); counted > 0 {
-		a.budget.Force(counted)
-	}
-	a.used += n
-}
-
-func (a *allowance) release(n int) {
-	a.used -= n
-	if counted := a.counted(n); counted > 0 {
-		a.budget.Release(counted)
 	}
 }

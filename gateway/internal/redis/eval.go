@@ -81,6 +81,14 @@ func (h *scriptHost) Call(args []string) (resp.Value, error) {
 }
 
 func (h *scriptHost) call(args []string) (resp.Value, error) {
+	// A script can repeat one string in any number of arguments. They count as if a client had sent them.
+	bytes := sizeOf(args)
+	if most := h.at.maxCommand(); bytes > most {
+		return resp.Null, commandTooLarge(most)
+	}
+	if err := h.at.room(bytes); err != nil {
+		return resp.Null, err
+	}
 	verb, rights := verbOf(args[0]), h.step.rights
 	switch {
 	case verb == nil:

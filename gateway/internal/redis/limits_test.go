@@ -1,17 +1,23 @@
 package redis
 
 import (
+	"bufio"
 	"context"
 	"io"
+	"net"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -77,9 +83,12 @@ func TestLimitsOfAConnection(t *testing.T) {
 		require.Equal(t, "+QUEUED", p.do("set", "k", large))
 	}
 	other := d.dial()
-	other.requireAnswer("-UNAVAILABLE…", other.do("mset", "k", large, "j", large))
+	var sending sync.WaitGroup
+	sending.Go(func() { other.send([]string{"mset", "i", large, "j", large}) })
+	await.Until(t, "the command to wait for memory", func() bool { return d.Bodies.Stats().Waiting == 1 })
 	p.requireAnswer("-LIMIT the MULTI has more than 4 MiB…", p.do("set", "k", large))
-	require.Equal(t, "+OK", other.do("set", "other", large), "the refused MULTI has returned its memory")
+	sending.Wait()
+	require.Equal(t, "+OK", other.read().String(), "the refused MULTI has returned its memory")
 	p.expect("exec => -EXECABORT…", "exists k => :0")
 
 	for input, want := range map[string]string{
@@ -125,7 +134,7 @@ func TestStoppedScriptWritesNothing(t *testing.T) {
 }
 
 func TestConnectionsLeaveSlotsForREST(t *testing.T) {
-	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxConnections = 8 })
+	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxConnections, own.commandTimeout = 8, 50*time.Millisecond })
 	for range 7 {
 		d.dial().expect("ping => +PONG")
 	}
@@ -156,4 +165,50 @@ func TestTimeThatWentIntoWaitingIsNoLimit(t *testing.T) {
 	p := d.dial()
 	p.requireAnswer("-UNAVAILABLE…", p.do("eval", "return redis.call('incr', KEYS[1])", "1", "k"))
 	d.dial().expect("append k x => -UNAVAILABLE…")
+}
+
+// TestNewBytesCountAsMemory has commands that build more than the gateway's 4 MiB from a few bytes.
+func TestNewBytesCountAsMemory(t *testing.T) {
+	p := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxAnswerBytes = 4 << 20 }).dial()
+	p.expect("setbit big 8000000 1 => :0")
+	for _, call := range []string{
+		"'setbit', i, 8000000, 1", "'setrange', i, 1000000, 'x'", "'bitfield', i, 'set', 'u8', 8000000, 1", "'bitop', 'not', i, 'big'",
+		"'append', i, ARGV[1]", "'rpush', 'l', ARGV[1]", "'xadd', 's', '*', 'f', ARGV[1]",
+	} {
+		p.requireAnswer("-LIMIT the command needs more than the 4 MiB…",
+			p.do("eval", "for i = 1, 12 do redis.call("+call+") end", "0", strings.Repeat("x", 500_000)), call)
+	}
+	p.expect("dbsize => :1")
+	require.Equal(t, "$nil", p.do("eval", "for i = 1, 50 do redis.call('setbit', 'big', i, 1) end", "0"), "a value that replaces another")
+}
+
+// TestScriptsShareMemory has a client whose scripts want all memory while they wait for the cluster.
+func TestScriptsShareMemory(t *testing.T) {
+	const scripts, script = 12, "local s = string.rep('x', 800000) redis.call('get', ARGV[1]) return #s"
+	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxAnswerBytes, own.commandTimeout = 8<<20, time.Minute })
+	release := make(chan struct{})
+	var running atomic.Int64
+	d.store.intercept(func(_ context.Context, ops []client.Op) error {
+		if string(ops[0].Key) == "held" {
+			running.Add(1)
+			<-release
+		}
+		return nil
+	})
+	var flood []*peer
+	for i := range scripts {
+		flood = append(flood, d.dial())
+		flood[i].send([]string{"eval", script, "0", "held"})
+		await.Until(t, "the script to run or to wait", func() bool { return int(running.Load())+d.Answers.Stats().Waiting == i+1 })
+	}
+	require.Positive(t, d.Answers.Stats().Waiting)
+	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", d.address)
+	if err == nil { // macOS has only one loopback address
+		defer conn.Close()
+		assert.Equal(t, ":800000", (&peer{conn, t, bufio.NewReader(conn)}).do("eval", script, "0", "other"))
+	}
+	close(release)
+	for _, p := range flood {
+		p.requireNext(":800000")
+	}
 }

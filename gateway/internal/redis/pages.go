@@ -30,7 +30,7 @@ func (h pageHost) Charge(keys, bytes int) error {
 	case h.bytes > client.MaxAtomicBytes:
 		return errTooManyBytes
 	}
-	return nil
+	return h.room(0)
 }
 
 func (h pageHost) Read(pages []tree.Page) ([]string, error) {

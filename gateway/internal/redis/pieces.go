@@ -26,7 +26,7 @@ func (s *Server) performInPieces(t *task) {
 		end := min(done+size, len(whole.uses))
 		part := whole
 		part.args, part.uses = append([]string{whole.name}, whole.args[1+done:1+end]...), whole.uses[done:end]
-		piece := &task{steps: []step{part}, uses: part.uses, writes: t.writes}
+		piece := &task{steps: []step{part}, uses: part.uses, writes: t.writes, caller: t.caller}
 		err := s.perform([]*task{piece})
 		if isLimit(err) && size > 1 { // the values are too large together
 			size /= 2

@@ -38,7 +38,7 @@ func (c *conn) runPipeline() {
 	if len(tasks) == 0 {
 		return
 	}
-	defer c.ticket.Leave()
+	defer c.leave()
 	switch err := c.enter(tasks, c.pipeline.keys, c.pipeline.bytes); {
 	case err != nil:
 		c.refuse(tasks, err, core.NoLatency)

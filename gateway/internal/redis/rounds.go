@@ -20,10 +20,6 @@ type job struct {
 
 // perform runs tasks in one attempt, and sets their answers. After an error, the answers are not valid.
 func (s *Server) perform(tasks []*task) error {
-	if err := s.Requests.Take(1); err != nil {
-		return err
-	}
-	defer s.Requests.Release(1)
 	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(s.config.commandTimeout)}
 	if len(j.keys) > s.maxKeys() {
 		return s.tooManyKeys()
@@ -107,7 +103,7 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 	lessons := lessons{mostServed: maxServed}
 	for conflicts := 0; ; {
 		err := s.runAttempt(ctx, tasks, &lessons)
-		if errors.Is(err, errServeFewer) {
+		if errors.Is(err, errServeFewer) || errors.Is(err, errNeedsMemory) {
 			continue
 		}
 		if !errors.Is(err, errConflict) {

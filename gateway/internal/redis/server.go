@@ -22,6 +22,7 @@ const (
 	// commandTimeout is longer than a failover. It is shorter than the 3 s after which go-redis sends a command again.
 	commandTimeout = 2800 * time.Millisecond
 	// clientTimeout is how long a client may pause within a command, or neither read its answers nor send commands.
+	// Commands wait as long for their turn.
 	clientTimeout = 30 * time.Second
 	// maxCommandBytes bounds a command and a queued MULTI. maxAnswerBytes bounds an answer.
 	maxCommandBytes   = 64 << 20
@@ -66,6 +67,7 @@ type Server struct {
 	peakMemory atomic.Uint64  // that INFO has seen
 	commands   atomic.Int64   // since the start
 	lastID     atomic.Int64
+	seated     atomic.Int64   // connections that have a slot
 	running    sync.WaitGroup // connections
 
 	mu        sync.Mutex
@@ -93,7 +95,6 @@ func New(c *core.Core, config Config) *Server {
 
 // Serve accepts connections until Shutdown.
 func (s *Server) Serve(l net.Listener) error {
-	l = s.Connections.Listener(l)
 	defer l.Close()
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
@@ -125,19 +126,16 @@ func (s *Server) start(socket net.Conn) {
 	defer s.mu.Unlock()
 	if s.stopping.Load() {
 		socket.Close()
-		s.Connections.Release()
 		return
 	}
 	c := newConn(s, socket)
-	// Redis's clients keep idle connections. They must leave slots for REST, and for the probes of the gateway's health.
-	c.surplus = len(s.conns) >= s.maxConnections()
 	s.conns[c] = struct{}{}
 	s.running.Go(func() {
 		c.serve()
 		s.mu.Lock()
 		delete(s.conns, c)
 		s.mu.Unlock()
-		s.Connections.Release()
+		s.releaseSlot(c.slot)
 	})
 }
 
@@ -194,7 +192,8 @@ func (s *Server) answerTooLarge() error {
 	return limitf("the answer would have more than %d MiB: ask for less", s.maxAnswer()>>20)
 }
 
-func (s *Server) maxConnections() int { return s.Limits.MaxConnections - s.Limits.MaxConnections/8 }
+// maxConnections leaves slots for REST and for probes, because Redis's clients keep idle connections. One host gets fewer.
+func (s *Server) maxConnections() int { return s.Limits.MaxConnections - s.Limits.MaxConnections/16 }
 
 func (s *Server) connections() int {
 	s.mu.Lock()

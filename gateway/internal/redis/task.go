@@ -6,6 +6,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -18,6 +19,7 @@ type task struct {
 	watched map[string]client.Condition // of WATCH, by stored key
 	uses    []use                       // the keys that the steps declare
 	writes  bool                        // a step may write
+	caller  admission.Caller            // whose share of the memory it uses
 
 	// The results of the last run.
 	answer    resp.Value

@@ -17,7 +17,7 @@ import (
 )
 
 // net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
-// capacity would have little time left for anything else. So while a client is shed, its connections refuse plain requests
+// capacity would have little time left for anything else. So while a client floods, its connections refuse plain requests
 // for keys themselves. They leave every other request to net/http, where refuseEarly gives the same answer.
 
 // requestBuffer is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
@@ -32,19 +32,20 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 		if err == nil {
 			srv.core.Admission.NoteRead(c.Conn)
 		}
-		if err != nil || len(p) < requestBuffer || !srv.core.Admission.Sheds() || srv.core.Stopping() {
+		if err != nil || len(p) < requestBuffer || !srv.core.Admission.Floods() || srv.core.Stopping() {
 			return n, err
 		}
 		h, ok := parsePlainHead(p[:n])
-		if !ok || n > h.length+h.body || c.renewable != nil && c.renewable.Outdated() {
+		if !ok || n > h.length+h.body || c.shouldEnd() {
 			return n, nil
 		}
 		if c.address == "" {
 			c.address = c.RemoteAddr().String()
 		}
-		if !srv.core.Admission.Refuses(h.method != http.MethodGet, admission.Caller{Client: core.ClientName(string(h.token), c.address)}) {
+		if !srv.core.Admission.Refuses(h.method != http.MethodGet, admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}) {
 			return n, nil
 		}
+		c.place.idleLooks.Store(0)
 		if now := time.Now(); now.Sub(renewed) > time.Second {
 			renewed, err = now, c.SetDeadline(now.Add(srv.config.IdleTimeout))
 		}
@@ -102,6 +103,7 @@ func (srv *Server) appendOverloaded(b []byte, method string) []byte {
 type plainHead struct {
 	method       string
 	token        []byte
+	forwarded    []string
 	length, body int // in bytes
 }
 
@@ -130,6 +132,8 @@ func parsePlainHead(b []byte) (h plainHead, ok bool) {
 			h.body, sized, ok = int(size), true, err == nil && !sized && size <= dropBytes
 		case is("Authorization"):
 			h.token, ok = bytes.CutPrefix(value, []byte("Bearer "))
+		case is(forwardedFor):
+			h.forwarded = append(h.forwarded, string(value))
 		case is("Connection"):
 			ok = bytes.EqualFold(value, []byte("keep-alive"))
 		}

@@ -62,12 +62,16 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 		options = append(options, client.Once(id))
 	}
 	x.waits = time.Now()
-	ctx, cancel, err := srv.enter(x, r, timeout, admission.Cost(len(ops), len(body)))
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	results, err := srv.transact(ctx, ops, options)
+	var results []client.OpResult
+	err = x.fetch(timeout, admission.Cost(len(ops), len(body)), ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
+		results, err = srv.transact(ctx, ops, options)
+		for i := range results {
+			if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
+				size += len(ops[i].Key) + len(results[i].Value.Value)
+			}
+		}
+		return size, err
+	}, func() { results = nil })
 	x.node = time.Since(x.waits)
 	if err != nil {
 		return explainAtomic(err, lines, ops, results)
@@ -164,17 +168,6 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 // sendAtomic sends one line for each operation of a transaction that has succeeded. It encodes a few lines at a time, because
 // JSON can be six times as long as the values.
 func (srv *Server) sendAtomic(x *exchange, lines []uint64, ops []client.Op, results []client.OpResult) error {
-	size := 0
-	for i := range results {
-		if ops[i].Kind == client.OpGet { // a write has been applied, so its answer is never refused
-			size += len(ops[i].Key) + len(results[i].Value.Value)
-		}
-	}
-	held, err := srv.core.HoldAnswer(size)
-	if err != nil {
-		return err
-	}
-	x.held += held
 	header := x.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}

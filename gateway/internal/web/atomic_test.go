@@ -79,9 +79,9 @@ func TestAtomicKeepsTheBudgets(t *testing.T) {
 	await.Until(t, "the budgets are released", func() bool { return c.Bodies.Used()+c.Answers.Used() == 0 })
 
 	c.Bodies.Force(1 << 20)
-	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath, []byte(puts)).problem(t).Code)
+	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=10ms", []byte(puts)).problem(t).Code)
 	c.Answers.Force(1 << 20)
-	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath, []byte(gets)).problem(t).Code)
+	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=500ms", []byte(gets)).problem(t).Code)
 }
 
 func TestAtomicRefusals(t *testing.T) {

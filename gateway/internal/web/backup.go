@@ -168,7 +168,6 @@ func backupRoute[T any, Request interface {
 func (srv *Server) readMessage(x *exchange, r *http.Request) (body []byte, release func(), err error) {
 	limit := min(srv.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
 	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
-	x.largeBody = r.ContentLength > 0
 	return srv.readBodyUpTo(x, r, limit, tooLarge)
 }
 

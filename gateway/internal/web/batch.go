@@ -102,10 +102,12 @@ func (srv *Server) postBatch(x *exchange, r *http.Request) error {
 		return kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
 	}
 	b.window = min(batchBytes, max(srv.core.Limits.MaxBodyBytes/4, 1))
-	if err := srv.core.Bodies.Take(b.window); err != nil {
+	b.turns = admission.Caller{Client: x.caller.Client, Patient: true}
+	held, err := x.await(srv.core.Bodies, b.turns, int(b.window))
+	if err != nil {
 		return err
 	}
-	defer srv.core.Bodies.Release(b.window)
+	defer held.Leave()
 	return b.serve(r)
 }
 
@@ -139,7 +141,6 @@ func (b *batch) serve(r *http.Request) error {
 	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
 	// until checkClient finds that the client has left.
 	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
-	b.turns = admission.Caller{Client: callerOf(r).Client, Patient: true}
 	err := inorder.Run(context.WithoutCancel(r.Context()), limit, b.tasks,
 		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
 		func() error {

@@ -21,12 +21,14 @@ type presence struct {
 	request *http.Request
 	socket  *net.TCPConn // nil with HTTP/2
 	looked  time.Time
-	probed  bool // the client was sent something after it had finished
-	outage  bool // the cluster has failed a line since the last look
+	moved   time.Time // when a line last ended, or the client was last probed
+	lines   uint64    // that had ended by then
+	probed  bool      // the client was sent something after it had finished
+	outage  bool      // the cluster has failed a line since the last look
 }
 
 func newPresence(r *http.Request) presence {
-	p := presence{request: r, looked: time.Now()}
+	p := presence{request: r, looked: time.Now(), moved: time.Now()}
 	if c, ok := r.Context().Value(connKey{}).(net.Conn); ok && r.ProtoMajor == 1 {
 		p.socket = socketOf(c)
 	}
@@ -58,6 +60,14 @@ func (b *batch) checkClient() error {
 		}
 		if err := b.flush(); err != nil {
 			return err
+		}
+	}
+	if b.total.Lines != p.lines || b.body.silent(0) {
+		p.lines, p.moved = b.total.Lines, p.looked
+	} else if c := b.exchange.conn; c != nil && p.looked.Sub(p.moved) >= batchSilence { // the lines wait for the cluster
+		p.moved = p.looked
+		if !c.probe() {
+			return errClientLeft
 		}
 	}
 	if socket.Broken(p.socket) {

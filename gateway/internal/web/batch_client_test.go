@@ -52,11 +52,16 @@ func TestBatchEndsWithItsClient(t *testing.T) {
 	for _, c := range []struct {
 		name, query string
 		lines       int
-	}{{"all lines were read", "", 10}, {"lines wait in the socket", "", 1000}, {"the close waits behind lines", "&timeout=1s", 500_000}} {
+	}{
+		{"all lines were read", "", 10}, {"lines wait in the socket", "", 1000}, {"the close waits behind lines", "&timeout=1s", 500_000},
+		{"and no line ends", "&timeout=1m", 500_000},
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			h, _, conn := startStalledBatch(t, c.query, c.lines)
 			require.NoError(t, conn.Close())
+			began := time.Now()
+			defer func() { require.Less(t, time.Since(began), time.Minute/2) }()
 			await.Until(t, "the batch to end", func() bool { return h.server.core.Bodies.Used() == 0 })
 		})
 	}

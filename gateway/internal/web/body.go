@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -72,14 +73,18 @@ func (x *exchange) dropRest() {
 	}
 }
 
-// cut ends the connection after an answer that is not complete. It closes the sending direction, and then drops what the client
-// still sends: otherwise the client's system could drop the answer.
+// cut ends the connection after an answer that is not complete.
 func (x *exchange) cut() {
-	c, ok := x.request.Context().Value(connKey{}).(net.Conn)
-	if half, is := c.(interface{ CloseWrite() error }); !ok || !is || half.CloseWrite() != nil {
-		return // the connection has ended, or belongs to another server
+	if c, ok := x.request.Context().Value(connKey{}).(net.Conn); ok { // otherwise, it belongs to another server
+		linger(c)
 	}
-	if c.SetReadDeadline(time.Now().Add(abortTime)) == nil {
+}
+
+// linger closes the sending direction, and then drops what the client still sends. Otherwise, the client's system could
+// drop the answer.
+func linger(c net.Conn) {
+	half, ok := c.(interface{ CloseWrite() error })
+	if ok && half.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(abortTime)) == nil {
 		_, _ = io.CopyN(io.Discard, c, restBytes) // the client closes the connection, or the time is up
 	}
 }
@@ -107,7 +112,7 @@ func (srv *Server) readBodyUpTo(
 	}
 	// MaxBytesReader needs the writer of net/http. At the limit, it tells that writer to stop reading the body.
 	b.source = http.MaxBytesReader(x.ResponseWriter, r.Body, limit)
-	release = func() { srv.core.Bodies.Release(b.held) }
+	release = b.held.Leave
 	if r.ContentLength > 0 {
 		body, err = b.readSized(r.ContentLength)
 	} else {
@@ -130,27 +135,30 @@ type bodyReader struct {
 	source   io.Reader
 	control  *http.ResponseController
 	started  time.Time
-	held     int64 // counted in Core.Bodies
+	held     admission.Ticket // of Core.Bodies
 	limit    int64
 	tooLarge error
 }
 
-// hold counts n more bytes against the limit that all requests share.
-func (b *bodyReader) hold(n int64) error {
-	bodies := b.server.core.Bodies
-	take := bodies.Take
-	if b.exchange.largeBody {
-		take = bodies.TakeLarge
+// hold counts a body of up to size bytes against the limit that all requests share. Only a body that holds nothing yet may
+// wait. The time of the body begins after that wait.
+func (b *bodyReader) hold(size int) (err error) {
+	x, bodies := b.exchange, b.server.core.Bodies
+	switch {
+	case size <= core.SmallValue:
+	case b.held.Cost() == 0:
+		before := x.queued
+		b.held, err = x.await(bodies, x.caller, size)
+		b.started = b.started.Add(x.queued - before)
+	case size > b.held.Cost() && !bodies.Resize(&b.held, x.caller, size, false):
+		err = bodies.Full
 	}
-	if err := take(n); err != nil {
-		return err
-	}
-	b.held += n
-	return nil
+	return err
 }
 
 func (b *bodyReader) readSized(size int64) ([]byte, error) {
-	if err := b.hold(size); err != nil {
+	if err := b.hold(int(size)); err != nil {
+		b.exchange.dropBody(err)
 		return nil, err
 	}
 	body := make([]byte, size)
@@ -173,8 +181,12 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 	var body []byte
 	for {
 		if len(body) == cap(body) {
-			grown := min(max(2*cap(body), 4<<10), limit)
-			if err := b.hold(int64(grown - cap(body))); err != nil {
+			grown := min(max(2*cap(body), core.SmallValue), limit)
+			need := min(grown, int(b.limit))
+			if need > core.SmallValue { // it can wait only once, so it waits for the memory of a whole value
+				need = max(need, int(min(b.limit, b.server.core.Limits.MaxValueBytes)))
+			}
+			if err := b.hold(need); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, grown), body...)
@@ -186,6 +198,7 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 		n, err := b.source.Read(body[len(body) : len(body)+step])
 		body = body[:len(body)+n]
 		if errors.Is(err, io.EOF) {
+			b.server.core.Bodies.Resize(&b.held, b.exchange.caller, min(cap(body), b.held.Cost()), false)
 			return body, nil
 		}
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -132,18 +133,18 @@ func TestCompleteListings(t *testing.T) {
 	require.Equal(t, ndjson, head.Header.Get("Content-Type"))
 }
 
-// TestPagesWithValuesAreBounded checks that pages beyond the memory limit are refused before they are read.
+// TestPagesWithValuesAreBounded checks that pages beyond the memory limit wait before they are read.
 func TestPagesWithValuesAreBounded(t *testing.T) {
 	h := start(t, func(c *settings) { c.MaxAnswerBytes = 40 << 20 })
-	release, err := h.server.holdPage(maxPageKeys) // 24 MiB
-	require.NoError(t, err)
-	refused := h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000", nil)
+	held := int64(h.server.pages.expect(maxPageKeys)) // 24 MiB
+	h.server.core.Answers.Force(held)
+	refused := h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000&timeout=10ms", nil)
 	require.Equal(t, 503, refused.StatusCode)
 	require.Equal(t, "busy", refused.problem(t).Code)
 	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10", nil).StatusCode)
-	release()
+	h.server.core.Answers.Release(held)
 	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000", nil).StatusCode)
-	require.Zero(t, h.server.core.Answers.Used())
+	await.Until(t, "nothing is held", func() bool { return h.server.core.Answers.Used() == 0 })
 }
 
 // TestChunkedBodyWithoutBytes checks that a body without any byte is no body.

@@ -31,11 +31,12 @@ type exchange struct {
 	requestID string        // from the client; empty: created from number
 	number    uint64
 	body      bodyState
-	ticket    admission.Ticket
-	held      int64 // counted in Core.Answers
-	largeBody bool  // the body may exceed MaxBodyBytes, if the gateway holds no other one
-	streams   bool  // an event stream: its duration is not measured
-	served    bool  // by the gateway's own server, so only net/http reads the header
+	conn      *conn // nil: another server has the connection
+	caller    admission.Caller
+	queued    time.Duration    // in the queues of budgets
+	ticket    admission.Ticket // of a gate
+	answer    admission.Ticket // of Core.Answers
+	streams   bool             // an event stream: its duration is not measured
 
 	text   []byte
 	fields []field
@@ -75,6 +76,9 @@ func (x *exchange) WriteHeader(status int) {
 	if x.body != bodyDone {
 		x.leaveBody(header)
 	}
+	if x.conn != nil && x.conn.shouldEnd() {
+		header["Connection"] = valuesClose
+	}
 	header["X-Content-Type-Options"] = valuesNoSniff
 	if x.requestID != "" {
 		x.text = append(x.text, x.requestID...)
@@ -103,7 +107,7 @@ func (x *exchange) WriteHeader(status int) {
 		header[f.name] = values[i : i+1 : i+1]
 		from = f.end
 	}
-	if tag, there := header["Etag"]; there && x.served {
+	if tag, there := header["Etag"]; there && x.conn != nil { // only net/http reads the header
 		// Scripts search for this spelling, which RFC 9110 uses. A program that mounts the handler needs the canonical
 		// one, because Header().Get finds no other.
 		delete(header, "Etag")

@@ -72,17 +72,13 @@ func (srv *Server) read(x *exchange, r *http.Request, call readCall) (v client.V
 			return v, false, err
 		}
 	}
-	ctx, cancel, err := srv.enter(x, r, timeout, 1)
-	if err != nil {
-		return v, false, err
-	}
-	defer cancel()
-	v, err = call(ctx, key)
-	x.node = time.Since(x.started)
+	err = x.fetch(timeout, 1, r.Method == http.MethodGet, func(ctx context.Context) (size int, err error) {
+		v, err = call(ctx, key)
+		x.node = time.Since(x.started)
+		return len(v.Value), err
+	}, func() { v = client.Value{} })
 	x.appendOrigin(&v.Result)
-	if err == nil {
-		err = x.holdValue(v.Value)
-	} else if waits && kverr.CodeOf(err) == kverr.NotFound {
+	if waits && kverr.CodeOf(err) == kverr.NotFound {
 		x.appendETag(absentVersion)
 	}
 	if err != nil {
@@ -108,13 +104,6 @@ func (srv *Server) read(x *exchange, r *http.Request, call readCall) (v client.V
 		x.field("Kring-Ttl")
 	}
 	return v, false, nil
-}
-
-// holdValue counts the value's size against the limit that all answers share, until x is finished. The gateway already
-// has the value then. So the limit bounds what slow clients hold, not what arrives at one moment.
-func (x *exchange) holdValue(value []byte) (err error) {
-	x.held, err = x.server.core.HoldAnswer(len(value))
-	return err
 }
 
 // secondsLeft rounds up, so that a value that still exists has at least one second left.

@@ -98,7 +98,7 @@ func TestBusy(t *testing.T) {
 	done := make(chan *answer)
 	go func() { done <- h.do(http.MethodGet, keyPrefix+"k", nil) }()
 	<-entered
-	a := h.do(http.MethodPut, keyPrefix+"k", []byte("v"))
+	a := h.do(http.MethodPut, keyPrefix+"k?timeout=10ms", []byte("v"))
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "1", a.Header.Get("Retry-After"))
 	p := a.problem(t)
@@ -117,7 +117,7 @@ func TestBodiesAreBoundedTogether(t *testing.T) {
 	_, err := fmt.Fprintf(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: %s\r\nContent-Length: 1000000\r\n\r\n", h.address)
 	require.NoError(t, err)
 	await.Until(t, "a megabyte is held", func() bool { return h.server.core.Bodies.Used() == 1000000 })
-	a := h.do(http.MethodPut, keyPrefix+"b", make([]byte, 100_000))
+	a := h.do(http.MethodPut, keyPrefix+"b?timeout=10ms", make([]byte, 100_000))
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
 	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"b", []byte("small")).StatusCode)

@@ -186,11 +186,9 @@ func (l *listing) resume(text string) error {
 
 func (x *exchange) sendPage(ctx context.Context, l *listing) error {
 	if l.Values {
-		release, err := x.server.holdPage(l.page)
-		if err != nil {
+		if err := x.awaitAnswer(x.server.pages.expect(l.page)); err != nil {
 			return err
 		}
-		defer release()
 	}
 	page := api.Keys{Keys: []api.Key{}}
 	l.Limit = l.page + 1 // the one more says whether there is a next page
@@ -244,11 +242,9 @@ type listStream struct {
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
 func (srv *Server) streamKeys(x *exchange, r *http.Request, l *listing) error {
-	held, err := srv.core.HoldAnswer(streamHolds)
-	if err != nil {
+	if err := x.awaitAnswer(streamHolds); err != nil {
 		return err
 	}
-	x.held += held
 	s := &listStream{exchange: x, control: http.NewResponseController(x.ResponseWriter), listing: l}
 	s.text = make([]byte, 0, streamWrites+4<<10)
 	longest := int(2 * srv.core.Limits.MaxValueBytes)

@@ -31,9 +31,3 @@ func (p *pageBytes) expect(keys int) int {
 	}
 	return pageCopies * int(min(int64(keys)*perKey, maxPageBytes))
 }
-
-// holdPage counts the bytes of a page with values before they are read, so that too many pages at once are refused at once.
-func (srv *Server) holdPage(keys int) (release func(), err error) {
-	held, err := srv.core.HoldAnswer(srv.pages.expect(keys))
-	return func() { srv.core.Answers.Release(held) }, err
-}

@@ -1,67 +1,191 @@
 package web
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/json"
-	"errors"
-	"fmt"
+	"io"
+	"maps"
 	"net"
 	"net/http"
-	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// listener wraps each connection in a conn. net/http refuses a few requests before a handler sees them, and conn gives
-// these refusals the format of all other errors.
+// connections follows the connections of HTTP that have a slot.
+type connections struct {
+	server *Server
+
+	mu   sync.Mutex
+	open map[net.Conn]*place
+}
+
+// place is the state of a connection that has a slot.
+type place struct {
+	slot      *core.Slot
+	opened    time.Time
+	state     atomic.Int32 // an http.ConnState
+	idleLooks atomic.Int32 // of endIdle, since the connection last received something
+}
+
+func newConnections(srv *Server) *connections {
+	return &connections{server: srv, open: map[net.Conn]*place{}}
+}
+
+// listener passes connections to net/http once they have a slot.
 type listener struct {
 	net.Listener
-	maxHeader int // see conn
-	server    *Server
+	*connections
+	ctx     context.Context // ends with Close
+	stop    context.CancelCauseFunc
+	ready   chan accepted
+	running sync.WaitGroup
 }
 
-// Accept does not wrap TLS connections, because net/http recognizes them by their type.
-func (l listener) Accept() (net.Conn, error) {
-	inner, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
+type accepted struct {
+	net.Conn
+	err error
+}
+
+var errStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: use another one")
+
+// listen begins to accept connections. The caller must call Close, and then wait for running.
+func (cs *connections) listen(inner net.Listener) *listener {
+	l := &listener{Listener: inner, connections: cs, ready: make(chan accepted)}
+	l.ctx, l.stop = context.WithCancelCause(context.Background())
+	l.running.Go(l.acceptAll)
+	l.running.Go(l.endIdle)
+	return l
+}
+
+// Accept returns the next connection that has a slot.
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case a := <-l.ready:
+		return a.Conn, a.err
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
 	}
-	if _, ok := inner.(*tls.Conn); ok {
-		return inner, nil
+}
+
+// Close also refuses the connections in the lobby.
+func (l *listener) Close() error {
+	l.stop(errStopping)
+	return l.Listener.Close()
+}
+
+func (l *listener) acceptAll() {
+	for l.ctx.Err() == nil {
+		c, err := l.Listener.Accept()
+		if err != nil {
+			select {
+			case l.ready <- accepted{err: err}: // net/http pauses, or closes the listener
+			case <-l.ctx.Done():
+			}
+			continue
+		}
+		host := core.ClientName("", c.RemoteAddr().String())
+		if slot := l.server.core.Connections.Try(host); slot != nil {
+			l.pass(c, slot, nil)
+		} else {
+			l.running.Go(func() { l.await(c, host) })
+		}
 	}
-	c := &conn{Conn: inner, maxHeader: l.maxHeader, server: l.server}
-	c.between.Store(true)
-	c.renewable, _ = inner.(core.Renewable)
-	return c, nil
 }
 
-// connections follows the open connections of HTTP.
-type connections struct {
-	slots     *core.Slots
-	maxHeader int     // see conn
-	server    *Server // likewise
-
-	mu     sync.Mutex
-	silent map[net.Conn]time.Time // connections that have sent nothing yet, and when they opened
+// pass gives a connection to net/http. It does not wrap a *tls.Conn, because net/http recognizes it by its type.
+func (l *listener) pass(inner net.Conn, slot *core.Slot, ahead []byte) {
+	c, p := inner, &place{slot: slot, opened: time.Now()}
+	if _, ok := inner.(*tls.Conn); !ok {
+		own := &conn{Conn: inner, server: l.server, place: p, ahead: ahead}
+		own.between.Store(true)
+		own.renewable, _ = inner.(core.Renewable)
+		c = own
+	}
+	l.mu.Lock()
+	l.open[c] = p
+	l.mu.Unlock()
+	select {
+	case l.ready <- accepted{Conn: c}:
+	case <-l.ctx.Done():
+		_ = c.Close() // no request has begun
+		l.connState(c, http.StateClosed)
+	}
 }
 
-func newConnections(slots *core.Slots, maxHeader int) *connections {
-	return &connections{slots: slots, maxHeader: maxHeader, silent: make(map[net.Conn]time.Time)}
+// await lets a connection wait in the lobby.
+func (l *listener) await(c net.Conn, host string) {
+	var ahead []byte
+	slot, err := l.server.core.Connections.Await(l.ctx, host, func(ctx context.Context) (client string, err error) {
+		if _, ok := c.(*tls.Conn); ok {
+			return host, nil // net/http must get it unread
+		}
+		client, ahead, err = l.server.identify(ctx, c, host)
+		return client, err
+	})
+	if err == nil {
+		l.pass(c, slot, ahead)
+		return
+	}
+	defer c.Close()
+	if len(ahead) == 0 || c.SetDeadline(time.Now().Add(abortTime)) != nil {
+		return
+	}
+	e := kverr.As(err)
+	problem := api.Problem{
+		Title: renderings[e.Code].title, Status: http.StatusServiceUnavailable, Detail: e.Message, Code: kverr.Name(e.Code),
+		Retryable: true, Outcome: kverr.OutcomeNone,
+	}
+	if _, err := c.Write(closingAnswer(&problem)); err == nil {
+		linger(c)
+	}
 }
 
-// listen returns a listener whose connections each have a slot. connState releases it.
-func (cs *connections) listen(inner net.Listener) net.Listener {
-	return listener{cs.slots.Listener(inner), cs.maxHeader, cs.server}
+// identify reads the header of a connection's first request. It returns the request's client, and all that it has read.
+// If the header is long, malformed or has an invalid token, the client is the host.
+func (srv *Server) identify(ctx context.Context, c net.Conn, host string) (client string, ahead []byte, err error) {
+	const step = 512 // most headers need one or two
+	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
+		return "", nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = c.SetReadDeadline(time.Now()) })() // after an error, the read has ended
+	var read bytes.Buffer
+	r, err := http.ReadRequest(bufio.NewReaderSize(io.TeeReader(io.LimitReader(c, requestBuffer), &read), step))
+	if read.Len() == 0 {
+		return "", nil, err
+	}
+	client = host
+	if err == nil && (tokenOf(r) == "" || srv.core.Caller(tokenOf(r)).Check() == nil) {
+		r.RemoteAddr = c.RemoteAddr().String()
+		client = srv.clientOf(r)
+	}
+	return client, read.Bytes(), c.SetDeadline(time.Time{})
+}
+
+// shouldEnd reports whether the next answer should end the connection.
+func (c *conn) shouldEnd() bool {
+	return c.renewable != nil && c.renewable.Outdated() || c.place.slot.Wanted()
+}
+
+// endIdle closes the connections that stay idle for a whole turn while their slots are wanted.
+func (l *listener) endIdle() {
+	const looks = 4
+	for backoff.Pause(l.ctx, core.SlotTurn/looks) {
+		if l.server.core.Connections.Stats().Waiting == 0 {
+			continue
+		}
+		l.end(func(c net.Conn, p *place) bool {
+			return p.state.Load() == int32(http.StateIdle) && p.idleLooks.Add(1) > looks && p.slot.Wanted() && !socket.Readable(socketOf(c))
+		})
+	}
 }
 
 // silentGrace is how long a client may take between opening a connection and sending a request while the gateway stops.
@@ -70,11 +194,19 @@ const silentGrace = 500 * time.Millisecond
 // endSilent closes the connections that opened at least silent ago and have sent nothing. http.Server.Shutdown would wait
 // 5 s for each.
 func (cs *connections) endSilent(silent time.Duration) {
+	cs.end(func(_ net.Conn, p *place) bool {
+		return p.state.Load() == int32(http.StateNew) && time.Since(p.opened) >= silent
+	})
+}
+
+// end closes the connections that which selects. It does not wait for that, because closing TLS writes to the socket.
+func (cs *connections) end(which func(net.Conn, *place) bool) {
 	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	for c, opened := range cs.silent {
-		if time.Since(opened) >= silent {
-			_ = c.Close() // no request waits on it
+	open := maps.Clone(cs.open)
+	cs.mu.Unlock()
+	for c, p := range open {
+		if which(c, p) {
+			go c.Close() // no request waits on it
 		}
 	}
 }
@@ -82,140 +214,27 @@ func (cs *connections) endSilent(silent time.Duration) {
 // connState makes room for another connection when one ends. net/http reports the end of each connection exactly once.
 func (cs *connections) connState(c net.Conn, state http.ConnState) {
 	own, _ := c.(*conn)
-	switch {
-	case state == http.StateNew:
+	ended := state == http.StateClosed || state == http.StateHijacked
+	var p *place
+	if own != nil && !ended { // the lock is not for every request
+		p = own.place
+	} else {
 		cs.mu.Lock()
-		cs.silent[c] = time.Now()
-		cs.mu.Unlock()
-	case own == nil || own.spoke.CompareAndSwap(false, true): // the lock is not for every request
-		cs.mu.Lock()
-		delete(cs.silent, c)
+		p = cs.open[c]
+		if ended {
+			delete(cs.open, c)
+		}
 		cs.mu.Unlock()
 	}
-	switch state {
-	case http.StateClosed, http.StateHijacked:
-		cs.slots.Release()
-	case http.StateIdle:
-		if own != nil {
-			own.answering.Store(false)
-			own.between.Store(true)
-		}
+	p.state.Store(int32(state)) //nolint:gosec // there are five states
+	p.idleLooks.Store(0)
+	if ended {
+		p.slot.Release()
+	}
+	if own != nil && state == http.StateIdle {
+		own.endAnswer()
 	}
 	if own != nil && own.renewable != nil && state != http.StateClosed {
 		own.renewable.SetIdle(state == http.StateIdle)
 	}
-}
-
-type connKey struct{}
-
-func connContext(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
-}
-
-// conn replaces the refusals of net/http itself with problem+json. Their causes are bad escapes in the path, a
-// malformed or too large header, and an unknown transfer coding.
-//
-// net/http writes each refusal in one Write, directly to the connection, and only while no handler is answering.
-// answering is set before a handler runs, and cleared when its answer has been flushed.
-type conn struct {
-	net.Conn
-	answering atomic.Bool
-	maxHeader int            // of the request line and header, in bytes
-	spoke     atomic.Bool    // it has sent something, or is closed
-	slow      atomic.Bool    // a deadline passed while net/http read a header
-	renewable core.Renewable // the connection below, if it can become outdated
-
-	server  *Server     // nil: the connection refuses nothing itself (admission_conn.go)
-	between atomic.Bool // nothing has been read since the last answer
-	address string      // of the client; empty until it is needed
-}
-
-// socketOf returns the socket below a connection and its layers, or nil.
-func socketOf(c net.Conn) *net.TCPConn {
-	if own, ok := c.(*conn); ok {
-		c = own.Conn
-	}
-	return socket.Of(c)
-}
-
-// Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header
-// malformed, and Write corrects that.
-func (c *conn) Read(p []byte) (int, error) {
-	read := c.Conn.Read
-	if c.between.Swap(false) && !c.answering.Load() && c.server != nil {
-		read = c.readOrRefuse
-	}
-	n, err := read(p)
-	if err != nil && !c.answering.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
-		c.slow.Store(true)
-	}
-	return n, err
-}
-
-const (
-	refusalStart   = "HTTP/1.1 "
-	refusalHeaders = "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
-)
-
-// Write replaces a refusal of net/http, and passes everything else on.
-func (c *conn) Write(p []byte) (int, error) {
-	if c.answering.Load() || !bytes.HasPrefix(p, []byte(refusalStart)) {
-		return c.Conn.Write(p)
-	}
-	line, text, ok := strings.Cut(string(p), refusalHeaders)
-	status, err := strconv.Atoi(firstWord(line[len(refusalStart):]))
-	if !ok || err != nil || status < 400 {
-		return c.Conn.Write(p)
-	}
-	if status == http.StatusBadRequest && c.slow.Load() {
-		status = http.StatusRequestTimeout
-	}
-	if _, err := c.Conn.Write(ownRefusal(status, text, c.maxHeader)); err != nil {
-		return 0, err
-	}
-	return len(p), nil
-}
-
-// CloseWrite closes only the sending direction. net/http uses it so that a client that is still sending can read the
-// refusal.
-func (c *conn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return nil
-}
-
-func firstWord(s string) string {
-	word, _, _ := strings.Cut(s, " ")
-	return word
-}
-
-// ownRefusal returns the complete answer that replaces a refusal of net/http with this status and text.
-func ownRefusal(status int, text string, maxHeader int) []byte {
-	p := api.Problem{Title: http.StatusText(status), Status: status, Detail: text, Code: "bad_request", Outcome: kverr.OutcomeNone}
-	switch status {
-	case http.StatusBadRequest:
-		if text == "400 Bad Request" { // net/http gives no reason
-			p.Detail = "the request line or header is malformed; in a path a % must be followed by two hex digits, and spaces, " +
-				"control characters and the like must be percent-encoded"
-		}
-	case http.StatusRequestTimeout:
-		p.Code, p.Retryable = "slow_header", true
-		p.Detail = "the request line and header did not arrive in time"
-	case http.StatusRequestHeaderFieldsTooLarge:
-		p.Code = "header_too_large"
-		p.Detail = fmt.Sprintf("the request line and header have over %d bytes, the limit of this gateway", maxHeader)
-	default:
-		p.Code = "not_implemented"
-	}
-	p.Type = problemTypes + p.Code
-	body, err := json.Marshal(&p)
-	if err != nil { // strings, numbers and booleans always encode
-		panic(err)
-	}
-	body = append(body, '\n')
-	head := fmt.Sprintf("HTTP/1.1 %d %s\r\nContent-Type: application/problem+json\r\nContent-Length: %d\r\n"+
-		"Cache-Control: no-cache\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n",
-		status, http.StatusText(status), len(body))
-	return append([]byte(head), body...)
 }

@@ -2,45 +2,160 @@ package web
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/ring/client"
 )
 
-// TestHandlersLearnThatTheClientHasGone checks that net/http cancels the request's context when the client disconnects.
-func TestHandlersLearnThatTheClientHasGone(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	began, learnt := make(chan struct{}), make(chan error, 1)
-	open := newConnections(core.NewSlots(1), 0)
-	accepting := open.listen(l)
-	server := &http.Server{
-		ConnContext: connContext, ConnState: open.connState, ReadHeaderTimeout: patience,
-		Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			r.Context().Value(connKey{}).(*conn).answering.Store(true)
-			close(began)
-			<-r.Context().Done()
-			learnt <- context.Cause(r.Context())
-		}),
+// send opens a connection, and sends a request with these header lines.
+func (h *harness) send(line string, headers ...string) *net.TCPConn {
+	h.t.Helper()
+	c := h.dial()
+	h.t.Cleanup(func() { c.Close() })
+	_, err := io.WriteString(c, line+" HTTP/1.1\r\nHost: "+h.address+"\r\n"+strings.Join(append(headers, "\r\n"), "\r\n"))
+	require.NoError(h.t, err)
+	return c.(*net.TCPConn)
+}
+
+// hold makes the calls for the key "held" wait until release is called. Each sends its context to began.
+func (h *harness) hold() (began <-chan context.Context, release func()) {
+	contexts, released := make(chan context.Context, 100), make(chan struct{})
+	h.twin.before = func(ctx context.Context, _ string, key []byte) error {
+		if string(key) == "held" {
+			contexts <- ctx
+			select {
+			case <-released:
+			case <-ctx.Done():
+			}
+		}
+		return ctx.Err()
 	}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(accepting) }()
-	client, err := net.Dial("tcp", l.Addr().String())
-	require.NoError(t, err)
-	_, err = io.WriteString(client, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-	require.NoError(t, err)
+	return contexts, func() { close(released) }
+}
+
+func TestHandlersLearnThatTheClientHasGone(t *testing.T) {
+	h := start(t)
+	began, _ := h.hold()
+	c := h.send("GET /v1/kv/held")
+	ctx := <-began
+	require.NoError(t, c.Close())
+	<-ctx.Done()
+}
+
+func TestAClientThatHasFinishedSendingGetsItsAnswer(t *testing.T) {
+	h := start(t)
+	began, release := h.hold()
+	c := h.send("DELETE /v1/kv/held")
 	<-began
-	require.NoError(t, client.Close())
-	require.ErrorIs(t, <-learnt, context.Canceled)
-	require.NoError(t, server.Close())
-	require.ErrorIs(t, <-served, http.ErrServerClosed)
+	require.NoError(t, c.CloseWrite())
+	in := newReader(c)
+	_, err := in.Peek(1) // the gateway has seen the end
+	require.NoError(t, err)
+	release()
+	require.Equal(t, 204, h.readAnswer(in, http.MethodDelete).StatusCode)
+}
+
+// TestConnectionsAreShared has a flood, a modest client and a probe behind one proxy.
+func TestConnectionsAreShared(t *testing.T) {
+	const slots, lobby, callers = 32, 8, 50
+	h := start(t, func(c *settings) {
+		c.MaxConnections, c.MaxWaitingConnections, c.TrustedProxies = slots, lobby, []string{"127.0.0.1"}
+	})
+	h.twin.put("held", "v", client.Attributes{})
+	began, release := h.hold()
+	stats := h.server.core.Connections.Stats
+	var flood []net.Conn
+	for i := range callers {
+		flood = append(flood, h.send("GET /v1/kv/held", "X-Forwarded-For: 10.0.0.1"))
+		await.Until(t, "the connection to be served, to wait or to be refused", func() bool {
+			return len(began)+stats().Waiting+int(stats().Refused) == i+1
+		})
+	}
+	require.Equal(t, 200, h.do(http.MethodGet, "/livez", nil).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodGet, "/v1/cluster", nil, "X-Forwarded-For: 10.0.0.1").StatusCode)
+	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", []byte("v"), "X-Forwarded-For: 10.0.0.2").StatusCode)
+	require.Less(t, len(began), slots)
+
+	release() // the served connections stay open, so the gateway must end them
+	refused := 0
+	for _, c := range flood {
+		if a := h.readAnswer(newReader(c), http.MethodGet); a.StatusCode != 200 {
+			require.Equal(t, "busy", a.problem(t).Code)
+			require.Equal(t, "1", a.Header.Get("Retry-After"))
+			refused++
+		}
+	}
+	require.EqualValues(t, stats().Refused, refused)
+	require.InDelta(t, callers-slots*7/8-lobby, refused, 4)
+}
+
+func TestBodiesAreShared(t *testing.T) {
+	const size, uploads = 100_000, 20
+	h := start(t, func(c *settings) { c.MaxValueBytes, c.MaxBodyBytes, c.BodyGrace = size, 16*size, time.Hour })
+	bodies := h.server.core.Bodies
+	var slow []net.Conn
+	for range uploads {
+		slow = append(slow, h.send("PUT /v1/kv/k", "Authorization: Bearer uploader", fmt.Sprint("Content-Length: ", size)))
+	}
+	await.Until(t, "all uploads to begin", func() bool { return int(bodies.Used())/size+bodies.Stats().Waiting == uploads })
+	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", make([]byte, size)).StatusCode)
+	var all sync.WaitGroup
+	for _, c := range slow {
+		all.Go(func() {
+			_, err := c.Write(make([]byte, size))
+			assert.NoError(t, err)
+		})
+	}
+	all.Wait()
+	for _, c := range slow {
+		require.Equal(t, 204, h.readAnswer(newReader(c), http.MethodPut).StatusCode)
+	}
+}
+
+func TestForwardedAddresses(t *testing.T) {
+	trusted, err := parseProxies([]string{"10.0.0.0/8", "::1"})
+	require.NoError(t, err)
+	for _, c := range []struct{ from, header, want string }{
+		{"10.0.0.1:5", "192.0.2.7", "192.0.2.7"},
+		{"192.0.2.9:5", "192.0.2.7", "192.0.2.9"},
+		{"10.0.0.1:5", "192.0.2.66, 192.0.2.7", "192.0.2.7"},
+		{"10.0.0.1:5", "192.0.2.66\n192.0.2.7:80 , 10.1.1.1", "192.0.2.7"},
+		{"10.0.0.1:5", "192.0.2.66, unknown", "10.0.0.1"},
+		{"[::1]:5", "2001:db8::1", "[2001:db8::1]"},
+		{"[::ffff:10.0.0.1]:5", "10.2.2.2", "10.2.2.2"},
+	} {
+		lines := strings.Split(c.header, "\n")
+		assert.Equal(t, c.want, trusted.client("", c.from, lines), "%+v", c)
+		assert.Equal(t, "token", trusted.client("token", c.from, lines))
+		assert.Equal(t, core.ClientName("", c.from), proxies(nil).client("", c.from, lines), "no proxy is trusted")
+	}
+	_, err = parseProxies([]string{"proxy.example.org"})
+	require.ErrorContains(t, err, "proxy.example.org")
+}
+
+// FuzzForwardedFor checks that nothing before the proxy's own entry counts.
+func FuzzForwardedFor(f *testing.F) {
+	f.Add("10.0.0.2, [::1]:80,")
+	trusted, err := parseProxies([]string{"10.0.0.0/8"})
+	require.NoError(f, err)
+	f.Fuzz(func(t *testing.T, invented string) {
+		require.Equal(t, "192.0.2.7", trusted.client("", "10.0.0.1:5", []string{invented + ", 192.0.2.7"}))
+		require.NotEmpty(t, trusted.client("", "10.0.0.1:5", []string{invented}))
+	})
 }
 
 // TestABrokenAnswerIsAnErrorInHTTP10: proxies such as nginx use HTTP/1.0, which has no other end of a stream than that of
@@ -50,12 +165,10 @@ func TestABrokenAnswerIsAnErrorInHTTP10(t *testing.T) {
 		(&exchange{request: r}).breakOff()
 		panic(http.ErrAbortHandler)
 	}))
-	open := newConnections(core.NewSlots(1), 0)
-	accepting := open.listen(server.Listener)
-	server.Listener, server.Config.ConnContext, server.Config.ConnState = accepting, connContext, open.connState
+	server.Config.ConnContext = connContext
 	server.Start()
 	defer server.Close()
-	client, err := net.Dial("tcp", accepting.Addr().String())
+	client, err := net.Dial("tcp", server.Listener.Addr().String())
 	require.NoError(t, err)
 	defer client.Close()
 	_, err = io.WriteString(client, "GET / HTTP/1.0\r\n\r\n")

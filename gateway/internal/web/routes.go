@@ -116,12 +116,9 @@ func (srv *Server) wrongMethod(x *exchange, r *http.Request) error {
 
 // ServeHTTP serves every request.
 func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c, served := r.Context().Value(connKey{}).(*conn)
-	if served {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	if c != nil {
 		c.answering.Store(true) // until net/http reports the connection idle
-		if c.renewable != nil && c.renewable.Outdated() {
-			w.Header().Set("Connection", "close")
-		}
 	}
 	if srv.core.Stopping() { // the client opens its next connection to another gateway
 		w.Header().Set("Connection", "close")
@@ -130,7 +127,7 @@ func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
 	*x = exchange{
 		ResponseWriter: w, server: srv, request: r, started: now, waits: now, requestID: incomingRequestID(r.Header),
-		number: srv.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], served: served,
+		number: srv.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], conn: c,
 	}
 	if r.ContentLength != 0 {
 		x.body = bodyUnread
@@ -155,15 +152,21 @@ func (srv *Server) serve(x *exchange, r *http.Request) {
 		x.fail(r, err)
 		return
 	}
+	x.caller.Client = srv.clientOf(r)
+	if x.conn != nil {
+		x.conn.place.slot.Rename(x.caller.Client)
+	}
 	if srv.refuseEarly(x, r) {
 		return
 	}
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
-		if err := srv.core.Requests.Take(1); err != nil {
+		ticket, err := x.await(srv.core.Requests, x.caller, 1)
+		if err != nil {
+			x.dropBody(err)
 			x.fail(r, err)
 			return
 		}
-		defer srv.core.Requests.Release(1)
+		defer ticket.Leave()
 	}
 	srv.mux.ServeHTTP(x, r)
 }
@@ -185,9 +188,7 @@ func (srv *Server) finish(x *exchange) {
 		}
 	}
 	x.ticket.Skip()
-	if x.held > 0 {
-		srv.core.Answers.Release(x.held)
-	}
+	x.answer.Leave()
 	took := time.Since(x.started)
 	if x.streams {
 		took = -1

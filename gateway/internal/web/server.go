@@ -28,6 +28,7 @@ type Config struct {
 	AdvertiseAddress string
 	AllowedHosts     []string
 	AllowedOrigins   []string
+	TrustedProxies   []string
 
 	Control       Control
 	Secure        bool
@@ -68,6 +69,7 @@ type Server struct {
 	connections *connections
 	hosts       *hostCheck
 	origins     *originCheck
+	proxies     proxies
 	idPrefix    string // of the request IDs that the gateway creates
 
 	// The optional interfaces of Config.Control; nil: it lacks that one.
@@ -107,12 +109,14 @@ func New(c *core.Core, config Config) (*Server, error) {
 	if srv.origins, err = newOriginCheck(config.AllowedOrigins); err != nil {
 		return nil, err
 	}
+	if srv.proxies, err = parseProxies(config.TrustedProxies); err != nil {
+		return nil, err
+	}
 	if srv.metrics, err = newMetrics(srv); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}
 	srv.mux = srv.routes()
-	srv.connections = newConnections(c.Connections, config.MaxHeaderBytes)
-	srv.connections.server = srv
+	srv.connections = newConnections(srv)
 	srv.http = srv.newHTTPServer()
 	return srv, nil
 }
@@ -146,7 +150,9 @@ func (srv *Server) Serve(l net.Listener) error {
 	if srv.config.Control != nil {
 		recording.Go(func() { srv.history.Record(ctx, srv.config.Control, srv.core.Log) })
 	}
-	if err := srv.http.Serve(srv.connections.listen(l)); !errors.Is(err, http.ErrServerClosed) {
+	accepting := srv.connections.listen(l)
+	defer accepting.running.Wait()
+	if err := srv.http.Serve(accepting); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil

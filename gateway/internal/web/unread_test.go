@@ -107,12 +107,12 @@ func TestAnswersDoNotWaitForBodies(t *testing.T) {
 		check("PUT /v1/kv/k", "If-Match: 17\r\n", body, 400)
 	}
 	h.server.core.Bodies.Force(h.server.core.Limits.MaxBodyBytes)
-	check("PUT /v1/kv/k", "", "Content-Length: 10\r\n\r\nhalf", 503)
-	check("PUT /v1/kv/k", "", "Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", 503)
+	check("PUT /v1/kv/k?timeout=10ms", "", "Content-Length: 10000\r\n\r\nhalf", 503)
+	check("PUT /v1/kv/k?timeout=10ms", "", "Transfer-Encoding: chunked\r\n\r\n2000\r\n"+string(make([]byte, core.SmallValue)), 503)
 	h.server.core.Bodies.Release(h.server.core.Limits.MaxBodyBytes)
 
 	h.server.core.Requests.Force(1)
-	a, c := h.stall("PUT /v1/kv/k", "", stalledBody)
+	a, c := h.stall("PUT /v1/kv/k?timeout=10ms", "", stalledBody)
 	defer c.Close()
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
@@ -154,7 +154,7 @@ func TestValuesBeingSentAreBounded(t *testing.T) {
 	require.NoError(t, err)
 	await.Until(t, "one value alone is sent, whatever its size", func() bool { return h.server.core.Answers.Used() == size })
 
-	a := h.do(http.MethodGet, keyPrefix+"other", nil)
+	a := h.do(http.MethodGet, keyPrefix+"other?timeout=200ms", nil)
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
 	require.Equal(t, "1", a.Header.Get("Retry-After"))
@@ -162,8 +162,12 @@ func TestValuesBeingSentAreBounded(t *testing.T) {
 	require.Equal(t, 200, h.do(http.MethodHead, keyPrefix+"other", nil).StatusCode)
 	require.Equal(t, 200, h.do(http.MethodGet, keyPrefix+"small", nil).StatusCode)
 
+	patient := make(chan *answer)
+	go func() { patient <- h.do(http.MethodGet, keyPrefix+"other", nil) }()
+	await.Until(t, "a read to wait", func() bool { return h.server.core.Answers.Stats().Waiting == 1 })
 	got := h.readAnswer(newReader(c), http.MethodGet)
 	require.Len(t, got.body, size)
+	require.Len(t, (<-patient).body, core.SmallValue+1)
 	free := func() bool { return h.server.core.Answers.Used() == 0 }
 	await.Until(t, "nothing is held", free)
 	require.Equal(t, 200, h.do(http.MethodGet, keyPrefix+"other", nil).StatusCode)

@@ -86,10 +86,11 @@ type watchOutput struct {
 // open sends the header. If ended is not nil, the handler must wait for it.
 func (w *watcher) open(x *exchange) (out *watchOutput, ended <-chan struct{}) {
 	control := http.NewResponseController(x.ResponseWriter)
-	own := x.served && x.request.ProtoMajor == 1 && x.body == bodyDone
+	own := x.conn != nil && x.request.ProtoMajor == 1 && x.body == bodyDone
 	if own {
 		x.Header()["Connection"] = valuesClose
 	}
+	x.beginEndless()
 	w.sendHeader(x)
 	if own && control.Flush() == nil {
 		if c, _, err := control.Hijack(); err == nil {
@@ -109,10 +110,7 @@ func (w *watcher) open(x *exchange) (out *watchOutput, ended <-chan struct{}) {
 // awaitClose stops the watcher when its client closes the connection.
 func (w *watcher) awaitClose(c net.Conn) {
 	defer w.stop()
-	if own, ok := c.(*conn); ok {
-		c = own.Conn
-	}
-	for ignored := make([]byte, 16); ; {
+	for ignored := make([]byte, 1); ; { // conn.Read waits behind a read of one byte
 		if _, err := c.Read(ignored); err != nil {
 			return
 		}

@@ -61,7 +61,7 @@ func (c *call) grown(text string, bits int) []byte {
 	if (bits+7)/8 > c.MaxValue {
 		panic(refusal(fmt.Sprintf("LIMIT string exceeds maximum allowed size of %d bytes (--max-value-bytes)", c.MaxValue)))
 	}
-	b := make([]byte, max(len(text), (bits+7)/8))
+	b := c.buffer(max(len(text), (bits+7)/8))
 	copy(b, text)
 	return b
 }
@@ -165,7 +165,7 @@ func bitOperation(c *call) resp.Value {
 	}
 	const maxWork = 1 << 28 // keeps a command below a second
 	require(length*len(sources) <= maxWork, "LIMIT the strings are too long together: combine fewer at once")
-	b := make([]byte, length)
+	b := c.buffer(length)
 	if c.word(1) != "not" {
 		copy(b, sources[0])
 		sources = sources[1:]

@@ -27,6 +27,8 @@ type Env struct {
 	MaxAnswer int   // bytes; likewise
 	PageBytes int   // of trees; 0: the cluster level allows none
 	Host      tree.Host
+	// Room makes sure that the gateway has memory for a new value of this size.
+	Room func(bytes int) error
 }
 
 func (env *Env) pageBytes() int { return cmp.Or(env.PageBytes, tree.PageBytes) }
@@ -123,6 +125,20 @@ func (c *call) reserve(elements, bytes int) {
 	if size > free {
 		must(c.Host.Take(size))
 	}
+}
+
+// room precedes the building of a value that can be far larger than the arguments.
+func (c *call) room(bytes int) {
+	const free = 64 << 10 // the caller counts a small value afterwards
+	if bytes > free {
+		must(c.Room(bytes))
+	}
+}
+
+// buffer returns zeros for such a value.
+func (c *call) buffer(size int) []byte {
+	c.room(size)
+	return make([]byte, size)
 }
 
 // require ends the command with an error unless ok is true.
@@ -226,13 +242,13 @@ func span(start, stop int64, n int) (from, to int) {
 // requireElements refuses an argument, from argument i on, that is too long for an element of a collection.
 func (c *call) requireElements(i int) {
 	for _, arg := range c.args[i:] {
-		c.requireElement(arg)
+		c.requireElement(len(arg))
 	}
 }
 
-func (c *call) requireElement(element string) {
-	if len(element) > c.MaxValue {
-		panic(refusal(fmt.Sprintf("LIMIT an element has %d bytes, and this gateway allows %d (--max-value-bytes)", len(element), c.MaxValue)))
+func (c *call) requireElement(size int) {
+	if size > c.MaxValue {
+		panic(refusal(fmt.Sprintf("LIMIT an element has %d bytes, and this gateway allows %d (--max-value-bytes)", size, c.MaxValue)))
 	}
 }
 

@@ -42,8 +42,9 @@ func (c *call) sample(m members, count int64) []member {
 	if most := int64(c.MaxAnswer / (8 * resp.ItemBytes)); max(count, -count) > most {
 		panic(refusal(fmt.Sprintf("LIMIT value is out of range: ask for at most %d random members", most)))
 	}
-	positions, chosen := make([]int, max(count, -count)), map[int]bool{}
-	c.reserve(len(positions), len(positions)*(m.weight(0, n)/n))
+	wanted := int(max(count, -count))
+	c.reserve(2*wanted, wanted*(m.weight(0, n)/n)) // as members, and as an answer
+	positions, chosen := make([]int, wanted), map[int]bool{}
 	for i := range positions {
 		if count < 0 {
 			positions[i] = rand.IntN(n)

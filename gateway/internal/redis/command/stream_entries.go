@@ -126,9 +126,9 @@ func xadd(c *call) resp.Value {
 		id = s.last.next()
 	}
 	require(id.compare(s.last) > 0, "ERR The ID specified in XADD is equal or smaller than the target stream top item")
-	value := resp.Text(resp.AppendStrings(make([]byte, 0, sizeOf(fields)+16), fields))
-	c.requireElement(value)
-	s.Put(entries+id.key(), value)
+	size := len(resp.AppendHeader(nil, '*', int64(len(fields)))) + sizeOf(fields)
+	c.requireElement(size)
+	s.Put(entries+id.key(), resp.Text(resp.AppendStrings(c.buffer(size)[:0], fields)))
 	s.length, s.added, s.last = s.length+1, s.added+1, id
 	s.trim(o)
 	s.save()

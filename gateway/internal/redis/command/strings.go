@@ -184,6 +184,7 @@ func (c *call) storeText(e *Entry, text string) {
 
 func appendText(c *call) resp.Value {
 	e := c.text()
+	c.room(len(e.text) + len(c.args[2]))
 	c.storeText(e, e.text+c.args[2])
 	return resp.Int(len(e.text))
 }
@@ -211,7 +212,7 @@ func setRange(c *call) resp.Value {
 	if offset > int64(c.MaxValue-len(part)) {
 		panic(refusal(fmt.Sprintf("LIMIT string exceeds maximum allowed size of %d bytes (--max-value-bytes)", c.MaxValue)))
 	}
-	b := make([]byte, max(len(e.text), int(offset)+len(part)))
+	b := c.buffer(max(len(e.text), int(offset)+len(part)))
 	copy(b, e.text)
 	copy(b[offset:], part)
 	c.storeText(e, resp.Text(b))

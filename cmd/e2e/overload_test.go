@@ -1,0 +1,252 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/local"
+)
+
+// loadPatterns are the rows of TestLoadPatterns.
+var loadPatterns = []struct {
+	name  string
+	nodes int
+	run   func(c *cell)
+}{
+	{"burst", 1, func(c *cell) { c.patient(1500, 1, 0) }},
+	{"bursts", 1, func(c *cell) { c.patient(1500, 3, 0) }},
+	{"loop", 1, func(c *cell) { c.patient(4000, 1, 3*time.Second) }},
+	{"flood", 1, func(c *cell) { c.besideModest(c.flood, time.Second) }},
+	{"retries", 1, func(c *cell) { c.besideModest(c.retryAtOnce, time.Second) }},
+	// The modest client's own writes wait for the new primary.
+	{"failover", 3, func(c *cell) {
+		defer time.AfterFunc(floodFor/2, func() { assert.NoError(c.t, c.Kill("n2")) }).Stop()
+		c.besideModest(c.flood, 4*time.Second)
+	}},
+}
+
+// usualCells run in make test-all. All 48 cells take about 20 minutes.
+const usualCells = `^(burst,100,256,tls|loop,100,256,plain|flood,1048576,256,tls|failover,100,4096,plain)$`
+
+// TestLoadPatterns runs the cells whose names match KRING_E2E_CELLS. With KRING_E2E_CELLS=. it runs all.
+func TestLoadPatterns(t *testing.T) {
+	skipIfShort(t)
+	wanted, set := os.LookupEnv("KRING_E2E_CELLS")
+	if !set {
+		wanted = usualCells
+	}
+	cells, err := regexp.Compile(wanted)
+	require.NoError(t, err)
+	for _, p := range loadPatterns {
+		for _, size := range []int{100, 1 << 20} {
+			for _, mib := range []int{256, 4096} {
+				for _, transport := range []string{"plain", "tls"} {
+					if name := fmt.Sprintf("%s,%d,%d,%s", p.name, size, mib, transport); cells.MatchString(name) {
+						t.Run(name, func(t *testing.T) {
+							c := newCell(t, p.nodes, size, mib, transport == "tls")
+							p.run(c)
+							t.Logf("the gateway has taken %d MiB", c.peakMiB(t))
+							assert.Less(t, c.peakMiB(t), mib)
+						})
+					}
+				}
+			}
+		}
+	}
+}
+
+// cell is a cluster with one gateway. All its clients have the same host, and differ only in their tokens.
+type cell struct {
+	*fixture
+	t     *testing.T
+	base  string
+	value []byte
+	keys  atomic.Int64
+}
+
+func newCell(t *testing.T, nodes, size, mib int, secure bool) *cell {
+	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: nodes, Gateways: 1, Partitions: 16}, memoryLimit(mib))
+	c := &cell{fixture: f, t: t, base: f.bases[0], value: make([]byte, size)}
+	if secure {
+		c.base = "https://" + f.https
+	}
+	return c
+}
+
+// application is a client with a pool of connections. It counts its answers by their status; 0: none arrived.
+type application struct {
+	*cell
+	token    string
+	patience time.Duration
+	declared bool // the gateway learns the patience
+	client   http.Client
+
+	mu        sync.Mutex
+	statuses  map[int]int
+	latencies []time.Duration
+	failure   string // the last one
+}
+
+func (c *cell) application(token string, patience time.Duration) *application {
+	a := &application{cell: c, token: token, patience: patience, statuses: map[int]int{}}
+	a.client.Transport = &http.Transport{MaxIdleConnsPerHost: 4000, TLSClientConfig: anyCertificate()}
+	c.t.Cleanup(a.client.CloseIdleConnections)
+	return a
+}
+
+func (a *application) put() {
+	const keys = 256
+	a.call(http.MethodPut, fmt.Sprint("/v1/kv/", a.keys.Add(1)%keys), a.value)
+}
+
+func (a *application) call(method, path string, body []byte) {
+	began := time.Now()
+	status, text := a.exchange(method, path, body)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if status/100 == 2 {
+		status = http.StatusOK
+	} else {
+		a.failure = text
+	}
+	a.statuses[status]++
+	a.latencies = append(a.latencies, time.Since(began))
+}
+
+func (a *application) exchange(method, path string, body []byte) (status int, text string) {
+	ctx, cancel := context.WithTimeout(a.t.Context(), a.patience)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
+	if err != nil {
+		return 0, err.Error()
+	}
+	request.Header.Set("Authorization", "Bearer "+a.token)
+	if a.declared {
+		request.Header.Set("Request-Timeout", a.patience.String())
+	}
+	response, err := a.client.Do(request)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return response.StatusCode, string(answer)
+}
+
+// loop runs callers that each call at least once, and again until the time is over.
+func loop(callers int, length time.Duration, call func()) {
+	var all sync.WaitGroup
+	end := time.Now().Add(length)
+	for range callers {
+		all.Go(func() {
+			for call(); time.Now().Before(end); {
+				call()
+			}
+		})
+	}
+	all.Wait()
+}
+
+func (a *application) requireSuccess(who string) {
+	slices.Sort(a.latencies)
+	a.t.Logf("%s: %v, p99 %v", who, a.statuses, a.p99())
+	assert.Equal(a.t, map[int]int{http.StatusOK: len(a.latencies)}, a.statuses, "%s: %s", who, a.failure)
+}
+
+func (a *application) p99() time.Duration { return a.latencies[(len(a.latencies)-1)*99/100] }
+
+// patient runs callers that wait for their answers. Gigabytes can take longer than a request waits by default.
+func (c *cell) patient(callers, rounds int, length time.Duration) {
+	a := c.application("patient", 2*time.Minute)
+	a.declared = len(c.value) > 100
+	for range rounds {
+		loop(callers, length, a.put)
+	}
+	a.requireSuccess("patient callers")
+}
+
+const floodFor = 5 * time.Second
+
+// flood offers three times what 32 callers reach. Each caller gives up after 1 s.
+func (c *cell) flood(a *application) {
+	const most, step = 6000, 10 * time.Millisecond
+	gauge := c.application("flood", time.Minute)
+	loop(32, time.Second, gauge.put)
+	rate, places := 3*float64(len(gauge.latencies)), make(chan struct{}, most)
+	var all sync.WaitGroup
+	ticker, began := time.NewTicker(step), time.Now()
+	defer ticker.Stop()
+	for sent := 0; time.Since(began) < floodFor; <-ticker.C {
+		for due := int(rate * time.Since(began).Seconds()); sent < due; sent++ {
+			select {
+			case places <- struct{}{}:
+				all.Go(func() { a.put(); <-places })
+			default:
+			}
+		}
+	}
+	all.Wait()
+}
+
+// retryAtOnce has more callers than the cluster serves within their timeout. They ignore Retry-After.
+func (c *cell) retryAtOnce(a *application) {
+	callers := 4000
+	if len(c.value) > 100 {
+		callers = 400
+	}
+	a.patience = 300 * time.Millisecond
+	loop(callers, floodFor, a.put)
+}
+
+// besideModest runs a flood, a modest client and probes. After that, the flood's own client must be served again.
+func (c *cell) besideModest(flood func(*application), slowest time.Duration) {
+	const pause, recovery = 50 * time.Millisecond, 3 * time.Second
+	flooder, modest, probes := c.application("flood", time.Second), c.application("modest", time.Minute), c.application("flood", time.Minute)
+	probes.client.Transport.(*http.Transport).DisableKeepAlives = true
+	ended := make(chan struct{})
+	var beside sync.WaitGroup
+	for _, call := range []func(){
+		modest.put, func() { probes.call(http.MethodGet, "/livez", nil) }, func() { probes.call(http.MethodGet, "/v1/cluster", nil) },
+	} {
+		beside.Go(func() {
+			for {
+				call()
+				select {
+				case <-time.After(pause):
+				case <-ended:
+					return
+				}
+			}
+		})
+	}
+	flood(flooder)
+	recovered := time.After(recovery)
+	close(ended)
+	beside.Wait()
+	c.t.Logf("the flood: %v", flooder.statuses)
+	assert.Positive(c.t, flooder.statuses[http.StatusOK])
+	modest.requireSuccess("the modest client")
+	assert.Less(c.t, modest.p99(), slowest)
+	probes.requireSuccess("the probes")
+
+	<-recovered
+	after := c.application("flood", time.Minute)
+	loop(64, 0, after.put)
+	after.requireSuccess("after the flood")
+}

@@ -1,0 +1,163 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+type connKey struct{}
+
+func connContext(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// conn replaces the refusals of net/http itself with problem+json. Their causes are bad escapes in the path, a
+// malformed or too large header, and an unknown transfer coding.
+//
+// net/http writes each refusal in one Write, directly to the connection, and only while no handler is answering.
+// answering is set before a handler runs, and cleared when its answer has been flushed.
+type conn struct {
+	net.Conn
+	answering atomic.Bool
+	slow      atomic.Bool    // a deadline passed while net/http read a header
+	renewable core.Renewable // the connection below, if it can become outdated
+
+	server  *Server
+	place   *place
+	ahead   []byte      // what was read in the lobby, and not yet by net/http
+	between atomic.Bool // nothing has been read since the last answer
+	address string      // of the client; empty until it is needed
+	ending
+}
+
+// socketOf returns the socket below a connection and its layers, or nil.
+func socketOf(c net.Conn) *net.TCPConn {
+	if own, ok := c.(*conn); ok {
+		c = own.Conn
+	}
+	return socket.Of(c)
+}
+
+// Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header
+// malformed, and Write corrects that.
+func (c *conn) Read(p []byte) (int, error) {
+	if len(c.ahead) > 0 {
+		n := copy(p, c.ahead)
+		c.ahead = slices.Clone(c.ahead[n:])
+		c.between.Store(false)
+		return n, nil
+	}
+	read := c.Conn.Read
+	if c.between.Swap(false) && !c.answering.Load() {
+		read = c.readOrRefuse
+	}
+	n, err := read(p)
+	switch {
+	case n > 0:
+		c.place.idleLooks.Store(0)
+		if errors.Is(err, io.EOF) { // TLS reports the end early. The next read reports it again
+			err = nil
+		}
+	case len(p) == 1 && c.answering.Load() && errors.Is(err, io.EOF): // net/http reads one byte while a handler runs
+		err = c.awaitLeaving()
+	}
+	if err != nil && !c.answering.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
+		c.slow.Store(true)
+	}
+	return n, err
+}
+
+const (
+	refusalStart   = "HTTP/1.1 "
+	refusalHeaders = "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
+)
+
+// Write replaces a refusal of net/http, and passes everything else on.
+func (c *conn) Write(p []byte) (int, error) {
+	if c.answering.Load() {
+		return c.writeAnswer(p)
+	}
+	if !bytes.HasPrefix(p, []byte(refusalStart)) {
+		return c.Conn.Write(p)
+	}
+	line, text, ok := strings.Cut(string(p), refusalHeaders)
+	status, err := strconv.Atoi(firstWord(line[len(refusalStart):]))
+	if !ok || err != nil || status < 400 {
+		return c.Conn.Write(p)
+	}
+	if status == http.StatusBadRequest && c.slow.Load() {
+		status = http.StatusRequestTimeout
+	}
+	if _, err := c.Conn.Write(ownRefusal(status, text, c.server.config.MaxHeaderBytes)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// CloseWrite closes only the sending direction. net/http uses it so that a client that is still sending can read the
+// refusal.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
+
+func firstWord(s string) string {
+	word, _, _ := strings.Cut(s, " ")
+	return word
+}
+
+// ownRefusal returns the complete answer that replaces a refusal of net/http with this status and text.
+func ownRefusal(status int, text string, maxHeader int) []byte {
+	p := api.Problem{Title: http.StatusText(status), Status: status, Detail: text, Code: "bad_request", Outcome: kverr.OutcomeNone}
+	switch status {
+	case http.StatusBadRequest:
+		if text == "400 Bad Request" { // net/http gives no reason
+			p.Detail = "the request line or header is malformed; in a path a % must be followed by two hex digits, and spaces, " +
+				"control characters and the like must be percent-encoded"
+		}
+	case http.StatusRequestTimeout:
+		p.Code, p.Retryable = "slow_header", true
+		p.Detail = "the request line and header did not arrive in time"
+	case http.StatusRequestHeaderFieldsTooLarge:
+		p.Code = "header_too_large"
+		p.Detail = fmt.Sprintf("the request line and header have over %d bytes, the limit of this gateway", maxHeader)
+	default:
+		p.Code = "not_implemented"
+	}
+	return closingAnswer(&p)
+}
+
+// closingAnswer returns the complete answer with a problem, after which the connection ends.
+func closingAnswer(p *api.Problem) []byte {
+	p.Type = problemTypes + p.Code
+	body, err := json.Marshal(p)
+	if err != nil { // strings, numbers and booleans always encode
+		panic(err)
+	}
+	body = append(body, '\n')
+	head := fmt.Sprintf("HTTP/1.1 %d %s\r\nContent-Type: application/problem+json\r\nContent-Length: %d\r\n"+
+		"Cache-Control: no-cache\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n",
+		p.Status, http.StatusText(p.Status), len(body))
+	if p.Status == http.StatusServiceUnavailable {
+		head += "Retry-After: 1\r\n"
+	}
+	return append([]byte(head+"\r\n"), body...)
+}

@@ -1,0 +1,81 @@
+package web
+
+import (
+	"bytes"
+	"io"
+	"sync"
+
+	"github.com/kringdb/kring/internal/socket"
+)
+
+// net/http cancels a request when its client's data ends. But a client that has only closed its sending direction still
+// waits for the answer. The two differ once data reaches them: a client that has left replies with a reset. Every answer
+// begins with the same bytes, so the connection sends one of them early.
+const answerStart = "HTTP/1."
+
+// ending is what a conn knows about the present answer.
+type ending struct {
+	mu      sync.Mutex
+	begun   bool // the status line of the answer is sent
+	probed  int  // its bytes that were sent early
+	endless bool // it is a stream without an end, and the client could still send when it began
+}
+
+// endAnswer follows the last write of each answer.
+func (c *conn) endAnswer() {
+	c.answering.Store(false)
+	c.between.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.begun, c.endless = false, false
+}
+
+// beginEndless precedes the header of a stream that only its client ends. Such a stream can be silent for long, so no reset
+// would show that the client has left. If the client's data ends later, it has left.
+func (x *exchange) beginEndless() {
+	if c := x.conn; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.endless = !socket.Finished(socketOf(c)) && c.probed == 0
+	}
+}
+
+// awaitLeaving follows the end of the client's data. It returns io.EOF if the client has left. Otherwise, it returns the
+// error of the read deadline, which net/http sets after the answer.
+func (c *conn) awaitLeaving() error {
+	tcp := socketOf(c)
+	if tcp == nil || !c.probe() {
+		return io.EOF
+	}
+	if err := socket.AwaitBroken(tcp); err != nil {
+		return err
+	}
+	return io.EOF
+}
+
+// probe makes sure that data reaches the client. It reports whether the client may still be there.
+func (c *conn) probe() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.begun || c.endless || c.probed == len(answerStart) {
+		return !c.endless
+	}
+	n, err := io.WriteString(c.Conn, answerStart[c.probed:c.probed+1])
+	c.probed += n
+	return err == nil
+}
+
+// writeAnswer writes a part of a handler's answer.
+func (c *conn) writeAnswer(p []byte) (int, error) {
+	c.mu.Lock()
+	sent := min(c.probed, len(p))
+	c.probed -= sent
+	if !c.begun && bytes.HasPrefix(p, []byte(refusalStart+"100 ")) { // the answer follows later, and no probe may come between
+		defer c.mu.Unlock()
+	} else {
+		c.begun = true
+		c.mu.Unlock()
+	}
+	n, err := c.Conn.Write(p[sent:])
+	return sent + n, err
+}

@@ -1,0 +1,104 @@
+package admission
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// mostPerFree is how many times the free amount a client may hold. So one client gets 7/8 of a budget, and each further
+// client finds room at once. This is the dynamic threshold of Choudhury and Hahne (1998).
+const mostPerFree = 7
+
+// Budget shares a fixed amount. A request above the whole limit fits if nothing else is counted. A Budget is safe for
+// concurrent use.
+type Budget struct {
+	queues
+	limit int64
+	used  atomic.Int64
+}
+
+// NewBudget returns an unused budget.
+func NewBudget(limit int64) *Budget {
+	b := &Budget{limit: limit}
+	b.init(b)
+	return b
+}
+
+// Limit returns the limit.
+func (b *Budget) Limit() int64 { return b.limit }
+
+// Used returns how much is counted now.
+func (b *Budget) Used() int64 { return b.used.Load() }
+
+// Add counts n more for no client, also above the limit. It returns the new sum. n may be negative.
+func (b *Budget) Add(n int64) int64 {
+	sum := b.used.Add(n)
+	if n < 0 && b.waiting.Load() > 0 {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.fill(b.now())
+	}
+	return sum
+}
+
+func (b *Budget) fits(held, cost int) bool {
+	used := b.used.Load()
+	free := b.limit - used - int64(cost)
+	return used == 0 || free >= 0 && (held == 0 || int64(held+cost) <= mostPerFree*free)
+}
+
+func (b *Budget) take(_ time.Duration, t Ticket) Ticket {
+	b.used.Add(int64(t.cost))
+	return t
+}
+
+func (b *Budget) give(_ time.Duration, t Ticket, _ bool) { b.used.Add(-int64(t.cost)) }
+
+func (*Budget) advance(time.Duration, bool) {}
+
+// Cost returns what the ticket holds.
+func (t *Ticket) Cost() int { return t.cost }
+
+// Resize sets what a ticket of b holds, without waiting. It reports whether there was room. An empty ticket takes only what
+// Enter would give the caller at once. Any other may take all that is free: if holders waited for more, they could deadlock.
+// With force, Resize always succeeds.
+func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
+	if cost == t.cost {
+		return true
+	}
+	if cost == 0 {
+		t.Leave()
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	more := cost - t.cost
+	if t.cost == 0 {
+		c := b.clientOf(caller)
+		if !force && !b.passes(c, cost) {
+			b.forget(c)
+			return false
+		}
+		*t = Ticket{queues: &b.queues, client: c}
+	} else if !force && more > 0 && !b.fits(0, more) {
+		return false
+	}
+	b.used.Add(int64(more))
+	t.cost, t.client.held = cost, t.client.held+more
+	b.fill(b.now())
+	return true
+}
+
+// Share returns what a caller holds as a multiple of an equal share, and the cost of its newest request that waits; 0: none.
+func (b *Budget) Share(caller Caller) (share float64, queued int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c := b.clients[caller]
+	if c == nil {
+		return 0, 0
+	}
+	if newest := c.waiters.Back(); newest != nil {
+		queued = newest.Value.(*waiter).Cost
+	}
+	return float64(c.held*len(b.clients)) / float64(b.limit), queued
+}

@@ -1,0 +1,178 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+)
+
+// This file has the rule for refusing. A request waits in its client's queue for as long as its caller does. If several
+// requests of a client have waited in vain, the client floods, and its queue may stand for only a quarter of their wait.
+
+// Why a request was not admitted. Nothing of it was done.
+var (
+	ErrOverload = errors.New("more requests arrive than can be served")
+	ErrLate     = errors.New("the request has spent its time waiting for its turn")
+	ErrGone     = errors.New("the caller has left")
+)
+
+const (
+	tickEvery = 25 * time.Millisecond
+	// shortWait is a wait that explains no failure.
+	shortWait = 100 * time.Millisecond
+	// longestWait is the wait of a request without a deadline. Many proxies give up after twice that.
+	longestWait = 30 * time.Second
+	// answerTime is the part of a timeout that is kept for the work, or a third of a short timeout.
+	answerTime = 500 * time.Millisecond
+	// mostWaiting bounds the queues of a program with any number of goroutines.
+	mostWaiting = 1 << 16
+	// leastInVain is how many requests show a flood. A single caller may have left for a reason of its own.
+	leastInVain = 4
+	// longestStand lets the refusals of a flood end soon after it.
+	longestStand = 2 * time.Second
+	// floodLasts is how long a flood outlasts its last sign. It is shorter than the second for which a refused caller should
+	// pause. So callers that obey return to waiting.
+	floodLasts = 750 * time.Millisecond
+)
+
+// flood is what a client's recent requests have shown.
+type flood struct {
+	until  time.Duration // the other fields count until then
+	inVain int           // requests that have waited in vain
+	stand  time.Duration // how long the queue may stand; 0: the client does not flood
+}
+
+// Floods reports whether Refuses may be true for any caller. It costs almost nothing.
+func (q *queues) Floods() bool { return q.floods.Load() }
+
+// Refuses reports whether Enter would refuse a request of this caller at once. That counts as a refusal. A server asks
+// before it spends anything on a request.
+func (q *queues) Refuses(caller Caller) bool {
+	if !q.Floods() {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := q.clients[caller]
+	return c != nil && q.refuses(q.now(), c)
+}
+
+// refuses reports whether sweep would probably refuse a new request of c, at its queue's present pace.
+// An early refusal costs less.
+func (q *queues) refuses(now time.Duration, c *client) bool {
+	full := c.stand > 0 && float64(c.waiters.Len()) > c.pace*float64(c.stand*3/4) && now-c.oldest().arrived > c.stand/2
+	if !full && (q.waiting.Load() < mostWaiting || c.waiters.Len() == 0) {
+		return false
+	}
+	q.refuse(now, c)
+	return true
+}
+
+func (q *queues) refuse(now time.Duration, c *client) {
+	q.refused.Add(1)
+	c.until = now + max(floodLasts, c.stand)
+}
+
+// tick does what does not follow from a request's arrival or end.
+func (q *queues) tick() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := q.now()
+	q.of.advance(now, true)
+	sinceSweep := now - q.swept
+	all, floods := sinceSweep >= shortWait, false
+	if all {
+		q.swept = now
+	}
+	for e := q.active.Front(); e != nil; {
+		c := e.Value.(*client)
+		e = e.Next()
+		if now >= c.until {
+			c.flood = flood{}
+		}
+		if n := c.waiters.Len(); all {
+			c.grows, c.longest = n > c.longest && c.stand == 0, max(c.longest, n)
+			c.pace, c.turns = (3*c.pace+float64(c.turns)/float64(sinceSweep))/4, 0
+		}
+		q.sweep(now, c, all)
+		floods = floods || c.stand > 0
+		if c.waiters.Len() == 0 && c.inVain == 0 {
+			q.active.Remove(c.turn)
+			c.turn = nil
+			q.forget(c)
+		}
+	}
+	q.floods.Store(floods)
+	q.fill(now)
+	q.ticking = q.active.Len() > 0
+	if q.ticking {
+		time.AfterFunc(tickEvery, q.tick)
+	}
+}
+
+// sweep ends the waits of a client that may not continue. Unless all is set, it stops at the first request that may stay.
+func (q *queues) sweep(now time.Duration, c *client, all bool) {
+	for e := c.waiters.Front(); e != nil; {
+		w, first := e.Value.(*waiter), e.Prev() == nil
+		e = e.Next()
+		if c.stand > 0 && now-w.arrived > c.stand {
+			q.refuse(now, c)
+			q.end(c, w, ErrOverload)
+		} else if err := q.hopeless(now, w, first); err != nil {
+			q.giveUp(now, c, w, err)
+		} else if !all {
+			return
+		}
+	}
+}
+
+// hopeless returns an error if no answer would reach the caller in time. Request.Gone may cost a system call, so it is
+// called only if ask is set.
+func (q *queues) hopeless(now time.Duration, w *waiter, ask bool) error {
+	switch {
+	case q.served != w.served && now+min(answerTime, (w.deadline-w.arrived)/3) >= w.deadline:
+		return ErrLate
+	case now >= w.deadline: // nothing was served meanwhile, so the cluster is stuck and not overloaded
+		return context.DeadlineExceeded
+	case ask && now-w.arrived >= shortWait && w.Gone != nil && w.Gone():
+		return ErrGone
+	}
+	return nil
+}
+
+// abandoned reports whether the caller of an admitted request has left.
+func (w *waiter) abandoned(now time.Duration) bool {
+	select {
+	case <-w.left:
+		return true
+	default:
+		return now-w.arrived >= shortWait && w.Gone != nil && w.Gone()
+	}
+}
+
+// giveUp removes a request whose caller cannot wait for its turn.
+func (q *queues) giveUp(now time.Duration, c *client, w *waiter, err error) {
+	w.admitted = now
+	q.end(c, w, err)
+	if errors.Is(err, ErrLate) {
+		q.refused.Add(1)
+	}
+	q.noteInVain(now, c, w)
+}
+
+// noteInVain learns from a request that ends without an answer. That counts only if the queue is the cause: the request has
+// spent most of its time there, while others were served. If the client's other callers wait far longer, it does not count.
+func (q *queues) noteInVain(now time.Duration, c *client, w *waiter) {
+	age := now - w.arrived
+	if c.Patient || age < shortWait || w.admitted-w.arrived < age/2 || q.served == w.served ||
+		c.waiters.Len() > 0 && now-c.oldest().arrived > 2*age {
+		return
+	}
+	q.activate(c)
+	c.until, c.inVain = max(c.until, now+floodLasts), c.inVain+1
+	if c.inVain >= leastInVain {
+		c.stand = min(age/4, cmp.Or(c.stand, longestStand))
+		q.floods.Store(true)
+	}
+}
