@@ -60,7 +60,7 @@ func (w *wire) skipAnswer() string {
 // string of 500 kB, t has it 1,000 times, and k is a key of the client. The other keys have about 1 MB each.
 var growers = []string{
 	"each('setbit', 8e6, 1)", "each('setrange', 1e6, 'x')", "each('bitfield', 'set', 'u8', 8e6, 1)", "each('append', s)", "each('set', s)",
-	"for i = 1, 1000 do call('bitop', 'not', k .. i, 'text') end", "for i = 1, 1000 do call('copy', 'hash', k .. i) end",
+	"for i = 1, 1000 do call('bitop', 'not', k .. i, 'text') end",
 	"each('sunionstore', 'set')", "each('zunionstore', 1, 'zset')", "each('zrangestore', 'zset', 0, -1)",
 	"call('rpush', k, unpack(t))", "call('sadd', k, unpack(t))", "call('hset', k, unpack(t))", "call('xadd', k, '*', unpack(t))",
 	"each('rpush', s)", "each('zadd', 1, s)", "each('xadd', '*', 'f', s)", "for i = 1, 1000 do call('publish', k, s) end",

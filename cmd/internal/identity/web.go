@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kringdb/kring/internal/socket"
 )
 
 const (
@@ -199,7 +201,16 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 func NewListener(l net.Listener, w *WebCertificates, protocols ...string) net.Listener {
 	return webListener{hidden{tls.NewListener(l, &tls.Config{
 		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: protocols,
+		GetConfigForClient: unlessGone,
 	})}, w}
+}
+
+// unlessGone ends the handshake of a client that has given up, before the costly part. In a flood, most clients have.
+func unlessGone(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	if socket.Finished(socket.Of(hello.Conn)) {
+		return nil, net.ErrClosed
+	}
+	return nil, nil //nolint:nilnil // crypto/tls then keeps its configuration
 }
 
 // Listener returns a listener for HTTPS with the member's own certificate.

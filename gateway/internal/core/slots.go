@@ -22,7 +22,12 @@ type Slots struct {
 
 	mu     sync.Mutex
 	guests int
-	groups map[group]*list.List // of the context.CancelCauseFunc of each guest, the oldest first
+	groups map[group]*list.List // of guest, the oldest first
+}
+
+type guest struct {
+	evict context.CancelCauseFunc
+	since time.Time
 }
 
 // group has the guests of one client.
@@ -89,7 +94,7 @@ func (s *Slots) join(g group, evict context.CancelCauseFunc) (leave func()) {
 		s.groups[g] = list.New()
 	}
 	s.guests++
-	place := s.groups[g].PushBack(evict)
+	place := s.groups[g].PushBack(guest{evict, time.Now()})
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -97,11 +102,16 @@ func (s *Slots) join(g group, evict context.CancelCauseFunc) (leave func()) {
 	}
 }
 
-// evict removes the guest that has waited least. Of silent guests, it removes the one that has been silent longest.
+// evict removes the newest guest of the largest group. Pools open spare connections, so a guest that has been silent for a
+// whole turn goes first.
 func (s *Slots) evict() {
 	var largest group
 	size := 0
 	for g, guests := range s.groups {
+		if g.silent && time.Since(guests.Front().Value.(guest).since) > SlotTurn {
+			largest = g
+			break
+		}
 		if guests.Len() > size {
 			largest, size = g, guests.Len()
 		}
@@ -110,7 +120,7 @@ func (s *Slots) evict() {
 	if largest.silent {
 		place = s.groups[largest].Front()
 	}
-	place.Value.(context.CancelCauseFunc)(ErrOverload)
+	place.Value.(guest).evict(ErrOverload)
 	s.remove(largest, place)
 	s.evicted.Add(1)
 }
@@ -165,7 +175,7 @@ func (s *Slot) Wanted() bool {
 func (s *Slot) Release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ticket.Leave()
+	s.ticket.Skip() // the end of a connection says nothing about its wait
 }
 
 // Renewable is implemented by connections that can become outdated, because their certificate has been replaced. The

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
-	"github.com/kringdb/kring/internal/socket"
 )
 
 // A request waits for each scarce thing when it needs it: for a place among the requests in flight, for the memory of its
@@ -38,8 +37,7 @@ func (x *exchange) await(b *core.Budget, caller admission.Caller, cost int) (tic
 		r.Deadline = began.Add(timeout - x.queued)
 	}
 	if x.conn != nil && x.body != bodyDone { // the context ends only after the body was read
-		tcp := socketOf(x.conn)
-		r.Gone = func() bool { return socket.Broken(tcp) }
+		r.Gone = x.conn.goneBehindBody(began)
 	}
 	ticket, err = b.Enter(x.request.Context(), r)
 	x.queued += time.Since(began)

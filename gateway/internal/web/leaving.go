@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/kringdb/kring/internal/socket"
 )
@@ -53,11 +54,24 @@ func (c *conn) awaitLeaving() error {
 	return io.EOF
 }
 
+// goneBehindBody returns an admission.Request.Gone for a request whose body is unread. A client's close waits behind that
+// body, so only a probe shows it. The pauses between the probes grow, because there are few bytes for them.
+func (c *conn) goneBehindBody(began time.Time) func() bool {
+	tcp, next := socketOf(c), 500*time.Millisecond
+	return func() bool {
+		if waited := time.Since(began); waited >= next {
+			next = waited * 3 / 2
+			go c.probe() // it can block
+		}
+		return socket.Broken(tcp)
+	}
+}
+
 // probe makes sure that data reaches the client. It reports whether the client may still be there.
 func (c *conn) probe() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.begun || c.endless || c.probed == len(answerStart) {
+	if c.begun || c.endless || !c.answering.Load() || c.probed == len(answerStart) {
 		return !c.endless
 	}
 	n, err := io.WriteString(c.Conn, answerStart[c.probed:c.probed+1])

@@ -126,6 +126,18 @@ func TestBodiesAreShared(t *testing.T) {
 	}
 }
 
+func TestAnUploadEndsWithItsClientWhileItWaits(t *testing.T) {
+	h := start(t)
+	bodies := h.server.core.Bodies
+	bodies.Force(bodies.Limit())
+	c := h.send("PUT /v1/kv/k?timeout=1m", "Content-Length: 100000")
+	await.Until(t, "the upload to wait", func() bool { return bodies.Stats().Waiting == 1 })
+	began := time.Now()
+	require.NoError(t, c.Close())
+	await.Until(t, "the upload to end", func() bool { return bodies.Stats().Waiting == 0 })
+	require.Less(t, time.Since(began), time.Minute/2)
+}
+
 func TestForwardedAddresses(t *testing.T) {
 	trusted, err := parseProxies([]string{"10.0.0.0/8", "::1"})
 	require.NoError(t, err)
