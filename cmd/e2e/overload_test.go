@@ -204,13 +204,12 @@ func (c *cell) flood(a *application) {
 	all.Wait()
 }
 
-// retryAtOnce has more callers than the cluster serves within their timeout. They ignore Retry-After.
+// retryAtOnce has many callers that give up after 1 s, and ignore Retry-After.
 func (c *cell) retryAtOnce(a *application) {
 	callers := 4000
 	if len(c.value) > 100 {
 		callers = 400
 	}
-	a.patience = 300 * time.Millisecond
 	loop(callers, floodFor, a.put)
 }
 

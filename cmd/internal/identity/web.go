@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -201,12 +202,22 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 func NewListener(l net.Listener, w *WebCertificates, protocols ...string) net.Listener {
 	return webListener{hidden{tls.NewListener(l, &tls.Config{
 		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: protocols,
-		GetConfigForClient: unlessGone,
+		GetConfigForClient: make(handshakes, runnableHandshakes).begin,
 	})}, w}
 }
 
-// unlessGone ends the handshake of a client that has given up, before the costly part. In a flood, most clients have.
-func unlessGone(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+// handshakes lets the costly parts of TLS handshakes take turns with all other work. Go runs goroutines in order, so thousands
+// of new connections would delay the requests of all others by seconds.
+type handshakes chan struct{}
+
+// runnableHandshakes take about 20 ms together.
+const runnableHandshakes = 32
+
+// begin follows the client's hello. It ends the handshake of a client that has given up meanwhile.
+func (turns handshakes) begin(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	turns <- struct{}{}
+	runtime.Gosched()
+	<-turns
 	if socket.Finished(socket.Of(hello.Conn)) {
 		return nil, net.ErrClosed
 	}

@@ -121,11 +121,9 @@ func (m *Member) serveHTTP(
 	m.serve("client", func(ctx context.Context) error {
 		opened := client.Config{
 			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger,
-			// Requests to a node that hangs can take at most half of the gateway's limit.
-			MaxInFlight: config.MaxInFlight / 2,
 		}
 		opened.DialOptions = append(opened.DialOptions, guard.AsGateway())
-		sizeClient(&opened, c.MemoryBytes, config.MaxValueBytes)
+		sizeClient(&opened, &config)
 		return b.run(ctx, opened)
 	})
 	m.serve("gateway", g.Run)

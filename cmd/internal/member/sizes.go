@@ -55,9 +55,10 @@ func (c *GatewayConfig) OutsideHeap() int64 {
 	return int64(limits.MaxWatchers)*socket + limits.MaxWatchBytes/4
 }
 
-// sizeClient limits the data in transfer from a gateway to each node.
-func sizeClient(c *client.Config, memory, largest int64) {
-	c.MaxInFlightBytes = int(max(share(memory, 24, 4<<20, 64<<20), largest))
+// sizeClient keeps the limits of a gateway's client above what the gateway admits. The client refuses at once, and cannot
+// tell a flood from a modest client. Small bodies and the values of scripts come on top of MaxBodyBytes.
+func sizeClient(c *client.Config, g *gateway.Config) {
+	c.MaxInFlight, c.MaxInFlightBytes = 2*g.MaxInFlight, int(g.MaxBodyBytes*3/2)
 }
 
 // sizeNode limits the memory that clients can make a node use. A single request always fits, whatever its size.

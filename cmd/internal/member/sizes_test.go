@@ -33,7 +33,8 @@ func TestSizesInASmallContainer(t *testing.T) {
 	g := gateway.DefaultConfig()
 	sizeGateway(&g, memory)
 	c := client.Config{}
-	sizeClient(&c, memory, g.MaxValueBytes)
+	sizeClient(&c, &g)
+	require.Greater(t, int64(c.MaxInFlightBytes), g.MaxBodyBytes, "the client must not refuse what the gateway admits")
 	require.Less(t, g.MaxBodyBytes+g.MaxAnswerBytes+int64(c.MaxInFlightBytes), int64(memory/3))
 	require.Less(t, g.MaxConnections, 4096)
 
