@@ -23,6 +23,7 @@ const (
 
 // delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
 type delayReports struct {
+	cores  func() float64 // see Config.Cores
 	stalls stall.Meter
 	probed atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
@@ -31,8 +32,8 @@ type delayReports struct {
 	chores bool          // since then
 }
 
-// report adds the delays to a heartbeat if they are due. limit is Config.Cores.
-func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *store.Stats, limit func() float64, now time.Time) {
+// report adds the delays to a heartbeat if they are due.
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *store.Stats, now time.Time) {
 	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.at)
 	if passed < delaysEvery {
@@ -43,14 +44,10 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	e.mu.Unlock()
 	sync = cmp.Or(sync, time.Duration(d.probed.Swap(0)))
 	losses := e.takeLosses()
-	cpu, threads := stall.CPU()
-	cores := float64(threads)
-	if limit != nil {
-		cores = limit()
-	}
+	cpu, cores := stall.CPU()
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
-		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / cores),
+		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / d.coresOr(cores)),
 	}
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })
@@ -60,6 +57,14 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 		})
 	}
 	d.at, d.cpu, d.chores = now, cpu, false
+}
+
+// coresOr returns how many cores the process can keep busy. Without Config.Cores, that is the number of Go's threads.
+func (d *delayReports) coresOr(threads int) float64 {
+	if d.cores == nil {
+		return float64(threads)
+	}
+	return d.cores()
 }
 
 // probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced

@@ -119,7 +119,7 @@ func New(cfg Config) (*Node, error) {
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
 		closing: make(chan struct{}), parting: make(chan struct{}), dialRelayed: dialTCP,
 	}
-	n.pins.log = n.log
+	n.pins.log, n.delays.cores = n.log, cfg.Cores
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
 	n.checker, n.repairer, n.surveyor = newChecker(n), newRepairer(n), newSurveyor(n)
 	var err error
