@@ -8,10 +8,10 @@ const leastInside = 8
 // Gate limits the work in progress, so that admitted requests are served quickly. It is safe for concurrent use.
 type Gate struct {
 	queues
-	limit         limit
-	slots         slots
-	lag, lagUntil time.Duration // the last sample of NoteLag, and the end of its effect
-	queued        bool          // requests have waited at the last look
+	limit  limit
+	slots  slots
+	sample time.Duration // the last one of NoteLag
+	queued bool          // requests have waited at the last look
 }
 
 // NewGate returns an open gate.
@@ -34,11 +34,11 @@ func (g *Gate) NoteLag(waited time.Duration) {
 	const long, lasts = 40 * time.Millisecond, 200 * time.Millisecond
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.lagUntil = 0
-	if min(g.lag, waited) >= long { // a single request may have waited behind another one of its connection
+	g.lag, g.lagUntil = min(g.sample, waited), 0 // a single request may have waited behind another one of its connection
+	if g.lag >= long {
 		g.lagUntil = g.now() + lasts
 	}
-	g.lag = waited
+	g.sample = waited
 }
 
 func (g *Gate) fits(_, _ int) bool {

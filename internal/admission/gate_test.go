@@ -295,6 +295,23 @@ func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 	})
 }
 
+func TestTheWaitInASocketCounts(t *testing.T) {
+	virtual(t, "callers leave as they reach the gate", func(t *testing.T) {
+		g := NewGate()
+		g.slots.take(0, initialLimit)
+		g.NoteLag(time.Second)
+		g.NoteLag(time.Second)
+		left, cancel := context.WithCancel(t.Context())
+		cancel()
+		for range leastInVain {
+			assert.False(t, g.Floods())
+			_, err := g.Enter(left, Request{Cost: 1})
+			require.ErrorIs(t, err, context.Canceled)
+		}
+		assert.True(t, g.Floods())
+	})
+}
+
 func TestBacklog(t *testing.T) {
 	var b Backlog
 	observe := func(from, took time.Duration) {

@@ -45,6 +45,8 @@ type queues struct {
 	served  uint64    // tickets
 	ticking bool
 	swept   time.Duration // when tick last looked at all waiters
+
+	lag, lagUntil time.Duration // until then, requests have waited so long in their sockets; see Gate.NoteLag
 }
 
 // client exists while it holds something, or is active.

@@ -43,6 +43,14 @@ type flood struct {
 	stand  time.Duration // how long the queue may stand; 0: the client does not flood
 }
 
+// unseen returns how long requests wait before they reach the queues. That counts as a part of their wait.
+func (q *queues) unseen(now time.Duration) time.Duration {
+	if now >= q.lagUntil {
+		return 0
+	}
+	return q.lag
+}
+
 // Floods reports whether Refuses may be true for any caller. It costs almost nothing.
 func (q *queues) Floods() bool { return q.floods.Load() }
 
@@ -61,7 +69,8 @@ func (q *queues) Refuses(caller Caller) bool {
 // refuses reports whether sweep would probably refuse a new request of c, at its queue's present pace.
 // An early refusal costs less.
 func (q *queues) refuses(now time.Duration, c *client) bool {
-	full := c.stand > 0 && float64(c.waiters.Len()) > c.pace*float64(c.stand*3/4) && now-c.oldest().arrived > c.stand/2
+	stand := max(c.stand-q.unseen(now), tickEvery)
+	full := c.stand > 0 && float64(c.waiters.Len()) > c.pace*float64(stand*3/4) && now-c.oldest().arrived > stand/2
 	if !full && (q.waiting.Load() < mostWaiting || c.waiters.Len() == 0) {
 		return false
 	}
@@ -116,7 +125,7 @@ func (q *queues) sweep(now time.Duration, c *client, all bool) {
 	for e := c.waiters.Front(); e != nil; {
 		w, first := e.Value.(*waiter), e.Prev() == nil
 		e = e.Next()
-		if c.stand > 0 && now-w.arrived > c.stand {
+		if c.stand > 0 && now-w.arrived > max(c.stand-q.unseen(now), shortWait) {
 			q.refuse(now, c)
 			q.end(c, w, ErrOverload)
 		} else if err := q.hopeless(now, w, first); err != nil {
@@ -164,8 +173,9 @@ func (q *queues) giveUp(now time.Duration, c *client, w *waiter, err error) {
 // noteInVain learns from a request that ends without an answer. That counts only if the queue is the cause: the request has
 // spent most of its time there, while others were served. If the client's other callers wait far longer, it does not count.
 func (q *queues) noteInVain(now time.Duration, c *client, w *waiter) {
-	age := now - w.arrived
-	if c.Patient || age < shortWait || w.admitted-w.arrived < age/2 || q.served == w.served ||
+	lag := q.unseen(now)
+	age := now - w.arrived + lag
+	if c.Patient || age < shortWait || now-w.admitted > age/2 || lag == 0 && q.served == w.served ||
 		c.waiters.Len() > 0 && now-c.oldest().arrived > 2*age {
 		return
 	}

@@ -23,6 +23,7 @@ import (
 // connections follows the connections of HTTP that have a slot.
 type connections struct {
 	server *Server
+	ended  atomic.Uint64 // connections whose slots were wanted
 
 	mu   sync.Mutex
 	open map[net.Conn]*place
@@ -175,15 +176,20 @@ func (c *conn) shouldEnd() bool {
 	return c.renewable != nil && c.renewable.Outdated() || c.place.slot.Wanted()
 }
 
-// endIdle closes the connections that stay idle for a whole turn while their slots are wanted.
+// endIdle closes the connections that stay idle while their slots are wanted. A client may be about to use one, and then gets
+// an error. So they may stay idle for one turn, and for five while other connections make room.
 func (l *listener) endIdle() {
-	const looks = 4
-	for backoff.Pause(l.ctx, core.SlotTurn/looks) {
+	const looks = 4 // in a turn
+	for ended := uint64(0); backoff.Pause(l.ctx, core.SlotTurn/looks); {
+		most := int32(looks)
+		if now := l.ended.Load(); now != ended {
+			ended, most = now, 5*looks
+		}
 		if l.server.core.Connections.Stats().Waiting == 0 {
 			continue
 		}
 		l.end(func(c net.Conn, p *place) bool {
-			return p.state.Load() == int32(http.StateIdle) && p.idleLooks.Add(1) > looks && p.slot.Wanted() && !socket.Readable(socketOf(c))
+			return p.state.Load() == int32(http.StateIdle) && p.idleLooks.Add(1) > most && p.slot.Wanted() && !socket.Readable(socketOf(c))
 		})
 	}
 }
@@ -229,6 +235,9 @@ func (cs *connections) connState(c net.Conn, state http.ConnState) {
 	p.state.Store(int32(state)) //nolint:gosec // there are five states
 	p.idleLooks.Store(0)
 	if ended {
+		if p.slot.Wanted() { // the connections of probes make no room for a flood
+			cs.ended.Add(1)
+		}
 		p.slot.Release()
 	}
 	if own != nil && state == http.StateIdle {
