@@ -93,7 +93,7 @@ func TestConnectionsAreShared(t *testing.T) {
 	release() // the served connections stay open, so the gateway must end them
 	refused := 0
 	for _, c := range flood {
-		if a := h.readAnswer(newReader(c), http.MethodGet); a.StatusCode != 200 {
+		if a := h.readAnswer(newReader(c), http.MethodGet); a.StatusCode != http.StatusOK {
 			require.Equal(t, "busy", a.problem(t).Code)
 			require.Equal(t, "1", a.Header.Get("Retry-After"))
 			refused++
