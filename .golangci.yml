@@ -78,14 +78,16 @@ linters:
             - {pkg: sync, desc: package ring has no goroutines}
             - {pkg: context, desc: package ring does not block}
         replica-is-pure:
-          files: ["${base-path}/node/replica/**", "${base-path}/node/txn/**", "!$test"]
+          files: ["${base-path}/node/replica/**", "${base-path}/node/txn/**", "${base-path}/internal/spare/**", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/node/entry$
             - github.com/kringdb/kring/node/txn$
+            - github.com/kringdb/kring/internal/spare$
+            - github.com/kringdb/kring/internal/wording$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/entry and node/txn"}
+            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/entry, node/txn and internal/spare"}
             - {pkg: google.golang.org, desc: the protocol is pure}
             - {pkg: github.com/cockroachdb, desc: the protocol is pure}
             - {pkg: log/slog, desc: the protocol does not log}

@@ -169,6 +169,7 @@ func (c *Coordinator) nodeInfos(s *state.State, v plan.View, now time.Time) []*k
 		primaries[s.Table.Partitions[i].Primary.Node]++
 	}
 	gossips, started := c.gossipsNow(), c.starts(gossip.RoleNode)
+	following, _ := v.Standbys(s.Table)
 	out := make([]*kringv1.NodeInfo, 0, len(s.Table.Members))
 	for i := range s.Table.Members {
 		m := &s.Table.Members[i]
@@ -176,7 +177,7 @@ func (c *Coordinator) nodeInfos(s *state.State, v plan.View, now time.Time) []*k
 			Member: ringpb.FromMember(m), GossipAlive: gossips(m.Node),
 			Primaries: primaries[m.Node], Copies: uint32(copies[m.Node]), Joining: uint32(joins[m.Node]),
 			StateSinceUnixMillis: s.MemberSince[m.Node], Suspect: m.State != ring.MemberDown && v.Doubtful(m), Leaving: v[m.Node].Leaving,
-			StartedUnixMillis: started[string(m.Node)],
+			StartedUnixMillis: started[string(m.Node)], StandingBy: uint32(following[m.Node]),
 		}
 		if b, ok := c.beats.node(m); ok {
 			info.Load, info.TableVersion, info.ClockSkewMillis = b.load, b.tableVersion, b.skew.Milliseconds()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/plan"
-	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
@@ -30,12 +29,12 @@ type permits struct {
 type soundness uint8
 
 const (
-	absent  soundness = iota // the node is not certainly alive, or is about to stop
+	absent  soundness = iota // the node is not certainly alive, is about to stop, or has a standby that is behind
 	damaged                  // it serves, and reports damage of its own
 	sound
 )
 
-// ask reports whether asker may give up its store. Each of its partitions must keep min_insync in-sync copies on healthy
+// ask reports whether asker may give up its store. Each of its partitions must keep min_insync copies on healthy
 // nodes, and one of these nodes must be without known damage.
 func (p *permits) ask(t *ring.Table, asker ring.Replica, judge func(ring.NodeID) soundness, now time.Time) bool {
 	p.mu.Lock()
@@ -50,7 +49,10 @@ func (p *permits) ask(t *ring.Table, asker ring.Replica, judge func(ring.NodeID)
 			continue
 		}
 		staying, best := uint32(0), absent
-		for _, r := range state.LivingBeside(t, &t.Partitions[i], asker) {
+		for _, r := range t.Copies(&t.Partitions[i]) {
+			if r == asker || !t.Holds(r) || t.Member(r.Node).State == ring.MemberDown {
+				continue
+			}
 			if s := judge(r.Node); s != absent && p.given[r].IsZero() {
 				staying, best = staying+1, max(best, s)
 			}
@@ -74,10 +76,11 @@ func (b *beat) isDamaged() bool {
 // judgeSoundness returns the soundness of each member, from the heartbeats.
 func (h *heartbeats) judgeSoundness(t *ring.Table, v plan.View) func(ring.NodeID) soundness {
 	all := make(map[ring.NodeID]soundness, len(t.Members))
+	_, behind := v.Standbys(t)
 	for i := range t.Members {
 		m := &t.Members[i]
 		switch b, heard := h.node(m); {
-		case !heard || b.load == nil || b.leaving || v[m.Node].Health != plan.Healthy:
+		case !heard || b.load == nil || v.Standing(m) >= ring.StandingAway || behind[m.Node] > 0:
 		case v[m.Node].Damaged:
 			all[m.Node] = damaged
 		default:

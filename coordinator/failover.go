@@ -44,7 +44,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		if b.boot != m.Boot {
 			b = beat{}
 		}
-		c := plan.Condition{Silence: h.silence(m, now), Leaving: b.leaving, Full: h.isFull(b.load), Reporters: len(reporters[m.Node])}
+		c := plan.Condition{Silence: h.silence(m, now), Leaving: b.leaving, Reporters: len(reporters[m.Node])}
 		silence := c.Silence
 		if silence > h.silentAfter/2 && !ended[m.Node] && m.State != ring.MemberDown {
 			silence = h.excused(m, silence, patience, now)
@@ -54,8 +54,10 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		c.MayRun = !ended[m.Node] && (patience > 0 || gossipAlive(m.Node))
 		c.Skewed = h.skewed(&b, usual)
 		c.Damaged = b.isDamaged()
+		b.disk.Judge(&c, m)
 		v[m.Node] = c
 	}
+	h.noteStandbys(t, v)
 	return v
 }
 
@@ -77,11 +79,6 @@ func (h *heartbeats) usualSkew(t *ring.Table) time.Duration {
 	}
 	slices.Sort(skews)
 	return skews[len(skews)/2]
-}
-
-func (h *heartbeats) isFull(l *kringv1.Load) bool {
-	free := l.GetDiskFreeBytes()
-	return l.GetDiskFull() || free > 0 && free < h.minDiskFree
 }
 
 // judge returns the health of one member and the reason.
@@ -234,7 +231,7 @@ func (l *leader) failOver(now time.Time) error {
 	return err
 }
 
-// markMembers decides which members are up or down, if that has changed. Reads and writes do not depend on it.
+// markMembers decides which members are up, down, reluctant or full, if that has changed.
 func (l *leader) markMembers(now time.Time) error {
 	t := l.mapFeed.table()
 	v := l.beats.view(t, l.gossipsNow(), now)
@@ -244,6 +241,7 @@ func (l *leader) markMembers(now time.Time) error {
 	}
 	for _, change := range changes {
 		l.cfg.Logger.Info("a member changed its state", "node", change.GetNodeId(), "state", ring.MemberState(change.GetState()),
+			"standing", v.Standing(t.Member(ring.NodeID(change.GetNodeId()))), "full", change.GetFull(),
 			"why", v[ring.NodeID(change.GetNodeId())].Why)
 	}
 	_, err := l.propose("set_member_states", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_SetMemberStates{

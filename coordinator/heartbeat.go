@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -31,10 +32,11 @@ type heartbeats struct {
 	since time.Time // when this coordinator began to listen; zero: it does not lead
 	// deaf is how long in total this coordinator could not listen. What looked like the silence of a node during that
 	// time may have been its own.
-	deaf     time.Duration
-	nodes    map[ring.NodeID]beat
-	gateways map[string]gatewayBeat
-	compared comparison
+	deaf      time.Duration
+	nodes     map[ring.NodeID]beat
+	gateways  map[string]gatewayBeat
+	following map[ring.NodeID]bool // as of the last view: the sidelined nodes of which every standby follows the log
+	compared  comparison
 
 	permits permits // has a lock of its own
 }
@@ -64,6 +66,8 @@ type beat struct {
 	stall         time.Duration             // how late its timers fire
 
 	wantsEmptyStore bool
+	disk            plan.Disk
+	standbys        []*kringv1.Standby
 
 	concerns     []*kringv1.Concern
 	stalls       []*kringv1.Stall
@@ -122,6 +126,7 @@ func (h *heartbeats) follow() {
 	defer h.mu.Unlock()
 	h.since = time.Time{}
 	clear(h.nodes)
+	h.following = nil
 	clear(h.gateways)
 }
 
@@ -192,8 +197,9 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	b.ahead = req.GetPartitionsAhead()
 	b.wantsEmptyStore = req.GetWantsEmptyStore()
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.boot == b.boot {
-		b.began, b.stall = before.began, before.stall
+		b.began, b.stall, b.disk = before.began, before.stall, before.disk
 	}
+	b.disk, b.standbys = b.disk.Heard(req.GetLoad(), h.minDiskFree, now), req.GetStandbys()
 	if req.GetDelays() != nil {
 		b.stall = (2*b.stall + time.Duration(req.GetDelays().GetStallMicros())*time.Microsecond) / 3 // a mean of the last seconds
 	}

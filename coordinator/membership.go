@@ -79,6 +79,7 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 		resp.Survey = c.sizes.heard(t, ring.NodeID(req.GetId()), req.GetCopySizes(), now)
 		resp.NobodyStays = req.GetLeaving() && c.beats.nobodyStays(t, time.Now())
 		resp.Clocks = c.beats.clocks(t, time.Now())
+		resp.Behind = c.beats.behind(t)
 		if req.GetWantsEmptyStore() {
 			judge := c.beats.judgeSoundness(t, c.beats.view(t, c.gossipsNow(), now))
 			resp.EmptyStorePermitted = c.beats.permits.ask(t, t.Member(ring.NodeID(req.GetId())).Replica(), judge, now)

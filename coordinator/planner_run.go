@@ -29,7 +29,7 @@ func (l *leader) planMoves(now time.Time) error {
 		l.cfg.Logger.Debug("planned where copies go", "took", took, "under_way", counts.UnderWay, "to_come", counts.Begun+counts.Waiting,
 			"held", counts.Held)
 	}
-	if counts.UnderWay+counts.Begun+counts.Waiting+counts.Held > 0 {
+	if counts.UnderWay+counts.Begun+counts.Waiting+counts.Held > 0 || counts.Cramped {
 		l.sizes.begin(surveyEvery, now)
 	}
 	l.metrics.noteMoves(counts)

@@ -60,7 +60,7 @@ func sidelineCommand(cmd *kringv1.SidelineCommand) *kringv1.CoordinatorCommand {
 // outOf returns the members whose copies are replaced, because they have been down or sidelined for after.
 func outOf(t *ring.Table, v plan.View, since map[ring.NodeID]int64, all *kringv1.Sidelining, after time.Duration, wall time.Time) map[ring.NodeID]bool {
 	out := plan.OutOf(t, v, since, after, wall)
-	for _, id := range slow.Overdue(t, all, after, wall, func(id ring.NodeID) bool { return v[id].Full }) {
+	for _, id := range slow.Overdue(t, all, after, wall) {
 		out[id] = true
 	}
 	return out

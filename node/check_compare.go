@@ -27,7 +27,7 @@ import (
 //  3. The node advances its hashes through its log to that position, and compares the digests.
 //
 // Each replica compares with the next one in the order of node IDs. So all copies are equal if no node finds a difference.
-// If a node finds one, it compares with all replicas, which shows the copy that is wrong.
+// A standby compares with an in-sync replica in the same way. If a node finds a difference, it compares with all replicas, which shows the copy that is wrong.
 const (
 	rangeKeys  = 8192
 	rangeBytes = 4 << 20
@@ -37,13 +37,13 @@ const (
 	historyBytes    = 1 << 20
 )
 
-// checkPartitions checks the in-sync copies in the order of their partitions, from where the record says.
+// checkPartitions checks the copies in the order of their partitions, from where the record says.
 func (c *checker) checkPartitions(ctx context.Context) error {
 	peers := peerConnections{node: c.node, open: make(map[string]*grpc.ClientConn)}
 	defer peers.close()
 	for {
 		r := c.progress()
-		left := inSyncFrom(c.node.table.Load(), c.node.self(), ring.PartitionID(r.GetPartition()))
+		left := copiesFrom(c.node.table.Load(), c.node.self(), ring.PartitionID(r.GetPartition()))
 		if len(left) == 0 {
 			return nil
 		}
@@ -62,10 +62,10 @@ func (c *checker) checkPartitions(ctx context.Context) error {
 	}
 }
 
-// inSyncFrom returns the partitions from first on in which self is in sync.
-func inSyncFrom(t *ring.Table, self ring.Replica, first ring.PartitionID) (ids []ring.PartitionID) {
+// copiesFrom returns the partitions from first on in which self is in sync or a standby.
+func copiesFrom(t *ring.Table, self ring.Replica, first ring.PartitionID) (ids []ring.PartitionID) {
 	for i := int(first); t != nil && i < len(t.Partitions); i++ {
-		if t.Partitions[i].IsInSync(self) {
+		if t.HasCopy(&t.Partitions[i], self) {
 			ids = append(ids, ring.PartitionID(i))
 		}
 	}

@@ -116,11 +116,11 @@ func (c *checker) state() *kringv1.CheckState {
 	s.Replica = ringpb.FromReplica(self)
 	c.node.repairer.describe(s)
 	if s.GetRunning() {
-		s.PartitionsLeft = uint32(len(inSyncFrom(t, self, ring.PartitionID(r.GetPartition()))))
+		s.PartitionsLeft = uint32(len(copiesFrom(t, self, ring.PartitionID(r.GetPartition()))))
 	}
 	s.Differences = slices.DeleteFunc(s.GetDifferences(), func(d *kringv1.CheckState_Difference) bool {
 		id := ring.PartitionID(d.GetPartition())
-		if t == nil || t.Partition(id) == nil || !t.Partition(id).IsInSync(self) {
+		if t == nil || t.Partition(id) == nil || !t.HasCopy(t.Partition(id), self) {
 			return true
 		}
 		d.From = slices.DeleteFunc(d.GetFrom(), func(r *kringv1.Replica) bool { return !t.Partition(id).IsInSync(ringpb.ToReplica(r)) })

@@ -94,7 +94,7 @@ func sidelinedIn(t *ring.Table) (nodes []ring.NodeID) {
 		return nil
 	}
 	for i := range t.Members {
-		if t.Members[i].Sidelined {
+		if t.Members[i].Aside() {
 			nodes = append(nodes, t.Members[i].Node)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // A follower must log whatever its primary sends, so it cannot protect its own disk. Each frame therefore says whether the
-// sender's disk is full. A primary treats the full disk of an in-sync follower like its own. The follower stays in sync, so it
-// receives the deletes that free its space.
+// sender's disk is full. A primary treats the full disk of an in-sync follower like its own. If other nodes have room, the
+// coordinators set the follower aside, and it leaves the in-sync set. Otherwise it stays, and receives the deletes that free its space.
 
 // pressure says how full a disk is.
 type pressure uint32

@@ -74,6 +74,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		BackingUp:             n.backups.active.Swap(false),
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
+		Standbys:              n.standbys(),
 		RefusingPeers:         n.refusingPeers(),
 		CopySizes:             n.surveyor.report(),
 	}
@@ -105,7 +106,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	}
 	n.learnAccess(resp)
 	n.compareClocks(sent, n.engine.now(), resp.GetClocks())
-	n.heard.Store(&heard{at: time.Now(), version: resp.GetTableVersion()})
+	n.heard.Store(&heard{at: time.Now(), version: resp.GetTableVersion(), behind: resp.GetBehind()})
 	if req.GetLeaving() && resp.GetNobodyStays() {
 		wake(n.alone)
 	}
@@ -173,6 +174,21 @@ func (n *Node) stalls() []*kringv1.Stall {
 			out = append(out, groups[cause])
 		}
 		groups[cause].Partitions = append(groups[cause].Partitions, uint32(s.Partition))
+	}
+	return out
+}
+
+// standbys returns the standbys that follow this node's logs closely.
+func (n *Node) standbys() (out []*kringv1.Standby) {
+	n.engine.mu.Lock()
+	following := n.engine.core.Standbys()
+	n.engine.mu.Unlock()
+	for id, partitions := range following {
+		s := &kringv1.Standby{NodeId: string(id)}
+		for _, p := range partitions {
+			s.Partitions = append(s.Partitions, uint32(p))
+		}
+		out = append(out, s)
 	}
 	return out
 }

@@ -159,8 +159,8 @@ func (n *Node) take(ctx context.Context, t *ring.Table) {
 		wake(n.unnamed)
 	}
 	changed, retired := changedPartitions(n.table.Load(), t), retiredSince(n.table.Load(), t)
-	if sidelined := sidelinedIn(t); !slices.Equal(sidelined, sidelinedIn(n.table.Load())) {
-		n.engine.step(&replica.Sideline{Nodes: sidelined})
+	if old := n.table.Load(); old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
+		n.engine.step(&replica.Standings{Members: t.Members, Settings: t.Settings})
 	}
 	n.table.Store(t)
 	n.keepSettings(t)

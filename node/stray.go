@@ -3,16 +3,18 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/spare"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
 )
 
 // A stray copy is the data of a partition of which this node is no longer a member. Either the partition has moved, or
 // other nodes have replaced this one while it was down. While the partition lacks copies, the stray copy may still be
-// needed, at least by an operator (`kring recover`). The node deletes it when the partition has had all its replicas in
-// sync for strayFor. These must be on nodes that are up, according to the newest partition map. After that, this node
+// needed, at least by an operator (`kring recover`). The node deletes it when the partition has had all its
+// copies for strayFor. These must be on nodes that are up, according to the newest partition map. After that, this node
 // can only get a full copy again.
 const (
 	strayEvery   = 5 * time.Second  // between two checks
@@ -24,7 +26,13 @@ const (
 // heard is the coordinators' answer to the newest heartbeat.
 type heard struct {
 	at      time.Time
-	version uint64 // of their partition map
+	version uint64   // of their partition map
+	behind  []string // IDs of the nodes whose standbys may lack data
+}
+
+// isBehind reports whether the standbys of a node may lack data. Without an answer, those of all nodes may.
+func (h *heard) isBehind(id ring.NodeID) bool {
+	return h == nil || slices.Contains(h.behind, string(id))
 }
 
 // strays records since when each stray copy has been useless.
@@ -65,7 +73,7 @@ func (s *strays) look(now time.Time) error {
 	}
 	dropped := 0
 	for _, stray := range found {
-		if !useless(t, stray) {
+		if !useless(t, stray, n.heard.Load()) {
 			continue
 		}
 		since, ok := before[stray]
@@ -91,20 +99,11 @@ func (n *Node) inTouch(t *ring.Table, now time.Time) bool {
 	return h != nil && now.Sub(h.at) <= inTouchAfter && t.Version >= h.version
 }
 
-// useless reports whether the partition has all its replicas without the stray copy. It returns false if t has the
+// useless reports whether the partition has all its copies without the stray one. It returns false if t has the
 // partition in another epoch than the stray copy.
-func useless(t *ring.Table, stray replica.Stray) bool {
+func useless(t *ring.Table, stray replica.Stray, last *heard) bool {
 	p := t.Partition(stray.Partition)
-	if p == nil || p.Epoch != stray.Epoch {
-		return false
-	}
-	here := 0
-	for _, r := range p.InSync {
-		if m := t.Member(r.Node); m != nil && m.Store == r.Store && m.State != ring.MemberDown {
-			here++
-		}
-	}
-	return here >= int(t.Settings.Replicas)
+	return p != nil && p.Epoch == stray.Epoch && spare.Stray(t, p, last.isBehind)
 }
 
 // drop replaces a stray copy with an empty generation, unless the protocol needs the copy again. The store deletes the

@@ -82,14 +82,14 @@ func TestUseless(t *testing.T) {
 		}},
 	}
 	stray := replica.Stray{Epoch: 5}
-	require.True(t, useless(table, stray))
-	require.False(t, useless(table, replica.Stray{Epoch: 6}), "the protocol knows of more")
-	require.False(t, useless(table, replica.Stray{Epoch: 4}))
-	require.False(t, useless(table, replica.Stray{Partition: 1, Epoch: 5}))
-	require.False(t, useless(table.WithMember(2, member("n2", 2, ring.MemberDown)), stray), "a copy is on a node that is down")
-	require.False(t, useless(table.WithMember(2, member("n2", 4, ring.MemberUp)), stray), "a copy's disk is gone")
-	require.False(t, useless(table.WithoutMember(2, "n2"), stray))
+	require.True(t, useless(table, stray, nil))
+	require.False(t, useless(table, replica.Stray{Epoch: 6}, nil), "the protocol knows of more")
+	require.False(t, useless(table, replica.Stray{Epoch: 4}, nil))
+	require.False(t, useless(table, replica.Stray{Partition: 1, Epoch: 5}, nil))
+	require.False(t, useless(table.WithMember(2, member("n2", 2, ring.MemberDown)), stray, nil), "a copy is on a node that is down")
+	require.False(t, useless(table.WithMember(2, member("n2", 4, ring.MemberUp)), stray, nil), "a copy's disk is gone")
+	require.False(t, useless(table.WithoutMember(2, "n2"), stray, nil))
 	p := table.Partitions[0].Clone()
 	p.InSync, p.Joining = p.InSync[:2], p.InSync[2:]
-	require.False(t, useless(table.WithPartition(2, p), stray), "one joins")
+	require.False(t, useless(table.WithPartition(2, p), stray, nil), "one joins")
 }

@@ -10,6 +10,7 @@ import (
 type View struct {
 	Table  *ring.Table // nil: the node has no partition map yet
 	Silent []string    // IDs of the nodes that share partitions with this one and do not answer it
+	Behind []string    // IDs of the nodes whose standbys may lack data, as the coordinators last said
 	// Current says that the leading coordinator has just answered a heartbeat, and that Table is not older than its map was.
 	Current bool
 }
@@ -22,5 +23,8 @@ func (n *Node) View() *View {
 	last := n.heard.Load()
 	v := &View{Table: n.table.Load(), Silent: n.silentPeers()}
 	v.Current = last != nil && v.Table != nil && v.Table.Version >= last.version && time.Since(last.at) <= currentBeats*n.cfg.HeartbeatEvery
+	if last != nil {
+		v.Behind = last.behind
+	}
 	return v
 }

@@ -12,7 +12,7 @@ func (p *placer) dropSurplus() {
 		part := &p.partitions[i]
 		for !part.offline && part.enough && len(part.holders) > p.copies {
 			h := p.mostDispensable(part)
-			if h.data && (part.evicted || part.withData() == 1) {
+			if h.data && (!p.mayEvict(part, h) || part.withData() == 1) {
 				break
 			}
 			p.remove(part, h.node, ReasonBalance)
@@ -31,7 +31,7 @@ func (part *placedPartition) withData() int {
 }
 
 // mostDispensable returns the copy that part needs least. Copies on nodes that are down come first, because their
-// content cannot be checked. Next are copies on draining nodes, with the most crowding and on the most loaded node. If
+// content cannot be checked. Next are copies on draining nodes, with the most crowding, on yielding nodes and on the most loaded node. If
 // there are several copies, the primary's is the last.
 func (p *placer) mostDispensable(part *placedPartition) holder {
 	worst := part.holders[0]
@@ -48,11 +48,17 @@ func (p *placer) lessNeeded(part *placedPartition, a, b holder) bool {
 	if x.alive != y.alive {
 		return !x.alive
 	}
-	if x.counts != y.counts {
-		return !x.counts
+	if x.drains != y.drains {
+		return x.drains
 	}
 	if za, zb := p.crowding(part, a.node, a.node), p.crowding(part, b.node, b.node); za != zb {
 		return za > zb
+	}
+	if x.counts != y.counts {
+		return !x.counts
+	}
+	if !x.counts && !x.drains && x.load != y.load {
+		return x.load > y.load
 	}
 	// A copy dropped from a node at its lower bound would be sent there again. A copy on a node above its cap has to
 	// leave sooner or later, so it goes first.
@@ -86,19 +92,28 @@ func (p *placer) surplus(h holder) float64 {
 	return n.ratio(0)
 }
 
-// drainLeaving moves copies off draining nodes, at most one of each partition.
+// drainLeaving moves copies off draining and yielding nodes, at most one of each partition. An operator has decided a drain, so
+// it takes any place. A yielding node keeps its copy unless the new place is better in every respect.
 func (p *placer) drainLeaving() {
 	for i := range p.partitions {
 		part := &p.partitions[i]
+		from, to := holder{node: none}, none
 		for _, h := range part.holders {
-			if p.nodes[h.node].counts || !p.movable(part, h) {
+			n := &p.nodes[h.node]
+			if n.counts || !h.data || !p.movable(part, h) || from.node != none && !p.lessNeeded(part, h, from) {
 				continue
 			}
-			p.rank(part)
-			if to := p.pick(part, h.node); to != none {
-				p.replace(part, h.node, to, ReasonDrain)
+			why := ReasonBalance
+			if n.drains {
+				why = ReasonDrain
 			}
-			break
+			p.rank(part)
+			if place := p.pick(part, h.node, why); place != none && (n.drains || p.keepsSpread(part, h.node, place)) {
+				from, to = h, place
+			}
+		}
+		if to != none {
+			p.replace(part, from.node, to, ReasonDrain)
 		}
 	}
 }
@@ -129,7 +144,7 @@ func (p *placer) spreadOnce(part *placedPartition) bool {
 		return false
 	}
 	p.rank(part)
-	to := p.pick(part, from.node)
+	to := p.pick(part, from.node, ReasonSpread)
 	if to == none || p.crowding(part, to, from.node) >= crowd {
 		return false
 	}
@@ -172,6 +187,9 @@ func (p *placer) fillNode(node int32) {
 			}
 			if round == 0 && c.cost >= 0 {
 				break
+			}
+			if !n.fits(c.part) {
+				continue
 			}
 			if from := p.giver(c.part, node, round); from != none {
 				p.replace(c.part, from, node, ReasonBalance)

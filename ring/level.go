@@ -56,3 +56,6 @@ const TreeLevel = 7
 
 // LargeTransactionLevel is the cluster level from which a transaction may have more than 1,024 keys.
 const LargeTransactionLevel = 7
+
+// StandingLevel is the cluster level from which the partition map has Member.Full, Member.Reluctant and Settings.PrimaryZones.
+const StandingLevel = 8

@@ -71,9 +71,10 @@ func without(set, other []Replica) []Replica {
 // NodeTarget is what one node should end up with.
 type NodeTarget struct {
 	Node      NodeID
-	Share     float64 // of all copies; 0 for a node that is draining or out
+	Share     float64 // of all copies; 0 for a node that is draining, yielding or out
 	Copies    int
 	Primaries int
+	Cramped   bool // a copy did not fit on it
 }
 
 // Target is where every partition should be. It depends on the partition map and the options alone.
@@ -83,14 +84,26 @@ type Target struct {
 	Nodes      []NodeTarget
 }
 
+// Room is how many more bytes a node can take, joiners not subtracted. Negative numbers admit not even an empty copy.
+type Room struct {
+	Ample int64 // for any move
+	Tight int64 // for a repair that has no other place
+}
+
 // PlanOptions are the inputs of Plan besides the partition map.
 type PlanOptions struct {
 	// Out lists the members that have been down for so long that their copies count as lost. Other members that are
 	// down keep their copies and get no new ones. The order does not matter, and unknown members are ignored.
 	Out []NodeID
-	// Closed lists members that keep their copies but get no new ones and no primaries, although they are up. Their
-	// disk is full, or they are about to stop. The order does not matter, and unknown members are ignored.
+	// Closed lists members that are away: they keep their copies but get no new ones and no primaries, although they are
+	// up. The order does not matter, and unknown members are ignored.
 	Closed []NodeID
+	// Yielding lists members without a share. Each of their copies moves if a better node has room for it, and the partition
+	// keeps its number of zones.
+	Yielding []NodeID
+	// Rooms has the disk space of members, and Bytes returns the size of a copy. A member without an entry has no limit.
+	Rooms map[NodeID]Room
+	Bytes func(PartitionID) uint64
 	// Preferred is the result of the function Preferred for the members that are neither draining nor out. If it is
 	// nil, Plan computes it.
 	Preferred []NodeID
@@ -106,11 +119,14 @@ type PlanOptions struct {
 //     partitions with the fewest copies first. The preferred owner gets the copy unless another node lacks far more;
 //     otherwise weighted rendezvous hashing chooses the node. Copies are spread over zones, and no node gets more than
 //     ceil(share·1.05).
-//  3. Draining nodes move their copies to others.
+//  3. Draining and yielding nodes move their copies to others.
 //  4. A machine or zone that holds more than its part of a partition moves one copy to another one.
 //  5. A node below floor(share·0.95) is filled up to that number, from the most loaded holders. The partitions that
 //     prefer the node come first. A node above ceil(share·1.05) is drained down to that number.
-//  6. Only in-sync replicas are primaries. A primary stays, or moves to the preferred owner within the same slack.
+//  6. Only the in-sync replicas of the best Settings.PrimaryRank are primaries. A primary stays, or moves to the preferred
+//     owner within the same slack.
+//
+// A node gets only copies that fit. A node that stands aside gets one only by rules 2 and 3, if no better node can.
 //
 // If each plan is carried out before the next one is made, nothing is left to move after a few rounds.
 func Plan(t *Table, options PlanOptions) (*Target, error) {

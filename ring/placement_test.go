@@ -88,6 +88,8 @@ func checkBalance(t testing.TB, table *Table) {
 	t.Helper()
 	p, err := newPlacer(table.Settings, table.Members, PlanOptions{}, false)
 	require.NoError(t, err)
+	p.load(table.Partitions)
+	p.setPrimaryShares()
 	copies, primaries := loads(table)
 	for i := range p.nodes {
 		n := &p.nodes[i]

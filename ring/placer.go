@@ -14,9 +14,15 @@ type placedNode struct {
 	machine  int32 // lies in one zone
 	weight   float64
 	keeps    bool // its copies survive: it is not out
-	counts   bool // has a share: neither out nor draining
-	receives bool // counts, is up and not closed: may receive copies and become primary
+	drains   bool
+	counts   bool // has a share: neither out, draining nor yielding
+	receives bool // counts, and is fit or reluctant: may receive copies for any reason
 	alive    bool // neither out nor down
+	standing Standing
+	rank     int // as a primary
+
+	room    Room // after the copies that the plan has added so far
+	cramped bool
 
 	share            float64 // copies it should hold
 	low, tight, high int     // filled up to low; refilled up to tight, if necessary to high; drained down to high
@@ -35,6 +41,17 @@ func (n *placedNode) ratio(more int) float64 {
 	return float64(n.load+more) / n.share
 }
 
+// takes reports whether n may get a copy of part for any reason.
+func (n *placedNode) takes(part *placedPartition) bool { return n.receives && n.fits(part) }
+
+// fits reports whether n has ample room for a copy of part. If not, it notes that.
+func (n *placedNode) fits(part *placedPartition) bool {
+	n.cramped = n.cramped || part.bytes > n.room.Ample
+	return part.bytes <= n.room.Ample
+}
+
+func (n *placedNode) reserve(bytes int64) { n.room = Room{n.room.Ample - bytes, n.room.Tight - bytes} }
+
 // holder is a copy of a partition in the plan.
 type holder struct {
 	node   int32
@@ -48,6 +65,8 @@ type placedPartition struct {
 	holders  []holder
 	primary  int32 // node, or none
 	owner    int32 // preferred node, or none
+	bytes    int64 // of one copy
+	rank     int   // the best among its holders with data, as primaries
 	enough   bool  // at least placer.copies in-sync copies are alive
 	complete bool  // the same, and none is joining: one copy may move
 	evicted  bool  // a copy with data has moved in this plan
@@ -75,13 +94,13 @@ type placer struct {
 
 func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
 	p := &placer{preferred: options.Preferred, initial: initial}
-	if err := p.addNodes(members, options); err != nil {
+	if err := p.addNodes(settings, members, options); err != nil {
 		return nil, err
 	}
 	var counting []NodeID
 	keeping := 0
 	for i := range p.nodes {
-		if p.nodes[i].counts {
+		if p.nodes[i].keeps && !p.nodes[i].drains {
 			counting = append(counting, p.nodes[i].replica.Node)
 		}
 		if p.nodes[i].keeps {
@@ -110,11 +129,14 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 			owner = p.find(p.preferred[i])
 		}
 		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, owner: owner, enough: true, complete: true}
+		if options.Bytes != nil && len(options.Rooms) > 0 {
+			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
+		}
 	}
 	return p, nil
 }
 
-func (p *placer) addNodes(members []Member, options PlanOptions) error {
+func (p *placer) addNodes(settings Settings, members []Member, options PlanOptions) error {
 	members = slices.Clone(members)
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
 	if len(members) > MaxMembers {
@@ -133,15 +155,30 @@ func (p *placer) addNodes(members []Member, options PlanOptions) error {
 		if weight == 0 {
 			weight = DefaultWeight
 		}
-		keeps := !slices.Contains(options.Out, m.Node)
+		keeps, drains, standing := !slices.Contains(options.Out, m.Node), m.State == MemberDraining, m.Standing()
+		switch {
+		case !keeps:
+			standing = StandingFailed
+		case slices.Contains(options.Closed, m.Node):
+			standing = max(standing, StandingAway)
+		}
+		counts := keeps && !drains && !slices.Contains(options.Yielding, m.Node)
+		room, limited := options.Rooms[m.Node]
+		if !limited {
+			room = Room{math.MaxInt64, math.MaxInt64}
+		}
 		p.nodes[i] = placedNode{
 			replica:  m.Replica(),
 			zone:     zones.of(zone),
 			machine:  machines.of(machine),
 			weight:   float64(weight),
 			keeps:    keeps,
-			counts:   keeps && m.State != MemberDraining,
-			receives: keeps && m.State == MemberUp && !slices.Contains(options.Closed, m.Node),
+			drains:   drains,
+			counts:   counts,
+			receives: counts && standing <= StandingReluctant,
+			standing: standing,
+			rank:     settings.PrimaryRank(standing, m.Zone),
+			room:     room,
 			alive:    keeps && m.State != MemberDown,
 		}
 	}
@@ -183,25 +220,12 @@ func (p *placer) find(id NodeID) int32 {
 // setShares derives the bounds of every node from its share.
 func (p *placer) setShares(copies, partitions int) {
 	fillMachineShares(p.nodes, p.zones, p.machines, copies, partitions)
-	receiving := 0.0
-	for i := range p.nodes {
-		if p.nodes[i].receives {
-			receiving += p.nodes[i].share
-		}
-	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		n.low, n.tight, n.high = bounds(n.share, slack)
 		if p.initial { // an even layout costs no transfers
 			n.low, n.tight, n.high = bounds(n.share, 0)
 		}
-		// The nodes that may become primary share all partitions.
-		if n.receives && receiving > 0 {
-			n.primaryShare = n.share / receiving * float64(partitions)
-		}
-		low, tight, high := bounds(n.primaryShare, slack)
-		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
-		n.primaryLow, n.primaryHigh = low, min(high, max(tight, int(n.primaryShare*(1+2*slack))))
 	}
 }
 
@@ -234,8 +258,9 @@ func (p *placer) load(partitions []Partition) {
 		}
 		to.enough, to.complete = alive >= p.copies, alive >= p.copies
 		for _, r := range from.Joining {
-			if at := p.find(r.Node); at != none && p.nodes[at].counts && p.nodes[at].replica == r && !to.holds(at) {
+			if at := p.find(r.Node); at != none && p.nodes[at].keeps && !p.nodes[at].drains && p.nodes[at].replica == r && !to.holds(at) {
 				to.holders, to.complete = append(to.holders, holder{node: at, coming: true}), false
+				p.nodes[at].reserve(to.bytes)
 			}
 		}
 		for _, h := range to.holders {
@@ -282,7 +307,7 @@ func (p *placer) target(now []Partition) *Target {
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		t.Nodes[i] = NodeTarget{Node: n.replica.Node, Share: n.share, Copies: n.load, Primaries: n.primaries}
+		t.Nodes[i] = NodeTarget{Node: n.replica.Node, Share: n.share, Copies: n.load, Primaries: n.primaries, Cramped: n.cramped}
 	}
 	return t
 }

@@ -1,11 +1,17 @@
 package ring
 
-// choosePrimaries gives every partition a primary among the holders that have its data.
+import (
+	"cmp"
+	"math"
+)
+
+// choosePrimaries gives every partition a primary among the holders of the best rank that have its data.
 func (p *placer) choosePrimaries() {
+	p.setPrimaryShares()
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		if part.primary != none && !p.nodes[part.primary].receives && p.fewestPrimaries(part) != none {
-			part.primary = none // may not become primary, and another holder may
+		if part.primary != none && p.nodes[part.primary].rank > part.rank && p.fewestPrimaries(part) != none {
+			part.primary = none // another holder is better
 		}
 		if part.primary != none {
 			p.nodes[part.primary].primaries++
@@ -21,7 +27,7 @@ func (p *placer) choosePrimaries() {
 			p.setPrimary(part, node)
 			return
 		}
-		for _, h := range part.holders { // none may become primary: take any that has the data
+		for _, h := range part.holders { // all are away: take any that has the data
 			if h.data {
 				p.setPrimary(part, h.node)
 				return
@@ -30,6 +36,32 @@ func (p *placer) choosePrimaries() {
 	})
 	p.returnToOwners()
 	p.levelPrimaries()
+}
+
+// setPrimaryShares finds the best rank of each partition. The nodes of a rank share its partitions.
+func (p *placer) setPrimaryShares() {
+	partitions, shares := map[int]float64{}, map[int]float64{}
+	for i := range p.partitions {
+		part := &p.partitions[i]
+		part.rank = math.MaxInt
+		for _, h := range part.holders {
+			if h.data {
+				part.rank = min(part.rank, p.nodes[h.node].rank)
+			}
+		}
+		partitions[part.rank]++
+	}
+	shareOf := func(n *placedNode) float64 { return cmp.Or(n.share, 1) } // a node without a share may still have copies
+	for i := range p.nodes {
+		shares[p.nodes[i].rank] += shareOf(&p.nodes[i])
+	}
+	for i := range p.nodes {
+		n := &p.nodes[i]
+		n.primaryShare = shareOf(n) / shares[n.rank] * partitions[n.rank]
+		low, tight, high := bounds(n.primaryShare, slack)
+		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
+		n.primaryLow, n.primaryHigh = low, min(high, max(tight, int(n.primaryShare*(1+2*slack))))
+	}
 }
 
 func (p *placer) eachWithoutPrimary(f func(*placedPartition)) {
@@ -50,7 +82,7 @@ func (p *placer) setPrimary(part *placedPartition, node int32) {
 
 // canBePrimary reports whether node has part's data in the plan and may become primary.
 func (p *placer) canBePrimary(part *placedPartition, node int32) bool {
-	if !p.nodes[node].receives {
+	if !p.nodes[node].mayLead(part) {
 		return false
 	}
 	for _, h := range part.holders {
@@ -61,13 +93,18 @@ func (p *placer) canBePrimary(part *placedPartition, node int32) bool {
 	return false
 }
 
+// mayLead reports whether n answers, and no holder of part has a better rank.
+func (n *placedNode) mayLead(part *placedPartition) bool {
+	return n.rank == part.rank && n.standing < StandingAway
+}
+
 // fewestPrimaries returns the holder that can be primary of part and is primary of the fewest partitions for its share, or
 // none.
 func (p *placer) fewestPrimaries(part *placedPartition) int32 {
 	best, ratio := none, 0.0
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
-		if !h.data || !n.receives {
+		if !h.data || !n.mayLead(part) {
 			continue
 		}
 		r := float64(n.primaries+1) / n.primaryShare
@@ -107,7 +144,7 @@ func (p *placer) levelPrimaries() {
 		}
 	}
 	for i := range p.nodes {
-		for n := &p.nodes[i]; n.receives && n.primaries > n.primaryHigh; {
+		for n := &p.nodes[i]; n.standing < StandingAway && n.primaries > n.primaryHigh; {
 			if !p.passOn(int32(i), primaryOf, false) && !p.passOn(int32(i), primaryOf, true) {
 				break
 			}

@@ -37,7 +37,7 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 			p.rank(part)
 		}
 		for len(part.holders) < p.copies {
-			node := p.pick(part, none)
+			node := p.pick(part, none, ReasonRepair)
 			if node == none {
 				break // every node that may receive copies has one; a later plan tries again
 			}
@@ -50,7 +50,7 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) suits(part *placedPartition, node int32) bool {
-	if node == none || !p.nodes[node].receives || p.nodes[node].load >= p.nodes[node].high || part.holds(node) {
+	if node == none || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
 		return false
 	}
 	crowding, full := p.crowding(part, node, none), p.nodes[node].ratio(0)-slack
@@ -61,7 +61,7 @@ func (p *placer) suits(part *placedPartition, node int32) bool {
 		return true
 	}
 	for i := range p.nodes {
-		if n := &p.nodes[i]; n.receives && !part.holds(int32(i)) {
+		if n := &p.nodes[i]; !part.holds(int32(i)) && n.takes(part) {
 			if other := p.crowding(part, int32(i), none); other < crowding || other == crowding && n.ratio(0) < full {
 				return false
 			}
@@ -76,7 +76,7 @@ func (p *placer) rank(part *placedPartition) {
 	preferred := p.initial || p.suits(part, part.owner)
 	for i := range p.nodes {
 		switch {
-		case !p.nodes[i].receives:
+		case p.nodes[i].standing > StandingAside:
 		case int32(i) == part.owner && !preferred:
 			p.costs[i] = p.rendezvous.cost(part.id, int32(i))
 		default:
@@ -93,19 +93,22 @@ func (p *placer) cost(part *placedPartition, node int32) float64 {
 	return p.rendezvous.cost(part.id, node)
 }
 
-// pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with the
-// least crowding come first. The copy on node leaving does not count, because it is about to move. Next are the
-// emptiest nodes, then those with the best rank. pick exceeds a cap only if all those nodes are at their
-// caps.
-func (p *placer) pick(part *placedPartition, leaving int32) int32 {
-	best, bestCrowding, bestTier, bestCost := none, 0, 0, 0.0
+// pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with ample room come
+// first, and then those with the least crowding. The copy on node leaving does not count, because it is about to move. Next are
+// nodes that receive copies for any reason, then the emptiest, then those with the best rank. pick exceeds a cap only if all
+// those nodes are at their caps.
+//
+// Only a repair or a drain may use a node that stands aside or yields. A repair does so last, because its partition needs another
+// in-sync copy more than another zone. Only a repair may leave a disk low.
+func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
+	best, bestOrder, bestCost := none, [5]int{}, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		if !n.receives || part.holds(int32(i)) {
+		if n.standing > StandingAside || !n.receives && why > ReasonDrain || part.holds(int32(i)) {
 			continue
 		}
-		crowding := p.crowding(part, int32(i), leaving)
-		if best != none && crowding > bestCrowding {
+		tight := !n.fits(part)
+		if tight && (why != ReasonRepair || part.bytes > n.room.Tight) {
 			continue
 		}
 		tier, cost := n.tier(), p.costs[i]
@@ -115,11 +118,19 @@ func (p *placer) pick(part *placedPartition, leaving int32) int32 {
 		if tier == 3 {
 			cost = n.ratio(1)
 		}
-		if best == none || crowding < bestCrowding || tier < bestTier || tier == bestTier && cost < bestCost {
-			best, bestCrowding, bestTier, bestCost = int32(i), crowding, tier, cost
+		order := [5]int{oneIf(tight), oneIf(why == ReasonRepair && !n.receives), p.crowding(part, int32(i), leaving), oneIf(!n.receives), tier}
+		if best == none || cmp.Or(slices.Compare(order[:], bestOrder[:]), cmpFloat(cost, bestCost)) < 0 {
+			best, bestOrder, bestCost = int32(i), order, cost
 		}
 	}
 	return best
+}
+
+func oneIf(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
 }
 
 // tier returns how urgently n needs copies: 0 below its lower bound, 1 below its share, 2 below its cap, 3 at its cap.
@@ -166,6 +177,7 @@ func (p *placer) add(part *placedPartition, node int32, why Reason) {
 	part.holders = append(part.holders, holder{node: node, data: p.initial})
 	p.noteCopy(part.id, node, true)
 	p.nodes[node].load++
+	p.nodes[node].reserve(part.bytes)
 	part.because(why)
 }
 
@@ -194,6 +206,9 @@ func (p *placer) remove(part *placedPartition, node int32, why Reason) {
 	for i, h := range part.holders {
 		if h.node == node {
 			part.evicted = part.evicted || h.data && !p.initial
+			if !h.data { // a stored copy frees its space only later
+				p.nodes[node].reserve(-part.bytes)
+			}
 			part.holders = append(part.holders[:i], part.holders[i+1:]...)
 			p.noteCopy(part.id, node, false)
 			break
@@ -213,9 +228,16 @@ func (part *placedPartition) because(why Reason) {
 }
 
 // movable reports whether the plan may take h from part. It may always take a copy that it has added itself. It may
-// take a surviving copy only if the set is complete and has not lost one in this plan. Joiners stay.
+// take a surviving copy only if the set is complete and can lose it. Joiners stay.
 func (p *placer) movable(part *placedPartition, h holder) bool {
-	return p.initial || !h.data && !h.coming || h.data && part.complete && !part.evicted
+	return p.initial || !h.data && !h.coming || h.data && part.complete && p.mayEvict(part, h)
+}
+
+// mayEvict reports whether part may lose h, a copy with data. It loses one in each plan. A yielding standby may be the second,
+// because the first cannot leave while the standby is behind.
+func (p *placer) mayEvict(part *placedPartition, h holder) bool {
+	n := &p.nodes[h.node]
+	return !part.evicted || n.standing == StandingAside && !n.counts && part.withData() > 1
 }
 
 // keepsSpread reports whether moving a copy of part from one node to the other keeps the machines and zones at least as

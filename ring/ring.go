@@ -145,12 +145,16 @@ type Member struct {
 	State   MemberState
 	// Sidelined says that the node is slow. It is primary and in sync only where no other replica can be.
 	Sidelined bool
+	// Full says that its disk is full while other nodes have room. It is then primary and in sync only where no other replica can be.
+	Full bool
+	// Reluctant says that its clock is wrong, its data is damaged or its disk is low. Other nodes are better primaries.
+	Reluctant bool
 }
 
 // Replica returns m's node with its current disk.
 func (m *Member) Replica() Replica { return Replica{m.Node, m.Store} }
 
-// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level and DefaultTTLs can change later.
+// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level, DefaultTTLs and PrimaryZones can change later.
 type Settings struct {
 	ClusterID  string
 	Partitions uint32 // 1 to MaxPartitions
@@ -158,7 +162,8 @@ type Settings struct {
 	MinInSync  uint32 // 1 to Replicas
 	Level      uint32 // the cluster level, see NewestLevel; it never falls
 
-	DefaultTTLs DefaultTTLs
+	DefaultTTLs  DefaultTTLs
+	PrimaryZones PrimaryZones
 }
 
 // Table is the partition map: everything that is needed to route a request. A published *Table is never modified.

@@ -27,7 +27,8 @@ const statusHelp = `Show the health of the cluster, what is wrong, and what help
   unknown    no coordinator answers; reads and writes continue
 
 Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
-"sidelined" (slow, so no request waits for it) or "joining" (catching up with missed writes). Partitions with problems are
+"sidelined" (slow, so no request waits for it), "full" (its disk is, so writes continue without it) or "joining" (catching
+up with missed writes). Partitions with problems are
 
   offline           every node with an up-to-date copy is down
   leaderless        the primary is down, or too few copies are up
@@ -67,6 +68,9 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 	if c.Formed {
 		add("partitions", "%d, %d copies each, %d needed to write", c.Partitions.Total, c.Settings.Replicas, c.Settings.MinInSync)
 		add("table", "version %d", c.TableVersion)
+	}
+	if c.Primaries != nil {
+		rows = append(rows, foldedRows("primaries", primariesText(c.Primaries))...)
 	}
 	now := time.Now()
 	rows = append(rows, backupRows(c.Backups, now)...)
@@ -145,13 +149,14 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 	if n.Copies > 0 {
 		text += fmt.Sprintf(", %d copies", n.Copies)
 	}
-	switch {
-	case n.JoiningCopies > 0 && n.Kind == "down":
-		text += fmt.Sprintf(", %d to catch up", n.JoiningCopies)
-	case n.JoiningCopies > 0 && n.Kind == "sidelined":
-		text += fmt.Sprintf(", %d standing by", n.JoiningCopies)
-	case n.JoiningCopies > 0:
-		text += fmt.Sprintf(", %d catching up", n.JoiningCopies)
+	if n.StandbyCopies > 0 {
+		text += fmt.Sprintf(", %d standing by", n.StandbyCopies)
+	}
+	switch behind := n.JoiningCopies - n.StandbyCopies; {
+	case behind > 0 && (n.Kind == "down" || n.Kind == "full"):
+		text += fmt.Sprintf(", %d to catch up", behind)
+	case behind > 0:
+		text += fmt.Sprintf(", %d catching up", behind)
 	}
 	return text
 }

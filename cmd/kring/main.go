@@ -110,7 +110,7 @@ func newRoot() *cobra.Command {
 		newProbe(), newDebug())
 	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),
 		newOperation(), newRebalance(), newKeysBackup(), newKeysRestore(), newCheck(), newRecover(), newLevel(), newCerts(), newToken(),
-		newSideline(), newDefaultTTL(), newKubernetes())
+		newSideline(), newPrimaries(), newDefaultTTL(), newKubernetes())
 	root.AddCommand(newVersion(), newCompletion(), newManual())
 	config.Spellings(root)
 	complete(root)

@@ -137,17 +137,27 @@ func nodeState(n *api.Node) string {
 		return n.State + ", leaving"
 	case n.Report.Suspect:
 		return n.State + ", suspect"
+	case n.Standing == "full":
+		return n.State + ", full"
 	case n.Sidelined:
 		return n.State + ", sidelined"
+	case n.Standing == "reluctant":
+		return n.State + ", reluctant"
 	}
 	return n.State
 }
 
-// copiesText returns how many copies of a node are in sync, and how many more are catching up.
+// copiesText returns how many copies of a node are in sync, how many stand by, and how many more are catching up.
 func copiesText(n *api.Node) string {
 	text := strconv.Itoa(n.Copies)
-	if n.Report != nil && n.Report.JoiningCopies > 0 {
-		text += fmt.Sprintf(" +%d", n.Report.JoiningCopies)
+	if n.Report == nil {
+		return text
+	}
+	if n.Report.StandbyCopies > 0 {
+		text += fmt.Sprintf(", %d standby", n.Report.StandbyCopies)
+	}
+	if behind := n.Report.JoiningCopies - n.Report.StandbyCopies; behind > 0 {
+		text += fmt.Sprintf(" +%d", behind)
 	}
 	return text
 }

@@ -106,15 +106,27 @@ func (l *list) addCoordinator(c *Coordinator) {
 	}
 }
 
+// addStanding adds a concern that degrades the cluster only while the node has copies. Otherwise it adds a warning.
+func (l *list) addStanding(in *Input, id ring.NodeID, degrading, warning concern.Kind, remedy, reason string) {
+	kind := degrading
+	if in.State.CopiesOf(id) == 0 {
+		kind = warning
+	}
+	l.add("node "+string(id), concern.New(kind, remedy, "%s", reason))
+}
+
 func (l *list) addNode(in *Input, id ring.NodeID) {
 	n, condition, name := in.Nodes[id], in.View[id], "node "+string(id)
 	l.addReported(name, &n.Member)
 	const moreSpace = "free space on its disk, delete keys, or add a node"
 	switch free := n.Load.GetDiskFreeBytes() >> 20; {
+	case in.State.Table.Member(id).Full:
+		l.addStanding(in, id, concern.DiskFull, concern.DiskLow, "free space on its disk, or add a node",
+			fmt.Sprintf("has a full disk, with %d MiB left: partitions continue without it, and its copies move where there is room", free))
 	case n.Load.GetDiskFull():
-		l.add(name, concern.New(concern.DiskFull, moreSpace, "has a full disk, with %d MiB left", free))
+		l.addStanding(in, id, concern.DiskFull, concern.DiskLow, moreSpace, fmt.Sprintf("has a full disk, with %d MiB left", free))
 	case condition.Full:
-		l.add(name, concern.New(concern.DiskLow, moreSpace, "has %d MiB of disk space left: it gets no new copies, and hands over its primaries", free))
+		l.add(name, concern.New(concern.DiskLow, moreSpace, "has %d MiB of disk space left: its primaries and copies move to nodes with room", free))
 	}
 	if condition.Health != plan.Healthy {
 		return // the rest may have ended with its process

@@ -115,11 +115,15 @@ func TestEveryKindOfConcern(t *testing.T) {
 		}
 	}
 	causes := map[concern.Kind][]func(*cluster){
-		concern.DiskFull: {func(c *cluster) { // without copies, so that no partition stops
+		concern.DiskFull: {func(c *cluster) { // set aside, so that no partition stops
+			m := *c.State.Table.Member("n2")
+			m.Full = true
+			c.State.Table = c.State.Table.WithMember(c.State.Table.Version+1, m)
+		}},
+		concern.DiskLow: {func(c *cluster) { c.View["n2"] = plan.Condition{Full: true} }, func(c *cluster) { // full, but without copies
 			c.State.Table = c.State.Table.WithMember(c.State.Table.Version+1, ring.Member{Node: "n9", Store: 9, State: ring.MemberUp})
 			c.Nodes["n9"] = Node{Load: &kringv1.Load{DiskFull: true}}
 		}},
-		concern.DiskLow: {func(c *cluster) { c.View["n2"] = plan.Condition{Full: true} }},
 		concern.Raft: {
 			func(c *cluster) { c.Coordinators[0].Answered = false }, func(c *cluster) { c.Coordinators[0].Voter = false },
 			func(c *cluster) { c.Coordinators[0].Behind = true },

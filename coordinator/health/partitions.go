@@ -145,7 +145,7 @@ func explain(in *Input, p *ring.Partition, stall *kringv1.Stall) wait {
 		return explainStall(primary, stall)
 	}
 	if full := string(fullNode(in, p)); full != primary && full != "" {
-		return wait{"the disk of " + full + " is full", "free space on " + full + ", or delete keys; to write with fewer copies, stop " + full}
+		return wait{"the disk of " + full + " is full", "free space on " + full + ", delete keys, or add a node; to write with fewer copies, stop " + full}
 	}
 	return wait{"the disk of the primary " + primary + " is full", "free space on " + primary + ", delete keys, or add a node"}
 }

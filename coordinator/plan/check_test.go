@@ -31,7 +31,7 @@ func (w *world) check(c *kringv1.ChangePartitionCommand) {
 	for i, r := range slices.Concat(p.InSync, p.Joining) {
 		m, c := w.table.Member(r.Node), w.view[r.Node]
 		joins, drains := i >= len(p.InSync), m.State == ring.MemberDraining
-		if m.Store != r.Store || w.out[r.Node] || drains && (joins || c.Health == Failed) || joins && c.Full && !c.Leaving {
+		if m.Store != r.Store || w.out[r.Node] || drains && (joins || c.Health == Failed) {
 			continue // lost permanently, or in transfer to a node where it must not stay
 		}
 		counted++
@@ -56,7 +56,7 @@ func (w *world) check(c *kringv1.ChangePartitionCommand) {
 // checkJoin verifies the rules for one joiner.
 func (w *world) checkJoin(p *ring.Partition, r ring.Replica, urgent, moves bool) {
 	switch m := w.table.Member(r.Node); {
-	case m.Store != r.Store || !w.view.MayReceive(m):
+	case m.Store != r.Store || !mayJoin(w.view, m, urgent || !moves):
 		w.bad("partition %d: %s may not be given copies", p.ID, r)
 	case w.left[transferKey{p.ID, r}]:
 		w.back++

@@ -77,7 +77,7 @@ func (s *slots) free(p *ring.Partition, to ring.NodeID) bool {
 // the limits.
 func (m *Plan) choose(in *Input) {
 	t := in.Table
-	m.changes, m.wishes, m.state = nil, nil, Counts{}
+	m.changes, m.wishes, m.state = nil, nil, Counts{Cramped: m.cramped}
 	used := newSlots(in)
 	var queues [ranks][]ring.PartitionID
 	for i := range m.seen {
@@ -85,10 +85,15 @@ func (m *Plan) choose(in *Input) {
 		if v.ill {
 			m.state.Ill++
 		}
+		p := &t.Partitions[i]
+		for _, r := range v.standbys {
+			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a place only at its own node
+				used.in[r.Node] += in.parts(p.ID)
+			}
+		}
 		if v.rests {
 			continue
 		}
-		p := &t.Partitions[i]
 		for _, r := range v.coming {
 			used.take(p, r.Node)
 		}
@@ -97,8 +102,8 @@ func (m *Plan) choose(in *Input) {
 			m.wishes = append(m.wishes, v.wish)
 		}
 		if v.sheds != shedNothing {
-			if !m.doubtful && len(m.changes) < maxChanges {
-				next, why := v.shed(p, &m.targets[i])
+			if !m.doubtful && len(m.changes) < maxChanges && v.mayShed(in, p) {
+				next, why := v.shed(p)
 				m.changes = append(m.changes, changeTo(&next, why))
 			}
 			m.state.toDrop++
@@ -117,7 +122,6 @@ func (m *Plan) choose(in *Input) {
 			m.begin(in, &t.Partitions[id], rank(at), used)
 		}
 	}
-	m.acted = m.acted || len(m.changes) > 0 || len(m.wishes) > 0
 }
 
 // bySenders returns the partitions so that their primaries take turns. Neighbouring partitions often have the same primary, which
@@ -218,9 +222,9 @@ func (m *Plan) reasonFor(p *ring.Partition, from, to ring.Replica) ring.Reason {
 	switch c := m.member(from); {
 	case from.IsZero():
 		return ring.ReasonBalance
-	case c == nil || c.gone:
+	case c == nil || c.gone || c.Aside() && (c.yields || c.drains()): // the partition gains an in-sync copy
 		return ring.ReasonRepair
-	case c.draining:
+	case c.drains() || c.yields:
 		return ring.ReasonDrain
 	case m.zoned && (m.spreads(p, from, to, zoneOf) || m.spreads(p, from, to, machineOf)):
 		return ring.ReasonSpread
@@ -239,9 +243,9 @@ func (m *Plan) inDomainOf(p *ring.Partition, r ring.Replica, domainOf func(zone 
 	if own == nil {
 		return 0
 	}
-	domain := domainOf(own.zone)
+	domain := domainOf(own.Zone)
 	for _, other := range p.InSync {
-		if c := m.byNode[other.Node]; c == own || c != nil && domain != "" && domainOf(c.zone) == domain {
+		if c := m.byNode[other.Node]; c == own || c != nil && domain != "" && domainOf(c.Zone) == domain {
 			count++
 		}
 	}

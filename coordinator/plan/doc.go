@@ -2,8 +2,8 @@
 // how fast. It is pure: callers pass the time and the nodes' reports. Package coordinator proposes the results to the
 // raft log.
 //
-//   - health.go: what the condition of a node means: whether it may hold copies and be a primary. Package coordinator
-//     judges the conditions (its health.go declares nodes failed).
+//   - health.go: the conditions of a node, which package coordinator judges. disk.go judges its disk.
+//   - standing.go: what the conditions mean. Every decision reads the standing, and none the conditions.
 //   - failover.go: new primaries for partitions that have lost theirs.
 //   - plan.go: where copies belong, and the next steps. planner.go keeps the plan between two looks.
 //   - handovers.go: handovers of primaries to their planned nodes.

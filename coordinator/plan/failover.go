@@ -13,8 +13,8 @@ import (
 // disk now. Failover is pure: the same partition map and view give the same changes. After the coordinators have
 // decided them, it returns none.
 //
-//   - A lost primary is replaced by an in-sync replica that is not lost. The preferred node is first choice while it
-//     has fewer primaries than its share. Otherwise the node with the fewest primaries for its share is chosen.
+//   - A lost primary is replaced by an in-sync replica of the best rank. Among these, the preferred node is first choice
+//     while it has fewer primaries than its share. Otherwise the node with the fewest primaries for its share is chosen.
 //   - Lost replicas leave the in-sync set while at least min_insync replicas stay: first those whose disk is gone, then
 //     the old primary. If its node still has the disk, the replica becomes a joiner and returns automatically. If fewer
 //     than min_insync live replicas are left, or only one, it stays in sync: see demote.
@@ -153,25 +153,20 @@ func weightOf(m *ring.Member) float64 {
 	return float64(m.Weight)
 }
 
-// choose returns the in-sync replica that becomes p's primary. Nodes that may be primaries come before suspect,
-// stopping and draining ones. A lost replica is never chosen.
+// choose returns the in-sync replica that becomes p's primary: one of the best rank. A lost replica is never chosen.
 func (c *primaryCounts) choose(t *ring.Table, v View, p *ring.Partition, owner ring.NodeID) (chosen ring.Replica, ok bool) {
-	bestTier, bestRatio := 0, 0.0
+	bestRank, bestRatio := 0, 0.0
 	for _, r := range p.InSync {
 		if v.lost(t, r) {
 			continue
 		}
-		m := t.Member(r.Node)
-		share := c.shares[r.Node]
-		tier, ratio := 1, float64(c.counts[r.Node]+1)/max(share, 1)
-		switch {
-		case !v.MayBePrimary(m):
-			tier = 2
-		case r.Node == owner && float64(c.counts[r.Node]) < math.Floor(share):
-			tier = 0
+		m, share := t.Member(r.Node), c.shares[r.Node]
+		rank, ratio := t.Settings.PrimaryRank(v.Standing(m), m.Zone), float64(c.counts[r.Node]+1)/max(share, 1)
+		if r.Node == owner && float64(c.counts[r.Node]) < math.Floor(share) {
+			ratio = 0
 		}
-		if !ok || tier < bestTier || tier == bestTier && ratio < bestRatio {
-			chosen, bestTier, bestRatio, ok = r, tier, ratio, true
+		if !ok || rank < bestRank || rank == bestRank && ratio < bestRatio {
+			chosen, bestRank, bestRatio, ok = r, rank, ratio, true
 		}
 	}
 	if ok {

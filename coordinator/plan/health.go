@@ -3,7 +3,6 @@ package plan
 import (
 	"time"
 
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -19,12 +18,15 @@ const (
 
 // Condition is the state of a node as the leader sees it.
 type Condition struct {
-	Health  Health
-	Why     string        // why the node is not healthy, for operators
-	Silence time.Duration // since its last heartbeat, or since this leader started to listen
-	Unheard bool          // suspect only because this leader started to listen recently
-	Leaving bool          // it is stopping cleanly
-	Full    bool          // its disk is nearly full
+	Health   Health
+	Why      string        // why the node is not healthy, for operators
+	Silence  time.Duration // since its last heartbeat, or since this leader started to listen
+	Unheard  bool          // suspect only because this leader started to listen recently
+	Leaving  bool          // it is stopping cleanly
+	Full     bool          // its disk is low on space
+	NoSpace  bool          // its disk is so full that it refuses writes
+	Room     ring.Room     // valid if Reported
+	Reported bool          // its present process has reported its disk
 	// Damaged: it cannot read some of its data. As a primary it would fail requests that other replicas can serve.
 	Damaged bool
 	// Skewed: its clock is off. As a primary it would expire keys at the wrong time, which cannot be undone.
@@ -33,6 +35,8 @@ type Condition struct {
 	Reporters int
 	// MayRun: even if it is silent, its process may only lack CPU time.
 	MayRun bool
+	// Follows has the partitions in which it is a standby that follows the log closely.
+	Follows PartitionSet
 }
 
 // View holds every member's condition at one moment. Coordinators other than the leader have the zero view: for them,
@@ -66,41 +70,20 @@ func (v View) AnyFailed() bool {
 	return false
 }
 
-// MayBePrimary reports whether m is healthy enough to be a primary. An unfit replica becomes one only if no fit one exists.
-func (v View) MayBePrimary(m *ring.Member) bool {
-	if v[m.Node].Damaged {
-		return false
+// PartitionSet is a set of partitions. It is a string of bits, so that conditions stay comparable.
+type PartitionSet string
+
+// NewPartitionSet returns the set of these partitions.
+func NewPartitionSet(ids []ring.PartitionID) PartitionSet {
+	var bits []byte
+	for _, id := range ids {
+		bits = append(bits, make([]byte, max(int(id/8)+1-len(bits), 0))...)
+		bits[id/8] |= 1 << (id % 8)
 	}
-	c := v[m.Node]
-	return c.Health == Healthy && !c.Leaving && !c.Skewed && !c.Full && m.State != ring.MemberDraining && !m.Sidelined
+	return PartitionSet(bits)
 }
 
-// MayReceive reports whether m may receive copies.
-func (v View) MayReceive(m *ring.Member) bool {
-	c := v[m.Node]
-	return c.Health == Healthy && !c.Leaving && !c.Full && m.State == ring.MemberUp && !m.Sidelined
-}
-
-// StateChanges returns the members whose state must change. Failed members go from up to down, and healthy ones from
-// down to up.
-func StateChanges(t *ring.Table, v View) []*kringv1.SetMemberStatesCommand_MemberStateChange {
-	var changes []*kringv1.SetMemberStatesCommand_MemberStateChange
-	for i := range t.Members {
-		m := &t.Members[i]
-		c, known := v[m.Node]
-		to := m.State
-		switch {
-		case !known:
-		case m.State == ring.MemberUp && c.Health == Failed:
-			to = ring.MemberDown
-		case m.State == ring.MemberDown && c.Health == Healthy:
-			to = ring.MemberUp
-		}
-		if to != m.State {
-			changes = append(changes, &kringv1.SetMemberStatesCommand_MemberStateChange{
-				NodeId: string(m.Node), StoreId: uint64(m.Store), BootCount: m.Boot, State: kringv1.MemberState(to),
-			})
-		}
-	}
-	return changes
+// Has reports whether id is in the set.
+func (s PartitionSet) Has(id ring.PartitionID) bool {
+	return int(id/8) < len(s) && s[id/8]&(1<<(id%8)) != 0
 }

@@ -3,70 +3,18 @@ package plan
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-// A plan moves no copy of a partition that is incomplete, and none to a node that cannot receive. So a plan without
-// moves proves that an operation is done only if nothing hinders it.
+// A plan moves no copy of a partition that is incomplete, and none to a node that cannot receive it. So a plan without
+// moves proves that an operation is done only if nothing hinders it. Each reason names a node, and what ends the wait.
 
 // shareSlack is how far ring.Plan lets a node differ from its share.
 const shareSlack = 0.05
-
-// hindrance returns why the plan may lack moves, for operators, or "". Nodes that are out do not count: the plan
-// replaces their copies.
-func (l *Remaining) hindrance() string {
-	if why := l.awayMember(); why != "" {
-		return why
-	}
-	for i := range l.Table.Partitions {
-		for _, r := range l.Table.Partitions[i].Joining {
-			if !l.out[r.Node] && !l.isDead(r.Node) {
-				return fmt.Sprintf("copies on %s are not in sync yet", r.Node)
-			}
-		}
-	}
-	if l.busy {
-		return "other copies or primaries move first"
-	}
-	return ""
-}
-
-// awayMember returns why the first member that should receive copies cannot, or "".
-func (l *Remaining) awayMember() string {
-	for i := range l.Table.Members {
-		if m := &l.Table.Members[i]; m.State != ring.MemberDraining && !l.out[m.Node] {
-			if why := l.away(string(m.Node)); why != "" {
-				return why
-			}
-		}
-	}
-	return ""
-}
-
-// offShare returns by how many copies the plan leaves a node short of its share, or above it. It returns 0 within
-// shareSlack.
-func (l *Remaining) offShare(node ring.NodeID) uint32 {
-	for _, n := range l.targets {
-		copies := float64(n.Copies)
-		if n.Node == node && (copies < math.Floor(n.Share*(1-shareSlack)) || copies > math.Ceil(n.Share*(1+shareSlack))) {
-			return uint32(math.Ceil(math.Abs(copies - n.Share)))
-		}
-	}
-	return 0
-}
-
-// lacksCopies reports whether a partition has fewer in-sync copies than it should.
-func (l *Remaining) lacksCopies() bool {
-	for i := range l.Table.Partitions {
-		if len(l.Table.Partitions[i].InSync) < int(l.Table.Settings.Replicas) {
-			return true
-		}
-	}
-	return false
-}
 
 // unplanned returns why op may need moves that the plan does not have, or "".
 func (l *Remaining) unplanned(op *kringv1.Operation) string {
@@ -74,20 +22,182 @@ func (l *Remaining) unplanned(op *kringv1.Operation) string {
 	case state.OpReplication:
 		return "" // the partition map shows all its work
 	case state.OpDrain, state.OpRemove, state.OpReplace:
-		if why := l.away(op.GetOtherNodeId()); why != "" {
+		if why := l.away(ring.NodeID(op.GetOtherNodeId())); why != "" {
 			return why
 		}
-		if l.isDead(node) && l.lacksCopies() { // the map no longer says which partitions the node had
-			return l.awayMember()
+		if l.isDead(node) && slices.ContainsFunc(l.Table.Partitions, func(p ring.Partition) bool { return l.missing(&p) > 0 }) {
+			return l.awayMember() // the map no longer says which partitions the node had
 		}
 		return ""
 	default:
-		if why := l.away(op.GetNodeId()); why != "" {
+		if why := l.away(node); why != "" {
 			return why
 		}
-		if op.GetKind() != state.OpZone && l.offShare(node) == 0 {
+		off := l.offShare(node) > 0
+		if why := l.cannotReceive(node); why != "" && (off || l.target(node).Share == 0 && op.GetKind() != state.OpZone) {
+			return why
+		}
+		if op.GetKind() != state.OpZone && !off {
 			return ""
 		}
 		return l.hindrance()
 	}
+}
+
+// hindrance returns why a later plan may have more moves, or "".
+func (l *Remaining) hindrance() string {
+	if why := l.awayMember(); why != "" {
+		return why
+	}
+	for i := range l.Table.Partitions {
+		if p := &l.Table.Partitions[i]; l.inTransfer(p) {
+			return fmt.Sprintf("copies on %s are not in sync yet", p.Joining[0].Node)
+		}
+	}
+	if !l.busy {
+		return ""
+	}
+	for i := range l.Moves {
+		if why := l.behind(&l.Table.Partitions[l.Moves[i].Partition]); why != "" {
+			return why
+		}
+	}
+	return "other copies or primaries move first"
+}
+
+// obstacle returns why no copy of op is in transfer, or "".
+func (l *Remaining) obstacle(op *kringv1.Operation) string {
+	planned := map[ring.PartitionID]ring.NodeID{}
+	for i := range l.Moves {
+		planned[l.Moves[i].Partition] = l.Moves[i].To.Node
+	}
+	for i := range l.Table.Partitions {
+		p := &l.Table.Partitions[i]
+		to, moves := planned[p.ID]
+		var why string
+		switch kind := op.GetKind(); {
+		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !l.isFrom(p, ring.NodeID(op.GetNodeId())) && !moves:
+		case moves && to == "":
+			why = l.incomplete(p)
+		case moves:
+			why = l.busyStandby(to)
+		case kind == state.OpReplication || kind == state.OpDrain || state.Removes(op):
+			why = l.noPlace(p)
+		}
+		if why != "" {
+			return why
+		}
+	}
+	return l.awayMember()
+}
+
+// incomplete returns why p may lose no copy now, or "".
+func (l *Remaining) incomplete(p *ring.Partition) string {
+	for _, r := range slices.Concat(p.InSync, p.Joining) {
+		if why := l.away(r.Node); why != "" && (!l.out[r.Node] && l.Table.Member(r.Node).State != ring.MemberDraining || p.IsInSync(r)) {
+			return why
+		}
+	}
+	return l.behind(p)
+}
+
+// noPlace returns why the plan has no move for p.
+func (l *Remaining) noPlace(p *ring.Partition) string {
+	if why := l.incomplete(p); why != "" {
+		return why
+	}
+	held := slices.Concat(p.InSync, p.Joining)
+	for i := range l.Table.Members {
+		m := &l.Table.Members[i]
+		if why := l.cannotReceive(m.Node); why != "" && m.State != ring.MemberDraining && (m.Full || !slices.Contains(held, m.Replica())) {
+			return why
+		}
+	}
+	if !l.settled {
+		return "" // the next plan may have a move
+	}
+	return "no other node can take a copy: add a node"
+}
+
+// behind returns which standby of p lacks data, or "".
+func (l *Remaining) behind(p *ring.Partition) string {
+	for _, r := range p.Joining {
+		switch {
+		case !l.Table.Holds(r) || l.isDead(r.Node) || l.Table.Member(r.Node).Full:
+		case l.View[r.Node].NoSpace:
+			return l.cannotReceive(r.Node)
+		case l.Table.StandsBy(r) && !l.View.Follows(l.Table, p, r):
+			return fmt.Sprintf("%s is sidelined, and its copies are behind: if that lasts, repair its host, or add a node", r.Node)
+		}
+	}
+	return ""
+}
+
+// busyStandby returns why a sidelined node takes no further copy, or "".
+func (l *Remaining) busyStandby(node ring.NodeID) string {
+	if m := l.Table.Member(node); m == nil || !m.Sidelined {
+		return ""
+	}
+	return l.cannotReceive(node)
+}
+
+// awayMember returns why the first member that should answer does not, or "". Nodes that are out do not count: the plan
+// replaces their copies.
+func (l *Remaining) awayMember() string {
+	for i := range l.Table.Members {
+		if m := &l.Table.Members[i]; m.State != ring.MemberDraining && !l.out[m.Node] {
+			if why := l.away(m.Node); why != "" {
+				return why
+			}
+		}
+	}
+	return ""
+}
+
+// away returns why a node does not answer, or "".
+func (l *Remaining) away(node ring.NodeID) string {
+	switch m := l.Table.Member(node); {
+	case m == nil || l.View.Standing(m) < ring.StandingAway:
+		return ""
+	case l.View.Standing(m) == ring.StandingAway:
+		return fmt.Sprintf("%s is stopping or unreachable", node)
+	}
+	return fmt.Sprintf("%s is down: start it, or remove it", node)
+}
+
+// cannotReceive returns why a node does not get every copy that it should, or "".
+func (l *Remaining) cannotReceive(node ring.NodeID) string {
+	switch m := l.Table.Member(node); {
+	case m == nil || l.away(node) != "":
+		return l.away(node)
+	case l.View[node].Full || m.Full || l.target(node).Cramped:
+		return fmt.Sprintf("the disk of %s has no room for more copies: free space on it, or add a node", node)
+	case m.Sidelined:
+		return fmt.Sprintf("%s is sidelined: repair its host; 'kring sideline' says why", node)
+	}
+	return ""
+}
+
+// target returns what the plan leaves a node with.
+func (l *Remaining) target(node ring.NodeID) ring.NodeTarget {
+	if at := slices.IndexFunc(l.targets, func(n ring.NodeTarget) bool { return n.Node == node }); at >= 0 {
+		return l.targets[at]
+	}
+	return ring.NodeTarget{}
+}
+
+// offShare returns by how many copies the plan leaves a node short of its share, or above it. It returns 0 within
+// shareSlack.
+func (l *Remaining) offShare(node ring.NodeID) uint32 {
+	n := l.target(node)
+	if copies := float64(n.Copies); copies < math.Floor(n.Share*(1-shareSlack)) || copies > math.Ceil(n.Share*(1+shareSlack)) {
+		return uint32(math.Ceil(math.Abs(copies - n.Share)))
+	}
+	return 0
+}
+
+// missing returns how many copies p lacks. It is negative if p has too many.
+func (l *Remaining) missing(p *ring.Partition) int {
+	following := Filter(p.Joining, func(r ring.Replica) bool { return l.View.Follows(l.Table, p, r) })
+	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(following)
 }

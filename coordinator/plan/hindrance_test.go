@@ -43,7 +43,7 @@ func TestOperationsWaitForAFailedNode(t *testing.T) {
 				w.lookAround()
 				require.False(t, w.remaining(op).Done(op), "look %d", w.looks)
 			}
-			require.Equal(t, "waits: n01 is down", w.remaining(op).Progress(op).GetOperation().GetMessage())
+			require.Equal(t, "waits: n01 is down: start it, or remove it", w.remaining(op).Progress(op).GetOperation().GetMessage())
 
 			w.view["n01"] = Condition{}
 			for !w.remaining(op).Done(op) {
@@ -84,5 +84,5 @@ func TestARemovalOfADeadNodeWaitsForItsRepairs(t *testing.T) {
 		w.lookAround()
 		require.False(t, w.remaining(op).Done(op))
 	}
-	require.Equal(t, "waits: n01 is down", w.remaining(op).Progress(op).GetOperation().GetMessage())
+	require.Equal(t, "waits: n01 is down: start it, or remove it", w.remaining(op).Progress(op).GetOperation().GetMessage())
 }

@@ -1,47 +1,42 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kringdb/kring/ring"
 )
 
-// planMember holds everything about a member that affects the targets.
+// planMember holds everything about a member that affects the targets, except for its room, which changes all the time.
 type planMember struct {
-	node         ring.NodeID
-	store        ring.StoreID
-	zone         string
-	weight       uint32
-	draining     bool
-	failed       bool
-	gone         bool // its copies no longer count: it is out, or draining and failed
-	full         bool
-	leaving      bool // it stops cleanly, or has done so
-	receives     bool // may receive copies
-	mayBePrimary bool
-	fit          bool // healthy, not stopping and not sidelined
-	sidelined    bool
+	ring.Member // as judged, without the fields that a restart changes
+	standing    ring.Standing
+	rank        int  // as a primary
+	gone        bool // its copies no longer count: it is out, or draining and failed
+	yields      bool // its copies move to better places: its disk is low, or it has been sidelined for long
+	noSpace     bool
 }
+
+func (c *planMember) drains() bool { return c.State == ring.MemberDraining }
 
 // membersOf returns in's members in the order of the partition map.
 func membersOf(in *Input) []planMember {
 	out := make([]planMember, len(in.Table.Members))
 	for i := range in.Table.Members {
 		m := &in.Table.Members[i]
-		c := in.View[m.Node]
-		draining, failed := m.State == ring.MemberDraining, c.Health == Failed
-		out[i] = planMember{
-			node: m.Node, store: m.Store, zone: m.Zone, weight: m.Weight, draining: draining, failed: failed, full: c.Full, leaving: c.Leaving,
-			gone: in.Out[m.Node] || draining && failed, receives: in.View.MayReceive(m),
-			mayBePrimary: in.View.MayBePrimary(m), fit: c.Health == Healthy && !c.Leaving && !m.Sidelined, sidelined: m.Sidelined,
-		}
+		c := planMember{Member: in.View.judged(m), standing: in.View.Standing(m), noSpace: in.View[m.Node].NoSpace}
+		c.Boot, c.Start, c.Address = 0, 0, ""
+		c.rank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)
+		c.gone = c.standing == ring.StandingFailed && (in.Out[m.Node] || c.drains())
+		c.yields = in.Out[m.Node] || in.View[m.Node].Full || m.Full
+		out[i] = c
 	}
 	return out
 }
 
 // member returns the member with r's disk. It is nil if the node has another disk now or is no member.
 func (m *Plan) member(r ring.Replica) *planMember {
-	if c := m.byNode[r.Node]; c != nil && c.store == r.Store {
+	if c := m.byNode[r.Node]; c != nil && c.Store == r.Store {
 		return c
 	}
 	return nil
@@ -50,71 +45,65 @@ func (m *Plan) member(r ring.Replica) *planMember {
 // lives reports whether r's node has not failed and still has r's disk.
 func (m *Plan) lives(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && !c.failed
+	return c != nil && c.standing != ring.StandingFailed
 }
 
-// counts reports whether r, an in-sync replica, is alive or may return.
+// counts reports whether r's copy is alive or may return, and has room for writes.
 func (m *Plan) counts(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && !c.gone
+	return c != nil && !c.gone && !c.Full
 }
 
-func (m *Plan) isFit(r ring.Replica) bool {
+// answers reports whether r's node is neither away nor failed.
+func (m *Plan) answers(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && c.fit
+	return c != nil && c.standing < ring.StandingAway
 }
 
-func (m *Plan) isFull(r ring.Replica) bool {
-	c := m.member(r)
-	return c != nil && c.full
+// standsBy reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It is then no transfer, and a
+// plan treats it like an in-sync copy.
+func (m *Plan) standsBy(r ring.Replica) bool {
+	return m.lives(r) && (m.member(r).Aside() || m.member(r).noSpace)
 }
-
-// standsBy reports whether r, a joiner, is sidelined. It then has the data and follows the log, so it is no transfer. Its primary adds
-// it to the in-sync set as soon as another copy fails.
-func (m *Plan) standsBy(r ring.Replica) bool { return m.lives(r) && m.member(r).sidelined }
 
 // transfers reports whether r, a joiner, receives its copy now.
-func (m *Plan) transfers(r ring.Replica) bool { return m.lives(r) && !m.member(r).sidelined }
+func (m *Plan) transfers(r ring.Replica) bool { return m.lives(r) && !m.standsBy(r) }
 
-// comes reports whether r, a joiner, may still complete its transfer. It may not if its node is draining or its disk is
-// full. After a clean stop, the disk is judged only when the node returns: an operator may stop it to make space.
+// comes reports whether r, a joiner, may still complete its transfer. It may not if its node is draining.
 func (m *Plan) comes(r ring.Replica) bool {
-	c := m.member(r)
-	return c != nil && !c.gone && !c.draining && (!c.full || c.leaving)
+	return m.counts(r) && !m.standsBy(r) && !m.member(r).drains()
 }
 
 // shortage describes which copies a partition has and how many it needs.
 type shortage struct {
 	alive  int            // live in-sync copies
-	inSync []ring.Replica // in-sync copies that count
-	coming []ring.Replica // joiners that count
+	held   []ring.Replica // in-sync copies and standbys that count
+	coming []ring.Replica // other joiners that count
 	need   int            // missing copies
 	urgent bool
 }
 
 // assess counts p's copies. Copies on down nodes count, because they will return, and a restart must not move data.
-// They do not count if p is urgent: fewer than min_insync copies are alive, including joiners. Then p accepts no writes
+// They do not count if p is urgent: fewer than min_insync copies could take a write, including joiners. Then p accepts no writes
 // and can hardly afford another failure.
 func (m *Plan) assess(settings *ring.Settings, p *ring.Partition) shortage {
-	var s shortage
-	here := 0
-	for _, r := range p.InSync {
-		if m.lives(r) {
-			s.alive++
-			here++
-		}
-	}
+	s := shortage{alive: len(Filter(p.InSync, m.lives)), held: Filter(p.InSync, m.counts), coming: Filter(p.Joining, m.comes)}
+	missing := int(settings.MinInSync) - len(Filter(s.held, m.lives)) - len(Filter(s.coming, m.lives))
 	for _, r := range p.Joining {
-		if m.lives(r) && m.comes(r) {
-			here++
+		if m.standsBy(r) && m.counts(r) {
+			s.held = append(slices.Clip(s.held), r)
+			if !m.member(r).noSpace {
+				missing--
+			}
 		}
 	}
-	missing := int(settings.MinInSync) - here
+	s.need = int(settings.Replicas) - len(s.held) - len(s.coming)
 	s.urgent = s.alive > 0 && missing > 0
-	s.inSync, s.coming = Filter(p.InSync, m.counts), Filter(p.Joining, m.comes)
-	s.need = int(settings.Replicas) - len(s.inSync) - len(s.coming)
 	if s.urgent {
-		s.inSync, s.coming, s.need = Filter(s.inSync, m.lives), Filter(s.coming, m.lives), missing
+		s.held, s.coming, s.need = Filter(s.held, m.lives), Filter(s.coming, m.lives), missing
+	}
+	if !slices.ContainsFunc(s.held, m.lives) { // only full disks have the data
+		s.held = slices.Concat(s.held, Filter(p.InSync, m.lives)[:min(s.alive, 1)])
 	}
 	return s
 }
@@ -147,13 +136,7 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 	next := *t
 	next.Members = slices.Clone(t.Members)
 	for i := range next.Members {
-		switch n, c := &next.Members[i], &m.members[i]; {
-		case c.draining:
-		case c.failed:
-			n.State = ring.MemberDown
-		default:
-			n.State = ring.MemberUp
-		}
+		next.Members[i] = m.members[i].Member
 	}
 	urgent := map[ring.PartitionID]bool{}
 	next.Partitions = slices.Clone(t.Partitions)
@@ -163,7 +146,7 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 		if s.alive == 0 {
 			continue // no live node has the data: the partition stays unchanged
 		}
-		p.InSync, p.Joining = s.inSync, s.coming
+		p.InSync, p.Joining = s.held, s.coming
 		if s.urgent {
 			urgent[p.ID] = true
 		}
@@ -171,21 +154,59 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 	return &next, urgent
 }
 
+// options returns what ring.Plan must know beside the planning table.
+func (m *Plan) options(in *Input) ring.PlanOptions {
+	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes}
+	for i := range m.members {
+		c := &m.members[i]
+		if c.gone {
+			options.Out = append(options.Out, c.Node)
+		} else if c.standing >= ring.StandingAway {
+			options.Closed = append(options.Closed, c.Node)
+		}
+		if c.yields {
+			options.Yielding = append(options.Yielding, c.Node)
+		}
+		options.Rooms[c.Node] = in.View.room(&c.Member)
+	}
+	return options
+}
+
+// keepsOf returns the replicas that p keeps: the holders of its target, and the copies on full disks that these do not make up
+// for yet. Such a copy does not count, but it stays while p would otherwise have fewer copies or fewer zones than it should.
+func (m *Plan) keepsOf(p *ring.Partition, holders, present []ring.Replica) []ring.Replica {
+	keeps, replicas := holders, int(m.settings.Replicas)
+	for _, set := range [...][]ring.Replica{p.InSync, p.Joining} {
+		for _, r := range set {
+			if c := m.member(r); c == nil || !c.Full || c.gone || c.drains() || slices.Contains(holders, r) {
+				continue
+			}
+			others := Without(keeps, Without(holders, present...)...)
+			if len(others) < replicas || m.zonesOf(others) < min(m.zonesOf(append(slices.Clip(others), r)), replicas) {
+				keeps = append(slices.Clip(keeps), r)
+			}
+		}
+	}
+	return keeps
+}
+
+// zonesOf counts the zones of replicas. A machine or a node without a zone is a zone of its own.
+func (m *Plan) zonesOf(set []ring.Replica) int {
+	zones := map[string]bool{}
+	for _, r := range set {
+		if c := m.byNode[r.Node]; c != nil {
+			zones[cmp.Or(zoneOf(c.Zone), c.Zone, "node "+string(r.Node))] = true
+		}
+	}
+	return len(zones)
+}
+
 // aimPrimaries computes the primary of each partition for the time when all copies are in place.
-func (m *Plan) aimPrimaries(in *Input, planning *ring.Table) error {
+func (m *Plan) aimPrimaries(planning *ring.Table, options ring.PlanOptions) error {
 	final := *planning
 	final.Partitions = slices.Clone(planning.Partitions)
 	for i := range final.Partitions {
 		final.Partitions[i].InSync, final.Partitions[i].Joining = m.targets[i].holders, nil
-	}
-	options := ring.PlanOptions{Preferred: in.Preferred}
-	for i := range m.members {
-		switch c := &m.members[i]; {
-		case c.gone:
-			options.Out = append(options.Out, c.node)
-		case !c.mayBePrimary && !c.draining:
-			options.Closed = append(options.Closed, c.node)
-		}
 	}
 	leaders, err := ring.Leaders(&final, options)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 //   - Make before break: a copy joins, catches up and is in sync before another leaves. A plan never shrinks an in-sync
 //     set below Settings.Replicas live copies.
 //   - A partition takes part in one move at a time. The plan counts moves in progress as done, so it adds to them
-//     instead of choosing again.
+//     instead of choosing again. A standby counts as a copy, but no other copy leaves while it is behind.
 //   - Repairs come first, starting with the partitions that have the fewest copies. Drains, zones and balance follow.
 //     The limits apply to all moves except urgent repairs: those are for partitions that accept no writes.
 //   - A primary whose copy must leave hands over first. The primary moves to its planned node once the copy there is in
@@ -25,7 +25,7 @@ import (
 type Input struct {
 	Table     *ring.Table
 	View      View
-	Out       map[ring.NodeID]bool // members that have been down for so long that their copies count as lost
+	Out       map[ring.NodeID]bool // members that have been down or sidelined for so long that their copies are replaced
 	Preferred []ring.NodeID        // preferred node of each partition; nil: no preferences
 	Rebalance *kringv1.Rebalance   // limits and the pause, with defaults for zero fields
 	// Held are the nodes of paused operations. No move from or to them starts, except repairs.
@@ -54,7 +54,7 @@ func (m *Move) touches(id ring.NodeID) bool { return m.From.Node == id || m.To.N
 type PrimaryWish struct {
 	partition ring.PartitionID
 	to        ring.Replica
-	needed    bool // the primary's disk is nearly full, or its copy must leave, which is possible only after the handover
+	needed    bool // another replica has a better rank, or the primary's copy must leave, which is possible only after the handover
 }
 
 // Plan is the result for an Input.
@@ -66,25 +66,26 @@ type Plan struct {
 	nodes   []ring.NodeTarget // the final copies of each node, sorted by node
 	stale   staleness         // whether the targets still fit
 
-	settings ring.Settings
-	members  []planMember
-	byNode   map[ring.NodeID]*planMember
-	fit      int  // number of fit members
-	zoned    bool // a member has a zone or a machine
-	targets  []partitionTarget
-	seen     []verdict // the last verdict on each partition
-	acted    bool      // the plan has requested a change or handover since the targets were computed
-	doubtful bool      // the members have changed since the targets were computed
+	settings  ring.Settings
+	members   []planMember
+	byNode    map[ring.NodeID]*planMember
+	answering int  // members that are neither away nor failed
+	zoned     bool // a member has a zone or a machine
+	cramped   bool // with more disk space, the targets may be others
+	targets   []partitionTarget
+	seen      []verdict // the last verdict on each partition
+	doubtful  bool      // the members have changed since the targets were computed
 }
 
 // Counts counts copies, except for toDrop and Ill, which count partitions.
 type Counts struct {
-	UnderWay int // joining
-	Begun    int // start to join with the plan's changes
-	Waiting  int // join later
-	Held     int // join after the end of a pause
-	toDrop   int // partitions that drop copies and need no further joiner
-	Ill      int // partitions that lack copies, or have copies on unhealthy nodes
+	UnderWay int  // joining
+	Begun    int  // start to join with the plan's changes
+	Waiting  int  // join later
+	Held     int  // join after the end of a pause
+	toDrop   int  // partitions that drop copies and need no further joiner
+	Ill      int  // partitions that lack copies which they can get, or have copies on nodes that are away or failed
+	Cramped  bool // a copy does not fit on a node
 }
 
 // partitionTarget is the target configuration of one partition.
@@ -128,7 +129,7 @@ func (m *Plan) look(in *Input) {
 	}
 	m.judge(in)
 	m.choose(in)
-	if m.rests() && m.acted {
+	if m.idles() && in.Table.Version != m.version {
 		m.stale = max(m.stale, outdated)
 	}
 }
@@ -136,13 +137,13 @@ func (m *Plan) look(in *Input) {
 // remember stores changed members and settings, and discards all verdicts. The old targets stay until there are new
 // ones. They are then judged by the new members.
 func (m *Plan) remember(settings ring.Settings, members []planMember) {
-	m.settings, m.members, m.fit = settings, members, 0
-	m.zoned = slices.ContainsFunc(members, func(c planMember) bool { return c.zone != "" })
+	m.settings, m.members, m.answering = settings, members, 0
+	m.zoned = slices.ContainsFunc(members, func(c planMember) bool { return c.Zone != "" })
 	clear(m.byNode)
 	for i := range members {
-		m.byNode[members[i].node] = &members[i]
-		if members[i].fit {
-			m.fit++
+		m.byNode[members[i].Node] = &members[i]
+		if members[i].standing < ring.StandingAway {
+			m.answering++
 		}
 	}
 	clear(m.seen)
@@ -151,21 +152,18 @@ func (m *Plan) remember(settings ring.Settings, members []planMember) {
 // rests reports whether the plan is complete: no copy is joining or about to join or leave, and no handover is planned.
 // Copies held by a pause do not count.
 func (m *Plan) rests() bool {
-	return len(m.changes) == 0 && len(m.wishes) == 0 && m.state.UnderWay == 0 && m.state.Waiting == 0 && m.state.toDrop == 0
+	return m.idles() && m.state.Waiting == 0 && m.state.toDrop == 0
+}
+
+// idles reports whether nothing is in progress or can begin. Steps that are left may wait for ever, so they must not keep
+// the next plan from being computed.
+func (m *Plan) idles() bool {
+	return len(m.changes) == 0 && len(m.wishes) == 0 && m.state.UnderWay == 0
 }
 
 // aim computes the targets.
 func (m *Plan) aim(in *Input) error {
-	t := in.Table
-	options := ring.PlanOptions{Preferred: in.Preferred}
-	for i := range m.members {
-		switch c := &m.members[i]; {
-		case c.gone:
-			options.Out = append(options.Out, c.node)
-		case !c.receives && !c.draining:
-			options.Closed = append(options.Closed, c.node)
-		}
-	}
+	t, options := in.Table, m.options(in)
 	planning, urgent := m.planningTable(t)
 	target, err := ring.Plan(planning, options)
 	if err != nil {
@@ -178,5 +176,6 @@ func (m *Plan) aim(in *Input) error {
 		m.targets[i] = partitionTarget{holders: placed.Holders, urgent: urgent[ring.PartitionID(i)]}
 	}
 	m.nodes = target.Nodes
-	return m.aimPrimaries(in, planning)
+	m.cramped = slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Cramped })
+	return m.aimPrimaries(planning, options)
 }

@@ -136,8 +136,9 @@ func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
 	require.Zero(t, repairs(Condition{Full: true, Leaving: true}, false), "it stops")
 	require.Zero(t, repairs(Condition{Full: true, Leaving: true, Health: Failed}, false), "it has stopped")
 	require.Equal(t, 1, repairs(Condition{Full: true, Leaving: true, Health: Failed}, true), "it stays away")
-	require.Equal(t, 1, repairs(Condition{Full: true}, false), "it returns without space")
-	require.Equal(t, 1, repairs(Condition{Full: true, Health: Failed}, false), "it has crashed")
+	require.Zero(t, repairs(Condition{Full: true, Health: Failed}, false), "it has crashed")
+	require.Zero(t, repairs(Condition{Full: true}, false), "it catches up before its copy moves")
+	require.Equal(t, 1, repairs(Condition{Full: true, NoSpace: true}, false), "it returns without space")
 }
 
 // TestRepairHoldsForAnyTable checks random clusters and failures. The rules must allow every change. No partition loses
@@ -196,6 +197,12 @@ func handOverNeeded(t *rapid.T, table *ring.Table, v View, out map[ring.NodeID]b
 	return table
 }
 
+// mayJoin reports whether m may get a copy. A disk that is low takes only those of repairs.
+func mayJoin(v View, m *ring.Member, repairs bool) bool {
+	c := v[m.Node]
+	return c.Health == Healthy && !c.Leaving && m.State != ring.MemberDraining && (repairs || !c.Full)
+}
+
 func checkRepair(t *rapid.T, before, after *ring.Table, v View) {
 	for i := range after.Partitions {
 		old, now := &before.Partitions[i], &after.Partitions[i]
@@ -204,7 +211,8 @@ func checkRepair(t *rapid.T, before, after *ring.Table, v View) {
 		require.GreaterOrEqual(t, len(living(after, v, now.InSync)), least, "a living copy was given up")
 		for _, r := range now.Joining {
 			if !old.IsJoining(r) {
-				require.True(t, v.MayReceive(after.Member(r.Node)), "%s may not be given copies", r)
+				repairs := len(living(before, v, old.InSync)) < int(after.Settings.Replicas)
+				require.True(t, mayJoin(v, after.Member(r.Node), repairs), "%s may not be given copies", r)
 			}
 		}
 	}

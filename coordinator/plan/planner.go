@@ -16,6 +16,8 @@ import (
 const (
 	replanEvery  = time.Second
 	replanBreaks = 10 // times the duration of the last computation
+	// Free disk space changes all the time, so it causes no new targets. If a copy did not fit, the leader tries again this often.
+	retryCramped = 10 * time.Second
 )
 
 // Planner holds the leader's plan and the input of its last refresh. The leader drops both when it loses leadership.
@@ -64,7 +66,8 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 		}
 		p.in = in
 		due := now.Sub(p.at) >= max(replanEvery, replanBreaks*p.took)
-		if p.plan.stale == fresh || p.plan.stale == outdated && !due {
+		retries := p.plan.cramped && p.plan.idles() && now.Sub(p.at) >= retryCramped
+		if p.plan.stale != overturned && (!due || p.plan.stale == fresh && !retries) {
 			return 0, nil
 		}
 	}
@@ -80,7 +83,8 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 // unchanged reports whether another look would have the same result.
 func (m *Plan) unchanged(before, in *Input) bool {
 	return before.Table == in.Table && proto.Equal(before.Rebalance, in.Rebalance) && sameNodes(before.Held, in.Held) &&
-		slices.Equal(m.members, membersOf(in))
+		slices.Equal(m.members, membersOf(in)) &&
+		!slices.ContainsFunc(m.members, func(c planMember) bool { return before.View[c.Node].Follows != in.View[c.Node].Follows })
 }
 
 func sameNodes(a, b map[ring.NodeID]bool) bool {

@@ -58,7 +58,7 @@ func ProblemOf(s *state.State, v View, now time.Time, p *ring.Partition) *kringv
 	case live < min(int(s.Table.Settings.MinInSync), len(p.InSync)):
 		// The other replicas may not leave the in-sync set, so no write commits although there is a primary.
 		out.Kind, out.SinceUnixMillis = kringv1.PartitionProblem_KIND_LEADERLESS, lastDown
-	case live < int(s.Table.Settings.Replicas):
+	case live+len(Filter(p.Joining, func(r ring.Replica) bool { return v.Follows(s.Table, p, r) })) < int(s.Table.Settings.Replicas):
 		out.Kind, out.SinceUnixMillis = kringv1.PartitionProblem_KIND_UNDER_REPLICATED, firstDown
 	default:
 		return nil

@@ -73,11 +73,13 @@ func (l *Remaining) Of(op *kringv1.Operation) Share {
 	case state.OpReplication:
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
-			missing := int(l.Table.Settings.Replicas) - len(p.InSync)
-			for n := range max(missing, len(p.Joining)) {
-				count(p.ID, n == 0 && l.inTransfer(p))
+			missing, moving := l.missing(p), l.inTransfer(p)
+			for n := range missing {
+				count(p.ID, n == 0 && moving)
 			}
-			if missing < 0 && len(p.Joining) == 0 {
+			if missing <= 0 && moving {
+				count(p.ID, true)
+			} else if missing < 0 {
 				s.Copies++ // to delete a copy moves no bytes
 			}
 		}
@@ -98,7 +100,9 @@ func (l *Remaining) isFrom(p *ring.Partition, node ring.NodeID) bool {
 
 // inTransfer reports whether p has a joiner that receives its copy.
 func (l *Remaining) inTransfer(p *ring.Partition) bool {
-	return slices.ContainsFunc(p.Joining, func(r ring.Replica) bool { return !l.isDead(r.Node) })
+	return slices.ContainsFunc(p.Joining, func(r ring.Replica) bool {
+		return l.Table.Holds(r) && !l.isDead(r.Node) && !l.Table.Member(r.Node).Aside() && !l.View[r.Node].NoSpace
+	})
 }
 
 // isDead reports whether the node has failed in the leader's view.
@@ -129,20 +133,6 @@ func (l *Remaining) Done(op *kringv1.Operation) bool {
 		return true
 	}
 	return l.settled
-}
-
-// away returns why a node cannot receive copies, from the partition map and the leader's view, or "".
-func (l *Remaining) away(id string) string {
-	m := l.Table.Member(ring.NodeID(id))
-	switch {
-	case m == nil:
-		return ""
-	case m.State == ring.MemberDown || l.View[m.Node].Health == Failed:
-		return id + " is down"
-	case l.View != nil && m.State == ring.MemberUp && !l.View.MayReceive(m):
-		return id + " cannot receive copies now: it is stopping or unreachable, or its disk is full"
-	}
-	return ""
 }
 
 // Progress returns the progress of op.
@@ -220,7 +210,7 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 	}
 	why := l.unplanned(op)
 	if why == "" && s.Copies > 0 {
-		why = l.awayMember()
+		why = l.obstacle(op)
 	}
 	if why == "" {
 		return ""

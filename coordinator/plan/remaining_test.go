@@ -29,7 +29,7 @@ func TestJoinKeepsItsTotalWhileItsNodeIsAway(t *testing.T) {
 	away.Moves = nil
 	require.Equal(t, [2]uint32{80, 90}, progress(away))
 	require.Zero(t, away.Progress(join).GetEtaMillis())
-	require.Equal(t, "waits: n3 is down", away.Progress(join).GetOperation().GetMessage())
+	require.Equal(t, "waits: n3 is down: start it, or remove it", away.Progress(join).GetOperation().GetMessage())
 
 	m.pace.forget()
 	require.Equal(t, [2]uint32{50, 60}, progress(away), "a new leader tells the fair share")

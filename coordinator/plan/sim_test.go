@@ -308,7 +308,7 @@ func TestBrokenPlansAreNoticed(t *testing.T) {
 			}
 		},
 		"it is not planned again": func(w *world) {
-			w.ruin = func(m *Plan) { m.stale, m.acted, w.planner.at = fresh, false, time.Time{} }
+			w.ruin = func(m *Plan) { m.stale, w.planner.at = fresh, w.now().Add(time.Hour) }
 		},
 		"no primary hands over": func(w *world) {
 			w.ruin = func(m *Plan) { m.wishes = nil }

@@ -149,10 +149,10 @@ func repairsOf(t *ring.Table, v View) map[ring.NodeID][]uint32 {
 	repairs := map[ring.NodeID][]uint32{}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		if len(p.Joining) == 0 {
-			continue
+		living := len(Filter(p.Joining, func(r ring.Replica) bool { return v.Follows(t, p, r) }))
+		if len(Filter(p.Joining, func(r ring.Replica) bool { return !t.Holds(r) || !t.Member(r.Node).Full })) == living {
+			continue // no joiner receives anything
 		}
-		living := 0
 		for _, r := range p.InSync {
 			if !v.lost(t, r) {
 				living++

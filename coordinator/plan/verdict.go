@@ -8,17 +8,19 @@ import (
 
 // verdict is the difference between a partition's configuration and its target.
 type verdict struct {
-	epoch  ring.Epoch     // of the configuration; zero: no verdict yet
-	rests  bool           // nothing to do and nothing in progress; the fields for moves are empty
-	alive  int            // live in-sync copies
-	short  int            // missing copies; copies in transfer count as present
-	urgent bool           // see assess
-	coming []ring.Replica // live joiners: each is a transfer
-	adds   []ring.Replica // still to join
-	begin  int            // how many of adds may join at once
-	leaves []ring.Replica // in-sync replicas that leave after the others have joined
-	sheds  shedding
-	// ill: copies are missing or on unhealthy nodes, so handovers for balance must wait.
+	epoch    ring.Epoch     // of the configuration; zero: no verdict yet
+	rests    bool           // nothing to do and nothing in progress; the fields for moves are empty
+	alive    int            // live in-sync copies
+	short    int            // missing copies; copies in transfer count as present
+	urgent   bool           // see assess
+	coming   []ring.Replica // live joiners: each is a transfer
+	adds     []ring.Replica // still to join
+	begin    int            // how many of adds may join at once
+	leaves   []ring.Replica // in-sync replicas and standbys that leave after the others have joined
+	keeps    []ring.Replica // see keepsOf
+	standbys []ring.Replica // those in the target: they must follow the log before a copy leaves
+	sheds    shedding
+	// ill: copies are being repaired, or are on nodes that do not answer, so handovers for balance must wait.
 	ill   bool
 	wish  PrimaryWish // zero: none
 	stale staleness
@@ -51,45 +53,43 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 	s := m.assess(settings, p)
 	replicas := int(settings.Replicas)
 	v := verdict{alive: s.alive, urgent: s.urgent, short: max(s.need, 0), coming: Filter(p.Joining, m.transfers)}
-	v.ill = len(p.InSync) < min(m.fit, replicas) || len(Filter(p.InSync, m.isFit)) < len(p.InSync)
-	covered := !slices.ContainsFunc(target.holders, func(r ring.Replica) bool { return !p.IsInSync(r) || !m.lives(r) })
+	present := Filter(s.held, m.lives)
+	v.ill = len(present) < min(m.answering, len(target.holders), replicas) || len(Filter(p.InSync, m.answers)) < len(p.InSync)
 	switch {
 	case s.alive == 0:
 		return verdict{rests: true, ill: true} // unchanged, so that the first replica to return can continue
 	case s.urgent != target.urgent:
-		v.stale = outdated
+		v.ill, v.stale = v.ill || s.urgent, outdated
 		if s.urgent {
 			v.stale = overturned
 		}
 		return v // the target was computed for another situation
 	}
-	v.leaves = Without(p.InSync, target.holders...)
-	surplus := Without(p.Joining, target.holders...)
+	covered := len(Without(target.holders, present...)) == 0
+	v.keeps, v.standbys = m.keepsOf(p, target.holders, present), Filter(target.holders, func(r ring.Replica) bool { return p.IsJoining(r) && m.standsBy(r) })
+	v.leaves = Without(slices.Concat(p.InSync, Without(s.held, p.InSync...)), v.keeps...)
+	surplus := Without(Without(p.Joining, v.keeps...), v.leaves...)
 	if replicas == 1 && len(v.leaves) == 0 && len(target.holders) > 1 && !covered {
 		v.leaves = p.InSync // the only copy stays in the target until its successor is in sync
 	}
-	// Only the copies in the target stay. So all of them must be alive and in sync before others leave.
-	if covered && len(target.holders) >= replicas {
-		if len(surplus) > 0 || len(Without(v.leaves, p.Primary)) > 0 {
-			v.sheds = shedCopies
-		}
-	} else {
-		if s.alive >= replicas && len(surplus) > 0 {
-			v.sheds = shedJoiners
-		}
+	// Only the copies in the target stay. So all of them must be alive and have the data before others leave.
+	complete := covered && len(target.holders) >= replicas
+	switch {
+	case complete && (len(Without(v.leaves, p.Primary)) > 0 || len(v.standbys) > 0 && slices.ContainsFunc(surplus, m.lives)):
+		v.sheds = shedCopies
+	case len(surplus) > 0 && (complete || len(Filter(present, p.IsInSync)) >= replicas):
+		v.sheds = shedJoiners
+	}
+	if !complete {
 		v.adds, v.begin = m.addsOf(p, target, &s)
 	}
 	waits := slices.ContainsFunc(v.coming, func(r ring.Replica) bool { return slices.Contains(target.holders, r) })
-	if len(target.holders) > replicas && s.alive >= replicas && v.sheds == shedNothing && !waits {
+	if len(target.holders) > replicas && len(present) >= replicas && v.sheds == shedNothing && !waits {
 		v.stale = outdated // only now is it known which of them is surplus
 	}
-	switch primaryFirst := len(v.adds) > 0 && m.primaryFirst(p, target); {
-	case covered:
-		v.wish = m.primaryWishOf(p, target, target.holders)
-	case primaryFirst:
-		v.wish, v.begin = m.primaryWishOf(p, target, Filter(target.holders, func(r ring.Replica) bool { return p.IsInSync(r) && m.lives(r) })), 0
-	case m.isFull(p.Primary):
-		v.wish = m.primaryWishOf(p, target, Filter(p.InSync, m.lives))
+	v.wish = m.primaryWishOf(p, target, &v, covered)
+	if v.wish.needed && v.short == 0 && !slices.Contains(v.keeps, p.Primary) {
+		v.begin = 0 // otherwise, if the plan were computed again during the move, the primary's copy would be the last to leave
 	}
 	v.rests = len(v.coming) == 0 && len(v.adds) == 0 && len(v.leaves) == 0 && v.sheds == shedNothing && v.wish == PrimaryWish{}
 	return v
@@ -98,7 +98,10 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 // addsOf returns the replicas that must still join p, first those that may join now, and how many may join at once.
 func (m *Plan) addsOf(p *ring.Partition, target *partitionTarget, s *shortage) (adds []ring.Replica, begin int) {
 	missing := Without(Without(target.holders, p.InSync...), p.Joining...)
-	open := Filter(missing, func(r ring.Replica) bool { c := m.member(r); return c != nil && c.receives })
+	open := Filter(missing, func(r ring.Replica) bool {
+		c := m.member(r)
+		return c != nil && c.standing <= ring.StandingAside && !c.noSpace
+	})
 	begin = len(open)
 	if s.urgent {
 		begin = min(begin, s.need)
@@ -106,50 +109,58 @@ func (m *Plan) addsOf(p *ring.Partition, target *partitionTarget, s *shortage) (
 	return slices.Concat(open, Without(missing, open...)), begin
 }
 
-// primaryFirst reports whether the copy that moves is the primary's. The primary then hands over before the new copy
-// joins. Otherwise, if the plan were computed again during the move, the primary's copy would be the last to leave.
-func (m *Plan) primaryFirst(p *ring.Partition, target *partitionTarget) bool {
-	c := m.member(p.Primary)
-	return c != nil && !c.draining && !c.gone && !slices.Contains(target.holders, p.Primary) &&
-		slices.ContainsFunc(target.holders, p.IsInSync)
-}
-
-// primaryWishOf returns the planned handover of p to one of the replicas in among, which must all be in sync.
-func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, among []ring.Replica) PrimaryWish {
-	leaves := !slices.Contains(target.holders, p.Primary)
-	needed := leaves || m.isFull(p.Primary)
-	to := target.primary
-	may := func(r ring.Replica) bool { c := m.member(r); return c != nil && c.mayBePrimary }
-	if needed && (!may(to) || !slices.Contains(among, to)) {
-		fit := Filter(among, may)
-		if len(fit) == 0 && !may(p.Primary) && leaves { // for example, all are draining: then any healthy one will do
-			may = m.isFit
-			fit = Filter(among, may)
-		}
-		if len(fit) > 0 {
-			to = fit[int(p.ID)%len(fit)]
-		}
-	}
-	if to == p.Primary || !may(to) || !p.IsInSync(to) {
+// primaryWishOf returns the planned handover of p. It goes to an in-sync replica of the best rank that stays.
+//
+// The primary hands over at once to a better replica, and to an equal one if its own copy is about to move. A draining primary
+// waits until the target is covered, so that its partition needs only one handover. A handover for balance waits for that too.
+func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, v *verdict, covered bool) PrimaryWish {
+	own := m.member(p.Primary)
+	best := Filter(p.InSync, func(r ring.Replica) bool { return m.answers(r) && slices.Contains(target.holders, r) })
+	if own == nil || len(best) == 0 {
 		return PrimaryWish{}
 	}
-	return PrimaryWish{partition: p.ID, to: to, needed: needed}
+	rank := m.member(slices.MinFunc(best, func(a, b ring.Replica) int { return m.member(a).rank - m.member(b).rank })).rank
+	best = Filter(best, func(r ring.Replica) bool { return m.member(r).rank == rank })
+	leaves := !slices.Contains(v.keeps, p.Primary)
+	wish := PrimaryWish{partition: p.ID, to: target.primary}
+	switch {
+	case leaves && covered:
+		wish.needed = true
+	case own.standing == ring.StandingDraining:
+	case own.standing < ring.StandingAway:
+		wish.needed = rank < own.rank || rank == own.rank && leaves && len(v.adds) > 0
+	}
+	switch {
+	case wish.needed && !slices.Contains(best, wish.to):
+		wish.to = best[int(p.ID)%len(best)]
+	case !wish.needed && (!covered || wish.to == p.Primary || rank > own.rank || !slices.Contains(best, wish.to)):
+		return PrimaryWish{}
+	}
+	return wish
+}
+
+// mayShed reports whether the copies that leave p may do so now. The remaining ones must have all data, and be enough to serve. If
+// they need a standby for that, its primary adds it to the in-sync set.
+func (v *verdict) mayShed(in *Input, p *ring.Partition) bool {
+	if v.sheds != shedCopies || len(v.standbys) == 0 {
+		return true
+	}
+	settings := in.Table.Settings
+	return len(Without(p.InSync, v.leaves...)) >= int(max(settings.MinInSync, min(settings.Replicas, 2))) &&
+		!slices.ContainsFunc(v.standbys, func(r ring.Replica) bool { return !in.View.Follows(in.Table, p, r) })
 }
 
 // shed returns p without the copies that may leave, and the reason.
-func (v *verdict) shed(p *ring.Partition, target *partitionTarget) (next ring.Partition, why string) {
+func (v *verdict) shed(p *ring.Partition) (next ring.Partition, why string) {
 	next = p.Clone()
 	next.Released = false
-	why = "enough copies are in sync: no copy needs to join"
-	stays := func(r ring.Replica) bool { return slices.Contains(target.holders, r) }
-	next.Joining = Filter(next.Joining, stays)
-	if v.sheds == shedCopies {
-		if leaves := Without(v.leaves, p.Primary); len(leaves) > 0 {
-			next.InSync = Without(next.InSync, leaves...)
-			why = "one copy too many: " + string(leaves[0].Node) + " leaves"
-		}
+	next.Joining = Filter(next.Joining, func(r ring.Replica) bool { return slices.Contains(v.keeps, r) || slices.Contains(v.leaves, r) })
+	leaves := Without(v.leaves, p.Primary)
+	if v.sheds != shedCopies || len(leaves) == 0 {
+		return next, "enough copies are in sync: no copy needs to join"
 	}
-	return next, why
+	next.InSync, next.Joining = Without(next.InSync, leaves...), Without(next.Joining, leaves...)
+	return next, "one copy too many: " + string(leaves[0].Node) + " leaves"
 }
 
 // join returns p with r as a joiner. It removes joiners that can no longer succeed: lost ones, and those on an earlier

@@ -102,6 +102,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.setDefaultTTL(index, c.SetDefaultTtl)
 	case *kringv1.CoordinatorCommand_Sideline:
 		r.Err = s.sideline(index, now, c.Sideline)
+	case *kringv1.CoordinatorCommand_SetPrimaryZones:
+		r.Err = s.setPrimaryZones(index, c.SetPrimaryZones)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
@@ -190,15 +192,16 @@ func (s *State) setMemberStates(index uint64, now int64, c *kringv1.SetMemberSta
 		case m == nil, uint64(m.Store) != change.GetStoreId(), m.Boot != change.GetBootCount():
 			continue // about an earlier start of the node
 		case to != ring.MemberUp && to != ring.MemberDown, m.State == ring.MemberDraining, m.State == to:
-			continue
+			to = m.State
+		case to == ring.MemberUp:
+			up = append(up, m.Node)
+		default:
+			down = append(down, m.Node)
 		}
 		next := *m
-		next.State = to
-		s.setMember(index, now, next)
-		if to == ring.MemberUp {
-			up = append(up, m.Node)
-		} else {
-			down = append(down, m.Node)
+		next.State, next.Full, next.Reluctant = to, change.GetFull(), change.GetReluctant()
+		if next != *m {
+			s.setMember(index, now, next)
 		}
 	}
 	s.noteMembers(kringv1.Event_TYPE_NODE_UP, up, "is heard of again", "are heard of again")

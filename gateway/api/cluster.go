@@ -38,7 +38,8 @@ type Cluster struct {
 	Detours               []Detour        `json:"detours,omitempty"`
 	Clashes               []Clash         `json:"clashes,omitempty"`
 	Backups               *Backups        `json:"backups,omitempty"`
-	Checked               *Checked        `json:"checked,omitempty"` // nil: no node reports
+	Primaries             *Primaries      `json:"primaries,omitempty"` // nil: no zone is preferred
+	Checked               *Checked        `json:"checked,omitempty"`   // nil: no node reports
 }
 
 // Wait says why partitions do not serve, and what helps.
@@ -125,6 +126,7 @@ type Problematic struct {
 //   - "down"
 //   - "leaving": the node is stopping
 //   - "suspect": it sent no heartbeat for too long, and may be down
+//   - "full": its disk is full, so its partitions continue without it
 //   - "sidelined": it is slow, so no request waits for it
 //   - "joining": some of its copies are catching up
 type NodeProblem struct {
@@ -134,6 +136,7 @@ type NodeProblem struct {
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
 	Copies             int       `json:"copies"` // in sync, by the partition map
 	JoiningCopies      int       `json:"joining_copies"`
+	StandbyCopies      int       `json:"standby_copies,omitempty"` // those of JoiningCopies that follow the log, and could serve at once
 }
 
 // Members is the answer of MembersPath. If no coordinator answers, it has only the nodes, without their reports.
@@ -177,6 +180,8 @@ type Member struct {
 	State   string `json:"state"`
 	// Sidelined: the node is primary and in sync only where no other replica can be.
 	Sidelined bool `json:"sidelined,omitempty"`
+	// Standing is fit, reluctant, aside, draining, full or failed: see ring.Standing.
+	Standing string `json:"standing,omitempty"`
 }
 
 // Node is a storage node with its copies.
@@ -196,6 +201,7 @@ type Report struct {
 	Suspect            bool      `json:"suspect"` // no heartbeat for too long: may be down
 	Leaving            bool      `json:"leaving"` // stopping
 	JoiningCopies      int       `json:"joining_copies"`
+	StandbyCopies      int       `json:"standby_copies,omitempty"` // those of JoiningCopies that follow the log, and could serve at once
 	ClockSkewMillis    int64     `json:"clock_skew_ms"`
 	TableVersion       uint64    `json:"table_version"`
 	Load               *Load     `json:"load,omitempty"`

@@ -63,7 +63,8 @@ type Core struct {
 	lastTick      Time
 	awake         Time // since when this node has run without a pause; during a pause it sees no answers
 
-	sidelined []ring.NodeID // see Sideline
+	standings ring.Table  // see Standings; it has no partitions
+	own       ring.Member // this node in standings
 	ownDelay  ownDelay
 
 	applies  []*partition // have committed entries that TakeApplies has not returned yet
@@ -189,6 +190,8 @@ func (c *Core) Step(now Time, ev Event) {
 		c.release(ev)
 	case *Leave:
 		c.leave()
+	case *Standings:
+		c.takeStandings(ev)
 	case *Sideline:
 		c.sideline(ev)
 	case *Installing:
@@ -235,7 +238,7 @@ func (c *Core) tick() {
 	c.lookAtDisks()
 	if c.leaving {
 		c.leaveNext()
-	} else if c.selfSidelined() {
+	} else if c.own.Aside() {
 		c.stepAside()
 	}
 	keep := c.active[:0]

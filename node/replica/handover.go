@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -77,14 +78,10 @@ func (c *Core) canTake(p *partition, r ring.Replica) bool {
 	return false
 }
 
-// heir returns the in-sync replica that can take p soonest, or zero if there is none. Only replicas that answer are
-// considered. The one with the longest acked log comes first. Among equals, it is the one that was handed the fewest
+// heir returns the in-sync replica that should take p, or zero if there is none. Only replicas that answer are considered.
+// The best rank comes first, and then the longest acked log. Among equals, it is the one that was handed the fewest
 // partitions so far.
-// A sidelined replica is the last choice.
 func (c *Core) heir(p *partition) ring.Replica {
-	if heir := c.heirAmong(p, func(m *member) bool { return !m.peer.sidelined }); !heir.IsZero() {
-		return heir
-	}
 	return c.heirAmong(p, func(*member) bool { return true })
 }
 
@@ -96,7 +93,7 @@ func (c *Core) heirAmong(p *partition, fit func(*member) bool) ring.Replica {
 		if !fit(m) || !c.canTake(p, m.peer.replica) {
 			continue
 		}
-		if best == nil || m.match > best.match || m.match == best.match && m.peer.given < best.peer.given {
+		if best == nil || cmp.Or(c.rankOf(m)-c.rankOf(best), cmp.Compare(best.match, m.match), m.peer.given-best.peer.given) < 0 {
 			best = m
 		}
 	}
@@ -105,6 +102,10 @@ func (c *Core) heirAmong(p *partition, fit func(*member) bool) ring.Replica {
 	}
 	best.peer.given++
 	return best.peer.replica
+}
+
+func (c *Core) rankOf(m *member) int {
+	return c.standings.Settings.PrimaryRank(m.peer.standing.Standing(), m.peer.standing.Zone)
 }
 
 // wishClosing requests the handover once everything logged is committed and answered. If that is not decided in time,
@@ -125,7 +126,7 @@ func (c *Core) wishClosing(p *partition) (desired ring.Partition, reason string)
 		return desired, ""
 	}
 	desired.Primary, desired.Released = p.closing.to, true
-	if (c.leaving || p.closing.stuck || p.closing.aside && c.canSpare(p, &p.config, c.cfg.Self, c.inDoubt)) && c.mayShrink(p) {
+	if (c.leaving || p.closing.stuck || p.closing.aside && c.canSpare(p, &p.config, &c.own, c.inDoubt)) && c.mayShrink(p) {
 		desired = demoted(desired, c.cfg.Self)
 	}
 	if p.closing.stuck {

@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"slices"
-
 	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
@@ -11,17 +9,18 @@ import (
 type peer struct {
 	replica   ring.Replica
 	boot      uint64
-	connected bool // frames can be sent to it
-	answered  Time // when it last answered, or when the first connection after that answer came up
-	credited  bool // a connection since its last answer has set answered; later ones do not
-	silent    bool // as of the last tick
-	lags      bool // as of the last tick: it has not acked everything that this disk has synced
-	lagsSince Time // since when it has lagged without a new ack; 0: it does not lag
-	stuck     bool // as of the last tick: it has lagged for too long
-	proven    Time // value of Core.moved when this peer had synced more than this node, whose disk hangs
-	retired   bool // its data directory is refused permanently, so it has nothing to report
-	given     int  // partitions handed to it by this node
-	sidelined bool // see Sideline
+	connected bool        // frames can be sent to it
+	answered  Time        // when it last answered, or when the first connection after that answer came up
+	credited  bool        // a connection since its last answer has set answered; later ones do not
+	silent    bool        // as of the last tick
+	lags      bool        // as of the last tick: it has not acked everything that this disk has synced
+	lagsSince Time        // since when it has lagged without a new ack; 0: it does not lag
+	stuck     bool        // as of the last tick: it has lagged for too long
+	proven    Time        // value of Core.moved when this peer had synced more than this node, whose disk hangs
+	retired   bool        // its data directory is refused permanently, so it has nothing to report
+	given     int         // partitions handed to it by this node
+	standing  ring.Member // see Standings
+	sidelined bool        // standing.Aside()
 	delays    peerDelays
 
 	due      []*partition // this node is the primary and has something to send; member.due is set
@@ -58,7 +57,8 @@ type sentBeacon struct {
 func (c *Core) peer(r ring.Replica) *peer {
 	q := c.peers[r]
 	if q == nil {
-		q = &peer{replica: r, nextBeacon: c.now, answered: c.now, sidelined: slices.Contains(c.sidelined, r.Node)}
+		q = &peer{replica: r, nextBeacon: c.now, answered: c.now}
+		c.advise(q)
 		c.peers[r] = q
 		c.order = append(c.order, q)
 	}

@@ -5,10 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/spare"
 	"github.com/kringdb/kring/ring"
 )
 
-// The coordinators sideline a node that is slow. That is advice, on which the primaries act with the usual changes (rule 31):
+// The coordinators set a node aside if it is slow or its disk is full. This file calls both sidelined. That is advice, on which the primaries act with the usual changes (rule 31):
 //
 //   - A sidelined primary hands its partitions over.
 //   - A primary moves a sidelined follower from the in-sync set to the joiners, if the partition can spare it. The joiner still
@@ -17,7 +18,16 @@ import (
 //
 // So nodes may disagree about which nodes are sidelined, and any of them may be wrong.
 
-// Sideline names all nodes that the coordinators have sidelined. It replaces the previous list.
+// Standings has the members and the settings of a partition map, from which the standing of each node follows. It replaces the
+// previous advice. Members must be sorted by node, and the caller must not modify them.
+type Standings struct {
+	Members  []ring.Member
+	Settings ring.Settings
+}
+
+func (*Standings) event() {}
+
+// Sideline is Standings for a cluster in which these nodes are slow, and all others are fit.
 type Sideline struct{ Nodes []ring.NodeID }
 
 func (*Sideline) event() {}
@@ -33,39 +43,58 @@ const (
 	standbyShare = 8
 )
 
-// sideline stores the list, and makes the ticks check the partitions that have a sidelined node in sync.
 func (c *Core) sideline(ev *Sideline) {
-	c.sidelined = slices.Clone(ev.Nodes)
+	var members []ring.Member
+	for _, id := range slices.Sorted(slices.Values(ev.Nodes)) {
+		members = append(members, ring.Member{Node: id, Sidelined: true})
+	}
+	c.takeStandings(&Standings{Members: members})
+}
+
+func (c *Core) takeStandings(ev *Standings) {
+	c.standings = ring.Table{Members: ev.Members, Settings: ev.Settings}
+	c.own = c.standingOf(c.cfg.Self.Node)
 	for _, q := range c.order {
-		before := q.sidelined
-		q.sidelined = slices.Contains(c.sidelined, q.replica.Node)
-		if q.sidelined && !before {
-			c.activateShared(q)
-		}
+		c.advise(q)
 	}
 }
 
-func (c *Core) selfSidelined() bool { return slices.Contains(c.sidelined, c.cfg.Self.Node) }
+// standingOf returns the member id. A node without advice is fit.
+func (c *Core) standingOf(id ring.NodeID) ring.Member {
+	if m := c.standings.Member(id); m != nil {
+		return *m
+	}
+	return ring.Member{Node: id}
+}
 
-// canSpare reports whether config has enough in-sync replicas without r and without the members that are unable. At most one
-// copy may be missing. Two must remain even if min_insync is 1, because a joiner cannot take over after a failure.
-func (c *Core) canSpare(p *partition, config *ring.Partition, r ring.Replica, unable func(*member) bool) bool {
-	able := 0
-	if r != c.cfg.Self {
-		able++
+// advise stores q's standing. If q is newly sidelined, the ticks check the partitions that have it in sync.
+func (c *Core) advise(q *peer) {
+	before := q.sidelined
+	q.standing = c.standingOf(q.replica.Node)
+	q.sidelined = q.standing.Aside()
+	if q.sidelined && !before {
+		c.activateShared(q)
+	}
+}
+
+// canSpare reports whether config has enough in-sync replicas without the one on aside, and without the members that are unable.
+func (c *Core) canSpare(p *partition, config *ring.Partition, aside *ring.Member, unable func(*member) bool) bool {
+	var others spare.Others
+	if aside != &c.own {
+		others.Add(&c.own, true, true)
 	}
 	for i := range p.members {
-		if m := &p.members[i]; m.peer.replica != r && config.IsInSync(m.peer.replica) && !unable(m) {
-			able++
+		if m := &p.members[i]; aside != &m.peer.standing {
+			others.Add(&m.peer.standing, config.IsInSync(m.peer.replica), !unable(m))
 		}
 	}
-	return c.cfg.MinInSync > 0 && able >= max(2, c.cfg.MinInSync, c.cfg.Replicas-1)
+	return others.Spare(aside, c.cfg.Replicas, c.cfg.MinInSync)
 }
 
 // staysAside reports whether m is a sidelined joiner that p does not need. A short silence of another member is enough to keep
 // a sidelined replica in the set, but not to bring it back. Otherwise it would enter and leave all the time on a busy machine.
 func (c *Core) staysAside(p *partition, m *member) bool {
-	return m.peer.sidelined && c.canSpare(p, &p.config, m.peer.replica, func(other *member) bool {
+	return m.peer.sidelined && c.canSpare(p, &p.config, &m.peer.standing, func(other *member) bool {
 		return c.holdsUp(other) || !other.peer.connected
 	})
 }
@@ -75,7 +104,7 @@ func (c *Core) staysAside(p *partition, m *member) bool {
 func (c *Core) wishAside(p *partition, desired *ring.Partition) (reason string) {
 	for i := range p.members {
 		r := p.members[i].peer.replica
-		if p.members[i].peer.sidelined && p.role == rolePrimary && p.config.IsInSync(r) && c.canSpare(p, desired, r, c.inDoubt) {
+		if p.members[i].peer.sidelined && p.role == rolePrimary && p.config.IsInSync(r) && c.canSpare(p, desired, &p.members[i].peer.standing, c.inDoubt) {
 			*desired = demoted(*desired, r)
 			return fmt.Sprintf("%s is sidelined", r.Node)
 		}
@@ -91,21 +120,40 @@ func (p *partition) waitsForSidelined() bool {
 // swamped reports whether this sidelined joiner must drop entries of p, as if they were lost. No commit waits for it, so nothing else
 // would bound its memory if its disk takes fewer bytes than the cluster writes. The primary sends the entries again.
 func (c *Core) swamped(p *partition) bool {
-	return c.tailBytes > c.cfg.MaxTailBytes/standbyShare && c.selfSidelined() && p.config.IsJoining(c.cfg.Self) &&
+	return c.tailBytes > c.cfg.MaxTailBytes/standbyShare && c.own.Aside() && p.config.IsJoining(c.cfg.Self) &&
 		(c.synced < c.position || len(c.applies) > 0)
 }
 
-// stepAside begins the handovers of a sidelined node. A partition stays here while no other replica is fit to take it.
+// stepAside begins the handovers of a sidelined node. A partition stays here while no other replica has a better standing.
 func (c *Core) stepAside() {
 	begun := 0
 	for _, p := range c.all {
 		if p.role != rolePrimary || p.closing != nil || begun == asideAtOnce {
 			continue
 		}
-		if to := c.heirAmong(p, func(m *member) bool { return !m.peer.sidelined && !c.inDoubt(m) }); !to.IsZero() {
+		if to := c.heirAmong(p, func(m *member) bool { return m.peer.standing.Standing() < c.own.Standing() && !c.inDoubt(m) }); !to.IsZero() {
 			c.close(p, to, false)
 			p.closing.aside = true
 			begun++
 		}
 	}
+}
+
+// Standbys returns for each slow node the partitions in which this node is the primary, and its joiner follows the log closely.
+func (c *Core) Standbys() map[ring.NodeID][]ring.PartitionID {
+	following := map[ring.NodeID][]ring.PartitionID{}
+	for _, p := range c.active { // a primary with a joiner is active
+		for i := 0; p.role == rolePrimary && i < len(p.members); i++ {
+			m := &p.members[i]
+			if m.peer.standing.Sidelined && p.config.IsJoining(m.peer.replica) && c.follows(p, m) {
+				following[m.peer.replica.Node] = append(following[m.peer.replica.Node], p.id)
+			}
+		}
+	}
+	return following
+}
+
+// follows reports whether m has a copy of p that lacks only recent entries.
+func (c *Core) follows(p *partition, m *member) bool {
+	return m.knows && !m.needsSnapshot && m.match > 0 && p.last-m.match <= nearlyEntries && c.usable(m.peer)
 }

@@ -158,3 +158,53 @@ func TestGaugeWeighsAPauseByItsLength(t *testing.T) {
 	sample(500 * time.Millisecond)
 	require.InDelta(t, 250*time.Millisecond, g.take(), float64(20*time.Millisecond))
 }
+
+// stand tells all nodes the standings of n1 to n3.
+func (r *rig) stand(zones ring.PrimaryZones, members ...ring.Member) {
+	for i, n := range r.nodes {
+		members[i].Node = n.replica.Node
+	}
+	for _, n := range r.nodes {
+		n.core.Step(r.now, &Standings{Members: members, Settings: ring.Settings{PrimaryZones: zones}})
+	}
+	r.pass(2 * tickEvery)
+}
+
+func TestSlowStandbyReplacesAFullFollower(t *testing.T) {
+	r := threeOpen(t)
+	n2, n3 := r.nodes[1].replica, r.nodes[2].replica
+	r.stand("", ring.Member{}, ring.Member{Sidelined: true}, ring.Member{})
+	require.Equal(t, []ring.Replica{n2}, r.accept(0).Desired.Joining)
+	r.stand("", ring.Member{}, ring.Member{Sidelined: true}, ring.Member{Full: true})
+	r.pass(time.Second)
+	require.Equal(t, []ring.Replica{n3}, r.accept(0).Desired.Joining)
+	r.pass(2 * time.Second)
+	require.Empty(t, r.nodes[0].changes)
+}
+
+func TestHeirHasTheBestRank(t *testing.T) {
+	for want, members := range map[ring.NodeID][]ring.Member{
+		"n3": {{Sidelined: true}, {Zone: "b"}, {Zone: "a"}},
+		"n2": {{Sidelined: true}, {Zone: "b"}, {Zone: "a", Reluctant: true}},
+	} {
+		r := threeOpen(t)
+		r.stand("a\n", members...)
+		require.Equal(t, want, r.accept(0).Desired.Primary.Node)
+	}
+}
+
+func TestOnlyAStandbyThatFollowsIsReported(t *testing.T) {
+	r := threeOpen(t)
+	n1 := r.nodes[0].core
+	r.advise("n3")
+	require.Empty(t, n1.Standbys(), "it is still in sync")
+	r.accept(0)
+	r.pass(time.Second)
+	require.Equal(t, map[ring.NodeID][]ring.PartitionID{"n3": {0}}, n1.Standbys())
+	r.nodes[2].unsynced = true
+	for range nearlyEntries + 1 {
+		r.put(0, "w", "k", 2, nil)
+		r.settle()
+	}
+	require.Empty(t, n1.Standbys())
+}

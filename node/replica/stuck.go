@@ -98,20 +98,10 @@ func (c *Core) giveAway(p *partition) bool {
 	if p.role != rolePrimary || !c.selfStuck() || !c.mayShrink(p) {
 		return false
 	}
-	var best *member
-	for i := range p.members {
-		m := &p.members[i]
-		if m.peer.proven != c.moved || m.peer.stuck || !c.canTake(p, m.peer.replica) {
-			continue
-		}
-		if best == nil || m.match > best.match || m.match == best.match && m.peer.given < best.peer.given {
-			best = m
-		}
-	}
-	if best == nil {
+	to := c.heirAmong(p, func(m *member) bool { return m.peer.proven == c.moved && !m.peer.stuck })
+	if to.IsZero() {
 		return false
 	}
-	best.peer.given++
-	c.close(p, best.peer.replica, true)
+	c.close(p, to, true)
 	return true
 }

@@ -89,6 +89,7 @@ var rules = map[string]rule{
 	kringv1.OperationsService_ListOperations_FullMethodName:  {everybody, AnyToken},
 	kringv1.OperationsService_SetDefaultTTL_FullMethodName:   {Admin, AdminToken},
 	kringv1.OperationsService_SetSideline_FullMethodName:     {Admin, AdminToken},
+	kringv1.OperationsService_SetPrimaryZones_FullMethodName: {Admin, AdminToken},
 	kringv1.OperationsService_SetRebalance_FullMethodName:    {Admin, AdminToken},
 	kringv1.OperationsService_GetRebalance_FullMethodName:    {everybody, AnyToken},
 	kringv1.OperationsService_WatchEvents_FullMethodName:     {everybody, AnyToken},

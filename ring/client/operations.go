@@ -49,6 +49,11 @@ func (c *Coordinators) SetSideline(ctx context.Context, req *kringv1.SetSideline
 	return failover(ctx, c, api.SetSideline, req, nil)
 }
 
+// SetPrimaryZones sets the zones in which primaries should be. Repeating the call does no harm.
+func (c *Coordinators) SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
+	return failover(ctx, c, api.SetPrimaryZones, req, nil)
+}
+
 // RaiseLevel raises the cluster level, if every member supports the new one. Repeating the call does no harm.
 func (c *Coordinators) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
 	return failover(ctx, c, api.RaiseLevel, req, nil)

@@ -50,7 +50,7 @@ const (
 // Kinds about slow nodes. The first one makes the cluster degraded, and the second one is a warning.
 const (
 	Sidelined Kind = "sidelined" // partitions do without a node, so they have one in-sync copy fewer
-	Slow      Kind = "slow"      // a node holds up the others, and cannot be sidelined
+	Slow      Kind = "slow"      // a node holds up the others and cannot be sidelined, or is sidelined and has no copies
 )
 
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.

@@ -63,6 +63,8 @@ func FromMember(m *ring.Member) *kringv1.Member {
 		State:     kringv1.MemberState(m.State),
 		StartId:   m.Start,
 		Sidelined: m.Sidelined,
+		Full:      m.Full,
+		Reluctant: m.Reluctant,
 	}
 }
 
@@ -79,6 +81,8 @@ func ToMember(m *kringv1.Member) ring.Member {
 		Start:   m.GetStartId(),
 
 		Sidelined: m.GetSidelined(),
+		Full:      m.GetFull(),
+		Reluctant: m.GetReluctant(),
 	}
 }
 
@@ -86,7 +90,7 @@ func ToMember(m *kringv1.Member) ring.Member {
 func FromSettings(s ring.Settings) *kringv1.Settings {
 	return &kringv1.Settings{
 		ClusterId: s.ClusterID, Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync, Level: s.Level,
-		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs),
+		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs), PrimaryZones: string(s.PrimaryZones),
 	}
 }
 
@@ -94,7 +98,7 @@ func FromSettings(s ring.Settings) *kringv1.Settings {
 func ToSettings(s *kringv1.Settings) ring.Settings {
 	return ring.Settings{
 		ClusterID: s.GetClusterId(), Partitions: s.GetPartitions(), Replicas: s.GetReplicas(), MinInSync: s.GetMinInSync(),
-		Level: s.GetLevel(), DefaultTTLs: ToDefaultTTLs(s.GetDefaultTtls()),
+		Level: s.GetLevel(), DefaultTTLs: ToDefaultTTLs(s.GetDefaultTtls()), PrimaryZones: ring.PrimaryZones(s.GetPrimaryZones()),
 	}
 }
 

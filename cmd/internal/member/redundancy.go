@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/coordinator"
-	"github.com/kringdb/kring/internal/wording"
+	"github.com/kringdb/kring/internal/spare"
 	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/ring"
 )
@@ -36,38 +36,16 @@ func (c copies) members() (ids []string) {
 }
 
 func (c copies) needs(id string, up map[string]bool) string {
-	t := c.Table
-	needed := min(int(t.Settings.Replicas), len(t.Members)) - 1
-	member := t.Member(ring.NodeID(id))
-	if member == nil || needed < 1 {
+	stays := func(other ring.NodeID) bool { return up[string(other)] && !slices.Contains(c.Silent, string(other)) }
+	behind := func(other ring.NodeID) bool { return slices.Contains(c.Behind, string(other)) }
+	if why := spare.Node(c.Table, ring.NodeID(id), stays, behind); why != "" {
+		return why
+	}
+	member := c.Table.Member(ring.NodeID(id))
+	if id != c.self || c.Current || member == nil || c.Table.Settings.Replicas < 2 { // another node may well reach the coordinators
 		return ""
 	}
-	others := map[ring.Replica]bool{}
-	for i := range t.Members {
-		m, other := &t.Members[i], string(t.Members[i].Node)
-		others[m.Replica()] = other != id && up[other] && m.State != ring.MemberDown && !slices.Contains(c.Silent, other)
-	}
-	held, short := 0, 0
-	for i := range t.Partitions {
-		p := &t.Partitions[i]
-		if !p.IsInSync(member.Replica()) {
-			continue
-		}
-		held++
-		remaining := 0
-		for _, r := range p.InSync {
-			if others[r] {
-				remaining++
-			}
-		}
-		if remaining < needed {
-			short++
-		}
-	}
-	switch {
-	case short > 0:
-		return wording.Plural(short, "partition") + " would lose a second copy"
-	case held > 0 && id == c.self && !c.Current: // another node may well reach the coordinators
+	if slices.ContainsFunc(c.Table.Partitions, func(p ring.Partition) bool { return p.IsInSync(member.Replica()) }) {
 		return "no leading coordinator answers, so no other node could take over its partitions"
 	}
 	return ""

@@ -44,7 +44,7 @@ func (w *stopWait) concerns() []*kringv1.Concern {
 	if reason == nil {
 		return nil
 	}
-	return []*kringv1.Concern{concern.New(concern.StopWaits, "start the missing members, or wait until they have caught up",
+	return []*kringv1.Concern{concern.New(concern.StopWaits, "start the members that are down, free a full disk, or wait until copies have caught up",
 		"delays its stop for at most %s: %s", w.limit, *reason)}
 }
 

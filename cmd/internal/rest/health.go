@@ -3,9 +3,11 @@ package rest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // staleHeartbeat is the age above which a heartbeat shows that a node may have failed. It is far above the interval of
@@ -14,14 +16,14 @@ const staleHeartbeat = time.Second
 
 const stateDown = "down"
 
-// Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync on healthy
-// nodes, and the coordinators have a leader. Otherwise missing says what is wrong.
+// Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync or standing by on
+// live nodes, and the coordinators have a leader. Otherwise missing says what is wrong.
 func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error) {
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return false, "", err
 	}
-	if cluster.Health != api.HealthHealthy {
+	if cluster.Health != api.HealthHealthy && !onlySidelined(cluster) {
 		return false, cluster.Summary(), nil
 	}
 	if n := cluster.Partitions.JoiningCopies; n != nil && *n > 0 {
@@ -33,6 +35,13 @@ func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error
 	}
 	missing = lacks(members, cluster.Partitions.Total)
 	return missing == "", missing, nil
+}
+
+// onlySidelined reports whether sidelined nodes alone make the cluster degraded. Their standbys are copies, so any other node may stop.
+func onlySidelined(c *api.Cluster) bool {
+	return c.Health == api.HealthDegraded && len(c.Problems) == 0 && c.Coordinators != nil && c.Coordinators.Up == c.Coordinators.Total &&
+		!slices.ContainsFunc(c.Concerns, func(one api.Concern) bool { return one.Degrades && one.Kind != string(concern.Sidelined) }) &&
+		!slices.ContainsFunc(c.NodeProblems, func(n api.NodeProblem) bool { return n.Kind != "sidelined" && n.Copies+n.JoiningCopies > 0 })
 }
 
 // Steady returns a check for Wait. It is ok once every call of Health for the duration stretch was ok. A node that has
@@ -67,7 +76,7 @@ func lacks(m *api.Members, partitions int) string {
 	}
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
-		if n.Copies == 0 || n.Report == nil {
+		if n.Report == nil || n.Copies+n.Report.StandbyCopies == 0 {
 			continue
 		}
 		if ago := time.Duration(n.Report.HeartbeatMillisAgo) * time.Millisecond; ago > staleHeartbeat || n.State == stateDown {

@@ -75,6 +75,8 @@ func stateOf(n *api.Node) string {
 		return "leaving"
 	case r != nil && r.Suspect:
 		return "suspect"
+	case n.Standing == "full":
+		return "full"
 	case n.Sidelined:
 		return "sidelined"
 	case n.State == "draining" && n.Copies == 0 && (r == nil || r.JoiningCopies == 0):
@@ -84,7 +86,7 @@ func stateOf(n *api.Node) string {
 }
 
 var stateLooks = map[string]style{
-	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent, "sidelined": warn,
+	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent, "sidelined": warn, "full": bad,
 }
 
 // nodeColumns returns sets of columns, the one for the widest screen first.

@@ -253,17 +253,10 @@ func (j *Judge) Slow() map[ring.NodeID]string {
 	return reasons
 }
 
-// Overdue returns the nodes that have been sidelined for so long that their copies are replaced. That needs as many other nodes as
-// a partition has copies. They must be up, and their disks must not be full.
-func Overdue(t *ring.Table, all *kringv1.Sidelining, after time.Duration, wall time.Time, full func(ring.NodeID) bool) (overdue []ring.NodeID) {
-	others := 0
-	for i := range t.Members {
-		if m := &t.Members[i]; m.State == ring.MemberUp && !m.Sidelined && !full(m.Node) {
-			others++
-		}
-	}
+// Overdue returns the nodes that have been sidelined for so long that their copies move to other nodes, where these have room.
+func Overdue(t *ring.Table, all *kringv1.Sidelining, after time.Duration, wall time.Time) (overdue []ring.NodeID) {
 	for _, s := range Current(t, all).GetNodes() {
-		if others >= int(t.Settings.Replicas) && wall.Sub(time.UnixMilli(s.GetSinceUnixMillis())) >= after {
+		if wall.Sub(time.UnixMilli(s.GetSinceUnixMillis())) >= after {
 			overdue = append(overdue, ring.NodeID(s.GetNodeId()))
 		}
 	}

@@ -385,20 +385,14 @@ func TestOlderLevelOnlyReports(t *testing.T) {
 	require.Contains(t, c.judge.Slow(), ring.NodeID("n3"))
 }
 
-func TestOverdueNeedsSpareNodes(t *testing.T) {
-	for nodes, want := range map[int][]ring.NodeID{3: nil, 4: {"n3"}} {
-		c := newCluster(t, nodes)
-		c.change = slowDisk("n3", 100)
-		c.until("n3")
-		overdue := func(full ring.NodeID) []ring.NodeID {
-			return Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now(), func(id ring.NodeID) bool { return id == full })
-		}
-		c.pass(59)
-		require.Empty(t, overdue(""))
-		c.pass(1)
-		require.Equal(t, want, overdue(""))
-		require.Empty(t, overdue("n1"))
-	}
+func TestOverdue(t *testing.T) {
+	c := newCluster(t, 3)
+	c.change = slowDisk("n3", 100)
+	c.until("n3")
+	c.pass(59)
+	require.Empty(t, Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
+	c.pass(1)
+	require.Equal(t, []ring.NodeID{"n3"}, Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
 }
 
 func TestRoom(t *testing.T) {

@@ -37,7 +37,7 @@ func Partition(p *ring.Partition) api.Partition {
 func Member(m *ring.Member) api.Member {
 	return api.Member{
 		Node: string(m.Node), Store: Hex64(uint64(m.Store)), Boot: m.Boot, Address: m.Address, Zone: m.Zone, Weight: m.Weight,
-		State: m.State.String(), Sidelined: m.Sidelined,
+		State: m.State.String(), Sidelined: m.Sidelined, Standing: m.Standing().String(),
 	}
 }
 
@@ -71,6 +71,8 @@ func nodeProblemKind(n *kringv1.NodeInfo) string {
 		return "leaving"
 	case n.GetSuspect():
 		return "suspect"
+	case n.GetMember().GetFull():
+		return "full"
 	case n.GetMember().GetSidelined():
 		return "sidelined"
 	case n.GetJoining() > 0:
@@ -80,13 +82,13 @@ func nodeProblemKind(n *kringv1.NodeInfo) string {
 }
 
 // countNodes counts the nodes and lists those with problems. holdersAway is the number of nodes with copies that are
-// down, leaving or suspect. A missing node without copies does no harm.
+// down, leaving, suspect, full or sidelined. Such a node without copies does no harm.
 func countNodes(v *api.Cluster, nodes []*kringv1.NodeInfo) (holdersAway int) {
 	joining := 0
 	for _, n := range nodes {
 		kind := nodeProblemKind(n)
-		if !n.GetMember().GetSidelined() {
-			joining += int(n.GetJoining())
+		if !n.GetMember().GetFull() { // its joiners wait for space
+			joining += int(n.GetJoining() - n.GetStandingBy())
 		}
 		if kind != "down" {
 			v.Nodes.Up++
@@ -100,6 +102,7 @@ func countNodes(v *api.Cluster, nodes []*kringv1.NodeInfo) (holdersAway int) {
 		v.NodeProblems = append(v.NodeProblems, api.NodeProblem{
 			Node: n.GetMember().GetNodeId(), Kind: kind, StateSince: time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
 			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), Copies: int(n.GetCopies()), JoiningCopies: int(n.GetJoining()),
+			StandbyCopies: int(n.GetStandingBy()),
 		})
 	}
 	v.Partitions.JoiningCopies = &joining

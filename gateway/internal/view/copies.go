@@ -29,7 +29,7 @@ func Copies(table *ring.Table, answers []client.NodeCopies, page ...ring.Partiti
 		if page != nil { // a node answers for every named partition, even without a copy of it
 			answer.Copies = slices.DeleteFunc(slices.Clone(answer.Copies), func(c *kringv1.CountCopiesResponse_Copy) bool {
 				p := table.Partition(ring.PartitionID(c.GetPartition()))
-				return p == nil || roleOf(p, answer.Node) == "stray"
+				return p == nil || roleOf(table, p, answer.Node) == "stray"
 			})
 		}
 		addNode(&v, table, answer)
@@ -58,7 +58,7 @@ func addNode(v *api.Copies, table *ring.Table, answer client.NodeCopies) {
 		if int(c.GetPartition()) >= len(v.Partitions) {
 			continue // not in the partition map, so it has no role
 		}
-		role := roleOf(&table.Partitions[c.GetPartition()], answer.Node)
+		role := roleOf(table, &table.Partitions[c.GetPartition()], answer.Node)
 		p := &v.Partitions[c.GetPartition()]
 		p.Copies = append(p.Copies, api.Copy{Node: node.Node, Role: role, Keys: c.GetKeys(), Applied: c.GetApplied(), Digest: Hex64(c.GetDigest())})
 		node.Copies++
@@ -78,14 +78,14 @@ func idle(table *ring.Table, node ring.NodeID) bool {
 		return false
 	}
 	for i := range table.Partitions {
-		if roleOf(&table.Partitions[i], node) != "stray" {
+		if roleOf(table, &table.Partitions[i], node) != "stray" {
 			return false
 		}
 	}
 	return true
 }
 
-func roleOf(p *ring.Partition, node ring.NodeID) string {
+func roleOf(t *ring.Table, p *ring.Partition, node ring.NodeID) string {
 	if p.Primary.Node == node {
 		return "primary"
 	}
@@ -95,6 +95,9 @@ func roleOf(p *ring.Partition, node ring.NodeID) string {
 		}
 	}
 	for _, r := range p.Joining {
+		if r.Node == node && t.StandsBy(r) {
+			return "standby"
+		}
 		if r.Node == node {
 			return "joining"
 		}
@@ -102,7 +105,7 @@ func roleOf(p *ring.Partition, node ring.NodeID) string {
 	return "stray"
 }
 
-// equalCopies reports whether there are exactly replicas copies, all of them primary or in sync, and all equal.
+// equalCopies reports whether there are exactly replicas copies, all of them primary, in sync or standbys, and all equal.
 func equalCopies(copies []api.Copy, replicas int) bool {
 	if len(copies) != replicas {
 		return false

@@ -6,6 +6,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 func Members(c *kringv1.GetClusterResponse) api.Members {
@@ -31,19 +32,15 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 }
 
 func viewNode(n *kringv1.NodeInfo) api.Node {
-	m := n.GetMember()
+	m := ringpb.ToMember(n.GetMember())
 	v := api.Node{
-		Member: Member(&ring.Member{
-			Node: ring.NodeID(m.GetNodeId()), Store: ring.StoreID(m.GetStoreId()), Boot: m.GetBootCount(),
-			Address: m.GetAddress(), Zone: m.GetZone(), Weight: m.GetWeight(), State: ring.MemberState(m.GetState()),
-			Sidelined: m.GetSidelined(),
-		}),
+		Member:    Member(&m),
 		Primaries: int(n.GetPrimaries()), Copies: int(n.GetCopies()),
 		Report: &api.Report{
 			StateSince:         time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
 			Started:            timeOf(n.GetStartedUnixMillis()),
 			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), GossipAlive: n.GetGossipAlive(),
-			Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()),
+			Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()), StandbyCopies: int(n.GetStandingBy()),
 			ClockSkewMillis: n.GetClockSkewMillis(), TableVersion: n.GetTableVersion(),
 		},
 	}

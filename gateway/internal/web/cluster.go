@@ -54,6 +54,10 @@ func (srv *Server) getCluster(x *exchange, r *http.Request) error {
 func (srv *Server) describe(v api.Cluster) api.Cluster {
 	v.ClusterName, v.Dev = srv.config.ClusterName, srv.config.Dev != nil
 	v.Detours = view.Detours(srv.core.Client.Detours())
+	if t := srv.core.Client.Table(); t != nil && t.Settings.PrimaryZones != "" {
+		primaries := view.Primaries(t)
+		v.Primaries = &primaries
+	}
 	if srv.config.JoinAddresses != nil {
 		v.Join = srv.config.JoinAddresses()
 	}

@@ -60,6 +60,7 @@ func (srv *Server) getIndex(x *exchange, r *http.Request) error {
 			"GET, HEAD, PUT /v1/cluster/rebalance",
 			"PUT /v1/cluster/level",
 			"GET, HEAD, PUT, DELETE /v1/cluster/default-ttls",
+			"GET, HEAD, PUT /v1/cluster/primaries",
 			"GET, HEAD, PUT /v1/cluster/sidelined",
 			"PUT, DELETE /v1/cluster/sidelined/{node}",
 			"GET, HEAD /v1/cluster/events",

@@ -148,6 +148,10 @@ func (fullControl) SetDefaultTTL(_ context.Context, req *kringv1.SetDefaultTTLRe
 	return &kringv1.SetDefaultTTLResponse{Rules: []*kringv1.DefaultTTL{req.GetRule()}}, nil
 }
 
+func (fullControl) SetPrimaryZones(context.Context, *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
+	return &kringv1.SetPrimaryZonesResponse{}, nil
+}
+
 func (fullControl) SetSideline(_ context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
 	return &kringv1.SetSidelineResponse{Sidelining: &kringv1.Sidelining{Nodes: []*kringv1.Sideline{{NodeId: req.GetBegin()}}}}, nil
 }
@@ -180,7 +184,7 @@ func TestOpenAPISchemas(t *testing.T) {
 		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{}, api.Change{},
 		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Check{}, api.Events{},
 		api.Offline{}, api.Overrides{}, api.Overridden{}, api.Tokens{}, api.TokenRequest{},
-		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{}, api.Elements{},
+		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{}, api.Primaries{}, api.PrimariesRequest{}, api.Elements{},
 	} {
 		name := reflect.TypeOf(v).Name()
 		require.NotNil(t, schemas[name], name)

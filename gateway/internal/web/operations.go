@@ -64,6 +64,8 @@ func (srv *Server) operationRoutes(mux *chi.Mux, get func(string, http.HandlerFu
 	get(api.DefaultTTLsPath, srv.handle(srv.listDefaultTTLs))
 	mux.Put(api.DefaultTTLsPath, srv.handle(srv.changeDefaultTTL))
 	mux.Delete(api.DefaultTTLsPath, srv.handle(srv.changeDefaultTTL))
+	get(api.PrimariesPath, srv.handle(srv.getPrimaries))
+	mux.Put(api.PrimariesPath, srv.handle(srv.putPrimaries))
 	srv.sidelineRoutes(mux, get)
 	get("/v1/cluster/events", srv.handle(srv.getEvents))
 	get("/v1/cluster/watch", srv.handle(srv.watchCluster))

@@ -122,7 +122,7 @@ func (x PartitionProblem_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionProblem_Kind.Descriptor instead.
 func (PartitionProblem_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type RegisterRequest struct {
@@ -291,6 +291,7 @@ type HeartbeatRequest struct {
 	Delays          *Delays    `protobuf:"bytes,51,opt,name=delays,proto3" json:"delays,omitempty"`                                             // nodes: about once a second
 	RefusingPeers   []string   `protobuf:"bytes,52,rep,name=refusing_peers,json=refusingPeers,proto3" json:"refusing_peers,omitempty"`          // nodes: those of silent_peers whose address refuses connections
 	CopySizes       *CopySizes `protobuf:"bytes,90,opt,name=copy_sizes,json=copySizes,proto3" json:"copy_sizes,omitempty"`                      // nodes; absent: the node cannot measure its copies
+	Standbys        []*Standby `protobuf:"bytes,100,rep,name=standbys,proto3" json:"standbys,omitempty"`                                        // nodes, as primaries
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -521,6 +522,66 @@ func (x *HeartbeatRequest) GetCopySizes() *CopySizes {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetStandbys() []*Standby {
+	if x != nil {
+		return x.Standbys
+	}
+	return nil
+}
+
+// Standby names the partitions in which a sidelined joiner follows the log closely. It could enter their in-sync sets at once.
+type Standby struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Standby) Reset() {
+	*x = Standby{}
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standby) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standby) ProtoMessage() {}
+
+func (x *Standby) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standby.ProtoReflect.Descriptor instead.
+func (*Standby) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Standby) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Standby) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
 // CopySizes answers HeartbeatResponse.survey. It is empty while the node has no answer to the requested survey.
 type CopySizes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -533,7 +594,7 @@ type CopySizes struct {
 
 func (x *CopySizes) Reset() {
 	*x = CopySizes{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +606,7 @@ func (x *CopySizes) String() string {
 func (*CopySizes) ProtoMessage() {}
 
 func (x *CopySizes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +619,7 @@ func (x *CopySizes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopySizes.ProtoReflect.Descriptor instead.
 func (*CopySizes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CopySizes) GetSurvey() uint64 {
@@ -608,7 +669,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +681,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +694,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Load) GetReadsPerSecond() float64 {
@@ -756,13 +817,14 @@ type HeartbeatResponse struct {
 	EmptyStorePermitted bool        `protobuf:"varint,41,opt,name=empty_store_permitted,json=emptyStorePermitted,proto3" json:"empty_store_permitted,omitempty"` // nodes with wants_empty_store: stop now, and register with an empty store
 	Access              *AccessList `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                         // absent: access_version is current
 	Survey              uint64      `protobuf:"varint,90,opt,name=survey,proto3" json:"survey,omitempty"`                                                        // nodes: measure the copies, and report CopySizes with this number; 0: nothing is requested
+	Behind              []string    `protobuf:"bytes,100,rep,name=behind,proto3" json:"behind,omitempty"`                                                        // nodes: IDs of the nodes with a standby that is not known to follow the log closely
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +836,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +849,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HeartbeatResponse) GetTableVersion() uint64 {
@@ -867,6 +929,13 @@ func (x *HeartbeatResponse) GetSurvey() uint64 {
 	return 0
 }
 
+func (x *HeartbeatResponse) GetBehind() []string {
+	if x != nil {
+		return x.Behind
+	}
+	return nil
+}
+
 // Clocks is the time by the clocks of all members when the answer was made, in Unix nanoseconds. Each pair contains the
 // two middle clock values in order, or the middle one twice. So no single member can move a time out of this range.
 type Clocks struct {
@@ -882,7 +951,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +963,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +976,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Clocks) GetWallFrom() int64 {
@@ -959,7 +1028,7 @@ type TransferLimits struct {
 
 func (x *TransferLimits) Reset() {
 	*x = TransferLimits{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1040,7 @@ func (x *TransferLimits) String() string {
 func (*TransferLimits) ProtoMessage() {}
 
 func (x *TransferLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1053,7 @@ func (x *TransferLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLimits.ProtoReflect.Descriptor instead.
 func (*TransferLimits) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransferLimits) GetBytesPerSecond() uint64 {
@@ -1035,7 +1104,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1116,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1129,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Handover) GetPartition() uint32 {
@@ -1097,7 +1166,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1178,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1191,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LocateRequest) GetTarget() isLocateRequest_Target {
@@ -1178,7 +1247,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1259,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1272,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocateResponse) GetPartition() *Partition {
@@ -1244,7 +1313,7 @@ type WatchRingRequest struct {
 
 func (x *WatchRingRequest) Reset() {
 	*x = WatchRingRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +1325,7 @@ func (x *WatchRingRequest) String() string {
 func (*WatchRingRequest) ProtoMessage() {}
 
 func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +1338,7 @@ func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingRequest.ProtoReflect.Descriptor instead.
 func (*WatchRingRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchRingRequest) GetFromVersion() uint64 {
@@ -1294,7 +1363,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1375,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1388,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 type GetClusterResponse struct {
@@ -1348,7 +1417,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1429,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1442,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetClusterResponse) GetSettings() *Settings {
@@ -1514,7 +1583,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1595,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1608,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Level) GetNow() uint32 {
@@ -1573,7 +1642,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1654,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1667,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseLevelRequest) GetClusterId() string {
@@ -1624,7 +1693,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1705,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1718,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaiseLevelResponse) GetLevel() *Level {
@@ -1674,7 +1743,7 @@ type CoordinatorInfo struct {
 
 func (x *CoordinatorInfo) Reset() {
 	*x = CoordinatorInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1755,7 @@ func (x *CoordinatorInfo) String() string {
 func (*CoordinatorInfo) ProtoMessage() {}
 
 func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1768,7 @@ func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorInfo.ProtoReflect.Descriptor instead.
 func (*CoordinatorInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CoordinatorInfo) GetId() string {
@@ -1764,7 +1833,8 @@ type NodeInfo struct {
 	TableVersion           uint64                 `protobuf:"varint,9,opt,name=table_version,json=tableVersion,proto3" json:"table_version,omitempty"`
 	Suspect                bool                   `protobuf:"varint,10,opt,name=suspect,proto3" json:"suspect,omitempty"`                                                // up by the table, but silent for longer than it should be, or unreachable for others: perhaps down
 	Leaving                bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                // stops in good order
-	Joining                uint32                 `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                                                // copies that catch up, by the table
+	Joining                uint32                 `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                                                // copies that catch up or stand by, by the table
+	StandingBy             uint32                 `protobuf:"varint,14,opt,name=standing_by,json=standingBy,proto3" json:"standing_by,omitempty"`                        // those of joining that are standbys, and follow the log closely
 	StartedUnixMillis      int64                  `protobuf:"varint,13,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                     // as in RegisterRequest
 	unknownFields          protoimpl.UnknownFields
@@ -1773,7 +1843,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1855,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1868,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeInfo) GetMember() *Member {
@@ -1885,6 +1955,13 @@ func (x *NodeInfo) GetJoining() uint32 {
 	return 0
 }
 
+func (x *NodeInfo) GetStandingBy() uint32 {
+	if x != nil {
+		return x.StandingBy
+	}
+	return 0
+}
+
 func (x *NodeInfo) GetStartedUnixMillis() int64 {
 	if x != nil {
 		return x.StartedUnixMillis
@@ -1912,7 +1989,7 @@ type GatewayInfo struct {
 
 func (x *GatewayInfo) Reset() {
 	*x = GatewayInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2001,7 @@ func (x *GatewayInfo) String() string {
 func (*GatewayInfo) ProtoMessage() {}
 
 func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2014,7 @@ func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayInfo.ProtoReflect.Descriptor instead.
 func (*GatewayInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GatewayInfo) GetId() string {
@@ -1986,7 +2063,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2075,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2088,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PartitionProblem) GetPartition() uint32 {
@@ -2048,7 +2125,7 @@ type ChangePartitionRequest struct {
 
 func (x *ChangePartitionRequest) Reset() {
 	*x = ChangePartitionRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2137,7 @@ func (x *ChangePartitionRequest) String() string {
 func (*ChangePartitionRequest) ProtoMessage() {}
 
 func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2150,7 @@ func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangePartitionRequest) GetClusterId() string {
@@ -2121,7 +2198,7 @@ type ChangePartitionResponse struct {
 
 func (x *ChangePartitionResponse) Reset() {
 	*x = ChangePartitionResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2210,7 @@ func (x *ChangePartitionResponse) String() string {
 func (*ChangePartitionResponse) ProtoMessage() {}
 
 func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2223,7 @@ func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangePartitionResponse) GetDecided() *Partition {
@@ -2174,7 +2251,7 @@ type ChangePartitionsRequest struct {
 
 func (x *ChangePartitionsRequest) Reset() {
 	*x = ChangePartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2263,7 @@ func (x *ChangePartitionsRequest) String() string {
 func (*ChangePartitionsRequest) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2276,7 @@ func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangePartitionsRequest) GetClusterId() string {
@@ -2233,7 +2310,7 @@ type ChangePartitionsResponse struct {
 
 func (x *ChangePartitionsResponse) Reset() {
 	*x = ChangePartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2322,7 @@ func (x *ChangePartitionsResponse) String() string {
 func (*ChangePartitionsResponse) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2335,7 @@ func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangePartitionsResponse) GetResults() []*ChangePartitionsResponse_Result {
@@ -2285,7 +2362,7 @@ type RecoverPartitionsRequest struct {
 
 func (x *RecoverPartitionsRequest) Reset() {
 	*x = RecoverPartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2374,7 @@ func (x *RecoverPartitionsRequest) String() string {
 func (*RecoverPartitionsRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2387,7 @@ func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecoverPartitionsRequest) GetClusterId() string {
@@ -2337,7 +2414,7 @@ type RecoverPartitionsResponse struct {
 
 func (x *RecoverPartitionsResponse) Reset() {
 	*x = RecoverPartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2426,7 @@ func (x *RecoverPartitionsResponse) String() string {
 func (*RecoverPartitionsResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2439,7 @@ func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecoverPartitionsResponse) GetResults() []*RecoverPartitionsResponse_Result {
@@ -2389,7 +2466,7 @@ type GetClusterResponse_MemberIdentity struct {
 
 func (x *GetClusterResponse_MemberIdentity) Reset() {
 	*x = GetClusterResponse_MemberIdentity{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2478,7 @@ func (x *GetClusterResponse_MemberIdentity) String() string {
 func (*GetClusterResponse_MemberIdentity) ProtoMessage() {}
 
 func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2491,7 @@ func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use GetClusterResponse_MemberIdentity.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_MemberIdentity) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *GetClusterResponse_MemberIdentity) GetMember() string {
@@ -2443,7 +2520,7 @@ type GetClusterResponse_Clash struct {
 
 func (x *GetClusterResponse_Clash) Reset() {
 	*x = GetClusterResponse_Clash{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2532,7 @@ func (x *GetClusterResponse_Clash) String() string {
 func (*GetClusterResponse_Clash) ProtoMessage() {}
 
 func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2545,7 @@ func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse_Clash.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_Clash) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13, 1}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14, 1}
 }
 
 func (x *GetClusterResponse_Clash) GetMember() string {
@@ -2503,7 +2580,7 @@ type ChangePartitionsRequest_Change struct {
 
 func (x *ChangePartitionsRequest_Change) Reset() {
 	*x = ChangePartitionsRequest_Change{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2592,7 @@ func (x *ChangePartitionsRequest_Change) String() string {
 func (*ChangePartitionsRequest_Change) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2605,7 @@ func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest_Change.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest_Change) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24, 0}
 }
 
 func (x *ChangePartitionsRequest_Change) GetExpectedEpoch() uint64 {
@@ -2563,7 +2640,7 @@ type ChangePartitionsResponse_Result struct {
 
 func (x *ChangePartitionsResponse_Result) Reset() {
 	*x = ChangePartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2652,7 @@ func (x *ChangePartitionsResponse_Result) String() string {
 func (*ChangePartitionsResponse_Result) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2665,7 @@ func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
 }
 
 func (x *ChangePartitionsResponse_Result) GetDecided() *Partition {
@@ -2624,7 +2701,7 @@ type RecoverPartitionsRequest_Item struct {
 
 func (x *RecoverPartitionsRequest_Item) Reset() {
 	*x = RecoverPartitionsRequest_Item{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2713,7 @@ func (x *RecoverPartitionsRequest_Item) String() string {
 func (*RecoverPartitionsRequest_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2726,7 @@ func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *RecoverPartitionsRequest_Item) GetPartition() uint32 {
@@ -2691,7 +2768,7 @@ type RecoverPartitionsResponse_Result struct {
 
 func (x *RecoverPartitionsResponse_Result) Reset() {
 	*x = RecoverPartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2703,7 +2780,7 @@ func (x *RecoverPartitionsResponse_Result) String() string {
 func (*RecoverPartitionsResponse_Result) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2716,7 +2793,7 @@ func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
 }
 
 func (x *RecoverPartitionsResponse_Result) GetDecided() *Partition {
@@ -2755,7 +2832,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xc9\b\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xf8\b\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2790,7 +2867,13 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x06delays\x183 \x01(\v2\x10.kring.v1.DelaysR\x06delays\x12%\n" +
 	"\x0erefusing_peers\x184 \x03(\tR\rrefusingPeers\x122\n" +
 	"\n" +
-	"copy_sizes\x18Z \x01(\v2\x13.kring.v1.CopySizesR\tcopySizes\"Y\n" +
+	"copy_sizes\x18Z \x01(\v2\x13.kring.v1.CopySizesR\tcopySizes\x12-\n" +
+	"\bstandbys\x18d \x03(\v2\x11.kring.v1.StandbyR\bstandbys\"B\n" +
+	"\aStandby\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\rR\n" +
+	"partitions\"Y\n" +
 	"\tCopySizes\x12\x16\n" +
 	"\x06survey\x18\x01 \x01(\x04R\x06survey\x12\x1e\n" +
 	"\n" +
@@ -2815,7 +2898,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
 	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
-	"\bchecking\x18\x15 \x01(\bR\bchecking\"\xd7\x03\n" +
+	"\bchecking\x18\x15 \x01(\bR\bchecking\"\xef\x03\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +
@@ -2828,7 +2911,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x06clocks\x18( \x01(\v2\x10.kring.v1.ClocksR\x06clocks\x122\n" +
 	"\x15empty_store_permitted\x18) \x01(\bR\x13emptyStorePermitted\x12,\n" +
 	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x12\x16\n" +
-	"\x06survey\x18Z \x01(\x04R\x06survey\"\x8a\x01\n" +
+	"\x06survey\x18Z \x01(\x04R\x06survey\x12\x16\n" +
+	"\x06behind\x18d \x03(\tR\x06behind\"\x8a\x01\n" +
 	"\x06Clocks\x12\x1b\n" +
 	"\twall_from\x18\x01 \x01(\x03R\bwallFrom\x12\x17\n" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
@@ -2908,7 +2992,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x05alive\x18\x04 \x01(\bR\x05alive\x12#\n" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12.\n" +
 	"\x13started_unix_millis\x18\x06 \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x95\x04\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xb6\x04\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\"\n" +
 	"\x04load\x18\x02 \x01(\v2\x0e.kring.v1.LoadR\x04load\x129\n" +
@@ -2922,7 +3006,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\asuspect\x18\n" +
 	" \x01(\bR\asuspect\x12\x18\n" +
 	"\aleaving\x18\v \x01(\bR\aleaving\x12\x18\n" +
-	"\ajoining\x18\f \x01(\rR\ajoining\x12.\n" +
+	"\ajoining\x18\f \x01(\rR\ajoining\x12\x1f\n" +
+	"\vstanding_by\x18\x0e \x01(\rR\n" +
+	"standingBy\x12.\n" +
 	"\x13started_unix_millis\x18\r \x01(\x03R\x11startedUnixMillis\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xce\x01\n" +
 	"\vGatewayInfo\x12\x0e\n" +
@@ -3013,129 +3099,131 @@ func file_kring_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_kring_v1_coordinator_proto_goTypes = []any{
 	(HeartbeatRole)(0),                        // 0: kring.v1.HeartbeatRole
 	(PartitionProblem_Kind)(0),                // 1: kring.v1.PartitionProblem.Kind
 	(*RegisterRequest)(nil),                   // 2: kring.v1.RegisterRequest
 	(*RegisterResponse)(nil),                  // 3: kring.v1.RegisterResponse
 	(*HeartbeatRequest)(nil),                  // 4: kring.v1.HeartbeatRequest
-	(*CopySizes)(nil),                         // 5: kring.v1.CopySizes
-	(*Load)(nil),                              // 6: kring.v1.Load
-	(*HeartbeatResponse)(nil),                 // 7: kring.v1.HeartbeatResponse
-	(*Clocks)(nil),                            // 8: kring.v1.Clocks
-	(*TransferLimits)(nil),                    // 9: kring.v1.TransferLimits
-	(*Handover)(nil),                          // 10: kring.v1.Handover
-	(*LocateRequest)(nil),                     // 11: kring.v1.LocateRequest
-	(*LocateResponse)(nil),                    // 12: kring.v1.LocateResponse
-	(*WatchRingRequest)(nil),                  // 13: kring.v1.WatchRingRequest
-	(*GetClusterRequest)(nil),                 // 14: kring.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),                // 15: kring.v1.GetClusterResponse
-	(*Level)(nil),                             // 16: kring.v1.Level
-	(*RaiseLevelRequest)(nil),                 // 17: kring.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),                // 18: kring.v1.RaiseLevelResponse
-	(*CoordinatorInfo)(nil),                   // 19: kring.v1.CoordinatorInfo
-	(*NodeInfo)(nil),                          // 20: kring.v1.NodeInfo
-	(*GatewayInfo)(nil),                       // 21: kring.v1.GatewayInfo
-	(*PartitionProblem)(nil),                  // 22: kring.v1.PartitionProblem
-	(*ChangePartitionRequest)(nil),            // 23: kring.v1.ChangePartitionRequest
-	(*ChangePartitionResponse)(nil),           // 24: kring.v1.ChangePartitionResponse
-	(*ChangePartitionsRequest)(nil),           // 25: kring.v1.ChangePartitionsRequest
-	(*ChangePartitionsResponse)(nil),          // 26: kring.v1.ChangePartitionsResponse
-	(*RecoverPartitionsRequest)(nil),          // 27: kring.v1.RecoverPartitionsRequest
-	(*RecoverPartitionsResponse)(nil),         // 28: kring.v1.RecoverPartitionsResponse
-	(*GetClusterResponse_MemberIdentity)(nil), // 29: kring.v1.GetClusterResponse.MemberIdentity
-	(*GetClusterResponse_Clash)(nil),          // 30: kring.v1.GetClusterResponse.Clash
-	(*ChangePartitionsRequest_Change)(nil),    // 31: kring.v1.ChangePartitionsRequest.Change
-	(*ChangePartitionsResponse_Result)(nil),   // 32: kring.v1.ChangePartitionsResponse.Result
-	(*RecoverPartitionsRequest_Item)(nil),     // 33: kring.v1.RecoverPartitionsRequest.Item
-	(*RecoverPartitionsResponse_Result)(nil),  // 34: kring.v1.RecoverPartitionsResponse.Result
-	(*Member)(nil),                            // 35: kring.v1.Member
-	(*TransferProgress)(nil),                  // 36: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),                     // 37: kring.v1.LatencyCounts
-	(*Concern)(nil),                           // 38: kring.v1.Concern
-	(*Stall)(nil),                             // 39: kring.v1.Stall
-	(*Delays)(nil),                            // 40: kring.v1.Delays
-	(*AccessList)(nil),                        // 41: kring.v1.AccessList
-	(*Replica)(nil),                           // 42: kring.v1.Replica
-	(*Partition)(nil),                         // 43: kring.v1.Partition
-	(*Settings)(nil),                          // 44: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 45: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 46: kring.v1.Wait
-	(*Sidelining)(nil),                        // 47: kring.v1.Sidelining
-	(ErrorCode)(0),                            // 48: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 49: kring.v1.WatchRingResponse
+	(*Standby)(nil),                           // 5: kring.v1.Standby
+	(*CopySizes)(nil),                         // 6: kring.v1.CopySizes
+	(*Load)(nil),                              // 7: kring.v1.Load
+	(*HeartbeatResponse)(nil),                 // 8: kring.v1.HeartbeatResponse
+	(*Clocks)(nil),                            // 9: kring.v1.Clocks
+	(*TransferLimits)(nil),                    // 10: kring.v1.TransferLimits
+	(*Handover)(nil),                          // 11: kring.v1.Handover
+	(*LocateRequest)(nil),                     // 12: kring.v1.LocateRequest
+	(*LocateResponse)(nil),                    // 13: kring.v1.LocateResponse
+	(*WatchRingRequest)(nil),                  // 14: kring.v1.WatchRingRequest
+	(*GetClusterRequest)(nil),                 // 15: kring.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),                // 16: kring.v1.GetClusterResponse
+	(*Level)(nil),                             // 17: kring.v1.Level
+	(*RaiseLevelRequest)(nil),                 // 18: kring.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),                // 19: kring.v1.RaiseLevelResponse
+	(*CoordinatorInfo)(nil),                   // 20: kring.v1.CoordinatorInfo
+	(*NodeInfo)(nil),                          // 21: kring.v1.NodeInfo
+	(*GatewayInfo)(nil),                       // 22: kring.v1.GatewayInfo
+	(*PartitionProblem)(nil),                  // 23: kring.v1.PartitionProblem
+	(*ChangePartitionRequest)(nil),            // 24: kring.v1.ChangePartitionRequest
+	(*ChangePartitionResponse)(nil),           // 25: kring.v1.ChangePartitionResponse
+	(*ChangePartitionsRequest)(nil),           // 26: kring.v1.ChangePartitionsRequest
+	(*ChangePartitionsResponse)(nil),          // 27: kring.v1.ChangePartitionsResponse
+	(*RecoverPartitionsRequest)(nil),          // 28: kring.v1.RecoverPartitionsRequest
+	(*RecoverPartitionsResponse)(nil),         // 29: kring.v1.RecoverPartitionsResponse
+	(*GetClusterResponse_MemberIdentity)(nil), // 30: kring.v1.GetClusterResponse.MemberIdentity
+	(*GetClusterResponse_Clash)(nil),          // 31: kring.v1.GetClusterResponse.Clash
+	(*ChangePartitionsRequest_Change)(nil),    // 32: kring.v1.ChangePartitionsRequest.Change
+	(*ChangePartitionsResponse_Result)(nil),   // 33: kring.v1.ChangePartitionsResponse.Result
+	(*RecoverPartitionsRequest_Item)(nil),     // 34: kring.v1.RecoverPartitionsRequest.Item
+	(*RecoverPartitionsResponse_Result)(nil),  // 35: kring.v1.RecoverPartitionsResponse.Result
+	(*Member)(nil),                            // 36: kring.v1.Member
+	(*TransferProgress)(nil),                  // 37: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),                     // 38: kring.v1.LatencyCounts
+	(*Concern)(nil),                           // 39: kring.v1.Concern
+	(*Stall)(nil),                             // 40: kring.v1.Stall
+	(*Delays)(nil),                            // 41: kring.v1.Delays
+	(*AccessList)(nil),                        // 42: kring.v1.AccessList
+	(*Replica)(nil),                           // 43: kring.v1.Replica
+	(*Partition)(nil),                         // 44: kring.v1.Partition
+	(*Settings)(nil),                          // 45: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 46: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 47: kring.v1.Wait
+	(*Sidelining)(nil),                        // 48: kring.v1.Sidelining
+	(ErrorCode)(0),                            // 49: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 50: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
-	35, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
+	36, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
 	0,  // 1: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
-	6,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
-	36, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
-	37, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	38, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	39, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	40, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	5,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	10, // 9: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	9,  // 10: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	8,  // 11: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	41, // 12: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	42, // 13: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	43, // 14: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	35, // 15: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	44, // 16: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	19, // 17: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	20, // 18: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	21, // 19: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	22, // 20: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	16, // 21: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	29, // 22: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	30, // 23: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	45, // 24: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	38, // 25: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	46, // 26: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	47, // 27: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	16, // 28: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	35, // 29: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	6,  // 30: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 31: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	43, // 32: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	42, // 33: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	43, // 34: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	42, // 35: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	31, // 36: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	32, // 37: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	33, // 38: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	34, // 39: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	43, // 40: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	43, // 41: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	48, // 42: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	42, // 43: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	43, // 44: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	48, // 45: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 46: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 47: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	11, // 48: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	13, // 49: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	14, // 50: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	23, // 51: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	25, // 52: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	27, // 53: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	17, // 54: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 55: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	7,  // 56: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	12, // 57: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	49, // 58: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	15, // 59: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	24, // 60: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	26, // 61: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	28, // 62: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	18, // 63: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	55, // [55:64] is the sub-list for method output_type
-	46, // [46:55] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	7,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
+	37, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
+	38, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
+	39, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	40, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	41, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	6,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	5,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	11, // 10: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	10, // 11: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	9,  // 12: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	42, // 13: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	43, // 14: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	44, // 15: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	36, // 16: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	45, // 17: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	20, // 18: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	21, // 19: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	22, // 20: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	23, // 21: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	17, // 22: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	30, // 23: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	31, // 24: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	46, // 25: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	39, // 26: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	47, // 27: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	48, // 28: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	17, // 29: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	36, // 30: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	7,  // 31: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 32: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	44, // 33: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	43, // 34: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	44, // 35: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	43, // 36: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	32, // 37: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	33, // 38: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	34, // 39: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	35, // 40: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	44, // 41: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	44, // 42: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	49, // 43: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	43, // 44: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	44, // 45: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	49, // 46: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 47: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 48: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	12, // 49: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	14, // 50: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	15, // 51: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	24, // 52: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	26, // 53: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	28, // 54: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	18, // 55: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 56: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	8,  // 57: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	13, // 58: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	50, // 59: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	16, // 60: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	25, // 61: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	27, // 62: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	29, // 63: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	19, // 64: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	56, // [56:65] is the sub-list for method output_type
+	47, // [47:56] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3150,7 +3238,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
-	file_kring_v1_coordinator_proto_msgTypes[9].OneofWrappers = []any{
+	file_kring_v1_coordinator_proto_msgTypes[10].OneofWrappers = []any{
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),
 	}
@@ -3160,7 +3248,7 @@ func file_kring_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_proto_rawDesc), len(file_kring_v1_coordinator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

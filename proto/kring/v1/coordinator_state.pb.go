@@ -101,6 +101,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_NoteEvents
 	//	*CoordinatorCommand_SetDefaultTtl
 	//	*CoordinatorCommand_Sideline
+	//	*CoordinatorCommand_SetPrimaryZones
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -346,6 +347,15 @@ func (x *CoordinatorCommand) GetSideline() *SidelineCommand {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetSetPrimaryZones() *SetPrimaryZonesRequest {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_SetPrimaryZones); ok {
+			return x.SetPrimaryZones
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -434,6 +444,10 @@ type CoordinatorCommand_Sideline struct {
 	Sideline *SidelineCommand `protobuf:"bytes,51,opt,name=sideline,proto3,oneof"` // from cluster level 7 on
 }
 
+type CoordinatorCommand_SetPrimaryZones struct {
+	SetPrimaryZones *SetPrimaryZonesRequest `protobuf:"bytes,52,opt,name=set_primary_zones,json=setPrimaryZones,proto3,oneof"` // from cluster level 8 on
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -475,6 +489,8 @@ func (*CoordinatorCommand_NoteEvents) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_SetDefaultTtl) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Sideline) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_SetPrimaryZones) isCoordinatorCommand_Command() {}
 
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
@@ -1660,6 +1676,8 @@ type SetMemberStatesCommand_MemberStateChange struct {
 	StoreId       uint64                 `protobuf:"varint,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
 	BootCount     uint64                 `protobuf:"varint,3,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"`
 	State         MemberState            `protobuf:"varint,4,opt,name=state,proto3,enum=kring.v1.MemberState" json:"state,omitempty"`
+	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"` // as in Member
+	Reluctant     bool                   `protobuf:"varint,6,opt,name=reluctant,proto3" json:"reluctant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1720,6 +1738,20 @@ func (x *SetMemberStatesCommand_MemberStateChange) GetState() MemberState {
 		return x.State
 	}
 	return MemberState_MEMBER_STATE_UNSPECIFIED
+}
+
+func (x *SetMemberStatesCommand_MemberStateChange) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *SetMemberStatesCommand_MemberStateChange) GetReluctant() bool {
+	if x != nil {
+		return x.Reluctant
+	}
+	return false
 }
 
 // Restored says that the partition map may be old. Until the nodes have reported, the coordinators publish and decide
@@ -1998,7 +2030,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x8b\f\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xdb\f\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2026,7 +2058,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vnote_events\x18A \x01(\v2\x1b.kring.v1.NoteEventsCommandH\x00R\n" +
 	"noteEvents\x12H\n" +
 	"\x0fset_default_ttl\x18F \x01(\v2\x1e.kring.v1.SetDefaultTTLRequestH\x00R\rsetDefaultTtl\x127\n" +
-	"\bsideline\x183 \x01(\v2\x19.kring.v1.SidelineCommandH\x00R\bsidelineB\t\n" +
+	"\bsideline\x183 \x01(\v2\x19.kring.v1.SidelineCommandH\x00R\bsideline\x12N\n" +
+	"\x11set_primary_zones\x184 \x01(\v2 .kring.v1.SetPrimaryZonesRequestH\x00R\x0fsetPrimaryZonesB\t\n" +
 	"\acommand\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
@@ -2062,15 +2095,17 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12%\n" +
 	"\x0eexpected_epoch\x18\x02 \x01(\x04R\rexpectedEpoch\x12)\n" +
 	"\x06chosen\x18\x03 \x01(\v2\x11.kring.v1.ReplicaR\x06chosen\x12*\n" +
-	"\x11highest_known_seq\x18\x04 \x01(\x04R\x0fhighestKnownSeq\"\xfc\x01\n" +
+	"\x11highest_known_seq\x18\x04 \x01(\x04R\x0fhighestKnownSeq\"\xae\x02\n" +
 	"\x16SetMemberStatesCommand\x12L\n" +
-	"\achanges\x18\x01 \x03(\v22.kring.v1.SetMemberStatesCommand.MemberStateChangeR\achanges\x1a\x93\x01\n" +
+	"\achanges\x18\x01 \x03(\v22.kring.v1.SetMemberStatesCommand.MemberStateChangeR\achanges\x1a\xc5\x01\n" +
 	"\x11MemberStateChange\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1d\n" +
 	"\n" +
 	"boot_count\x18\x03 \x01(\x04R\tbootCount\x12+\n" +
-	"\x05state\x18\x04 \x01(\x0e2\x15.kring.v1.MemberStateR\x05state\"`\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x15.kring.v1.MemberStateR\x05state\x12\x12\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\x12\x1c\n" +
+	"\treluctant\x18\x06 \x01(\bR\treluctant\"`\n" +
 	"\x15StartOperationCommand\x121\n" +
 	"\toperation\x18\x01 \x01(\v2\x13.kring.v1.OperationR\toperation\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\"r\n" +
@@ -2191,21 +2226,22 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*RaiseVersionsRequest)(nil),                     // 28: kring.v1.RaiseVersionsRequest
 	(*SetDefaultTTLRequest)(nil),                     // 29: kring.v1.SetDefaultTTLRequest
 	(*SidelineCommand)(nil),                          // 30: kring.v1.SidelineCommand
-	(*Event)(nil),                                    // 31: kring.v1.Event
-	(*Settings)(nil),                                 // 32: kring.v1.Settings
-	(*Token)(nil),                                    // 33: kring.v1.Token
-	(*Member)(nil),                                   // 34: kring.v1.Member
-	(*Partition)(nil),                                // 35: kring.v1.Partition
-	(*Replica)(nil),                                  // 36: kring.v1.Replica
-	(*Operation)(nil),                                // 37: kring.v1.Operation
-	(OperationState)(0),                              // 38: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 39: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 40: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 41: kring.v1.Table
-	(*AccessList)(nil),                               // 42: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 43: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 44: kring.v1.Sidelining
-	(MemberState)(0),                                 // 45: kring.v1.MemberState
+	(*SetPrimaryZonesRequest)(nil),                   // 31: kring.v1.SetPrimaryZonesRequest
+	(*Event)(nil),                                    // 32: kring.v1.Event
+	(*Settings)(nil),                                 // 33: kring.v1.Settings
+	(*Token)(nil),                                    // 34: kring.v1.Token
+	(*Member)(nil),                                   // 35: kring.v1.Member
+	(*Partition)(nil),                                // 36: kring.v1.Partition
+	(*Replica)(nil),                                  // 37: kring.v1.Replica
+	(*Operation)(nil),                                // 38: kring.v1.Operation
+	(OperationState)(0),                              // 39: kring.v1.OperationState
+	(*Rebalance)(nil),                                // 40: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 41: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 42: kring.v1.Table
+	(*AccessList)(nil),                               // 43: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 44: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 45: kring.v1.Sidelining
+	(MemberState)(0),                                 // 46: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2229,44 +2265,45 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
 	29, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
 	30, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
-	31, // 21: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	32, // 22: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	33, // 23: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	34, // 24: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	35, // 25: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	35, // 26: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	36, // 27: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	7,  // 28: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 29: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 30: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	37, // 31: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	38, // 32: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	39, // 33: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 34: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	32, // 35: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	34, // 36: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	35, // 37: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	40, // 38: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	41, // 39: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 40: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 41: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	37, // 42: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 43: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	39, // 44: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	40, // 45: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	31, // 46: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 47: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 48: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	42, // 49: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	43, // 50: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	44, // 51: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	36, // 52: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	45, // 53: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	31, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
+	32, // 22: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	33, // 23: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	34, // 24: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	35, // 25: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	36, // 26: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	36, // 27: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	37, // 28: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	7,  // 29: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 30: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 31: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	38, // 32: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	39, // 33: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	40, // 34: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	0,  // 35: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	33, // 36: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	35, // 37: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	36, // 38: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	41, // 39: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	42, // 40: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 41: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 42: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	38, // 43: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 44: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	40, // 45: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	41, // 46: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	32, // 47: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 48: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 49: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	43, // 50: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	44, // 51: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	45, // 52: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	37, // 53: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	46, // 54: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2301,6 +2338,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_NoteEvents)(nil),
 		(*CoordinatorCommand_SetDefaultTtl)(nil),
 		(*CoordinatorCommand_Sideline)(nil),
+		(*CoordinatorCommand_SetPrimaryZones)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -2260,6 +2260,94 @@ func (x *SetDefaultTTLResponse) GetRules() []*DefaultTTL {
 	return nil
 }
 
+type SetPrimaryZonesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Zones         []string               `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"` // the best first; none: primaries may be anywhere
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPrimaryZonesRequest) Reset() {
+	*x = SetPrimaryZonesRequest{}
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPrimaryZonesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPrimaryZonesRequest) ProtoMessage() {}
+
+func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPrimaryZonesRequest.ProtoReflect.Descriptor instead.
+func (*SetPrimaryZonesRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *SetPrimaryZonesRequest) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+type SetPrimaryZonesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TableVersion  uint64                 `protobuf:"varint,1,opt,name=table_version,json=tableVersion,proto3" json:"table_version,omitempty"` // of a partition map with these zones
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPrimaryZonesResponse) Reset() {
+	*x = SetPrimaryZonesResponse{}
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPrimaryZonesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPrimaryZonesResponse) ProtoMessage() {}
+
+func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPrimaryZonesResponse.ProtoReflect.Descriptor instead.
+func (*SetPrimaryZonesResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SetPrimaryZonesResponse) GetTableVersion() uint64 {
+	if x != nil {
+		return x.TableVersion
+	}
+	return 0
+}
+
 var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
@@ -2463,7 +2551,11 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x04rule\x18\x01 \x01(\v2\x14.kring.v1.DefaultTTLR\x04rule\x12\x16\n" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\"C\n" +
 	"\x15SetDefaultTTLResponse\x12*\n" +
-	"\x05rules\x18\x01 \x03(\v2\x14.kring.v1.DefaultTTLR\x05rules*\x95\x02\n" +
+	"\x05rules\x18\x01 \x03(\v2\x14.kring.v1.DefaultTTLR\x05rules\".\n" +
+	"\x16SetPrimaryZonesRequest\x12\x14\n" +
+	"\x05zones\x18\x01 \x03(\tR\x05zones\">\n" +
+	"\x17SetPrimaryZonesResponse\x12#\n" +
+	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion*\x95\x02\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OPERATION_KIND_JOIN\x10\x01\x12\x18\n" +
@@ -2480,14 +2572,15 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x16OPERATION_STATE_PAUSED\x10\x02\x12\x18\n" +
 	"\x14OPERATION_STATE_DONE\x10\x03\x12\x1c\n" +
 	"\x18OPERATION_STATE_CANCELED\x10\x04\x12\x1a\n" +
-	"\x16OPERATION_STATE_FAILED\x10\x052\x9f\x05\n" +
+	"\x16OPERATION_STATE_FAILED\x10\x052\xf7\x05\n" +
 	"\x11OperationsService\x12S\n" +
 	"\x0eStartOperation\x12\x1f.kring.v1.StartOperationRequest\x1a .kring.v1.StartOperationResponse\x12V\n" +
 	"\x0fChangeOperation\x12 .kring.v1.ChangeOperationRequest\x1a!.kring.v1.ChangeOperationResponse\x12S\n" +
 	"\x0eListOperations\x12\x1f.kring.v1.ListOperationsRequest\x1a .kring.v1.ListOperationsResponse\x12M\n" +
 	"\fSetRebalance\x12\x1d.kring.v1.SetRebalanceRequest\x1a\x1e.kring.v1.SetRebalanceResponse\x12P\n" +
 	"\rSetDefaultTTL\x12\x1e.kring.v1.SetDefaultTTLRequest\x1a\x1f.kring.v1.SetDefaultTTLResponse\x12J\n" +
-	"\vSetSideline\x12\x1c.kring.v1.SetSidelineRequest\x1a\x1d.kring.v1.SetSidelineResponse\x12M\n" +
+	"\vSetSideline\x12\x1c.kring.v1.SetSidelineRequest\x1a\x1d.kring.v1.SetSidelineResponse\x12V\n" +
+	"\x0fSetPrimaryZones\x12 .kring.v1.SetPrimaryZonesRequest\x1a!.kring.v1.SetPrimaryZonesResponse\x12M\n" +
 	"\fGetRebalance\x12\x1d.kring.v1.GetRebalanceRequest\x1a\x1e.kring.v1.GetRebalanceResponse\x12L\n" +
 	"\vWatchEvents\x12\x1c.kring.v1.WatchEventsRequest\x1a\x1d.kring.v1.WatchEventsResponse0\x01B1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
@@ -2504,7 +2597,7 @@ func file_kring_v1_operations_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_operations_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_kring_v1_operations_proto_goTypes = []any{
 	(OperationKind)(0),              // 0: kring.v1.OperationKind
 	(OperationState)(0),             // 1: kring.v1.OperationState
@@ -2537,10 +2630,12 @@ var file_kring_v1_operations_proto_goTypes = []any{
 	(*LatencyCounts)(nil),           // 28: kring.v1.LatencyCounts
 	(*SetDefaultTTLRequest)(nil),    // 29: kring.v1.SetDefaultTTLRequest
 	(*SetDefaultTTLResponse)(nil),   // 30: kring.v1.SetDefaultTTLResponse
-	(*Replica)(nil),                 // 31: kring.v1.Replica
-	(*DefaultTTL)(nil),              // 32: kring.v1.DefaultTTL
-	(*SetSidelineRequest)(nil),      // 33: kring.v1.SetSidelineRequest
-	(*SetSidelineResponse)(nil),     // 34: kring.v1.SetSidelineResponse
+	(*SetPrimaryZonesRequest)(nil),  // 31: kring.v1.SetPrimaryZonesRequest
+	(*SetPrimaryZonesResponse)(nil), // 32: kring.v1.SetPrimaryZonesResponse
+	(*Replica)(nil),                 // 33: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 34: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 35: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 36: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
@@ -2563,28 +2658,30 @@ var file_kring_v1_operations_proto_depIdxs = []int32{
 	9,  // 17: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
 	25, // 18: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
 	2,  // 19: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	31, // 20: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	33, // 20: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
 	3,  // 21: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	32, // 22: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
-	32, // 23: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	34, // 22: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	34, // 23: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
 	6,  // 24: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
 	11, // 25: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
 	13, // 26: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
 	17, // 27: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
 	29, // 28: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	33, // 29: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
-	19, // 30: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	23, // 31: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	7,  // 32: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	12, // 33: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	14, // 34: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	18, // 35: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	30, // 36: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	34, // 37: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
-	20, // 38: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	24, // 39: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	32, // [32:40] is the sub-list for method output_type
-	24, // [24:32] is the sub-list for method input_type
+	35, // 29: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	31, // 30: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
+	19, // 31: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	23, // 32: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	7,  // 33: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	12, // 34: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	14, // 35: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	18, // 36: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	30, // 37: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	36, // 38: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	32, // 39: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
+	20, // 40: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	24, // 41: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	33, // [33:42] is the sub-list for method output_type
+	24, // [24:33] is the sub-list for method input_type
 	24, // [24:24] is the sub-list for extension type_name
 	24, // [24:24] is the sub-list for extension extendee
 	0,  // [0:24] is the sub-list for field type_name
@@ -2603,7 +2700,7 @@ func file_kring_v1_operations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_operations_proto_rawDesc), len(file_kring_v1_operations_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	OperationsService_SetRebalance_FullMethodName    = "/kring.v1.OperationsService/SetRebalance"
 	OperationsService_SetDefaultTTL_FullMethodName   = "/kring.v1.OperationsService/SetDefaultTTL"
 	OperationsService_SetSideline_FullMethodName     = "/kring.v1.OperationsService/SetSideline"
+	OperationsService_SetPrimaryZones_FullMethodName = "/kring.v1.OperationsService/SetPrimaryZones"
 	OperationsService_GetRebalance_FullMethodName    = "/kring.v1.OperationsService/GetRebalance"
 	OperationsService_WatchEvents_FullMethodName     = "/kring.v1.OperationsService/WatchEvents"
 )
@@ -48,6 +49,8 @@ type OperationsServiceClient interface {
 	SetDefaultTTL(ctx context.Context, in *SetDefaultTTLRequest, opts ...grpc.CallOption) (*SetDefaultTTLResponse, error)
 	// SetSideline sidelines a node, takes it back, or switches automatic sidelining. It needs cluster level 7.
 	SetSideline(ctx context.Context, in *SetSidelineRequest, opts ...grpc.CallOption) (*SetSidelineResponse, error)
+	// SetPrimaryZones sets the zones in which primaries should be. It needs cluster level 8, and may be repeated.
+	SetPrimaryZones(ctx context.Context, in *SetPrimaryZonesRequest, opts ...grpc.CallOption) (*SetPrimaryZonesResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error)
 	// WatchEvents sends the events after a given one, and then new ones as they happen, until the caller ends the stream.
@@ -124,6 +127,16 @@ func (c *operationsServiceClient) SetSideline(ctx context.Context, in *SetSideli
 	return out, nil
 }
 
+func (c *operationsServiceClient) SetPrimaryZones(ctx context.Context, in *SetPrimaryZonesRequest, opts ...grpc.CallOption) (*SetPrimaryZonesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetPrimaryZonesResponse)
+	err := c.cc.Invoke(ctx, OperationsService_SetPrimaryZones_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *operationsServiceClient) GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetRebalanceResponse)
@@ -172,6 +185,8 @@ type OperationsServiceServer interface {
 	SetDefaultTTL(context.Context, *SetDefaultTTLRequest) (*SetDefaultTTLResponse, error)
 	// SetSideline sidelines a node, takes it back, or switches automatic sidelining. It needs cluster level 7.
 	SetSideline(context.Context, *SetSidelineRequest) (*SetSidelineResponse, error)
+	// SetPrimaryZones sets the zones in which primaries should be. It needs cluster level 8, and may be repeated.
+	SetPrimaryZones(context.Context, *SetPrimaryZonesRequest) (*SetPrimaryZonesResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error)
 	// WatchEvents sends the events after a given one, and then new ones as they happen, until the caller ends the stream.
@@ -205,6 +220,9 @@ func (UnimplementedOperationsServiceServer) SetDefaultTTL(context.Context, *SetD
 }
 func (UnimplementedOperationsServiceServer) SetSideline(context.Context, *SetSidelineRequest) (*SetSidelineResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetSideline not implemented")
+}
+func (UnimplementedOperationsServiceServer) SetPrimaryZones(context.Context, *SetPrimaryZonesRequest) (*SetPrimaryZonesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetPrimaryZones not implemented")
 }
 func (UnimplementedOperationsServiceServer) GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRebalance not implemented")
@@ -341,6 +359,24 @@ func _OperationsService_SetSideline_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OperationsService_SetPrimaryZones_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetPrimaryZonesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OperationsServiceServer).SetPrimaryZones(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OperationsService_SetPrimaryZones_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OperationsServiceServer).SetPrimaryZones(ctx, req.(*SetPrimaryZonesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OperationsService_GetRebalance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetRebalanceRequest)
 	if err := dec(in); err != nil {
@@ -400,6 +436,10 @@ var OperationsService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetSideline",
 			Handler:    _OperationsService_SetSideline_Handler,
+		},
+		{
+			MethodName: "SetPrimaryZones",
+			Handler:    _OperationsService_SetPrimaryZones_Handler,
 		},
 		{
 			MethodName: "GetRebalance",

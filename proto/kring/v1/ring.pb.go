@@ -246,6 +246,8 @@ type Member struct {
 	State         MemberState            `protobuf:"varint,7,opt,name=state,proto3,enum=kring.v1.MemberState" json:"state,omitempty"`
 	StartId       uint64                 `protobuf:"varint,8,opt,name=start_id,json=startId,proto3" json:"start_id,omitempty"` // random, of one start: a repeat of its registration has it too, a copy of the directory has not
 	Sidelined     bool                   `protobuf:"varint,50,opt,name=sidelined,proto3" json:"sidelined,omitempty"`           // it is slow, so primaries do without it where they can; from cluster level 7 on
+	Full          bool                   `protobuf:"varint,51,opt,name=full,proto3" json:"full,omitempty"`                     // its disk is full while others have room, so primaries do without it where they can; from cluster level 8 on
+	Reluctant     bool                   `protobuf:"varint,52,opt,name=reluctant,proto3" json:"reluctant,omitempty"`           // its clock is wrong, its data is damaged or its disk is low; from cluster level 8 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -343,8 +345,22 @@ func (x *Member) GetSidelined() bool {
 	return false
 }
 
-// Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation), level and
-// default_ttls can change later.
+func (x *Member) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *Member) GetReluctant() bool {
+	if x != nil {
+		return x.Reluctant
+	}
+	return false
+}
+
+// Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation), level,
+// default_ttls and primary_zones can change later.
 type Settings struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId  string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -354,7 +370,8 @@ type Settings struct {
 	// The cluster level: which additions the members may use in logs, on disks and in the protocol (package ring:
 	// NewestLevel). It only rises.
 	Level         uint32        `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
-	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"` // sorted by prefix; from cluster level 5 on
+	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"`    // sorted by prefix; from cluster level 5 on
+	PrimaryZones  string        `protobuf:"bytes,40,opt,name=primary_zones,json=primaryZones,proto3" json:"primary_zones,omitempty"` // in which primaries should be, the best first, each with a line break; from cluster level 8 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -429,6 +446,13 @@ func (x *Settings) GetDefaultTtls() []*DefaultTTL {
 		return x.DefaultTtls
 	}
 	return nil
+}
+
+func (x *Settings) GetPrimaryZones() string {
+	if x != nil {
+		return x.PrimaryZones
+	}
+	return ""
 }
 
 // DefaultTTL is the time to live of the keys with a prefix, for writes that name none. The longest prefix of a key decides.
@@ -738,7 +762,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\ajoining\x18\x05 \x03(\v2\x11.kring.v1.ReplicaR\ajoining\x12\x1a\n" +
 	"\breleased\x18\x06 \x01(\bR\breleased\x12\x1b\n" +
 	"\tseq_floor\x18\a \x01(\x04R\bseqFloor\x12\x1c\n" +
-	"\trecovered\x18\b \x01(\bR\trecovered\"\x87\x02\n" +
+	"\trecovered\x18\b \x01(\bR\trecovered\"\xb9\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1d\n" +
@@ -749,7 +773,9 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\x06weight\x18\x06 \x01(\rR\x06weight\x12+\n" +
 	"\x05state\x18\a \x01(\x0e2\x15.kring.v1.MemberStateR\x05state\x12\x19\n" +
 	"\bstart_id\x18\b \x01(\x04R\astartId\x12\x1c\n" +
-	"\tsidelined\x182 \x01(\bR\tsidelined\"\xd4\x01\n" +
+	"\tsidelined\x182 \x01(\bR\tsidelined\x12\x12\n" +
+	"\x04full\x183 \x01(\bR\x04full\x12\x1c\n" +
+	"\treluctant\x184 \x01(\bR\treluctant\"\xf9\x01\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +
@@ -759,7 +785,8 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x12\x1e\n" +
 	"\vmin_in_sync\x18\x04 \x01(\rR\tminInSync\x12\x14\n" +
 	"\x05level\x18\x14 \x01(\rR\x05level\x127\n" +
-	"\fdefault_ttls\x18\x1e \x03(\v2\x14.kring.v1.DefaultTTLR\vdefaultTtls\"<\n" +
+	"\fdefault_ttls\x18\x1e \x03(\v2\x14.kring.v1.DefaultTTLR\vdefaultTtls\x12#\n" +
+	"\rprimary_zones\x18( \x01(\tR\fprimaryZones\"<\n" +
 	"\n" +
 	"DefaultTTL\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +

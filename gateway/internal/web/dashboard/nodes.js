@@ -30,6 +30,7 @@ const condition = n => {
   if (n.state !== 'up') return [n.state, n.state]
   if (n.report?.leaving) return ['draining', 'stopping']
   if (n.report?.suspect) return ['down', 'not responding']
+  if (n.standing === 'full') return ['down', 'disk full']
   if (n.sidelined) return ['draining', 'sidelined']
   return joining ? ['joining', `+${number(joining)}`] : []
 }

@@ -74,7 +74,7 @@ export const lacksCopies = state => living(state).short > 0
 // sidelined tells of slow nodes, unless a failure matters more. The page lists the reasons below.
 /** @param {Known} state */
 function sidelined(state) {
-  const aside = (state.members?.nodes ?? []).filter(n => n.sidelined).map(n => n.node), { short, fewest } = living(state)
+  const aside = (state.members?.nodes ?? []).filter(n => n.sidelined && n.copies + (n.report?.joining_copies ?? 0) > 0).map(n => n.node), { short, fewest } = living(state)
   if (!aside.length || downOf(state).length) return null
   const [is, it] = aside.length > 1 ? ['are', 'them'] : ['is', 'it']
   return { tone: 'warn', title: `${list(aside)} ${is} sidelined. No request waits for ${it}`,
@@ -89,7 +89,7 @@ function lacking(state, now) {
   if (!short) return null
   const have = `${short === table.size ? 'Every partition has' : `${count(short, 'partition')} ${short > 1 ? 'have' : 'has'}`} ${fewest === most ? fewest : `${fewest} to ${most}`} of ${copies(table.replicas)}.`
   const risk = fewest <= (settings.min_in_sync ?? 1) ? ' One more failure can stop keys.' : ''
-  const up = (members?.nodes ?? []).filter(n => n.state === 'up').length, left = rebalance?.moves_left
+  const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, left = rebalance?.moves_left
   const copying = rebalance?.settings.paused ? 'The missing copies are repaired although transfers are paused.' : 'Nodes are receiving the missing copies.'
   if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
     text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }

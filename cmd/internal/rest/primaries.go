@@ -1,0 +1,14 @@
+package rest
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// SetPrimaries prefers these zones for primaries, the best first. Without zones, primaries may be anywhere. It is safe to repeat.
+func (c *Client) SetPrimaries(ctx context.Context, zones []string) (*api.Primaries, error) {
+	v := &api.Primaries{}
+	return v, c.control(ctx, http.MethodPut, api.PrimariesPath, nil, http.Header{idempotencyKey: {"primaries"}}, &api.PrimariesRequest{Zones: zones}, v)
+}

@@ -1,0 +1,63 @@
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/view"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// zonePreferrer is implemented by a Control that can also prefer zones for primaries, such as *client.Coordinators.
+type zonePreferrer interface {
+	SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error)
+}
+
+func (srv *Server) getPrimaries(x *exchange, r *http.Request) error {
+	if _, err := parseQuery(r.URL.RawQuery, "timeout"); err != nil {
+		return err
+	}
+	t := srv.core.Client.Table()
+	if t == nil {
+		return srv.core.Client.NoTable()
+	}
+	return x.sendJSON(view.Primaries(t))
+}
+
+// putPrimaries replaces the preferred zones. It may be repeated.
+func (srv *Server) putPrimaries(x *exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	var body api.PrimariesRequest
+	if err := srv.readControl(x, r, &body, `{"zones": ["eu-west", "eu-north"]}`); err != nil {
+		return err
+	}
+	zones, err := ring.NewPrimaryZones(body.Zones)
+	if err != nil {
+		return kverr.New(kverr.BadRequest, err.Error())
+	}
+	t := srv.core.Client.Table()
+	control, ok := srv.config.Control.(zonePreferrer)
+	switch {
+	case t == nil:
+		return srv.core.Client.NoTable()
+	case !ok:
+		return kverr.New(kverr.Unavailable, "this gateway cannot prefer zones")
+	}
+	if _, err := control.SetPrimaryZones(ctx, &kringv1.SetPrimaryZonesRequest{Zones: body.Zones}); err != nil {
+		if t.Settings.Level < ring.StandingLevel { // older coordinators lack the call
+			return kverr.Newf(kverr.UpgradeFirst, "preferred zones need cluster level %d, and the level is %d: once all members run this release, "+
+				"run 'kring level raise'", ring.StandingLevel, t.Settings.Level)
+		}
+		return refusedControl(err)
+	}
+	decided := *t // this gateway may not have the new partition map yet
+	decided.Settings.PrimaryZones = zones
+	return x.sendJSON(view.Primaries(&decided))
+}
