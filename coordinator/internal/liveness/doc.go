@@ -1,0 +1,16 @@
+// Package liveness has only tests. They simulate clusters in which the conditions of nodes last: a dead node stays dead, and
+// a full disk stays full. A test that heals every fault first cannot see two protections that wait for each other.
+//
+// The coordinators' state, the planner, the failover and the rules of package spare are the real ones. Disks, links and the
+// replication protocol are a model. The checks use the true state of that model:
+//
+//  1. It serves. A partition takes writes if an in-sync copy is alive, and enough live nodes have room.
+//  2. It repairs. A partition gets all its copies, as far as live nodes have room.
+//  3. Jobs end. A job that cannot end names a node that really hinders it, and the remedy ends the wait.
+//  4. It rests. Afterwards no copy and no primary moves, and no node changes its standing.
+//
+// Every change of the planner must also keep the number of copies and of zones.
+//
+//	go test ./coordinator/internal/liveness -run 'TestEveryPair'
+//	go test ./coordinator/internal/liveness -run 'TestRandomWorlds' -worlds 10000
+package liveness

@@ -1,0 +1,128 @@
+package liveness
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	worlds     = flag.Int("worlds", 100, "how many worlds TestRandomWorlds tries")
+	firstWorld = flag.Uint64("first", 0, "the seed of the first one")
+	verbose    = flag.Bool("changes", false, "log every change of a partition in a world that fails")
+)
+
+// shapes have 3, 4 and 6 nodes. With zones, one of them has a single node, or each has two.
+var shapes = []shape{
+	{3, 3, 2, nil}, {4, 3, 2, nil}, {6, 3, 2, nil},
+	{3, 3, 2, []string{"c", "b", "a"}}, {4, 3, 2, []string{"c", "a", "b", "a"}}, {6, 3, 2, []string{"a", "b", "c"}},
+}
+
+// befall is a condition of the node with an index.
+type befall struct {
+	condition
+	node int
+}
+
+// cell runs one job beside lasting conditions. The job begins at once, or after the cluster has come to rest.
+func cell(t *testing.T, s shape, j job, atOnce bool, ills ...befall) {
+	name := fmt.Sprintf("%s,%s,at once %v", s, j.name, atOnce)
+	for _, ill := range ills {
+		name += fmt.Sprintf(",n%d %s", ill.node+1, ill.name)
+	}
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		w := newWorld(s, 1)
+		w.step()
+		for _, ill := range ills {
+			ill.begin(w, w.nodes[ill.node])
+		}
+		w.step()
+		if !atOnce {
+			w.rest()
+		}
+		j.do(w)
+		w.end(t)
+	})
+}
+
+// end lets the world come to rest, checks it, and fails t with its last events.
+func (w *world) end(t *testing.T) {
+	w.rest()
+	if len(w.wrong) == 0 {
+		w.checkRest()
+	}
+	if len(w.wrong) > 0 {
+		require.Fail(t, w.wrong[0], strings.Join(w.log[max(len(w.log)-200, 0):], "\n"))
+	}
+}
+
+func TestEveryCondition(t *testing.T) {
+	for _, s := range shapes {
+		for k, j := range jobs {
+			cell(t, s, j, false)
+			for i, c := range conditions {
+				cell(t, s, j, (i+k)%2 == 0, befall{c, 0})
+			}
+		}
+	}
+}
+
+// TestEveryPair gives two conditions to two nodes, and to one.
+func TestEveryPair(t *testing.T) {
+	for _, s := range shapes {
+		for k, j := range jobs {
+			for a, first := range conditions {
+				for b, second := range conditions[a:] {
+					cell(t, s, j, (b+k)%2 == 0, befall{first, 0}, befall{second, 1})
+					if b > 0 && s.nodes == 4 {
+						cell(t, s, j, (b+k)%2 == 1, befall{second, 0}, befall{first, 0})
+					}
+				}
+			}
+		}
+	}
+}
+
+// TestRandomWorlds varies the number of copies too. Conditions begin and end at any moment, and some last.
+func TestRandomWorlds(t *testing.T) {
+	for seed := *firstWorld; seed < *firstWorld+uint64(*worlds); seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			random := rand.New(rand.NewPCG(seed, 1))
+			s := shape{replicas: []int{1, 2, 3, 3, 3, 4, 5}[random.IntN(7)]}
+			s.nodes, s.minInSync = max(s.replicas, 2)+random.IntN(7-s.replicas), max(s.replicas-random.IntN(3), 1)
+			s.zones = [][]string{nil, nil, {"a", "b"}, {"a", "b", "c"}, {"c", "a", "b", "a", "a"}}[random.IntN(5)]
+			w := newWorld(s, seed)
+			w.note("%s", s)
+			for range 1 + random.IntN(6) {
+				w.happen()
+				for range 1 + random.IntN(40) {
+					w.step()
+				}
+			}
+			j := jobs[random.IntN(len(jobs))]
+			w.note("job: %s", j.name)
+			j.do(w)
+			w.end(t)
+		})
+	}
+}
+
+func (w *world) happen() {
+	n := w.nodes[w.random.IntN(len(w.nodes))]
+	switch w.random.IntN(6) {
+	case 0:
+		w.newLeader()
+	case 1, 2:
+		w.heal(n)
+	default:
+		c := conditions[w.random.IntN(len(conditions))]
+		w.note("%s is %s", n.id, c.name)
+		c.begin(w, n)
+	}
+}
