@@ -95,6 +95,8 @@ type Plan struct {
 	HotKeys int
 	// First are the kinds that begin each round, if they are among Kinds. So even a short run has them.
 	First []Kind
+	// Ill is a node with a lasting condition; empty: none. Only faults of all nodes strike it, because it may have no copies.
+	Ill string
 	// Lease is the lease time of the cluster. Default 1 s.
 	Lease time.Duration
 	// HoldLeast and HoldMost bound the duration of faults without a duration of their own. Defaults 1 s and 8 s.
@@ -151,6 +153,9 @@ func (s *Schedule) Next() Planned {
 	s.number++
 	nodes := slices.Clone(s.plan.Nodes)
 	s.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	if at := slices.Index(nodes, s.plan.Ill); at >= 0 {
+		nodes = append(slices.Delete(nodes, at, at+1), s.plan.Ill)
+	}
 	p := Planned{
 		Number: s.number, Kind: kind, Nodes: nodes, HotKey: s.random.IntN(max(s.plan.HotKeys, 1)),
 		Hold:  s.between(s.plan.HoldLeast, s.plan.HoldMost),

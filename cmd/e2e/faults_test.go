@@ -104,6 +104,7 @@ func TestSoak(t *testing.T) {
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	t.Logf("seed %d", c.Seed)
+	b.beneath(t, &c.Plan)
 	calls := newAllCalls(t, b.fixture)
 	c.Load.Backups = queueBackups{b.backups, calls}
 	var calling sync.WaitGroup

@@ -12,41 +12,40 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// firstRelease is the commit of the first release. Every later build works with its members, data and interfaces.
-// KRING_E2E_RELEASE names a later release in its place.
+// Every build works with the members, data and interfaces of all releases. The tests use the first and the newest one.
+// KRING_E2E_RELEASE names another release in place of the first.
 var firstRelease = cmp.Or(os.Getenv("KRING_E2E_RELEASE"), "3509a74436a8a15430d1de5133261cfeeb50c27d")
 
-// releasedBinary returns kring as of firstRelease, built from the repository's history.
-func releasedBinary(t *testing.T) string {
+const newestRelease = "11d492d87f47767602bceac4b2b8615a25b211f0"
+
+// releasedBinary returns kring as of a commit, built from the repository's history. Its source is beside it, in "source".
+func releasedBinary(t *testing.T, commit string) string {
 	t.Helper()
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		t.Skip("this is no clone, so the first release cannot be built")
+		t.Skip("this is no clone, so no release can be built")
 	}
 	repository := string(root[:len(root)-1])
-	if exec.Command("git", "-C", repository, "cat-file", "-e", firstRelease+"^{commit}").Run() != nil {
-		t.Skip("this clone lacks the first release's commit: git fetch --unshallow")
+	if exec.Command("git", "-C", repository, "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skip("this clone lacks the release's commit: git fetch --unshallow")
 	}
-	released.once.Do(func() { released.path, released.err = buildReleased(repository) })
-	require.NoError(t, released.err)
-	return released.path
+	build, _ := released.LoadOrStore(commit, sync.OnceValues(func() (string, error) { return buildReleased(repository, commit) }))
+	path, err := build.(func() (string, error))()
+	require.NoError(t, err)
+	return path
 }
 
-var released struct {
-	once sync.Once
-	path string
-	err  error
-}
+// released has the function that builds each commit once.
+var released sync.Map
 
-func buildReleased(repository string) (string, error) {
-	source := filepath.Join(scratch, "released")
-	if err := os.Mkdir(source, 0o750); err != nil {
+func buildReleased(repository, commit string) (string, error) {
+	dir := filepath.Join(scratch, "released-"+commit)
+	source, tar, path := filepath.Join(dir, "source"), filepath.Join(dir, "source.tar"), filepath.Join(dir, "kring")
+	if err := os.MkdirAll(source, 0o750); err != nil {
 		return "", err
 	}
-	tar := filepath.Join(scratch, "released.tar")
-	path := filepath.Join(scratch, "kring-released")
 	for _, command := range []*exec.Cmd{
-		exec.Command("git", "-C", repository, "archive", "-o", tar, firstRelease),
+		exec.Command("git", "-C", repository, "archive", "-o", tar, commit),
 		exec.Command("tar", "-xf", tar, "-C", source),
 		exec.Command("go", "build", "-C", source, "-trimpath", "-o", path, "./cmd/kring"),
 	} {

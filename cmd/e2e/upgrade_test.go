@@ -16,18 +16,18 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// upgradable is a cluster of processes. Each member runs the first release until it is upgraded.
+// upgradable is a cluster of processes. Each member runs the old release until it is upgraded.
 type upgradable struct {
 	*fixture
 	logs string
 
 	mu  sync.Mutex
-	old map[string]bool // members that run the first release
+	old map[string]bool // members that run the old release
 }
 
-func startReleased(t *testing.T) *upgradable {
+func startReleased(t *testing.T, commit string) *upgradable {
 	t.Helper()
-	released := releasedBinary(t)
+	released := releasedBinary(t, commit)
 	kring, err := binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
@@ -51,34 +51,38 @@ func startReleased(t *testing.T) *upgradable {
 	return u
 }
 
-// use selects the first release or this build for the next start of a member.
+// use selects the old release or this build for the next start of a member.
 func (u *upgradable) use(id string, old bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.old[id] = old
 }
 
-// underLoad restarts members in turn with the first release or this build, while clients use one gateway.
+// underLoad restarts members in turn with the old release or this build, while clients use one gateway.
 func (u *upgradable) underLoad(t *testing.T, gateway int, old bool, ids ...string) {
 	t.Helper()
 	u.loaded(t, gateway, "", func(errors func() map[string]uint64) {
 		for _, id := range ids {
 			u.restart(t, gateway, id, func() { u.use(id, old) })
-			t.Logf("%s restarted, first release %v: %v", id, old, errors())
+			t.Logf("%s restarted, old release %v: %v", id, old, errors())
 		}
 	})
 }
 
-// TestUpgradeFromTheFirstRelease upgrades a cluster of the first release under load, one member at a time. No request
-// may fail. Members can return to the first release until the cluster level is raised.
-func TestUpgradeFromTheFirstRelease(t *testing.T) {
+func TestUpgradeFromTheFirstRelease(t *testing.T) { testUpgrade(t, firstRelease) }
+
+func TestUpgradeFromTheNewestRelease(t *testing.T) { testUpgrade(t, newestRelease) }
+
+// testUpgrade upgrades a cluster of a release under load, one member at a time. No request may fail. Members can return
+// to that release until the cluster level is raised.
+func testUpgrade(t *testing.T, commit string) {
 	skipIfShort(t)
 	t.Parallel()
-	u := startReleased(t)
+	u := startReleased(t, commit)
 	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
 	_, err := u.rest[1].RaiseLevel(t.Context(), ring.NewestLevel)
 	require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
-	u.underLoad(t, 0, true, "n1", "c1") // back to the first release
+	u.underLoad(t, 0, true, "n1", "c1") // back to the release
 	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
 	u.underLoad(t, 1, false, "g1")
 
@@ -92,9 +96,14 @@ func TestUpgradeFromTheFirstRelease(t *testing.T) {
 		require.NotZero(t, code)
 		require.Regexp(t, "need cluster level 6: .*kring level raise", out)
 	}
-	code, out := u.kring(t, "sideline", "n3")
+	if before.Level.Level < ring.SidelineLevel {
+		code, out := u.kring(t, "sideline", "n3")
+		require.NotZero(t, code)
+		require.Regexp(t, "needs cluster level 7.*kring level raise", out)
+	}
+	code, out := u.kring(t, "primaries", "--anywhere")
 	require.NotZero(t, code)
-	require.Regexp(t, "needs cluster level 7.*kring level raise", out)
+	require.Regexp(t, "need cluster level 8.*kring level raise", out)
 
 	level, err := u.rest[0].RaiseLevel(t.Context(), 0)
 	require.NoError(t, err)
@@ -117,7 +126,7 @@ func (u *upgradable) awaitTransaction(t *testing.T, a, b string) {
 	})
 }
 
-// refuses starts a member with the first release. The member must exit and log the reason.
+// refuses starts a member with the old release. The member must exit and log the reason.
 func (u *upgradable) refuses(t *testing.T, id string) {
 	t.Helper()
 	require.NoError(t, u.Stop(id))
@@ -128,7 +137,7 @@ func (u *upgradable) refuses(t *testing.T, id string) {
 	select {
 	case <-u.Handle(id).Done():
 	case <-time.After(healthyWithin):
-		require.FailNow(t, id+" of the first release still runs")
+		require.FailNow(t, id+" of the old release still runs")
 	}
 	log, err := os.ReadFile(filepath.Join(u.logs, id+".log"))
 	require.NoError(t, err)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -65,6 +66,27 @@ func (d *Disks) Fill(id string) error {
 		return fmt.Errorf("fill the disk of %s: %w", id, err)
 	}
 	return nil
+}
+
+// Leave takes all but so many bytes of a small disk, permanently. Fill and Free work beside it.
+func (d *Disks) Leave(id string, bytes uint64) error {
+	left, err := d.Left(id)
+	if err != nil || left <= bytes {
+		return err
+	}
+	f, err := os.Create(d.filler(id) + "-lasting")
+	if err != nil {
+		return err
+	}
+	_, err = io.CopyN(f, zeros{}, int64(left-bytes))
+	return errors.Join(err, f.Close())
+}
+
+type zeros struct{}
+
+func (zeros) Read(b []byte) (int, error) {
+	clear(b)
+	return len(b), nil
 }
 
 // Free implements faults.Disks.

@@ -1,0 +1,154 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/await"
+)
+
+// ill is the node with the lasting condition. It has the small disk.
+const ill = "n1"
+
+// lastingCondition never ends. begin causes it, and the coordinators then give the node the standing.
+type lastingCondition struct {
+	standing string
+	begin    func(t *testing.T, b *breakable)
+}
+
+var lastingConditions = map[string]lastingCondition{
+	"sidelined": {"aside", func(t *testing.T, b *breakable) {
+		_, err := b.rest[0].Sideline(t.Context(), ill, true)
+		require.NoError(t, err)
+	}},
+	"slow-disk":   {"aside", func(t *testing.T, b *breakable) { require.NoError(t, b.ward().Infect(ill, "slow-disk")) }},
+	"wrong-clock": {"reluctant", func(t *testing.T, b *breakable) { require.NoError(t, b.syncs.SetClock(ill, time.Hour)) }},
+	"low-disk":    {"reluctant", func(t *testing.T, b *breakable) { b.leaveFree(t, 200<<20) }},
+	"full-disk":   {"full", func(t *testing.T, b *breakable) { b.leaveFree(t, 100<<20) }},
+}
+
+func (b *breakable) leaveFree(t *testing.T, bytes uint64) {
+	t.Helper()
+	if len(b.disks.Small()) == 0 {
+		t.Skip("mounting a small disk needs root")
+	}
+	require.NoError(t, b.disks.Leave(ill, bytes))
+}
+
+// befall begins a lasting condition, and waits until the cluster is whole beside it.
+func (b *breakable) befall(t *testing.T, name string) {
+	t.Helper()
+	c, known := lastingConditions[name]
+	require.True(t, known, "no lasting condition is called %q; there are %v", name, slices.Sorted(maps.Keys(lastingConditions)))
+	c.begin(t, b)
+	puts := 0
+	await.Until(t, ill+" is "+c.standing+", and no primary", func() bool {
+		puts++ // a slow disk shows only while there are writes
+		if _, err := b.store.Put(t.Context(), fmt.Sprint("lasting/", puts), []byte("v"), faults.PutOptions{}); err != nil {
+			return false
+		}
+		n := b.member(t, ill)
+		return n.Standing == c.standing && n.Primaries == 0
+	})
+	b.waitHealthy(t)
+}
+
+// beneath gives the soak the lasting condition in KRING_E2E_LASTING, if that is set.
+func (b *breakable) beneath(t *testing.T, plan *faults.Plan) {
+	t.Helper()
+	if name := os.Getenv("KRING_E2E_LASTING"); name != "" {
+		b.befall(t, name)
+		plan.Ill = ill
+		t.Logf("%s has the lasting condition %s", ill, name)
+	}
+}
+
+func (f *fixture) member(t *testing.T, id string) api.Node {
+	t.Helper()
+	members, err := f.rest[0].Members(t.Context())
+	require.NoError(t, err)
+	at := slices.IndexFunc(members.Nodes, func(n api.Node) bool { return n.Node == id })
+	require.GreaterOrEqual(t, at, 0, id)
+	return members.Nodes[at]
+}
+
+// succeeds runs a command that must exit with 0, and returns its output.
+func (f *fixture) succeeds(t *testing.T, args ...string) string {
+	t.Helper()
+	code, out := f.kring(t, args...)
+	require.Zero(t, code, "%v: %s", args, out)
+	return out
+}
+
+// startFour starts four nodes. Only a test makes one of them slow.
+func startFour(t *testing.T, i isolation) *breakable {
+	t.Helper()
+	skipIfShort(t)
+	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 32}, i)
+	b.succeeds(t, "sideline", "--auto", "off")
+	b.putAll(t, 200, 16<<10)
+	return b
+}
+
+// The following tests are cells of the simulation in coordinator/internal/liveness, with real processes. They keep its model true.
+
+func TestJobsBesideASidelinedNode(t *testing.T) {
+	b := startFour(t, isolation{})
+	b.befall(t, "sidelined")
+	standbys := b.member(t, ill).Report.StandbyCopies
+	require.Positive(t, standbys)
+	require.Regexp(t, fmt.Sprintf(`n1 +intact +%d `, standbys), b.succeeds(t, "check", "--wait"))
+	b.loaded(t, 0, "", func(func() map[string]uint64) {
+		for _, id := range []string{"n2", ill} {
+			b.restart(t, 0, id, func() {})
+		}
+	})
+	b.succeeds(t, "drain", "n2", "--wait")
+	b.waitHealthy(t)
+	require.Equal(t, 32, b.member(t, ill).Report.StandbyCopies, "no other node could take the copies")
+	b.succeeds(t, "undrain", "n2", "--wait")
+	b.succeeds(t, "drain", ill, "--wait")
+	await.Until(t, "the empty node does not degrade the cluster", func() bool {
+		cluster, err := b.rest[0].Cluster(t.Context())
+		return err == nil && cluster.Health == api.HealthHealthy
+	})
+}
+
+func TestJobsBesideAFullDisk(t *testing.T) {
+	b := startFour(t, isolation{smallDisks: possible(t, nil).smallDisks})
+	b.befall(t, "full-disk")
+	require.Zero(t, b.member(t, ill).Copies)
+	b.putAll(t, 200, 16<<10)
+	b.succeeds(t, "drain", "n2")
+	await.Until(t, "the drain names the full disk", func() bool {
+		var all api.Operations
+		return b.rest[0].JSON(t.Context(), api.OperationsPath, nil, &all) == nil && slices.ContainsFunc(all.Operations, func(o api.Operation) bool {
+			return o.Message == "waits: the disk of n1 has no room for more copies: free space on it, or add a node"
+		})
+	})
+}
+
+func TestPrimariesStayInTheirZone(t *testing.T) {
+	b := startFour(t, isolation{zones: map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "a"}})
+	code, out := b.kring(t, "primaries", "x")
+	require.NotZero(t, code)
+	require.Contains(t, out, "the zones are a, b, c")
+	require.Contains(t, b.succeeds(t, "primaries", "b", "c", "--wait"), "all are in b")
+	require.Equal(t, 32, b.member(t, "n2").Primaries)
+	require.NoError(t, b.Kill("n2"))
+	await.Until(t, "the second zone takes over", func() bool { return b.member(t, "n3").Primaries == 32 })
+	require.Contains(t, b.succeeds(t, "status"), "32 outside b")
+	require.NoError(t, b.Start("n2"))
+	await.Until(t, "the primaries return", func() bool { return b.member(t, "n2").Primaries == 32 })
+	b.succeeds(t, "primaries", "--anywhere")
+	await.Until(t, "the primaries spread", func() bool { return b.member(t, "n2").Primaries < 16 })
+}
