@@ -92,20 +92,16 @@ func (p *placer) surplus(h holder) float64 {
 	return n.ratio(0)
 }
 
-// drainLeaving moves copies off draining and yielding nodes, at most one of each partition. An operator has decided a drain, so
-// it takes any place. A yielding node keeps its copy unless the new place is better in every respect.
-func (p *placer) drainLeaving() {
+// moveOff moves at most one copy of each partition: off draining nodes for ReasonDrain, and otherwise off yielding ones. An operator
+// has decided a drain, so it takes any place. A yielding node keeps its copy unless the new place is better in every respect.
+func (p *placer) moveOff(why Reason) {
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		from, to := holder{node: none}, none
 		for _, h := range part.holders {
 			n := &p.nodes[h.node]
-			if n.counts || !h.data || !p.movable(part, h) || from.node != none && !p.lessNeeded(part, h, from) {
+			if n.counts || n.drains != (why == ReasonDrain) || !h.data || !p.movable(part, h) || from.node != none && !p.lessNeeded(part, h, from) {
 				continue
-			}
-			why := ReasonBalance
-			if n.drains {
-				why = ReasonDrain
 			}
 			p.rank(part)
 			if place := p.pick(part, h.node, why); place != none && (n.drains || p.keepsSpread(part, h.node, place)) {

@@ -273,8 +273,9 @@ func (p *placer) load(partitions []Partition) {
 func (p *placer) run() {
 	p.refill()
 	p.dropSurplus()
-	p.drainLeaving()
+	p.moveOff(ReasonDrain)
 	p.spreadZones()
+	p.moveOff(ReasonBalance) // after the zones, so that it takes no place that would add one
 	p.fillLow()
 	p.drainHigh()
 	p.choosePrimaries()

@@ -57,8 +57,8 @@ func (l *Remaining) hindrance() string {
 	if !l.busy {
 		return ""
 	}
-	for i := range l.Moves {
-		if why := l.behind(&l.Table.Partitions[l.Moves[i].Partition]); why != "" {
+	for i := range l.Table.Partitions {
+		if why := l.incomplete(&l.Table.Partitions[i]); why != "" {
 			return why
 		}
 	}
@@ -77,10 +77,10 @@ func (l *Remaining) obstacle(op *kringv1.Operation) string {
 		var why string
 		switch kind := op.GetKind(); {
 		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !l.isFrom(p, ring.NodeID(op.GetNodeId())) && !moves:
-		case moves && to == "":
-			why = l.incomplete(p)
-		case moves:
+		case to != "":
 			why = l.busyStandby(to)
+		case moves && l.missing(p) < 0:
+			why = l.incomplete(p)
 		case kind == state.OpReplication || kind == state.OpDrain || state.Removes(op):
 			why = l.noPlace(p)
 		}

@@ -100,7 +100,7 @@ func (l *Remaining) isFrom(p *ring.Partition, node ring.NodeID) bool {
 
 // inTransfer reports whether p has a joiner that receives its copy.
 func (l *Remaining) inTransfer(p *ring.Partition) bool {
-	return slices.ContainsFunc(p.Joining, func(r ring.Replica) bool {
+	return !l.isDead(p.Primary.Node) && slices.ContainsFunc(p.Joining, func(r ring.Replica) bool {
 		return l.Table.Holds(r) && !l.isDead(r.Node) && !l.Table.Member(r.Node).Aside() && !l.View[r.Node].NoSpace
 	})
 }

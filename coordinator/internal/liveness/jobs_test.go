@@ -180,7 +180,7 @@ func (w *world) restartAll() {
 		}
 		w.note("%s gets SIGTERM", n.id)
 		w.await(func() bool { return w.mustStay(n) == "" }, possible, func() string { return w.mustStay(n) })
-		served := slices.DeleteFunc(slices.Clone(w.table().Partitions), func(p ring.Partition) bool { return !w.serves(&p) })
+		served := slices.DeleteFunc(slices.Clone(w.table().Partitions), func(p ring.Partition) bool { return !w.serves(&p) || !p.IsInSync(n.replica()) })
 		w.stop(n)
 		for range 3 {
 			w.step()
