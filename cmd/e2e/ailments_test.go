@@ -241,9 +241,8 @@ func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named
 	return fmt.Sprintf("%s after %.1f s: %s", s.Node, s.Since.Sub(began).Seconds(), s.Cause), len(all.Nodes) == 1 && s.Node == "n3"
 }
 
-// figureOtherAilments makes the leading coordinator ill, or the link between the gateway and one node.
+// figureOtherAilments makes the leading coordinator ill.
 func figureOtherAilments(t *testing.T) {
-	const ofGateway = "gateway-"
 	out := sheet.New("ailments-others", "illness", "write", "read", "failed", "reaction", "goal met", "after a kill")
 	var calm *seen
 	for _, one := range chosen([]ailment{
@@ -252,19 +251,13 @@ func figureOtherAilments(t *testing.T) {
 		{"pauses", "the leader pauses 500 ms of each 2 s"},
 		{"slow-disk", "each sync of the leader takes 100 ms"},
 		{"slow-link", "the leader is 50 ms away"},
-		{ofGateway + "slow-link", "n3 is 50 ms away from the gateway alone"},
-		{ofGateway + "lossy-link", "the link between them loses 5%"},
 	}) {
 		t.Run(string(one.kind), func(t *testing.T) {
 			a, settle := startAiling(t, 3, 3, one.kind), noticeFor
 			leader := a.leader(t)
-			kind, gateway := strings.CutPrefix(string(one.kind), ofGateway)
-			switch {
-			case one.kind == noAilment:
+			if one.kind == noAilment {
 				settle = 0
-			case gateway:
-				require.NoError(t, breakage.Illnesses[faults.Kind(kind)].Impair(a.links, "n3", a.control.Gateways()))
-			default:
+			} else {
 				require.NoError(t, a.ward().Infect(leader, one.kind))
 			}
 			s := offer(t, a.request, settle, measureFor(t)/2)
@@ -283,12 +276,7 @@ func figureOtherAilments(t *testing.T) {
 // answerTo describes what the cluster has done since leader led it.
 func (a ailing) answerTo(t *testing.T, leader string) string {
 	t.Helper()
-	var c api.Cluster
-	require.NoError(t, a.rest[0].JSON(t.Context(), api.ClusterPath, nil, &c))
-	switch {
-	case len(c.Detours) > 0:
-		return "another node relays"
-	case a.leader(t) != leader:
+	if a.leader(t) != leader {
 		return "another coordinator leads"
 	}
 	return "none"

@@ -35,7 +35,7 @@ const (
 // before that.
 const detourShown = 3 * time.Second
 
-// Detour is a node that this client cannot reach directly, or only slowly, although the coordinators do.
+// Detour is a node that this client cannot reach directly, although the coordinators do.
 type Detour struct {
 	Node  ring.NodeID
 	Via   ring.NodeID // the node that relays the requests; empty: none can, so requests for keys of Node fail
@@ -49,11 +49,10 @@ type Detour struct {
 // node down. Meanwhile another asks other nodes to relay the connection. Requests that a change of path interrupts are retried
 // as after any broken connection, so each mutation is still applied once.
 type detours struct {
-	pool     *pool
-	ctx      context.Context //nolint:containedctx // the goroutines' lifetime, ended by end
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
-	watching sync.Once // starts watchLatency
+	pool    *pool
+	ctx     context.Context //nolint:containedctx // the goroutines' lifetime, ended by end
+	cancel  context.CancelFunc
+	running sync.WaitGroup
 
 	mu     sync.Mutex
 	active map[ring.NodeID]*detour

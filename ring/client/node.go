@@ -38,7 +38,6 @@ type node struct {
 
 	// What callers wait for now, within limits.
 	requests, bytes atomic.Int64
-	lingers         atomic.Bool // see pool.linger
 
 	cancel context.CancelFunc
 	// mu guards the start of the streams' goroutines against close.

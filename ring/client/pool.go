@@ -65,7 +65,6 @@ func (p *pool) node(m *ring.Member) (*node, *kverr.Error) {
 		return nil, kverr.New(kverr.Unavailable, err.Error())
 	}
 	p.replace(m.Node, n)
-	p.detours.watching.Do(func() { p.detours.running.Go(p.detours.watchLatency) })
 	return n, nil
 }
 
@@ -197,9 +196,6 @@ func (p *pool) replace(id ring.NodeID, n *node) {
 	p.nodes.Store(&next)
 	if former := old[id]; former != nil {
 		p.closing.Go(func() {
-			if former.lingers.Load() {
-				former.awaitIdle(p.detours.ctx)
-			}
 			if err := former.close(); err != nil {
 				p.logger.Warn("closing a node's connection", "node", id, "address", former.address, "error", err)
 			}

@@ -62,7 +62,6 @@ type batchStream struct {
 	onWire    map[uint64]wireEntry // by Request.id
 	wireBytes int                  // sum of the bytes in onWire
 	lastID    uint64
-	latency   latency
 	answers   uint64       // frames with answers received; only compared with its own earlier values
 	sleeping  bool         // the sender waits for wake
 	broken    bool         // the receiver has ended
@@ -254,9 +253,6 @@ func (s *batchStream) dispatch(responses []*kringv1.Response, ready []*waiter) [
 			continue // a second answer, or one to an unknown request: no caller waits for it
 		}
 		delete(s.onWire, r.GetId())
-		if r.GetId() == s.latency.id {
-			s.latency.answered()
-		}
 		s.wireBytes -= e.bytes
 		s.lanes[e.lane].onWire--
 		if w := e.waiter; w != nil {
@@ -337,7 +333,6 @@ func (s *batchStream) gather() int {
 			s.lastID++
 			w.state, w.id = waiterOnWire, s.lastID
 			w.request.Id = s.lastID
-			s.latency.send(s.lastID, now)
 			w.request.TimeoutMillis = timeoutMillis(w.deadline.Sub(now))
 			s.onWire[w.id] = wireEntry{waiter: w, bytes: w.bytes, lane: n}
 			l.onWire++
