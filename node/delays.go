@@ -29,10 +29,43 @@ type delayReports struct {
 	at     time.Time     // of the last report
 	cpu    time.Duration // that the process had used by then
 	chores bool          // since then
+
+	distances distances
+}
+
+// distances holds the shortest round trip to each member since this node's start. The coordinators derive the distances between
+// zones from it. It outlasts a restart of the member, so that a restart does not turn a slow link into a distance.
+type distances map[ring.NodeID]distance
+
+type distance struct {
+	zone     string // of the member
+	shortest time.Duration
+}
+
+// updated returns the distances to the members of t, after the round trips in peers. A member in another zone begins again.
+func (d distances) updated(t *ring.Table, peers []replica.Delay) distances {
+	if t == nil {
+		return nil
+	}
+	next := make(distances, len(t.Members))
+	for i := range t.Members {
+		m := &t.Members[i]
+		zone, _ := ring.SplitZone(m.Zone)
+		next[m.Node] = distance{zone: zone}
+		if known := d[m.Node]; known.zone == zone {
+			next[m.Node] = known
+		}
+	}
+	for _, p := range peers {
+		if known, ok := next[p.Node]; ok && p.Shortest > 0 {
+			next[p.Node] = distance{known.zone, min(p.Shortest, cmp.Or(known.shortest, p.Shortest))}
+		}
+	}
+	return next
 }
 
 // report adds the delays to a heartbeat if they are due.
-func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *store.Stats, now time.Time) {
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, t *ring.Table, stats *store.Stats, now time.Time) {
 	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.at)
 	if passed < delaysEvery {
@@ -43,6 +76,7 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	e.mu.Unlock()
 	sync = cmp.Or(sync, time.Duration(d.probed.Swap(0)))
 	losses := e.takeLosses()
+	d.distances = d.distances.updated(t, peers)
 	cpu, cores := stall.CPU()
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
@@ -53,6 +87,7 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, stats *s
 	for _, p := range peers[:min(len(peers), maxDelaysPeers)] {
 		req.Delays.Peers = append(req.Delays.Peers, &kringv1.Delays_Peer{
 			NodeId: string(p.Node), AckMicros: micros(p.Ack), BeaconMicros: micros(p.Beacon), LossPerMillion: losses[p.Node],
+			ShortestMicros: micros(d.distances[p.Node].shortest),
 		})
 	}
 	d.at, d.cpu, d.chores = now, cpu, false

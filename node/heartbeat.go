@@ -85,7 +85,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now())...)
 	n.checker.report(req)
-	n.delays.report(req, n.engine, &stats, next.at)
+	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
 	n.repairer.report(req, stats)
 	*last = next
 	return req

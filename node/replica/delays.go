@@ -53,6 +53,15 @@ type peerDelays struct {
 	p      *partition // of the entry that ack measures
 	seq    uint64
 	beacon gauge
+
+	shortest Time // round trip of a beacon since the last TakeDelays; 0: none
+}
+
+// answered notes the round trip of a beacon.
+func (d *peerDelays) answered(took Time) {
+	if took = max(took, 1); d.shortest == 0 || took < d.shortest {
+		d.shortest = took
+	}
 }
 
 // logged notes that p's newest entry is due to m. The delay of an ordinary joiner says nothing, because its pace may hold it
@@ -92,6 +101,8 @@ type Delay struct {
 	Node   ring.NodeID
 	Ack    time.Duration // from logging an entry until the peer has acked it
 	Beacon time.Duration // round trip of a beacon
+	// Shortest is the shortest round trip of a beacon, and no mean.
+	Shortest time.Duration
 }
 
 // TakeDelays returns the delays since the last call: those of the peers that have answered, and the time until a record is on
@@ -99,7 +110,9 @@ type Delay struct {
 func (c *Core) TakeDelays() (peers []Delay, sync time.Duration) {
 	for _, q := range c.order {
 		q.delays.dropStale(q)
-		if d := (Delay{q.replica.Node, q.delays.ack.take(), q.delays.beacon.take()}); d.Ack != 0 || d.Beacon != 0 {
+		d := Delay{q.replica.Node, q.delays.ack.take(), q.delays.beacon.take(), time.Duration(q.delays.shortest)}
+		q.delays.shortest = 0
+		if d.Ack != 0 || d.Beacon != 0 {
 			peers = append(peers, d)
 		}
 	}

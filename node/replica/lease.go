@@ -154,7 +154,11 @@ func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
 		q.delays.beacon.stop(c.now)
 	}
 	sent := &q.beacons[a.Number%outstandingBeacons]
-	if sent.number != a.Number || sent.listed == nil {
+	if sent.number != a.Number {
+		return
+	}
+	q.delays.answered(c.now - sent.sentAt)
+	if sent.listed == nil {
 		return
 	}
 	until := sent.sentAt.add(c.cfg.Lease)

@@ -19,7 +19,7 @@ const (
 )
 
 // bar is how much longer than for its other peers a node must wait for a slow one: both by a time and by a factor. So neither
-// zones that are a few milliseconds apart nor a cluster that is slow as a whole reach it.
+// racks that are a few milliseconds apart nor a cluster that is slow as a whole reach it.
 type bar struct{ floor, factor float64 } // floor in microseconds
 
 func (b bar) over(usual float64) float64 { return b.floor + b.factor*usual }
@@ -56,33 +56,37 @@ const (
 	warmsUpFor = 10 * time.Second
 )
 
-// complaint is the statement of one witness that a node is slow. The times are in microseconds.
-type complaint struct{ wait, usual float64 }
+// complaint is the statement of one witness that a node is slow. The times are in microseconds, without distances.
+type complaint struct {
+	wait, usual float64
+	distant     bool // a distance was subtracted from wait
+}
 
 // complain compares the delays of a node with those of the witness's other peers. measured is false if the witness cannot tell.
-// A node is over the bar only while its newest reports are, so old evidence alone decides nothing.
-func (w *witness) complain(of *series, node ring.NodeID, s signal, b bar, win window) (c *complaint, measured bool) {
+// A node is over the bar only while its newest reports are, so old evidence alone decides nothing. far is the part of the delays that
+// the node's distance explains.
+func (w *witness) complain(of *series, far float64, node ring.NodeID, s signal, b bar, win window) (c *complaint, measured bool) {
 	if of.mean(recent, false) == 0 {
 		return nil, false
 	}
-	if of.above(latest, b.floor) == 0 {
+	if of.above(latest, far+b.floor) == 0 {
 		return nil, len(w.peers) > 1
 	}
 	var others []float64
 	for id, p := range w.peers {
-		if id != node && p[s].above(latest, 1) > 0 { // the delays of a node that has failed are from a time with another load
-			others = append(others, p[s].mean(win.reports, false))
+		if id != node && p.of[s].above(latest, 1) > 0 { // the delays of a node that has failed are from a time with another load
+			others = append(others, max(p.of[s].mean(win.reports, false)-p.explained(s), 0))
 		}
 	}
 	if len(others) == 0 {
 		return nil, false
 	}
 	usual := median(others)
-	limit, wait := b.over(usual), of.mean(win.reports, true)
+	limit, wait := far+b.over(usual), of.mean(win.reports, true)
 	if wait < limit || of.above(win.reports, limit) < win.over || of.above(latest, limit) == 0 {
 		return nil, true
 	}
-	return &complaint{max(wait, of.mean(win.over, false)), usual}, true
+	return &complaint{max(wait, of.mean(win.over, false)) - far, usual, far > 0}, true
 }
 
 // median returns the middle value, or the higher of the two in the middle. It sorts values, which must not be empty.
@@ -110,6 +114,7 @@ type comparison struct {
 
 func compare(e evidence, t *ring.Table, copies map[ring.NodeID]int, now time.Time) *comparison {
 	c := &comparison{evidence: e, now: now, witnesses: map[ring.NodeID][]*witness{}, copies: copies, usualCopies: 1}
+	e.measureDistances(t, now)
 	var counts, traffic []float64
 	for i := range t.Members {
 		id := t.Members[i].Node
@@ -189,7 +194,8 @@ func (c *comparison) ask(id ring.NodeID, b bar, win window) (f *finding, measure
 		var complaints []*complaint
 		asked := 0
 		for _, w := range c.witnesses[id] {
-			one, can := w.complain(&w.peers[id][s], id, s, b, win)
+			l := w.peers[id]
+			one, can := w.complain(&l.of[s], l.explained(s), id, s, b, win)
 			if can {
 				asked++
 			}
@@ -198,7 +204,7 @@ func (c *comparison) ask(id ring.NodeID, b bar, win window) (f *finding, measure
 			}
 		}
 		if s == acks && c.now.Sub(own.at) <= fresh {
-			if one, _ := own.complain(&own.sync, id, s, b, win); one != nil {
+			if one, _ := own.complain(&own.sync, 0, id, s, b, win); one != nil {
 				complaints, asked = append(complaints, one), asked+1
 			}
 		}
@@ -227,6 +233,9 @@ func (w *witness) explain(c *complaint, s signal) *finding {
 		f.queued = true
 	}
 	f.reason += fmt.Sprintf("; peers wait %s for it, and %s for each other", text(c.wait), text(c.usual))
+	if c.distant {
+		f.reason += ", beyond the distances between zones"
+	}
 	return f
 }
 

@@ -2,6 +2,7 @@
 // leading coordinator passes the time and the nodes' reports, and proposes the results.
 //
 //   - evidence.go: what each node has measured about its peers in the last minute.
+//   - distance.go: the distance between two zones is no delay.
 //   - compare.go: a node is slow if most of its peers wait for it, and not for each other.
 //   - failures.go: a node that fails and returns repeatedly is ill too.
 //   - judge.go: who is sidelined, and for how long.

@@ -62,12 +62,27 @@ func (s *series) above(n int, limit float64) (count int) {
 	return count
 }
 
+// link is what a node has reported about one peer.
+type link struct {
+	of       [signals]series
+	shortest uint32  // round trip since the node's start; 0: not known
+	distance float64 // the part of each delay that the zones of the two nodes explain; see measureDistances
+}
+
+// explained returns the part of a signal that the distance explains.
+func (l *link) explained(s signal) float64 {
+	if s == losses {
+		return 0
+	}
+	return l.distance
+}
+
 // witness is what one start of a node has reported.
 type witness struct {
 	boot      uint64
 	at        time.Time // of the newest report
 	restarted time.Time // when the first report of this start arrived; zero: it is not known to be a restart
-	peers     map[ring.NodeID]*[signals]series
+	peers     map[ring.NodeID]*link
 
 	sync, stall, cpu  series
 	work              series                 // requests a second as a primary
@@ -81,7 +96,7 @@ func (e evidence) add(id ring.NodeID, req *kringv1.HeartbeatRequest, now time.Ti
 	w.add(req, now)
 	for peer := range w.lost {
 		if other := e[peer]; other != nil && now.Sub(other.at) <= fresh {
-			w.peers[peer][losses][0] = max(w.lost[peer], other.lost[id])
+			w.peers[peer].of[losses][0] = max(w.lost[peer], other.lost[id])
 		}
 	}
 }
@@ -97,21 +112,21 @@ func (w *witness) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	w.cpu.push(max(d.GetCpuPercent(), 1))
 	w.work.push(uint32(min(max(load.GetReadsPerSecond()+load.GetWritesPerSecond(), 1), 1e9)))
 	for id, p := range w.peers {
-		for s := range p {
-			p[s].push(0)
+		for s := range p.of {
+			p.of[s].push(0)
 		}
-		if *p == ([signals]series{}) {
+		if p.of == ([signals]series{}) {
 			delete(w.peers, id)
 		}
 	}
 	for _, told := range d.GetPeers() {
 		id := ring.NodeID(told.GetNodeId())
 		if w.peers[id] == nil && len(w.peers) < maxPeers {
-			w.peers[id] = &[signals]series{}
+			w.peers[id] = &link{}
 		}
 		if p := w.peers[id]; p != nil {
-			p[acks][0], p[beacons][0], p[losses][0] = told.GetAckMicros(), told.GetBeaconMicros(), told.GetLossPerMillion()
-			w.lost[id] = told.GetLossPerMillion()
+			p.of[acks][0], p.of[beacons][0], p.of[losses][0] = told.GetAckMicros(), told.GetBeaconMicros(), told.GetLossPerMillion()
+			p.shortest, w.lost[id] = told.GetShortestMicros(), told.GetLossPerMillion()
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (j *Judge) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 	id := ring.NodeID(req.GetId())
 	if before := j.evidence[id]; before == nil || before.boot != req.GetBootCount() {
-		w := &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*[signals]series{}}
+		w := &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*link{}}
 		if before != nil {
 			w.restarted = now
 			j.evidence.forget(id)

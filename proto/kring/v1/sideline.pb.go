@@ -493,6 +493,7 @@ type Delays_Peer struct {
 	AckMicros      uint32                 `protobuf:"varint,2,opt,name=ack_micros,json=ackMicros,proto3" json:"ack_micros,omitempty"`                  // from logging an entry until the peer has acknowledged it
 	BeaconMicros   uint32                 `protobuf:"varint,3,opt,name=beacon_micros,json=beaconMicros,proto3" json:"beacon_micros,omitempty"`         // round trip of a beacon
 	LossPerMillion uint32                 `protobuf:"varint,4,opt,name=loss_per_million,json=lossPerMillion,proto3" json:"loss_per_million,omitempty"` // of the packets to the peer; at least 1 if it was measured
+	ShortestMicros uint32                 `protobuf:"varint,5,opt,name=shortest_micros,json=shortestMicros,proto3" json:"shortest_micros,omitempty"`   // the shortest round trip of a beacon since this node's start, while the peer has had its present zone
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -555,11 +556,18 @@ func (x *Delays_Peer) GetLossPerMillion() uint32 {
 	return 0
 }
 
+func (x *Delays_Peer) GetShortestMicros() uint32 {
+	if x != nil {
+		return x.ShortestMicros
+	}
+	return 0
+}
+
 var File_kring_v1_sideline_proto protoreflect.FileDescriptor
 
 const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\n" +
-	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xc2\x02\n" +
+	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xeb\x02\n" +
 	"\x06Delays\x12+\n" +
 	"\x05peers\x18\x01 \x03(\v2\x15.kring.v1.Delays.PeerR\x05peers\x12\x1f\n" +
 	"\vsync_micros\x18\x02 \x01(\rR\n" +
@@ -567,13 +575,14 @@ const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\fstall_micros\x18\x03 \x01(\rR\vstallMicros\x12\x1f\n" +
 	"\vcpu_percent\x18\x04 \x01(\rR\n" +
 	"cpuPercent\x12\x16\n" +
-	"\x06chores\x18\x05 \x01(\bR\x06chores\x1a\x8d\x01\n" +
+	"\x06chores\x18\x05 \x01(\bR\x06chores\x1a\xb6\x01\n" +
 	"\x04Peer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"ack_micros\x18\x02 \x01(\rR\tackMicros\x12#\n" +
 	"\rbeacon_micros\x18\x03 \x01(\rR\fbeaconMicros\x12(\n" +
-	"\x10loss_per_million\x18\x04 \x01(\rR\x0elossPerMillion\"\xca\x01\n" +
+	"\x10loss_per_million\x18\x04 \x01(\rR\x0elossPerMillion\x12'\n" +
+	"\x0fshortest_micros\x18\x05 \x01(\rR\x0eshortestMicros\"\xca\x01\n" +
 	"\bSideline\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x16\n" +
