@@ -34,7 +34,9 @@ func TestVirtualSlowLinkKeepsItsShortestRoundTrip(t *testing.T) {
 		v := newVirtual(t, 3, ring.Settings{Partitions: 4, Replicas: 3, MinInSync: 2})
 		v.healthy()
 		reports := func(test func(p *kringv1.Delays_Peer) bool) func() bool {
-			return func() bool { return slices.ContainsFunc(v.coordinator.beat(v.members[0].id).GetDelays().GetPeers(), test) }
+			return func() bool {
+				return slices.ContainsFunc(v.coordinator.beat(v.members[0].id).GetDelays().GetPeers(), test)
+			}
 		}
 		await.Until(t, "a round trip is reported", reports(func(p *kringv1.Delays_Peer) bool { return p.GetShortestMicros() > 0 }))
 		ctx, cancel := context.WithCancel(t.Context())

@@ -111,7 +111,7 @@ func (e *frameEncoder) encodeAppend(to *kringv1.Append, a *replica.Append) {
 	to.Partition, to.Epoch = uint32(a.Partition), uint64(a.Epoch)
 	to.PrevSeq, to.PrevEpoch = a.PrevSeq, uint64(a.PrevEpoch)
 	to.Committed, to.Barrier, to.FetchSnapshot = a.Committed, a.Barrier, a.FetchSnapshot
-	to.AskEnd, to.Open = a.AskEnd, a.Open
+	to.AskEnd, to.Open, to.JumpEpoch = a.AskEnd, a.Open, uint64(a.JumpEpoch)
 	to.Entries, to.Configuration = nil, nil
 	if len(a.Entries) > 0 {
 		from := len(e.entries)
@@ -211,6 +211,7 @@ func decodeAppend(out *replica.Append, a *kringv1.Append, entries []entry.Entry,
 		Partition: ring.PartitionID(a.Partition), Epoch: ring.Epoch(a.Epoch),
 		PrevSeq: a.PrevSeq, PrevEpoch: ring.Epoch(a.PrevEpoch),
 		Committed: a.Committed, Barrier: a.Barrier, FetchSnapshot: a.FetchSnapshot, AskEnd: a.AskEnd, Open: a.Open,
+		JumpEpoch: ring.Epoch(a.JumpEpoch),
 	}
 	if a.Configuration != nil {
 		config := ringpb.ToPartition(a.Configuration)

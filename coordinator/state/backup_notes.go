@@ -40,7 +40,7 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 
 // raiseVersions gives partitions a floor. Only a primary that is alone in its in-sync set can jump to one, so this is an
 // override (ring.Override) that chooses the present primary. That loses nothing: the primary has every committed entry.
-// The partition takes writes again once min_insync copies are in sync.
+// The followers repeat the jump as joiners. The partition takes writes again once min_insync copies are in sync.
 func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsRequest) error {
 	var decided []ring.Partition
 	for i, at := range c.GetPartitions() {
@@ -60,7 +60,7 @@ func (s *State) raiseVersions(index uint64, now int64, c *kringv1.RaiseVersionsR
 	if len(decided) > 0 {
 		s.setPartitions(index, now, decided)
 		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Count: uint32(len(decided)), Text: fmt.Sprintf(
-			"a restore has raised the versions of %s; their copies are re-replicated", wording.Plural(len(decided), "partition"))})
+			"a restore has raised the versions of %s", wording.Plural(len(decided), "partition"))})
 	}
 	return nil
 }

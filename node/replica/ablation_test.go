@@ -564,6 +564,7 @@ var ablations = []ablation{
 		}
 		return nil
 	}},
+	{rule: "26", what: "a joiner repeats a jump with whatever log it has", seeds: 500, profile: raising, onAfter: jumpsWithAnyLog},
 	{rule: "30", what: "a write needs only the in-sync set, however small", seeds: 500, profile: raising, onAfter: acceptsOneCopy},
 	{rule: "(clocks)", what: "acks echo an earlier primary's clock", seeds: 4000, onAfter: func(n *simNode, _ Event) {
 		for _, p := range n.core.all {

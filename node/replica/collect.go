@@ -105,7 +105,7 @@ func (c *Core) collectAcks(q *peer, f *Frame) {
 			p.tells = false
 			f.Decided = append(f.Decided, p.config.Clone())
 		}
-		if p.role == roleFollower && c.canAck(p) && !c.idlesAsJoiner(p) {
+		if p.role == roleFollower && c.canAck(p) && !c.idlesAsJoiner(p) && !p.followsJump() {
 			f.Acks = append(f.Acks, c.ackOf(p))
 		}
 	}
@@ -148,6 +148,11 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 	if !m.knows {
 		config := p.config
 		a.Configuration = &config
+	}
+	if m.bridge != nil {
+		m.inFlight, m.progress = true, c.now
+		f.Appends = append(f.Appends, m.bridge.fill(a))
+		return m.bridge.bytes, nil
 	}
 	if m.skipsLog(p, f) {
 		m.needsSnapshot, a.FetchSnapshot = true, true

@@ -59,6 +59,7 @@ func (c *Core) syncedTo(position uint64) {
 		}
 		switch m.p.role {
 		case roleFollower:
+			c.followJump(m.p)
 			c.ackDue(m.p)
 		case rolePrimary, roleOpening:
 			if m.position == m.p.promisePosition {
@@ -100,6 +101,9 @@ func (c *Core) receiveAck(q *peer, a *Ack) {
 	}
 	m.inFlight = m.needsSnapshot
 	m.knows = true
+	if m.bridge != nil {
+		m.bridge, m.next = nil, p.config.SeqFloor+1
+	}
 	m.lease = max(m.lease, a.SentAt.add(c.cfg.Lease))
 	m.barrier = max(m.barrier, a.Barrier)
 	if p.asksEnds {
@@ -294,6 +298,8 @@ func (c *Core) appliedBatch(batch []Apply) {
 		switch {
 		case c.jumping(p):
 			c.jumpIfReady(p)
+		case p.followsJump():
+			c.followJump(p)
 		case p.isPrimary():
 			c.openIfReady(p)
 			c.releaseWaits(p)

@@ -409,6 +409,7 @@ type Append struct {
 	FetchSnapshot bool            // to a joiner: the log no longer holds entry PrevSeq+1
 	AskEnd        bool            // the ack must report where the log ends
 	Open          bool            // the primary has opened, so nothing above Committed is committed
+	JumpEpoch     ring.Epoch      // to a joiner: after Entries, the log has jumped to SeqFloor in this epoch (jump.go); 0: it has not
 }
 
 // Encoded is an entry with its encoding, which is the same in all logs and messages.

@@ -42,6 +42,7 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 		c.voidFetch(p)
 		c.learnCommitted(p, a.Committed)
 		p.learnComplete(a)
+		c.learnJump(p, a)
 	default:
 		p.mismatch = true
 	}

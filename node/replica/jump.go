@@ -1,6 +1,11 @@
 package replica
 
-import "github.com/kringdb/kring/node/entry"
+import (
+	"slices"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
 
 // Jumps. If all in-sync copies of a partition are lost, an operator can choose one remaining copy by an override
 // (ring.Override). This copy becomes the primary and the only in-sync replica. It logs nothing at or below the
@@ -19,6 +24,11 @@ import "github.com/kringdb/kring/node/entry"
 // Returning replicas may hold lost entries, and may even know them to be committed. These entries never become part of
 // this log. The primary's log begins at the floor, above everything that returning replicas have. So no message from it
 // continues their logs. They have to fetch a snapshot, which replaces all their data (rules 8 and 10).
+//
+// A restore raises versions with the same change, but chooses the open primary. Then nothing is lost, and no other primary has a
+// lease. The logs of the former in-sync followers are prefixes of the primary's log. So each of them gets the entries that it may
+// lack, and repeats the jump over its own data. The partition takes writes again after a few syncs, however large it is. A joiner
+// that cannot repeat the jump fetches a snapshot.
 
 // outdated reports whether this replica's data may belong to a history that an operator has dropped. In that case
 // nothing in it is known to agree with the primary's log, not even committed entries.
@@ -33,12 +43,24 @@ func (c *Core) jumping(p *partition) bool {
 // one of these steps may be complete. After the jump, the epoch begins like any other.
 func (c *Core) jumpIfReady(p *partition) {
 	c.flipIfReady(p) // only drops: a complete snapshot of an earlier epoch would block applying
-	if !c.canAck(p) || p.durable != p.last {
+	if !c.jump(p, p.config.Epoch) {
 		return
+	}
+	for i := range p.members {
+		p.members[i].seen = p.last // a joiner need not keep up with the skipped seqs
+	}
+	c.beginEpoch(p)
+}
+
+// jump commits the whole log once it is durable, and continues it at the floor once it is applied. It reports whether the log has
+// jumped.
+func (c *Core) jump(p *partition, epoch ring.Epoch) bool {
+	if !c.canAck(p) || p.durable != p.last {
+		return false
 	}
 	c.commitTo(p, p.last)
 	if p.applied != p.last {
-		return
+		return false
 	}
 	from, floor := p.last, p.config.SeqFloor
 	p.tail.cut(0)
@@ -46,11 +68,67 @@ func (c *Core) jumpIfReady(p *partition) {
 	p.rewrites++
 	p.applied, p.queued, p.committed, p.last, p.tailBase = floor, floor, floor, floor, floor
 	p.durable = from // until the record is durable
-	for i := range p.members {
-		p.members[i].seen = floor // a joiner need not keep up with the skipped seqs
-	}
-	p.epochs = append(p.epochs[:0], entry.EpochStart{Epoch: p.config.Epoch, First: floor})
-	c.record(p, entry.Record{Kind: entry.RecordJump, Seq: floor, Epoch: p.config.Epoch, Payload: entry.EncodeJump(from)})
+	p.epochs = append(p.epochs[:0], entry.EpochStart{Epoch: epoch, First: floor})
+	c.record(p, entry.Record{Kind: entry.RecordJump, Seq: floor, Epoch: epoch, Payload: entry.EncodeJump(from)})
 	c.ids.forgetAll(p, floor) // a retry may belong to a lost entry, so its outcome is unknown
-	c.beginEpoch(p)
+	return true
+}
+
+// bridge is the end of the primary's log before a jump. The jump removes these entries from the log.
+type bridge struct {
+	prevSeq   uint64
+	prevEpoch ring.Epoch
+	entries   []Encoded
+	bytes     int
+	jumpEpoch ring.Epoch
+}
+
+// fill returns a with the bridge as its entries.
+func (b *bridge) fill(a Append) Append {
+	a.PrevSeq, a.PrevEpoch, a.Entries, a.JumpEpoch = b.prevSeq, b.prevEpoch, b.entries, b.jumpEpoch
+	return a
+}
+
+// raise begins an epoch with a higher floor, which directly follows an epoch of this open primary.
+func (c *Core) raise(p *partition, config ring.Partition) {
+	// In-sync followers have every committed entry. If the later ones exceed a frame, they probably have the older of those too.
+	b := &bridge{prevSeq: p.last, jumpEpoch: config.Epoch}
+	for ; b.prevSeq > max(p.committed, p.tailBase) && b.bytes < c.cfg.MaxFrameBytes; b.prevSeq-- {
+		encoded := p.tail.at(int(b.prevSeq - p.tailBase - 1)).bytes
+		b.entries, b.bytes = append(b.entries, Encoded{Bytes: encoded}), b.bytes+len(encoded)
+	}
+	slices.Reverse(b.entries)
+	b.prevEpoch = p.epochAt(b.prevSeq)
+	before, granted := p.config, p.grantUntil
+	c.promise(p, config)
+	c.becomePrimary(p) // the jump waits until the promise is durable
+	p.grantUntil = granted
+	for i := range p.members {
+		if m := &p.members[i]; c.jumping(p) && before.IsInSync(m.peer.replica) {
+			m.bridge = b
+		}
+	}
+}
+
+// learnJump notes that this joiner's log equals the log from which the primary has jumped, if a says so.
+func (c *Core) learnJump(p *partition, a *Append) {
+	if a.JumpEpoch == 0 || a.JumpEpoch > a.Epoch || a.JumpEpoch < p.epochAt(p.last) { // the last two are bugs of the sender
+		return
+	}
+	if end := a.PrevSeq + uint64(len(a.Entries)); p.last == end && p.matched == end && p.fetch == nil {
+		p.jumpEpoch = a.JumpEpoch
+		c.followJump(p)
+	}
+}
+
+// followsJump reports whether this joiner is about to repeat its primary's jump. Meanwhile it sends no ack, because the primary
+// would answer with an entry above the floor, and then with a snapshot.
+func (p *partition) followsJump() bool { return p.jumpEpoch != 0 && p.last < p.config.SeqFloor }
+
+// followJump is jumpIfReady for a joiner.
+func (c *Core) followJump(p *partition) {
+	if p.followsJump() && c.jump(p, p.jumpEpoch) {
+		p.matched, p.mismatch = p.last, false // acked once the record is durable
+		c.voidFetch(p)
+	}
 }

@@ -248,3 +248,66 @@ func TestRestartedNodeLeadsOnNobodysWord(t *testing.T) {
 		require.Equal(t, !restarted, n2.core.partitions[0].isPrimary())
 	}
 }
+
+// raised returns the configuration after a restore has raised the versions: n1 stays the primary, and the others are joiners.
+func (r *rig) raised() ring.Partition {
+	config := r.of(2, []int{0}, []int{1, 2})
+	config.SeqFloor = testFloor
+	return config
+}
+
+func TestRaiseNeedsNoSnapshotAndNoTime(t *testing.T) {
+	r := opened(t)
+	r.put(0, "1", "old", 1, nil)
+	r.settle()
+	r.cut["n1→n3"] = true
+	r.put(0, "2", "in transfer", 1, nil)
+	r.settle()
+	require.EqualValues(t, 2, r.nodes[2].core.partitions[0].last, "n3 lacks an entry that the jump removes from the log")
+	clear(r.cut)
+	r.configure(r.raised())
+	r.settle()
+	r.accept(0)
+	r.settle()
+	r.told(0)
+	r.put(0, "3", "new", 3, nil)
+	r.settle()
+	require.Equal(t, "3: ok version 1002", r.told(0), "the clock has not advanced")
+	r.pass(time.Second)
+	for _, n := range r.nodes {
+		require.Empty(t, n.fetches)
+		require.Len(t, n.disk.state[0].values, 3)
+		require.Equal(t, r.nodes[0].disk.state[0].values, n.disk.state[0].values)
+	}
+}
+
+func TestSlowJoinerRepeatsTheJumpInALaterEpoch(t *testing.T) {
+	r := opened(t)
+	n3 := r.nodes[2]
+	n3.unsynced = true
+	r.configure(r.raised())
+	r.settle()
+	require.Len(t, r.accept(0).Desired.InSync, 2)
+	r.settle()
+	r.put(0, "1", "new", 3, nil)
+	r.pass(600 * time.Millisecond)
+	n3.unsynced = false
+	r.pass(time.Second)
+	require.Empty(t, n3.fetches)
+	require.EqualValues(t, testFloor+2, n3.core.partitions[0].applied)
+}
+
+func TestJoinerThatDoesNotRepeatTheJumpFetchesASnapshot(t *testing.T) {
+	r := opened(t)
+	r.put(0, "1", "old", 1, nil)
+	r.settle()
+	r.cut["n1→n3"] = true
+	r.configure(r.raised())
+	r.settle()
+	clear(r.cut)
+	p := r.nodes[0].core.partitions[0]
+	p.member(r.nodes[0].core.peer(r.nodes[2].replica)).bridge.jumpEpoch = 0 // an older release does not read it
+	r.pass(time.Second)
+	require.Empty(t, r.nodes[1].fetches)
+	require.Len(t, r.nodes[2].fetches, 1)
+}

@@ -65,6 +65,7 @@ type partition struct {
 	mismatch   bool // tell the primary to go back to hint
 	tellsEnd   bool // tell the primary where the log ends
 	hint       uint64
+	jumpEpoch  ring.Epoch // of the primary's jump, which this log repeats; see followsJump
 
 	// As primary, open or opening.
 	members     []member
@@ -134,6 +135,8 @@ type member struct {
 	committed     uint64 // its commit point when it reported end
 	setBack       bool   // in sync, but lacks committed entries
 	countedUntil  Time   // until then, commits wait for this joiner although its addition was not requested yet
+
+	bridge *bridge // sent in place of entries until the member has answered; nil: none
 }
 
 func newPartition(id ring.PartitionID) *partition {
@@ -215,7 +218,7 @@ func (c *Core) promise(p *partition, config ring.Partition) {
 		panic(fmt.Sprintf("replica: partition %d: promise of epoch %v after %v", p.id, config.Epoch, p.config.Epoch))
 	}
 	c.resign(p)
-	p.asksEnds = false
+	p.asksEnds, p.jumpEpoch = false, 0
 	c.adopt(p, config)
 	c.changed(p)
 	// The echoed times belong to one primary and its clock. With another primary's clock, a lease could have any
@@ -270,8 +273,12 @@ func (c *Core) configure(config *ring.Partition) {
 	case config.Epoch == p.config.Epoch:
 		p.config.Recovered = p.config.Recovered || config.Recovered // a configuration from a peer or from the disk lacks it
 		c.resume(p)
-	case config.Primary == c.cfg.Self && p.role == rolePrimary && config.Epoch == p.config.Epoch.Next() && config.SeqFloor == p.config.SeqFloor:
-		c.stayPrimary(p, config.Clone())
+	case config.Primary == c.cfg.Self && p.role == rolePrimary && config.Epoch == p.config.Epoch.Next():
+		if config.SeqFloor == p.config.SeqFloor {
+			c.stayPrimary(p, config.Clone())
+		} else {
+			c.raise(p, config.Clone())
+		}
 	case config.Primary == c.cfg.Self:
 		released := c.takesReleased(p, config)
 		c.promise(p, config.Clone())

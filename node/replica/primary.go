@@ -57,7 +57,7 @@ func (c *Core) stayPrimary(p *partition, config ring.Partition) {
 		m := &p.members[i]
 		for j := range before {
 			if b := &before[j]; b.peer == m.peer {
-				m.match, m.lease, m.barrier, m.due = b.match, b.lease, b.barrier, b.due
+				m.match, m.lease, m.barrier, m.due, m.bridge = b.match, b.lease, b.barrier, b.due, b.bridge
 			}
 		}
 		c.rewind(p, m)

@@ -119,6 +119,9 @@ func describeFrame(f *Frame) string {
 		if a.Barrier != 0 {
 			s += fmt.Sprintf(" barrier %d", a.Barrier)
 		}
+		if a.JumpEpoch != 0 {
+			s += " then jump"
+		}
 		if a.FetchSnapshot {
 			s += " fetch a snapshot"
 		}

@@ -314,8 +314,7 @@ func (n *simNode) record(r *entry.Record) {
 	case entry.RecordEntry:
 		n.w.wasLogged(n, r)
 	case entry.RecordJump:
-		key := jumpKey{r.Partition, r.Seq}
-		n.w.ghost.brought[key] = n.disk.jumped[key].values
+		n.w.ghost.jumped(n, jumpKey{r.Partition, r.Seq})
 	default:
 	}
 }

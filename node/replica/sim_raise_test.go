@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"maps"
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
@@ -28,6 +29,28 @@ func (w *world) raiseVersions() {
 	w.logf(n, "has the versions of p%d raised", current.ID)
 	w.ghost.raised[jumpKey{current.ID, next.SeqFloor}] = true
 	w.table.decide(next)
+}
+
+// jumped notes the data with which a primary has jumped. A joiner must repeat the jump with the same data.
+func (g *ghost) jumped(n *simNode, key jumpKey) {
+	values := n.disk.jumped[key].values
+	if n.core.partitions[key.partition].isPrimary() {
+		g.brought[key] = values
+		return
+	}
+	g.w.saw(sawRepeatedJump)
+	if !maps.Equal(values, g.brought[key]) {
+		g.w.fail("partition %d: %s jumps with %v, and its primary with %v", key.partition, n.replica, values, g.brought[key])
+	}
+}
+
+// jumpsWithAnyLog makes a joiner repeat a jump that it has only seen in the configuration.
+func jumpsWithAnyLog(n *simNode, _ Event) {
+	for _, p := range n.core.all {
+		if p.role == roleFollower && p.last < p.config.SeqFloor {
+			p.jumpEpoch = p.config.Epoch
+		}
+	}
 }
 
 // enoughCopies checks rule 30 for an entry that a primary commits.

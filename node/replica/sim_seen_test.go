@@ -39,6 +39,7 @@ const (
 	sawWatched
 	sawReset
 	sawRaise
+	sawRepeatedJump
 	sawRetired // a node learned that an in-sync disk is lost
 	sawDecided
 	sawRestart
@@ -54,7 +55,7 @@ var sightingNames = [sightings]string{
 	"crashes", "lost disks", "promotions", "handovers", "additions", "replacements", "demotions", "continued epochs",
 	"snapshots", "broken snapshots", "flips", "dropped generations", "dropped copies", "restored coordinators", "clean stops", "repeats", "requests too old", "forgotten requests", "expiries", "disks got out of the way",
 	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets", "raised versions",
-	"retired disks", "transactions across partitions", "restarted runs", "reads across partitions", "reads under locks",
+	"repeated jumps", "retired disks", "transactions across partitions", "restarted runs", "reads across partitions", "reads under locks",
 	"restored locks and decisions", "backups", "sidelined followers",
 }
 

@@ -48,7 +48,7 @@ func (r *restoring) mustRaise(ctx context.Context, m *manifest) (bool, error) {
 	occupied, err := r.cluster.HasKeys(ctx, nil)
 	if err == nil && occupied {
 		err = errors.New("the backup is of another cluster, so an old ETag could match a restored key. If no client has such ETags, " +
-			"give --versions keep. Otherwise give --versions raise: each partition then takes no writes until it is copied to a second node")
+			"give --versions keep. Otherwise give --versions raise: each partition then takes no writes for a moment")
 	}
 	return true, err
 }

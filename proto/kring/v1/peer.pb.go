@@ -379,6 +379,9 @@ type Append struct {
 	FetchSnapshot bool                   `protobuf:"varint,9,opt,name=fetch_snapshot,json=fetchSnapshot,proto3" json:"fetch_snapshot,omitempty"` // to a joiner: the log no longer holds the entry after prev_seq, so fetch a snapshot
 	AskEnd        bool                   `protobuf:"varint,10,opt,name=ask_end,json=askEnd,proto3" json:"ask_end,omitempty"`                     // the ack must say where the follower's log ends; a version that does not know this acks as usual
 	Open          bool                   `protobuf:"varint,11,opt,name=open,proto3" json:"open,omitempty"`                                       // the primary has opened, so nothing above committed is committed
+	// To a joiner: after these entries, the log has jumped to the configuration's seq_floor, in this epoch. A version that does not
+	// know this acks the entries, and then fetches a snapshot.
+	JumpEpoch     uint64 `protobuf:"varint,12,opt,name=jump_epoch,json=jumpEpoch,proto3" json:"jump_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,6 +491,13 @@ func (x *Append) GetOpen() bool {
 		return x.Open
 	}
 	return false
+}
+
+func (x *Append) GetJumpEpoch() uint64 {
+	if x != nil {
+		return x.JumpEpoch
+	}
+	return 0
 }
 
 // Ack says which part of a partition's log a follower has on disk in an epoch. It grants the primary a lease from
@@ -1090,7 +1100,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"boot_count\x18\x03 \x01(\x04R\tbootCount\x12\x1f\n" +
 	"\vlease_nanos\x18\x04 \x01(\x03R\n" +
 	"leaseNanos\x12\x14\n" +
-	"\x05drift\x18\x05 \x01(\x01R\x05drift\"\xd7\x02\n" +
+	"\x05drift\x18\x05 \x01(\x01R\x05drift\"\xf6\x02\n" +
 	"\x06Append\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -1104,7 +1114,9 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\x0efetch_snapshot\x18\t \x01(\bR\rfetchSnapshot\x12\x17\n" +
 	"\aask_end\x18\n" +
 	" \x01(\bR\x06askEnd\x12\x12\n" +
-	"\x04open\x18\v \x01(\bR\x04open\"\xc9\x02\n" +
+	"\x04open\x18\v \x01(\bR\x04open\x12\x1d\n" +
+	"\n" +
+	"jump_epoch\x18\f \x01(\x04R\tjumpEpoch\"\xc9\x02\n" +
 	"\x03Ack\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +

@@ -368,6 +368,11 @@ func (m *Append) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.JumpEpoch != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.JumpEpoch))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.Open {
 		i--
 		if m.Open {
@@ -1151,6 +1156,9 @@ func (m *Append) SizeVT() (n int) {
 	}
 	if m.Open {
 		n += 2
+	}
+	if m.JumpEpoch != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.JumpEpoch))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2507,6 +2515,25 @@ func (m *Append) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Open = bool(v != 0)
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field JumpEpoch", wireType)
+			}
+			m.JumpEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.JumpEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5075,6 +5102,25 @@ func (m *Append) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Open = bool(v != 0)
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field JumpEpoch", wireType)
+			}
+			m.JumpEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.JumpEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
