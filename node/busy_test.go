@@ -97,7 +97,7 @@ func TestWaits(t *testing.T) {
 	p50, p99 := window.quantiles(&w, now)
 	require.Zero(t, p50+p99)
 	for i := range 100 {
-		w.count(time.Duration(i+1) * time.Millisecond)
+		w.count(time.Duration(i+1)*time.Millisecond, 1)
 	}
 	p50, p99 = window.quantiles(&w, now.Add(time.Second))
 	require.InEpsilon(t, 50_000, p50, 0.13)

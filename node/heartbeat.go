@@ -67,6 +67,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		SilentPeers:  n.silentPeers(),
 		Leaving:      n.leaving.Load(),
 
+		Latency:               n.directWaits.take(next.at.Sub(last.at)),
 		Transfers:             n.transfersTold(),
 		TransferBytesSent:     n.transferSent.Load(),
 		TransferBytesReceived: n.transferReceived.Load(),

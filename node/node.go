@@ -45,6 +45,7 @@ type Node struct {
 	reads, writes atomic.Uint64 // passed to the protocol since the start
 	failures      atomic.Uint64 // requests that failed because of this node, since the start
 	waits         waits
+	directWaits   waits // of Go clients, since the last heartbeat
 	busy          busy
 	delays        delayReports
 	fullPeers     fullPeers

@@ -27,6 +27,7 @@ type request struct {
 
 	withoutValue bool // a read that returns only the length of the value
 
+	direct  int32        // requests of a Go client that this one's latency stands for; 0: a gateway has sent it
 	arrived replica.Time // 0: the latency of this request is not measured
 	ahead   int64        // requests that the node had in flight when this one arrived
 }

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -25,6 +26,8 @@ type session struct {
 	caller *caller
 	stream grpc.ServerStream
 	wake   chan struct{} // capacity 1
+
+	ofGateway bool // a gateway reports the latency of its clients itself
 
 	inFlight atomic.Int64 // requests received whose answers are not sent yet, including refused ones
 
@@ -56,7 +59,7 @@ const (
 
 func newSession(n *Node, stream grpc.ServerStream) *session {
 	s := &session{node: n, caller: callerOf(stream.Context()), stream: stream, wake: make(chan struct{}, 1), unsampled: nextSample()}
-	s.sent.L = &s.mu
+	s.sent.L, s.ofGateway = &s.mu, guard.FromGateway(stream.Context())
 	return s
 }
 
@@ -156,6 +159,9 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 		}
 		if i == 0 {
 			r.arrived = at
+			if !s.ofGateway {
+				r.direct = int32(len(requests))
+			}
 		}
 		s.unsampled--
 		if s.unsampled <= 0 {

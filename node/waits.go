@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -23,15 +24,32 @@ type waits struct {
 	bars [waitBars]atomic.Uint64
 }
 
-func (w *waits) count(took time.Duration) {
-	w.bars[waitBar(uint64(max(took.Microseconds(), 0)))].Add(1)
+func (w *waits) count(took time.Duration, requests uint64) {
+	w.bars[waitBar(uint64(max(took.Microseconds(), 0)))].Add(requests)
+}
+
+// take returns the counts of the last period, and resets them. It returns nil if there are none.
+func (w *waits) take(period time.Duration) *kringv1.LatencyCounts {
+	counts := &kringv1.LatencyCounts{OverMillis: uint64(max(period.Milliseconds(), 0))}
+	for i := range w.bars {
+		if n := w.bars[i].Swap(0); n > 0 {
+			counts.UpperMicros, counts.Counts = append(counts.UpperMicros, waitAbove(i)), append(counts.Counts, n)
+		}
+	}
+	if len(counts.Counts) == 0 {
+		return nil
+	}
+	return counts
 }
 
 // measure counts an answered request: its latency if that is measured, and whether it failed because of this node.
 func (n *Node) measure(r *request) {
 	if r.arrived != 0 {
 		now := n.cfg.Clock()
-		n.waits.count(time.Duration(now - r.arrived))
+		n.waits.count(time.Duration(now-r.arrived), 1)
+		if r.direct > 0 {
+			n.directWaits.count(time.Duration(now-r.arrived), uint64(r.direct))
+		}
 		if r.mutation != nil && r.response.Code == 0 {
 			n.overload.backlog.Observe(time.Duration(now), time.Duration(now-r.arrived), r.ahead)
 		}

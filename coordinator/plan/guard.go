@@ -11,7 +11,7 @@ import (
 const (
 	guardEvery    = time.Second            // between two steps
 	guardPatience = 5 * time.Second        // the window of client latency
-	guardSettle   = 500 * time.Millisecond // until a step shows in gateway reports: a bit more than two heartbeats
+	guardSettle   = 500 * time.Millisecond // until a step shows in the reports: a bit more than two heartbeats
 	guardRequests = 20.0                   // a second; with fewer client requests, the guard is off
 	guardCalms    = 12                     // number of remembered usual p99s, guardPatience apart
 
@@ -50,7 +50,7 @@ type guardLook struct {
 	fresh    clientWait // requests answered since guard.evidenceFrom
 }
 
-// evidenceFrom returns the time since which the gateways' reports reflect the current share.
+// evidenceFrom returns the time since which the reports of latency reflect the current share.
 func (g *guard) evidenceFrom() time.Time { return g.stepped.Add(guardSettle) }
 
 // look processes one input and takes a step if one is due.

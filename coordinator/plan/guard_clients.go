@@ -9,7 +9,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Latencies from gateways are merged in time slots, and dropped with their slot.
+// Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and dropped with their slot.
 const (
 	clientSlot    = 250 * time.Millisecond
 	clientSlots   = int(guardPatience/clientSlot) + 1 // one more, because the newest is incomplete
@@ -39,7 +39,7 @@ func (w clientWait) slow() bool {
 	return float64(w.late) > expected+2*math.Sqrt(expected)
 }
 
-// clientWindow merges the gateways' reports of the last guardPatience.
+// clientWindow merges the reports of the last guardPatience.
 type clientWindow struct {
 	begun time.Time // no reports from before this time
 	slots [clientSlots]clientHeard

@@ -75,8 +75,8 @@ func (m *Moves) Pace() *Pace { return &m.pace }
 func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.clients.add(req.GetLatency(), now)
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
-		m.clients.add(req.GetLatency(), now)
 		return
 	}
 	id := ring.NodeID(req.GetId())

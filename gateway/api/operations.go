@@ -125,7 +125,7 @@ type Rebalance struct {
 	Nodes          []Balance  `json:"nodes"`
 }
 
-// Clients is the load and latency of clients at all gateways.
+// Clients is the load and latency of all clients. Nodes measure those of Go clients.
 type Clients struct {
 	RequestsPerSecond float64 `json:"requests_per_second"`
 	P50Micros         uint64  `json:"p50_us"`

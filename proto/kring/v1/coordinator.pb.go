@@ -271,15 +271,17 @@ type HeartbeatRequest struct {
 	// Nodes: IDs of the nodes that share partitions with this one and do not answer it. A node is listed after
 	// SilentAfter, or at once if the connection broke and a new one is refused. Every heartbeat lists it for as long as
 	// it does not answer.
-	SilentPeers           []string            `protobuf:"bytes,11,rep,name=silent_peers,json=silentPeers,proto3" json:"silent_peers,omitempty"`
-	DiskWaiting           bool                `protobuf:"varint,12,opt,name=disk_waiting,json=diskWaiting,proto3" json:"disk_waiting,omitempty"`                                 // nodes: records have waited for a sync since before the last heartbeat; with disk_progress unchanged, the disk hangs
-	Leaving               bool                `protobuf:"varint,13,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                            // nodes: is stopping in good order, gets no new roles
-	PartitionsAhead       uint32              `protobuf:"varint,14,opt,name=partitions_ahead,json=partitionsAhead,proto3" json:"partitions_ahead,omitempty"`                     // nodes: copies whose promised epoch is above the table's that table_version names; lasting, it means that the coordinators were set back
-	Transfers             []*TransferProgress `protobuf:"bytes,20,rep,name=transfers,proto3" json:"transfers,omitempty"`                                                         // nodes: what they take in now, at most 256
-	Latency               *LatencyCounts      `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`                                                             // gateways: of requests for values answered since the last heartbeat that was answered
-	TransferBytesSent     uint64              `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
-	TransferBytesReceived uint64              `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
-	NewestLevel           uint32              `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
+	SilentPeers     []string            `protobuf:"bytes,11,rep,name=silent_peers,json=silentPeers,proto3" json:"silent_peers,omitempty"`
+	DiskWaiting     bool                `protobuf:"varint,12,opt,name=disk_waiting,json=diskWaiting,proto3" json:"disk_waiting,omitempty"`             // nodes: records have waited for a sync since before the last heartbeat; with disk_progress unchanged, the disk hangs
+	Leaving         bool                `protobuf:"varint,13,opt,name=leaving,proto3" json:"leaving,omitempty"`                                        // nodes: is stopping in good order, gets no new roles
+	PartitionsAhead uint32              `protobuf:"varint,14,opt,name=partitions_ahead,json=partitionsAhead,proto3" json:"partitions_ahead,omitempty"` // nodes: copies whose promised epoch is above the table's that table_version names; lasting, it means that the coordinators were set back
+	Transfers       []*TransferProgress `protobuf:"bytes,20,rep,name=transfers,proto3" json:"transfers,omitempty"`                                     // nodes: what they take in now, at most 256
+	// Gateways: of requests for values answered since the last heartbeat that was answered. Nodes: of requests that came from no
+	// gateway, since the last heartbeat.
+	Latency               *LatencyCounts `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`
+	TransferBytesSent     uint64         `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
+	TransferBytesReceived uint64         `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
+	NewestLevel           uint32         `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
 	// Nodes: the time by which keys expire on this node, see Clocks. 0: no coordinator has sent this node the time since
 	// its start.
 	KeptUnixNanos   int64      `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`

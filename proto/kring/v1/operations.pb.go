@@ -1626,7 +1626,7 @@ func (x *Transfer) GetBytesPerSecond() uint64 {
 	return 0
 }
 
-// ClientLatency is the latency of requests from clients of the gateways, in the last seconds.
+// ClientLatency is the latency of requests from all clients, in the last seconds.
 type ClientLatency struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	RequestsPerSecond float64                `protobuf:"fixed64,1,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
