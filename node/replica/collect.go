@@ -42,6 +42,10 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			continue // until the promise is durable (rule 6), or until the jump; syncedTo or jumpIfReady marks it as due again
 		}
 		allowance, paced := c.allowance(p, m, f.Pace)
+		windowed := c.isBacklog(p, m, f)
+		if windowed && q.backlog.shut(c.now) {
+			allowance, paced = 0, false
+		}
 		if allowance == 0 && m.knows || !m.skipsLog(p, f) && !q.hasEntries(&c.loader, p, m, allowance) {
 			m.due = true
 			q.due = append(q.due, p)
@@ -58,6 +62,9 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			return false, err
 		}
 		room -= used
+		if windowed {
+			q.backlog.send(c.now, used)
+		}
 		switch {
 		case paced:
 			m.seen = p.last
@@ -72,7 +79,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	}
 	clear(due)
 	q.spare = due[:0]
-	q.log.afterFrame(&c.loader, room > 0, c.cfg.MaxFrameBytes, func() { c.wakePeer(q) })
+	q.log.afterFrame(&c.loader, room > 0, c.loadBytes(f), func() { c.wakePeer(q) })
 	q.collectMessages(f, room)
 	q.messagesFirst = q.messages.len() > 0 && len(f.Messages) == 0
 	return len(q.due) > held || q.messages.len() > 0, nil

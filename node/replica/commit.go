@@ -78,6 +78,7 @@ func (c *Core) syncedTo(position uint64) {
 
 // receiveAck processes the ack of a member: its progress, the lease that it grants, and the commits that follow.
 func (c *Core) receiveAck(q *peer, a *Ack) {
+	c.arrived(q, a.SentAt)
 	p := c.partitions[a.Partition]
 	if p == nil || !p.isPrimary() {
 		return

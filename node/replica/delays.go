@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kringdb/kring/ring"
@@ -57,12 +58,8 @@ type peerDelays struct {
 	shortest Time // round trip of a beacon since the last TakeDelays; 0: none
 }
 
-// answered notes the round trip of a beacon.
-func (d *peerDelays) answered(took Time) {
-	if took = max(took, 1); d.shortest == 0 || took < d.shortest {
-		d.shortest = took
-	}
-}
+// shorter returns the shorter of two round trips. known is 0 if there was none.
+func shorter(known, took Time) Time { return min(took, cmp.Or(known, took)) }
 
 // logged notes that p's newest entry is due to m. The delay of an ordinary joiner says nothing, because its pace may hold it
 // back. A sidelined joiner is measured, so that the coordinators see when it is well again.

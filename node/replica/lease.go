@@ -157,7 +157,9 @@ func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
 	if sent.number != a.Number {
 		return
 	}
-	q.delays.answered(c.now - sent.sentAt)
+	took := max(c.now-sent.sentAt, 1)
+	q.delays.shortest, q.backlog.roundTrip = shorter(q.delays.shortest, took), shorter(q.backlog.roundTrip, took)
+	c.arrived(q, sent.sentAt)
 	if sent.listed == nil {
 		return
 	}

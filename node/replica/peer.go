@@ -23,6 +23,7 @@ type peer struct {
 	given     int  // partitions handed to it by this node
 	sidelined bool // see Sideline
 	delays    peerDelays
+	backlog   backlog
 
 	due      []*partition // this node is the primary and has something to send; member.due is set
 	spare    []*partition // the other buffer of due
