@@ -32,6 +32,7 @@ type coordinator struct {
 	table     *ring.Table
 	changed   chan struct{}
 	beats     map[ring.NodeID]*kringv1.HeartbeatRequest // the newest
+	measured  uint64                                    // requests in the latencies of all heartbeats
 	beatAt    map[ring.NodeID]time.Time
 	handovers []*kringv1.Handover
 	limits    *kringv1.TransferLimits
@@ -150,6 +151,9 @@ func (m *coordinator) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.beats[ring.NodeID(req.Id)], m.beatAt[ring.NodeID(req.Id)] = req, time.Now()
+	for _, n := range req.GetLatency().GetCounts() {
+		m.measured += n
+	}
 	return &kringv1.HeartbeatResponse{
 		ClusterId: m.settings.ClusterID, TableVersion: m.table.Version, Handovers: m.handovers, TransferLimits: m.limits,
 		NobodyStays: req.Leaving && m.nobodyStays(), Access: m.access, EmptyStorePermitted: req.WantsEmptyStore && m.permits,

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,7 @@ type fetcher struct {
 	waiting  []replica.Fetch // at most one for each partition, because the protocol requests one at a time
 	running  map[ring.PartitionID]*incoming
 	failures map[ring.PartitionID]failures
+	arriving places    // of running
 	storing  int       // of running: they have arrived and wait for the store, so they take no place
 	started  time.Time // of the newest snapshot
 }
@@ -98,13 +100,13 @@ func (f *fetcher) run(ctx context.Context) {
 	}
 }
 
-// next returns a request that can start now, and reserves a place for it. If there is none, after is the time until one
-// can start; 0: wait for due.
+// next returns a request that can start now, and reserves a place for it. The partition with the fewest copies comes first. If
+// there is none, after is the time until one can start; 0: wait for due.
 func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	places := f.node.pacer.atOnce()
-	if len(f.waiting) == 0 || len(f.running)-f.storing >= places || f.storing >= storingPerPlace*places {
+	limit := f.node.pacer.atOnce()
+	if len(f.waiting) == 0 || !f.arriving.free(limit, true) || f.storing >= storingPerPlace*limit {
 		return nil, nil, 0
 	}
 	if wait := f.started.Add(f.node.pacer.fetchesApart()).Sub(now); wait > 0 {
@@ -113,6 +115,7 @@ func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Contex
 	if f.node.disk().ownPressure() == pressureExhausted {
 		return nil, nil, fetchRetryMax
 	}
+	t, best, most := f.node.table.Load(), -1, -1
 	for i, fetch := range f.waiting {
 		if f.running[fetch.Partition] != nil {
 			continue
@@ -123,13 +126,27 @@ func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Contex
 			}
 			continue
 		}
-		f.waiting = append(f.waiting[:i], f.waiting[i+1:]...)
-		in = &incoming{node: f.node, Fetch: fetch}
-		inCtx, in.cancel = context.WithCancel(ctx)
-		f.running[fetch.Partition], f.started = in, now
-		return inCtx, in, 0
+		if missing := missingCopies(t, fetch.Partition); missing > most {
+			best, most = i, missing
+		}
 	}
-	return nil, nil, after
+	if best < 0 || !f.arriving.free(limit, most > 0) {
+		return nil, nil, after
+	}
+	in = &incoming{node: f.node, Fetch: f.waiting[best], repair: most > 0}
+	inCtx, in.cancel = context.WithCancel(ctx)
+	f.waiting = slices.Delete(f.waiting, best, best+1)
+	f.running[in.Partition], f.started = in, now
+	f.arriving.add(1, in.repair)
+	return inCtx, in, 0
+}
+
+// missingCopies returns how many in-sync copies a partition lacks in t, which may be nil.
+func missingCopies(t *ring.Table, id ring.PartitionID) int {
+	if t == nil || t.Partition(id) == nil {
+		return 0
+	}
+	return max(int(t.Settings.Replicas)-len(t.Partition(id).InSync), 0)
 }
 
 // moved cancels the snapshots of partitions that this node no longer joins.
@@ -155,8 +172,9 @@ func (f *fetcher) fetch(ctx context.Context, in *incoming) {
 	defer n.metrics.receiving.Dec()
 	start := time.Now()
 	err := in.run(ctx)
+	f.arrived(in)
 	if err == nil {
-		err = f.store(in)
+		err = in.install.Finish()
 	}
 	n.metrics.transferred("in", err)
 	n.arrivals.ends(fetch.Partition, err == nil)
@@ -164,6 +182,7 @@ func (f *fetcher) fetch(ctx context.Context, in *incoming) {
 		"took", time.Since(start))
 	f.mu.Lock()
 	delete(f.running, fetch.Partition)
+	f.storing--
 	if err == nil {
 		delete(f.failures, fetch.Partition)
 	} else {
@@ -193,17 +212,13 @@ func (f *fetcher) fetch(ctx context.Context, in *incoming) {
 	in.abort()
 }
 
-// store makes a received snapshot durable. Meanwhile the next one may use its place.
-func (f *fetcher) store(in *incoming) error {
-	count := func(n int) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.storing += n
-	}
-	count(1)
-	defer count(-1)
+// arrived frees the place of a snapshot. The next one may use it while the store makes this one durable.
+func (f *fetcher) arrived(in *incoming) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.arriving.add(-1, in.repair)
+	f.storing++
 	wake(f.due)
-	return in.install.Finish()
 }
 
 // incoming is one snapshot that this node receives.
@@ -211,6 +226,7 @@ type incoming struct {
 	replica.Fetch
 	node    *Node
 	cancel  context.CancelFunc
+	repair  bool          // the partition lacked copies when the snapshot started
 	install store.Install // nil until the header has arrived
 	header  *kringv1.SnapshotHeader
 	sum     *itemSum

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 func TestSnapshotsReuseConnections(t *testing.T) {
@@ -49,6 +50,34 @@ func TestFetchesAreSpreadAndLimited(t *testing.T) {
 	require.False(t, starts(4*time.Millisecond))
 	require.True(t, starts(5*time.Millisecond))
 	require.False(t, starts(time.Second), "both places are taken")
-	f.storing = 1
+	f.arrived(f.running[1])
 	require.True(t, starts(time.Second))
+}
+
+func TestFetchesBeginWithTheFewestCopies(t *testing.T) {
+	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, pacer: newPacer()}
+	table := &ring.Table{Settings: ring.Settings{Replicas: 3}}
+	for id, copies := range []int{3, 3, 2, 1} {
+		table.Partitions = append(table.Partitions, ring.Partition{ID: ring.PartitionID(id), InSync: make([]ring.Replica, copies)})
+	}
+	n.table.Store(table)
+	n.pacer.tell(&kringv1.TransferLimits{Transfers: 1})
+	f := newFetcher(n)
+	next := func() *incoming {
+		_, in, _ := f.next(t.Context(), time.Now())
+		return in
+	}
+	f.add([]replica.Fetch{{Partition: 0}})
+	move := next()
+	f.add([]replica.Fetch{{Partition: 1}, {Partition: 2}, {Partition: 3}})
+	for _, id := range []ring.PartitionID{3, 2} {
+		repair := next()
+		require.NotNil(t, repair, "the move holds up no repair")
+		require.Equal(t, id, repair.Partition)
+		require.Nil(t, next(), "one repair at a time")
+		f.arrived(repair)
+	}
+	require.Nil(t, next(), "one move at a time")
+	f.arrived(move)
+	require.EqualValues(t, 1, next().Partition)
 }

@@ -34,10 +34,25 @@ type pacer struct {
 	moves   *rate.Limiter // for rebalancing and drains
 	repairs *rate.Limiter
 	repair  map[ring.PartitionID]bool // the partitions that use the bucket for repairs
-	places  int
-	taken   int           // places in use
+	places  int                       // for snapshots that this node sends
+	taken   places
 	changed chan struct{} // closed and replaced when limits change or a place becomes free
 	told    *kringv1.TransferLimits
+}
+
+// places counts the snapshots in transfer.
+type places struct{ all, repairs int }
+
+// free reports whether another snapshot may start. A repair waits only for other repairs, because a move may be very slow.
+func (p *places) free(limit int, repair bool) bool {
+	return p.all < limit || repair && p.repairs < limit
+}
+
+func (p *places) add(n int, repair bool) {
+	p.all += n
+	if repair {
+		p.repairs += n
+	}
 }
 
 func newPacer() *pacer {
@@ -156,21 +171,21 @@ func (p *pacer) wait(ctx context.Context, id ring.PartitionID, bytes int, every 
 	}
 }
 
-// place takes one of the places for sending a snapshot. It waits at most placePatience for a free one. release frees
+// place takes one of the places for sending a snapshot of a partition. It waits at most placePatience for a free one. release frees
 // the place.
-func (p *pacer) place(ctx context.Context) (release func(), err error) {
+func (p *pacer) place(ctx context.Context, id ring.PartitionID) (release func(), err error) {
 	timer := time.NewTimer(placePatience)
 	defer timer.Stop()
 	for {
 		p.mu.Lock()
-		changed := p.changed
-		free := p.taken < p.places
+		changed, repair := p.changed, p.repair[id]
+		free := p.taken.free(p.places, repair)
 		if free {
-			p.taken++
+			p.taken.add(1, repair)
 		}
 		p.mu.Unlock()
 		if free {
-			return p.leave, nil
+			return func() { p.leave(repair) }, nil
 		}
 		select {
 		case <-ctx.Done():
@@ -182,10 +197,10 @@ func (p *pacer) place(ctx context.Context) (release func(), err error) {
 	}
 }
 
-func (p *pacer) leave() {
+func (p *pacer) leave(repair bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.taken--
+	p.taken.add(-1, repair)
 	p.announce()
 }
 
@@ -203,11 +218,11 @@ func (p *pacer) fetchesApart() time.Duration {
 	return time.Duration(p.told.GetFetchesApartMicros()) * time.Microsecond
 }
 
-// yieldsToClients reports whether the coordinators pace transfers for the sake of clients, and this node sends no repair.
+// yieldsToClients reports whether the coordinators pace transfers for the sake of clients.
 func (p *pacer) yieldsToClients() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.told.GetFetchesApartMicros() > 0 && len(p.repair) == 0
+	return p.told.GetFetchesApartMicros() > 0
 }
 
 // linkPace applies the limits to what one link sends. It records how long something has to be held back.

@@ -98,19 +98,19 @@ func TestPlacesForSnapshots(t *testing.T) {
 		p := newPacer()
 		var leave []func()
 		for range defaultTransfers {
-			release, err := p.place(t.Context())
+			release, err := p.place(t.Context(), 0)
 			require.NoError(t, err)
 			leave = append(leave, release)
 		}
 		begun := time.Now()
-		_, err := p.place(t.Context())
+		_, err := p.place(t.Context(), 0)
 		require.Equal(t, kverr.Busy, kverr.CodeOf(err))
 		require.Equal(t, placePatience, time.Since(begun))
 
 		got := make(chan time.Duration, 2)
 		wait := func() {
 			begun := time.Now()
-			_, err := p.place(t.Context())
+			_, err := p.place(t.Context(), 0)
 			got <- time.Since(begun)
 			require.NoError(t, err)
 		}
@@ -125,10 +125,27 @@ func TestPlacesForSnapshots(t *testing.T) {
 		require.Equal(t, defaultTransfers+1, p.atOnce())
 		p.tell(&kringv1.TransferLimits{Transfers: 1})
 		leave[1]()
-		_, err = p.place(t.Context())
+		_, err = p.place(t.Context(), 0)
 		require.Equal(t, kverr.Busy, kverr.CodeOf(err), "two are being sent, which is one too many already")
 		p.tell(&kringv1.TransferLimits{})
 		require.Equal(t, defaultTransfers, p.atOnce())
+	})
+}
+
+func TestRepairWaitsForNoMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer()
+		p.tell(&kringv1.TransferLimits{Transfers: 1, Repairs: []uint32{1}, FetchesApartMicros: 1})
+		require.True(t, p.yieldsToClients(), "also during a repair")
+		_, err := p.place(t.Context(), 0)
+		require.NoError(t, err)
+		release, err := p.place(t.Context(), 1)
+		require.NoError(t, err)
+		_, err = p.place(t.Context(), 1)
+		require.Equal(t, kverr.Busy, kverr.CodeOf(err), "the limit holds for repairs too")
+		release()
+		_, err = p.place(t.Context(), 1)
+		require.NoError(t, err)
 	})
 }
 

@@ -31,7 +31,7 @@ func (n *Node) Snapshot(req *kringv1.SnapshotRequest, stream grpc.ServerStreamin
 	if refusal != nil {
 		return kverr.ToGRPC(refusal)
 	}
-	release, err := n.pacer.place(stream.Context())
+	release, err := n.pacer.place(stream.Context(), ring.PartitionID(req.Partition))
 	if err != nil {
 		return kverr.ToGRPC(err)
 	}

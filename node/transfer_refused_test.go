@@ -83,12 +83,12 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	require.Zero(t, source.node.pacer.inUse(), "none of them took a place")
 
 	for range defaultTransfers {
-		_, err := source.node.pacer.place(t.Context())
+		_, err := source.node.pacer.place(t.Context(), 99) // no repair
 		require.NoError(t, err)
 	}
 	require.Equal(t, kverr.Busy, refusal(t, source, req))
 	for range defaultTransfers {
-		source.node.pacer.leave()
+		source.node.pacer.leave(false)
 	}
 	stream, err := kringv1.NewPeerServiceClient(dial(t, source.node)).Snapshot(t.Context(), req)
 	require.NoError(t, err)
@@ -101,7 +101,7 @@ func TestSnapshotsAreRefused(t *testing.T) {
 func (p *pacer) inUse() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.taken
+	return p.taken.all
 }
 
 // other returns an in-sync replica that is not the primary.
