@@ -91,9 +91,9 @@ func (o changeLimits) command() *cobra.Command {
 const limitsHelp = `Change the limits of transfers, even of running ones. Limits that you do not give stay as they are. Without flags, the
 command prints the limits.
 
-Rates are in bytes a second: 20M is 20 MiB. The guard slows transfers down while the clients' p99 latency at the
-gateways is above --guard-p99. 0 means 3 times the p99 before the transfers began, at least 20 ms. The guard never
-reduces repair of partitions with too few copies below --repair-floor.`
+Rates are in bytes a second: 20M is 20 MiB. The guard slows transfers down while the clients' p99 latency is
+above --guard-p99. 0 means 3 times the p99 before the transfers began, at least 20 ms. Repair of partitions with too
+few copies slows down only above twice that limit, and never below --repair-floor.`
 
 func newLimits() *cobra.Command {
 	var (

@@ -37,7 +37,7 @@ func newPlant(requests float64, p99 func(float64) float64) *plant {
 // run advances the time and returns the share at each heartbeat.
 func (p *plant) run(d time.Duration) (shares []float64) {
 	const beat = 200 * time.Millisecond
-	told := p.guard.share // nodes receive it with their next heartbeat
+	told := p.guard.moves.part // nodes receive it with their next heartbeat
 	for i := 0; i < int(d/beat); i++ {
 		p.now = p.now.Add(beat)
 		moved := 0.0
@@ -45,9 +45,9 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			moved = told
 		}
 		p.window.add(p.latencies(p.p99(moved), beat), p.now)
-		told = p.guard.share
+		told = p.guard.moves.part
 		if i%3 != 0 { // the leader looks at every third heartbeat
-			shares = append(shares, p.guard.share)
+			shares = append(shares, p.guard.moves.part)
 			continue
 		}
 		p.guard.look(guardLook{
@@ -55,7 +55,7 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			recent: p.window.waited(time.Time{}, p.now, 0),
 			fresh:  p.window.waited(p.guard.evidenceFrom(), p.now, p.guard.threshold),
 		})
-		shares = append(shares, p.guard.share)
+		shares = append(shares, p.guard.moves.part)
 	}
 	return shares
 }
@@ -109,7 +109,7 @@ func TestGuardConverges(t *testing.T) {
 		require.Greater(t, settled[len(settled)*5/100], right/4, "hardly ever far below: %s", at)
 		p.moving = false
 		p.run(guardPatience)
-		require.InDelta(t, guardBegin, p.guard.share, 1e-9, "the next begin slowly, too: %s", at)
+		require.InDelta(t, guardBegin, p.guard.moves.part, 1e-9, "the next begin slowly, too: %s", at)
 	}
 }
 
@@ -119,16 +119,16 @@ func TestGuardFloorAndSettings(t *testing.T) {
 	p.moving = true
 	p.run(10 * time.Second)
 	require.InDelta(t, 30, float64(p.guard.threshold.Microseconds())/1000, 8)
-	require.InDelta(t, guardFloor, p.guard.share, 1e-9, "never below the floor")
+	require.InDelta(t, guardFloor, p.guard.moves.part, 1e-9, "never below the floor")
 
 	p.settings = &kringv1.Guard{P99Micros: 400_000}
 	p.run(2 * time.Minute)
 	require.Equal(t, 400*time.Millisecond, p.guard.threshold)
-	require.InDelta(t, 0.02, p.guard.share, 0.01)
+	require.InDelta(t, 0.02, p.guard.moves.part, 0.01)
 
 	p.settings = &kringv1.Guard{Off: true}
 	p.run(time.Second)
-	require.InDelta(t, 1, p.guard.share, 1e-9)
+	require.InDelta(t, 1, p.guard.moves.part, 1e-9)
 	require.Zero(t, p.guard.threshold)
 }
 
@@ -137,7 +137,7 @@ func TestGuardLetsGoWithoutClients(t *testing.T) {
 	p := newPlant(5, func(float64) float64 { return 1000 })
 	p.moving = true
 	p.run(10 * time.Second)
-	require.InDelta(t, 1, p.guard.share, 1e-9)
+	require.InDelta(t, 1, p.guard.moves.part, 1e-9)
 	p.requests = 30
 	p.run(10 * time.Second)
 	require.True(t, p.guard.guarding)
@@ -159,7 +159,7 @@ func TestGuardOfANewLeader(t *testing.T) {
 	}
 	p.run(90 * time.Second)
 	require.InDelta(t, 49, float64(p.guard.threshold.Microseconds())/1000, 10)
-	require.Greater(t, p.guard.share, 2*guardBegin)
+	require.Greater(t, p.guard.moves.part, 2*guardBegin)
 }
 
 // If something else causes the latency, transfers do not stay slow permanently.
@@ -171,10 +171,10 @@ func TestGuardRenewsWhatIsUsual(t *testing.T) {
 	p.run(time.Minute)
 	calm = 40 // the load rises for another reason
 	p.run(20 * time.Second)
-	require.InDelta(t, guardFloor, p.guard.share, 1e-9)
+	require.InDelta(t, guardFloor, p.guard.moves.part, 1e-9)
 	p.run(2 * time.Minute)
 	require.InDelta(t, 40*guardTolerance, float64(p.guard.threshold.Microseconds())/1000, 15)
-	require.Greater(t, p.guard.share, 0.1)
+	require.Greater(t, p.guard.moves.part, 0.1)
 }
 
 // A failure just before a repair does not count as the baseline.

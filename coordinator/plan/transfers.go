@@ -37,6 +37,7 @@ type Moves struct {
 	recent   clientWait
 	settings *kringv1.Rebalance
 	repairs  map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by the node of their primary; sorted
+	need     need                     // of the transfers at the last look
 	pace     Pace
 }
 
@@ -55,14 +56,14 @@ type transfer struct {
 }
 
 // NewMoves returns Moves without transfers.
-func NewMoves() *Moves { return &Moves{nodes: map[ring.NodeID]*movingNode{}, guard: guard{share: 1}} }
+func NewMoves() *Moves { return &Moves{nodes: map[ring.NodeID]*movingNode{}, guard: newGuard()} }
 
 // Forget drops everything, because this coordinator has gained or lost leadership.
 func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.guard, m.guarded = guard{share: 1}, time.Time{}
+	m.guard, m.guarded = newGuard(), time.Time{}
 	m.moved, m.looked, m.version, m.recent, m.settings, m.repairs = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
@@ -123,11 +124,12 @@ func (m *Moves) Due(t *ring.Table, now time.Time) bool {
 
 // Look runs the guard and computes the limits for the answers to heartbeats. settings must have no zero fields.
 func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now time.Time) {
-	repairs := repairsOf(t, v)
+	repairs, needs := repairsOf(t, v)
 	m.pace.look(t, now)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.looked, m.version, m.settings, m.repairs = now, t.Version, settings, repairs
+	m.need = m.highest(needs, now)
 	for id, n := range m.nodes {
 		if now.Sub(n.at) > nodeForgets && t.Member(id) == nil {
 			delete(m.nodes, id)
@@ -139,14 +141,28 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	m.guarded, m.recent = now, m.clients.waited(time.Time{}, now, 0)
 	m.guard.look(guardLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
-		recent: m.recent, fresh: m.clients.waited(m.guard.evidenceFrom(), now, m.guard.threshold),
+		need: m.need, recent: m.recent, fresh: m.clients.waited(m.guard.evidenceFrom(), now, m.guard.threshold),
+		harmed: m.clients.waited(m.guard.evidenceFrom(), now, repairTolerance*m.guard.threshold),
 	})
+}
+
+// highest returns the highest need among the transfers that nodes report. A joiner that is down or stands by reports none. The
+// caller must hold mu.
+func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest need) {
+	for _, n := range m.nodes {
+		for id := range n.transfers {
+			if now.Sub(n.at) <= transferForgets {
+				highest = max(highest, needs[id])
+			}
+		}
+	}
+	return highest
 }
 
 // repairsOf returns the partitions that have a joiner and fewer live in-sync copies than planned. They are grouped by
 // the node of their primary, which sends the data to joiners.
-func repairsOf(t *ring.Table, v View) map[ring.NodeID][]uint32 {
-	repairs := map[ring.NodeID][]uint32{}
+func repairsOf(t *ring.Table, v View) (repairs map[ring.NodeID][]uint32, needs map[ring.PartitionID]need) {
+	repairs, needs = map[ring.NodeID][]uint32{}, map[ring.PartitionID]need{}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		if len(p.Joining) == 0 {
@@ -160,9 +176,13 @@ func repairsOf(t *ring.Table, v View) map[ring.NodeID][]uint32 {
 		}
 		if living < int(t.Settings.Replicas) {
 			repairs[p.Primary.Node] = append(repairs[p.Primary.Node], uint32(p.ID))
+			needs[p.ID] = needRepair
+		}
+		if living < int(t.Settings.MinInSync) {
+			needs[p.ID] = needWrites
 		}
 	}
-	return repairs
+	return repairs, needs
 }
 
 // fetchesApart spreads the small copies that one decision starts, while clients send requests. If a node took them all at once,
@@ -176,7 +196,12 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	if m.settings == nil {
 		return nil
 	}
-	rate := float64(m.settings.GetNodeBytesPerSecond()) * m.guard.share
+	full, places := float64(m.settings.GetNodeBytesPerSecond()), m.guard.moves.part
+	rate := full * m.guard.moves.part
+	repair := max(rate, min(repairAmple*m.guard.repairs.part, full))
+	if m.need >= needRepair {
+		rate, places = rate/2, max(places, m.guard.repairs.part) // repairs stay faster than moves
+	}
 	var apart time.Duration
 	if m.guard.watching {
 		apart = fetchesApart
@@ -184,21 +209,11 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	return &kringv1.TransferLimits{
 		FetchesApartMicros:   uint32(apart.Microseconds()),
 		BytesPerSecond:       max(uint64(rate), 1), // 0 would mean no limit
-		RepairBytesPerSecond: max(uint64(rate), m.settings.GetRepairFloorBytesPerSecond(), 1),
-		Transfers:            m.atOnce(),
-		Repairs:              m.repairs[id],
+		RepairBytesPerSecond: max(uint64(repair), m.settings.GetRepairFloorBytesPerSecond(), 1),
+		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
+		Transfers: max(uint32(float64(m.settings.GetTransfersPerNode())*places), 1),
+		Repairs:   m.repairs[id],
 	}
-}
-
-// atOnce returns how many snapshots a node may send at once, and receive at once. The guard's share applies to that number too.
-// The rate alone would not protect the link of a joiner, because it limits each of many senders. During a repair, all places
-// stay open, so that no slow move holds the only one. The caller must hold mu.
-func (m *Moves) atOnce() uint32 {
-	all := m.settings.GetTransfersPerNode()
-	if len(m.repairs) > 0 {
-		return all
-	}
-	return max(uint32(float64(all)*m.guard.share), 1)
 }
 
 // Report adds the transfers and the state of the guard to resp. A transfer has a reason only if its partition lacks
@@ -207,7 +222,7 @@ func (m *Moves) Report(resp *kringv1.GetRebalanceResponse, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	resp.Transfers, resp.BytesPerSecond = m.transfers(now), m.bytesPerSecond(now)
-	resp.GuardShare, resp.GuardP99Micros = m.guard.share, uint64(m.guard.threshold.Microseconds())
+	resp.GuardShare, resp.GuardP99Micros = m.guard.moves.part, uint64(m.guard.threshold.Microseconds())
 	resp.Clients = &kringv1.ClientLatency{
 		RequestsPerSecond: m.recent.perSecond, ErrorsPerSecond: m.recent.errors,
 		P50Micros: uint64(m.recent.p50.Microseconds()), P99Micros: uint64(m.recent.p99.Microseconds()),

@@ -87,8 +87,7 @@ func TestMovesAreReported(t *testing.T) {
 	require.Empty(t, r.Transfers)
 }
 
-// TestLimits raises client latency during transfers. All rates must fall, and the rate for repairs must stop at its
-// floor.
+// TestLimits raises client latency during moves. Their rate must fall, and repairs must be able to begin faster.
 func TestLimits(t *testing.T) {
 	table, source, other := movesTable(t)
 	m := NewMoves()
@@ -120,7 +119,7 @@ func TestLimits(t *testing.T) {
 	look(viewOf(table, Healthy), 30, 20_000, moving)
 	l = m.Limits(other)
 	require.InDelta(t, state.DefaultNodeBytesPerSecond*guardFloor, float64(l.BytesPerSecond), 2)
-	require.EqualValues(t, state.DefaultRepairFloorBytesPerSecond, l.RepairBytesPerSecond)
+	require.EqualValues(t, repairAmple*repairBegin, l.RepairBytesPerSecond)
 	var r kringv1.GetRebalanceResponse
 	m.Report(&r, now)
 	require.InEpsilon(t, guardFloor, r.GuardShare, 1e-6)
@@ -131,13 +130,50 @@ func TestLimits(t *testing.T) {
 	look(viewOf(table, Failed, "n2"), 1, 20_000, moving)
 	require.Equal(t, []uint32{1}, m.Limits(other).Repairs, "one of its copies has failed")
 	require.Positive(t, m.Limits("n5").BytesPerSecond)
-	require.EqualValues(t, state.DefaultTransfersPerNode, m.Limits("n4").Transfers, "a repair waits for no move")
 
 	table.Partitions[0].Joining = nil
 	look(viewOf(table, Healthy), 1, 20_000, moving)
 	require.EqualValues(t, 1, m.Limits("n4").Transfers, "the joiner fetches from one sender at a time")
 	look(viewOf(table, Healthy), 90, 1000, moving)
 	require.EqualValues(t, state.DefaultTransfersPerNode, m.Limits("n4").Transfers)
+}
+
+// TestRepairsRespectClients has only Go clients, whose latencies a node reports.
+func TestRepairsRespectClients(t *testing.T) {
+	table, source, _ := movesTable(t)
+	m, settings, now, view := NewMoves(), movesSettings(), movesBegun, viewOf(table, Healthy)
+	m.Forget(now)
+	settings.Guard.P99Micros = 10_000
+	after := func(seconds int, micros uint64) (l *kringv1.TransferLimits) {
+		for range 5 * seconds {
+			now = now.Add(200 * time.Millisecond)
+			beat := movesBeat("n4", 0, 0, &kringv1.TransferProgress{Partition: 0}, &kringv1.TransferProgress{Partition: 1})
+			beat.Latency = &kringv1.LatencyCounts{UpperMicros: []uint64{micros}, Counts: []uint64{100}, OverMillis: 200}
+			m.Heard(beat, now)
+			m.Look(table, view, settings, now)
+			l = m.Limits(source)
+			require.GreaterOrEqual(t, l.RepairBytesPerSecond, 2*l.BytesPerSecond, "a repair is always faster than a move")
+		}
+		return l
+	}
+	require.EqualValues(t, state.DefaultNodeBytesPerSecond, after(10, 1000).RepairBytesPerSecond)
+
+	l := after(20, 15_000)
+	require.Less(t, l.BytesPerSecond, uint64(200<<10))
+	require.EqualValues(t, repairAmple, l.RepairBytesPerSecond, "a repair tolerates more latency")
+	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
+
+	l = after(20, 300_000)
+	require.EqualValues(t, 512<<10, l.RepairBytesPerSecond, "it yields, and does not stop")
+	require.EqualValues(t, 1, l.Transfers)
+
+	settings.RepairFloorBytesPerSecond = 3 << 20
+	require.EqualValues(t, 3<<20, after(1, 300_000).RepairBytesPerSecond, "the operator's floor holds")
+
+	view = viewOf(table, Failed, "n2")
+	l = after(5, 300_000)
+	require.EqualValues(t, repairAmple, l.RepairBytesPerSecond, "the clients wait for this repair")
+	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
 }
 
 func TestMeter(t *testing.T) {

@@ -13,7 +13,7 @@ const (
 	DefaultTransfersPerNode          = 8
 	DefaultTransfers                 = 64
 	DefaultNodeBytesPerSecond        = 64 << 20
-	DefaultRepairFloorBytesPerSecond = 8 << 20
+	DefaultRepairFloorBytesPerSecond = 512 << 10
 )
 
 // Limits of the rebalance settings.
