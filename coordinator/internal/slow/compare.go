@@ -26,7 +26,7 @@ func (b bar) over(usual float64) float64 { return b.floor + b.factor*usual }
 
 var (
 	usualBar = bar{floor: 15_000, factor: 4}
-	// A node that receives copies, compacts, or works for a backup is expected to be slower than the others.
+	// A node that has more copies than the others, receives copies, compacts, or works for a backup is expected to be slower.
 	choresBar = bar{floor: 75_000, factor: 4}
 	// A sidelined node has less work, so it must stay below a lower bar to count as well.
 	returnBar = bar{floor: 10_000, factor: 3}
@@ -52,8 +52,6 @@ const (
 	saturated = 60
 	// leastWork is added to the requests a second of each node, because small numbers differ by chance.
 	leastWork = 200
-	// warmsUpFor is how long a node may be slow after a restart. It catches up, and its caches are cold.
-	warmsUpFor = 10 * time.Second
 )
 
 // complaint is the statement of one witness that a node is slow. The times are in microseconds, without distances.
@@ -141,20 +139,16 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 	if own == nil {
 		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
 	}
-	if !own.restarted.IsZero() && c.now.Sub(own.restarted) < warmsUpFor {
-		return nil
-	}
-	size := max(float64(c.copies[id])/c.usualCopies, 1)
+	size := float64(c.copies[id]) / c.usualCopies
 	traffic := (own.work.mean(latest, false) + leastWork) / (c.usualTraffic + leastWork)
 	if max(size, traffic) >= moreWork && own.cpu.mean(latest, false) >= saturated {
 		return nil
 	}
 	for _, win := range slowWindows {
 		b := usualBar
-		if own.chores.above(win.reports, 1) >= win.over-1 { // the chores could explain the slow reports
+		if size >= moreWork || own.chores.above(win.reports, 1) >= win.over-1 { // its work could explain the slow reports
 			b = choresBar
 		}
-		b.floor, b.factor = b.floor*size, b.factor*size*size // queues grow faster than the load that fills them
 		receives := own.transfers.above(win.reports, 1) >= win.over-1
 		if f, _ := c.ask(id, b, win); f != nil && (!receives || !f.queued) {
 			return f

@@ -79,10 +79,9 @@ func (l *link) explained(s signal) float64 {
 
 // witness is what one start of a node has reported.
 type witness struct {
-	boot      uint64
-	at        time.Time // of the newest report
-	restarted time.Time // when the first report of this start arrived; zero: it is not known to be a restart
-	peers     map[ring.NodeID]*link
+	boot  uint64
+	at    time.Time // of the newest report
+	peers map[ring.NodeID]*link
 
 	sync, stall, cpu  series
 	work              series                 // requests a second as a primary

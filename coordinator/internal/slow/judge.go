@@ -80,12 +80,10 @@ func (j *Judge) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 	id := ring.NodeID(req.GetId())
 	if before := j.evidence[id]; before == nil || before.boot != req.GetBootCount() {
-		w := &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*link{}}
 		if before != nil {
-			w.restarted = now
 			j.evidence.forget(id)
 		}
-		j.evidence[id] = w
+		j.evidence[id] = &witness{boot: req.GetBootCount(), peers: map[ring.NodeID]*link{}}
 	}
 	j.evidence.add(id, req, now)
 }

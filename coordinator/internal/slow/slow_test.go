@@ -228,8 +228,11 @@ func TestNoFalseAlarm(t *testing.T) {
 			if c.second == 11 && by == "n3" {
 				c.table().Member("n3").Boot++
 			}
+			c.transfers = nil
 			if c.second < 19 {
-				slowDisk("n3", 500)(by, d, load)
+				c.transfers, d.Chores = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}, by == "n3"
+				slowDisk("n3", 50)(by, d, load)
+				delay(d, true, only("n3", 500))
 			}
 		},
 		"it has a hot key, and its cores are busy": func(c *cluster, by string, d *kringv1.Delays, load *kringv1.Load) {
@@ -266,10 +269,10 @@ func TestMoreWeightRaisesTheBar(t *testing.T) {
 	}
 	table.Version--
 	c.scribe.State.Table = &table
-	c.change = slowDisk("n1", 100)
+	c.change = slowDisk("n1", 60)
 	c.pass(100)
 	require.Empty(t, c.begun)
-	c.change = slowDisk("n1", 500)
+	c.change = slowDisk("n1", 100)
 	require.LessOrEqual(t, c.until("n1"), 5)
 }
 
