@@ -376,6 +376,7 @@ type Frame struct {
 	Pace Pace // set by the caller of Collect; nil: nothing is held back
 	// If the caller of Collect sets PreferSnapshots, joiners without entries fetch snapshots. A joiner fetches only as fast as
 	// its link allows. Entries are pushed by all primaries at once, and delay the clients' writes on that link.
+	// For the same reason, a window then limits the entries for other joiners (backlog.go).
 	PreferSnapshots bool
 }
 
@@ -409,6 +410,7 @@ type Append struct {
 	FetchSnapshot bool            // to a joiner: the log no longer holds entry PrevSeq+1
 	AskEnd        bool            // the ack must report where the log ends
 	Open          bool            // the primary has opened, so nothing above Committed is committed
+	JumpEpoch     ring.Epoch      // to a joiner: after Entries, the log has jumped to SeqFloor in this epoch (jump.go); 0: it has not
 }
 
 // Encoded is an entry with its encoding, which is the same in all logs and messages.

@@ -22,6 +22,7 @@ type peer struct {
 	standing  ring.Member // see Standings
 	sidelined bool        // standing.Aside()
 	delays    peerDelays
+	backlog   backlog
 
 	due      []*partition // this node is the primary and has something to send; member.due is set
 	spare    []*partition // the other buffer of due
