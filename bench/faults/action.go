@@ -187,3 +187,8 @@ func (s *strike) wait(ctx context.Context, d time.Duration) error {
 func (s *strike) everybody() []string {
 	return slices.Concat(s.config.Cluster.Coordinators(), s.config.Cluster.Nodes())
 }
+
+// well returns the given members without the one that has a lasting condition.
+func (s *strike) well(ids []string) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == s.config.Plan.Ill })
+}

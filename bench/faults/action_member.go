@@ -33,7 +33,7 @@ var memberActions = map[Kind]action{
 // clock. It does the same if the running member does not read its clock, because a follower coordinator may have no
 // reason to read it.
 func beginClockJump(ctx context.Context, s *strike) ([]string, error) {
-	all := s.everybody()
+	all := s.well(s.everybody())
 	id := all[s.random.IntN(len(all))]
 	ahead := (time.Hour + time.Duration(s.random.Int64N(int64(clockMost-time.Hour)))).Round(time.Minute)
 	if s.random.IntN(2) == 0 {

@@ -29,7 +29,7 @@ const (
 // with a damaged log file. Here all replicas do so at once, so a watch that resumes may get a reset.
 func flipEverywhere(ctx context.Context, s *strike) ([]string, error) {
 	s.allowResets()
-	nodes, repairs := s.config.Cluster.Nodes(), s.config.Repairs
+	nodes, repairs := s.well(s.config.Cluster.Nodes()), s.config.Repairs
 	written, before := make(map[string][]byte), make(map[string]uint64)
 	for _, id := range nodes {
 		var err error

@@ -95,7 +95,7 @@ type Plan struct {
 	HotKeys int
 	// First are the kinds that begin each round, if they are among Kinds. So even a short run has them.
 	First []Kind
-	// Ill is a node with a lasting condition; empty: none. Only faults of all nodes strike it, because it may have no copies.
+	// Ill is a node with a lasting condition; empty: none. It comes last in Planned.Nodes, because it may have no copies.
 	Ill string
 	// Lease is the lease time of the cluster. Default 1 s.
 	Lease time.Duration
