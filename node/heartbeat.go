@@ -67,6 +67,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		SilentPeers:  n.silentPeers(),
 		Leaving:      n.leaving.Load(),
 
+		Latency:               n.directWaits.take(next.at.Sub(last.at)),
 		Transfers:             n.transfersTold(),
 		TransferBytesSent:     n.transferSent.Load(),
 		TransferBytesReceived: n.transferReceived.Load(),
@@ -74,6 +75,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		BackingUp:             n.backups.active.Swap(false),
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
+		Standbys:              n.standbys(),
 		RefusingPeers:         n.refusingPeers(),
 		CopySizes:             n.surveyor.report(),
 	}
@@ -85,7 +87,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now())...)
 	n.checker.report(req)
-	n.delays.report(req, n.engine, &stats, next.at)
+	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
 	n.repairer.report(req, stats)
 	*last = next
 	return req
@@ -105,7 +107,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	}
 	n.learnAccess(resp)
 	n.compareClocks(sent, n.engine.now(), resp.GetClocks())
-	n.heard.Store(&heard{at: time.Now(), version: resp.GetTableVersion()})
+	n.heard.Store(&heard{at: time.Now(), version: resp.GetTableVersion(), behind: resp.GetBehind()})
 	if req.GetLeaving() && resp.GetNobodyStays() {
 		wake(n.alone)
 	}
@@ -173,6 +175,21 @@ func (n *Node) stalls() []*kringv1.Stall {
 			out = append(out, groups[cause])
 		}
 		groups[cause].Partitions = append(groups[cause].Partitions, uint32(s.Partition))
+	}
+	return out
+}
+
+// standbys returns the standbys that follow this node's logs closely.
+func (n *Node) standbys() (out []*kringv1.Standby) {
+	n.engine.mu.Lock()
+	following := n.engine.core.Standbys()
+	n.engine.mu.Unlock()
+	for id, partitions := range following {
+		s := &kringv1.Standby{NodeId: string(id)}
+		for _, p := range partitions {
+			s.Partitions = append(s.Partitions, uint32(p))
+		}
+		out = append(out, s)
 	}
 	return out
 }

@@ -154,7 +154,13 @@ func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
 		q.delays.beacon.stop(c.now)
 	}
 	sent := &q.beacons[a.Number%outstandingBeacons]
-	if sent.number != a.Number || sent.listed == nil {
+	if sent.number != a.Number {
+		return
+	}
+	took := max(c.now-sent.sentAt, 1)
+	q.delays.shortest, q.backlog.roundTrip = shorter(q.delays.shortest, took), shorter(q.backlog.roundTrip, took)
+	c.arrived(q, sent.sentAt)
+	if sent.listed == nil {
 		return
 	}
 	until := sent.sentAt.add(c.cfg.Lease)

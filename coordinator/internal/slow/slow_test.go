@@ -228,8 +228,11 @@ func TestNoFalseAlarm(t *testing.T) {
 			if c.second == 11 && by == "n3" {
 				c.table().Member("n3").Boot++
 			}
+			c.transfers = nil
 			if c.second < 19 {
-				slowDisk("n3", 500)(by, d, load)
+				c.transfers, d.Chores = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}, by == "n3"
+				slowDisk("n3", 50)(by, d, load)
+				delay(d, true, only("n3", 500))
 			}
 		},
 		"it has a hot key, and its cores are busy": func(c *cluster, by string, d *kringv1.Delays, load *kringv1.Load) {
@@ -266,10 +269,10 @@ func TestMoreWeightRaisesTheBar(t *testing.T) {
 	}
 	table.Version--
 	c.scribe.State.Table = &table
-	c.change = slowDisk("n1", 100)
+	c.change = slowDisk("n1", 60)
 	c.pass(100)
 	require.Empty(t, c.begun)
-	c.change = slowDisk("n1", 500)
+	c.change = slowDisk("n1", 100)
 	require.LessOrEqual(t, c.until("n1"), 5)
 }
 
@@ -385,20 +388,14 @@ func TestOlderLevelOnlyReports(t *testing.T) {
 	require.Contains(t, c.judge.Slow(), ring.NodeID("n3"))
 }
 
-func TestOverdueNeedsSpareNodes(t *testing.T) {
-	for nodes, want := range map[int][]ring.NodeID{3: nil, 4: {"n3"}} {
-		c := newCluster(t, nodes)
-		c.change = slowDisk("n3", 100)
-		c.until("n3")
-		overdue := func(full ring.NodeID) []ring.NodeID {
-			return Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now(), func(id ring.NodeID) bool { return id == full })
-		}
-		c.pass(59)
-		require.Empty(t, overdue(""))
-		c.pass(1)
-		require.Equal(t, want, overdue(""))
-		require.Empty(t, overdue("n1"))
-	}
+func TestOverdue(t *testing.T) {
+	c := newCluster(t, 3)
+	c.change = slowDisk("n3", 100)
+	c.until("n3")
+	c.pass(59)
+	require.Empty(t, Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
+	c.pass(1)
+	require.Equal(t, []ring.NodeID{"n3"}, Overdue(c.table(), c.scribe.State.Sidelining, time.Minute, c.now()))
 }
 
 func TestRoom(t *testing.T) {
