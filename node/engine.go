@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/replica"
@@ -40,6 +42,7 @@ type engine struct {
 	expiring     sync.Mutex  // held during a round of expiry; locked before mu
 	expiryBusy   atomic.Bool // keys have expired in the last rounds
 	expiryRounds int         // rounds that found expired keys; guarded by expiring
+	expiryDelay  prometheus.Histogram
 
 	feeds feeds
 	loads loadQueue
@@ -62,6 +65,8 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 		applies: make(chan struct{}, 1),
 		hurry:   make(chan struct{}, 1),
 		failed:  make(chan error, 1),
+
+		expiryDelay: newExpiryDelay(),
 	}
 	at := clock()
 	e.clock.offset = time.Duration(wallclock.UnixNano(time.Now())) - time.Duration(at)

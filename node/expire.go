@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
@@ -14,7 +16,7 @@ import (
 // Expired keys that no request reads are deleted in the background, each by an entry in the log. A round handles at
 // most expirePartitions·expireKeys keys, and the next round follows soon while there are more. That is at most 200,000
 // keys a second, and fewer if the log is slower (replica.Core.ExpiryDue). A round that finds no expired keys costs a
-// look at a few hundred numbers in memory.
+// look at one number in memory for each partition.
 const (
 	expireEvery = 250 * time.Millisecond
 	expireSoon  = 10 * time.Millisecond
@@ -24,6 +26,13 @@ const (
 	expirePartitions = 16
 	expireKeys       = 128 // of a partition in a round: about 0.2 ms of the protocol's time
 )
+
+func newExpiryDelay() prometheus.Histogram {
+	return prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: "kring_node_expiry_delay_seconds", Help: "Time since the expiry of the oldest key that a primary's search has found.",
+		Buckets: []float64{0.25, 0.5, 1, 2, 5, 30, 300},
+	})
+}
 
 // expireLoop looks for expired keys until ctx ends. An error comes from the store.
 func (e *engine) expireLoop(ctx context.Context) error {
@@ -52,8 +61,8 @@ func (e *engine) expireLoop(ctx context.Context) error {
 	}
 }
 
-// expireRound reports some expired keys to the protocol. It is busy if it has found any, or if more partitions may be
-// due: after a start, all of them are.
+// expireRound reports some expired keys to the protocol. It is busy if it has found any, if stale index records
+// may hide some, or if more partitions may be due: after a start, all of them are.
 func (e *engine) expireRound() (busy bool, err error) {
 	e.expiring.Lock()
 	defer e.expiring.Unlock()
@@ -67,32 +76,37 @@ func (e *engine) expireRound() (busy bool, err error) {
 	due, before := e.core.ExpiryDue(expirePartitions)
 	e.mu.Unlock()
 	for _, p := range due {
-		n, err := e.expire(p, before)
-		found += n
+		n, more, err := e.expire(p, before)
+		found, busy = found+n, busy || more
 		if err != nil {
 			return false, err
 		}
 	}
-	return found > 0 || len(due) == expirePartitions, nil
+	return busy || found > 0 || len(due) == expirePartitions, nil
 }
 
 // expire reports the expired keys of a partition to the protocol. On a follower, its only effect is that the store
-// removes outdated records from its index of expiries.
-func (e *engine) expire(p ring.PartitionID, before uint64) (found int, err error) {
+// removes outdated records from its index of expiries. more says that the search has not reached the present.
+func (e *engine) expire(p ring.PartitionID, before uint64) (found int, more bool, err error) {
 	e.mu.Lock()
 	mark, _ := e.core.AppliedMark(p)
+	primary := e.core.LogsExpiries(p)
 	e.mu.Unlock()
 	due, next, err := e.store.Expired(p, before, expireKeys)
+	more = next != 0 && next <= before
 	if errors.Is(err, repair.ErrConfined) {
 		due, next, err = nil, before, nil // the partition stays due, and reads judge each key's expiry themselves
 	}
 	if err != nil {
-		return 0, fmt.Errorf("node: keys past their expiry cannot be found, so this node stops: %w", err)
+		return 0, false, fmt.Errorf("node: keys past their expiry cannot be found, so this node stops: %w", err)
 	}
 	ev := replica.Expire{Partition: p, Mark: mark, Next: next}
 	for _, x := range due {
 		ev.Keys = append(ev.Keys, replica.Expiring{Key: x.Key, Millis: x.Millis})
 	}
+	if primary && len(due) > 0 {
+		e.expiryDelay.Observe(float64(before-due[0].Millis) / 1000)
+	}
 	e.step(&ev)
-	return len(due), nil
+	return len(due), more, nil
 }

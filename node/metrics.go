@@ -63,7 +63,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 	collectors := append([]prometheus.Collector{
 		answers, m.frames, m.frameRequests, m.peerFrames, m.heartbeatFailures, m.changesAsked, m.changesDecided, m.changesRefused,
 		m.changeFailures, m.transfers, m.sending, m.receiving, transferBytes,
-		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine},
+		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, n.engine.expiryDelay,
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.gauges()...)
 	m.registry = registry

@@ -59,7 +59,10 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	defer n.scans.Add(-1)
 
 	at := n.cfg.Clock()
-	found, failure := scanner.Scan(partitions, rangeOf(req))
+	found, failure := scanner.Scan(partitions, rangeOf(ctx, req))
+	if ctx.Err() != nil {
+		return nil, kverr.ToGRPC(ctx.Err())
+	}
 	if failure != nil {
 		resp := &kringv1.Response{}
 		fillError(resp, failure)
@@ -97,10 +100,10 @@ func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv
 	return &kringv1.ScanResponse{Applied: applied}, nil
 }
 
-func rangeOf(req *kringv1.ScanRequest) store.ScanRange {
+func rangeOf(ctx context.Context, req *kringv1.ScanRequest) store.ScanRange {
 	r := store.ScanRange{
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
-		FirstHash: req.GetFirstHash(), LastHash: req.GetLastHash(), Keys: maxScanKeys, Bytes: scanBytes,
+		FirstHash: req.GetFirstHash(), LastHash: req.GetLastHash(), Keys: maxScanKeys, Bytes: scanBytes, Done: ctx.Done(),
 	}
 	if len(req.GetTo()) > 0 {
 		r.To = req.GetTo()

@@ -71,6 +71,12 @@ func (c *Core) MayHoldExpired(id ring.PartitionID) bool {
 	return p != nil && c.mayHoldExpired(p)
 }
 
+// LogsExpiries reports whether this node is the partition's open primary. Other replicas leave expired keys to that one.
+func (c *Core) LogsExpiries(id ring.PartitionID) bool {
+	p := c.partitions[id]
+	return p != nil && p.role == rolePrimary
+}
+
 func (c *Core) mayHoldExpired(p *partition) bool {
 	from := p.expiresFrom
 	if p.lastExpiring > p.applied {
@@ -108,7 +114,6 @@ func (c *Core) expireReplaced(p *partition, ev *Propose) error {
 }
 
 const (
-	expirySweep     = 256              // partitions checked per call of ExpiryDue
 	expiryAgain     = time.Second      // until a retry, if the expiry could not be logged
 	expiryFollowers = 30 * time.Second // until a retry, if this node is not an open primary
 )
@@ -117,11 +122,11 @@ const (
 // reports the result with Expire. Until then, ExpiryDue does not return the same partition again, unless another key in
 // it expires.
 //
-// Each call checks only a few hundred partitions, in turn. It skips a partition until the entries from its last Expire
+// Each call continues after the last partition that it has returned. It skips a partition until the entries from its last Expire
 // are applied. So the backlog of a partition shrinks as fast as its log accepts entries, and does not fill the log.
 func (c *Core) ExpiryDue(limit int) (due []ring.PartitionID, before uint64) {
 	before = c.millis()
-	for range min(expirySweep, len(c.all)) {
+	for range len(c.all) {
 		if len(due) == limit {
 			break
 		}

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -125,17 +127,62 @@ func (d *disk) sweepAnswers(b *pebble.Batch, batch []Applied) error {
 
 func (d *disk) sweepPartition(b *pebble.Batch, id ring.PartitionID, before uint64, limit int) error {
 	generation := d.generation(id)
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{
-		LowerBound: appendAnswerTime(nil, id, generation, 0, nil), UpperBound: appendAnswerTime(nil, id, generation, before, nil),
-	})
+	from, floor := d.answerFloors.of(id, generation), appendAnswerTime(nil, id, generation, before, nil)
+	if bytes.Compare(from, floor) >= 0 {
+		return nil
+	}
+	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: floor})
 	if err != nil {
 		return dataError(err)
 	}
-	for valid := iter.First(); valid && limit > 0 && err == nil; valid = iter.Next() {
+	for valid := iter.First(); valid && err == nil; valid = iter.Next() {
+		if limit == 0 {
+			floor = bytes.Clone(iter.Key())
+			break
+		}
 		limit--
 		err = d.sweepAnswer(b, id, generation, iter.Key())
 	}
-	return firstError(err, dataError(iter.Error()), dataError(iter.Close()))
+	if err := firstError(err, dataError(iter.Error()), dataError(iter.Close())); err != nil {
+		return err
+	}
+	d.answerFloors.set(id, floor)
+	return nil
+}
+
+// answerFloors has, for each partition, a key below which no T record exists. A sweep begins there, and so does not step over
+// the tombstones of all earlier sweeps. Only the applies of a partition use its floor, and the caller orders those.
+type answerFloors struct {
+	mu   sync.Mutex
+	keys map[ring.PartitionID][]byte
+}
+
+func (f *answerFloors) of(id ring.PartitionID, generation uint32) []byte {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	prefix := appendPrefix(nil, spaceAnswerTime, id, generation)
+	if key := f.keys[id]; bytes.HasPrefix(key, prefix) {
+		return key
+	}
+	return prefix
+}
+
+func (f *answerFloors) set(id ring.PartitionID, key []byte) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.keys == nil {
+		f.keys = make(map[ring.PartitionID][]byte)
+	}
+	f.keys[id] = key
+}
+
+// lower makes room for a new answer of this time. That changes a floor only after a clock has gone back.
+func (f *answerFloors) lower(id ring.PartitionID, millis uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if key := f.keys[id]; key != nil && millis <= binary.BigEndian.Uint64(key[dataKeyPrefixBytes:]) {
+		f.keys[id] = binary.BigEndian.AppendUint64(bytes.Clone(key[:dataKeyPrefixBytes]), millis)
+	}
 }
 
 // sweepAnswer deletes an index record, and also its answer unless a later request has replaced that.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,6 +21,12 @@ const (
 	// urgentSublevels is how many runs of flushed data may wait for a compaction before flushes and compactions stop
 	// pausing. At 12 runs, Pebble blocks writes.
 	urgentSublevels = 6
+	// With so many runs, a compaction without room stops the store. It would otherwise hang soon.
+	lastSublevels = 11
+	// categoryCompaction is Pebble's name for the writes of compactions.
+	categoryCompaction vfs.DiskWriteCategory = "pebble-compaction"
+	// askRoomEvery is how many bytes a compaction writes between two looks at the free space.
+	askRoomEvery = 64 << 10
 )
 
 // backgroundFS is Pebble's file system. Writers of its tables pause, unless urgent is set.
@@ -27,6 +34,7 @@ type backgroundFS struct {
 	vfs.FS
 	manifest *manifest
 	urgent   *atomic.Bool
+	space    *space      // nil: there are no compactions
 	fatal    func(error) // does not return
 }
 
@@ -42,7 +50,11 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		// Pebble writes its other files while it holds a lock that requests wait for.
 		return file, err
 	}
-	return &backgroundFile{File: file, urgent: f.urgent, resumed: time.Now()}, nil
+	table := &backgroundFile{File: file, urgent: f.urgent, resumed: time.Now()}
+	if category == categoryCompaction && f.space != nil {
+		table.space, table.leave = f.space, f.space.margin()
+	}
+	return table, nil
 }
 
 func (f backgroundFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
@@ -91,9 +103,24 @@ type backgroundFile struct {
 	vfs.File
 	urgent  *atomic.Bool
 	resumed time.Time // end of the last pause
+
+	space   *space // nil: the table is not that of a compaction
+	leave   uint64 // free bytes that the compaction must not take
+	unasked int    // bytes written since the last look at the free space
 }
 
+// errCramped ends a compaction before it fills the disk. Pebble then deletes its output, and loses nothing. So the store can try
+// a compaction without knowing how much of its input is garbage.
+var errCramped = fmt.Errorf("the disk has no room for a compaction: %w", syscall.ENOSPC)
+
 func (f *backgroundFile) Write(b []byte) (int, error) {
+	f.unasked += len(b)
+	if f.space != nil && f.unasked >= askRoomEvery {
+		if !f.space.hasRoom(f.leave + uint64(len(b))) {
+			return 0, errCramped
+		}
+		f.unasked = 0
+	}
 	n, err := f.File.Write(b)
 	worked := time.Since(f.resumed)
 	if worked < workAtOnce {
@@ -109,5 +136,6 @@ func (f *backgroundFile) Write(b []byte) (int, error) {
 
 // judgeUrgency decides after each flush whether flushes and compactions may pause.
 func (d *disk) judgeUrgency() {
-	d.urgent.Store(d.db.Metrics().Levels[0].Sublevels >= urgentSublevels)
+	d.sublevels.Store(d.db.Metrics().Levels[0].Sublevels)
+	d.urgent.Store(d.sublevels.Load() >= urgentSublevels)
 }

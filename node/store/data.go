@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -25,9 +24,10 @@ const filterBitsPerKey = 10
 const dataFormat = pebble.FormatValueSeparation
 
 // openData opens Pebble without a WAL. After a crash, Pebble has the state of its last flush, and the log has the rest.
-// fail is called, perhaps more than once, when Pebble finds damage or fails. For urgent, see backgroundFS. compact
-// is false for data that is only read. The returned options include Pebble's defaults.
-func openData(m *manifest, o Options, urgent *atomic.Bool, fail func(error), compact bool) (*pebble.DB, *pebble.Options, error) {
+// fail is called, perhaps more than once, when Pebble finds damage or fails. For urgent, see backgroundFS. space
+// is nil for data that is only read. The returned options include Pebble's defaults.
+func openData(m *manifest, o Options, urgent *atomic.Bool, space *space, fail func(error)) (*pebble.DB, *pebble.Options, error) {
+	compact := space != nil
 	if err := removeOptions(o.FS, m.dir); err != nil {
 		return nil, nil, err
 	}
@@ -45,7 +45,7 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, fail func(error), com
 	}
 	logger := pebbleLogger{log: o.Logger, fail: fail}
 	options := &pebble.Options{
-		FS:         &backgroundFS{FS: o.FS, manifest: m, urgent: urgent, fatal: func(err error) { logger.Fatalf("%v", err) }},
+		FS:         &backgroundFS{FS: o.FS, manifest: m, urgent: urgent, space: space, fatal: func(err error) { logger.Fatalf("%v", err) }},
 		Cache:      cache,
 		DisableWAL: true,
 		// The default is the oldest format, which has weaker checks.
@@ -141,39 +141,22 @@ type fatalError struct {
 func (e fatalError) Error() string { return "pebble: " + e.what }
 func (e fatalError) Unwrap() error { return e.cause }
 
-// addIndexes adds to b what e writes besides its value: the answer to an idempotent request, the index record of the
-// key's expiry, and the lock or decision of a transaction. now is Applied.Millis.
+// addIndexes adds to b what e writes besides its values: the answer to an idempotent request, and the lock or decision of a
+// transaction. now is Applied.Millis.
 func addIndexes(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.Entry, now uint64, scratch *[]byte) error {
 	if e.Idempotency != nil {
 		if err := addAnswer(b, p, generation, e, now, scratch); err != nil {
 			return err
 		}
 	}
-	if e.Run != nil {
-		if err := addPending(b, p, generation, e, scratch); err != nil {
-			return err
-		}
-	}
-	for i := range e.Parts {
-		if err := addIndexes(b, p, generation, &e.Parts[i], now, scratch); err != nil {
-			return err
-		}
-	}
-	if e.Attributes.ExpiresMillis == 0 || e.Op != entry.OpPut && e.Op != entry.OpExpire {
+	if e.Run == nil {
 		return nil
 	}
-	*scratch = appendExpiryKey((*scratch)[:0], p, generation, e.Attributes.ExpiresMillis, e.Key)
-	if e.Op == entry.OpExpire {
-		return b.Delete(*scratch, nil)
-	}
-	return b.Set(*scratch, nil, nil)
+	return addPending(b, p, generation, e, scratch)
 }
 
 // hasIndexes reports whether addIndexes adds anything for e.
-func hasIndexes(e *entry.Entry) bool {
-	return e.Idempotency != nil || e.Run != nil || e.Attributes.ExpiresMillis != 0 ||
-		slices.ContainsFunc(e.Parts, func(part entry.Entry) bool { return part.Attributes.ExpiresMillis != 0 })
-}
+func hasIndexes(e *entry.Entry) bool { return e.Idempotency != nil || e.Run != nil }
 
 // countData counts the applied records of a partition and computes their digest. It checks each record.
 func (d *disk) countData(iter *pebble.Iterator, c *Copy) error {

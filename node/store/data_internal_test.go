@@ -16,7 +16,7 @@ import (
 func TestLowestLevelHasNoFilter(t *testing.T) {
 	var urgent atomic.Bool
 	o := Options{FS: vfs.NewMem()}.withDefaults()
-	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, func(err error) { t.Error(err) }, true)
+	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
 	for level, o := range options.Levels {
@@ -29,7 +29,7 @@ func TestLowestLevelHasNoFilter(t *testing.T) {
 func TestFormatIsThatOfTheReleases(t *testing.T) {
 	var urgent atomic.Bool
 	o := Options{FS: vfs.NewMem()}.withDefaults()
-	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, func(err error) { t.Error(err) }, true)
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	require.Equal(t, "024", db.FormatMajorVersion().String())
 	require.NoError(t, db.Close())
@@ -46,7 +46,7 @@ func (sizelessFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestUnknownSpaceIsNoFailure(t *testing.T) {
 	var urgent atomic.Bool
 	o := Options{FS: sizelessFS{vfs.NewMem()}}.withDefaults()
-	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, func(err error) { t.Error(err) }, true)
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	for round := range 3 {
 		for i := range 100 {

@@ -53,8 +53,9 @@ type disk struct {
 	closing  atomic.Bool
 	// releasing is set once the log closes. Errors of Pebble then no longer stop the store.
 	releasing  atomic.Bool
-	separating atomic.Bool // the cluster level allows value files
-	urgent     atomic.Bool // Pebble's flushes and compactions must not pause (background.go)
+	separating atomic.Bool  // the cluster level allows value files
+	urgent     atomic.Bool  // Pebble's flushes and compactions must not pause (background.go)
+	sublevels  atomic.Int32 // of Pebble's level 0, after the last flush
 	// open is held shared by calls that use the files, and exclusively by Close.
 	open sync.RWMutex
 
@@ -71,6 +72,7 @@ type disk struct {
 	reclaimer reclaimer
 	collector collector
 	sweeper   sweeper
+	pruner    pruner
 	ingester  ingester
 	files     valueFiles
 	sizes     valueSizes
@@ -82,10 +84,12 @@ type disk struct {
 	excisions excisions
 	// applying is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
 	// both to agree holds it exclusively.
-	applying sync.RWMutex
-	scratch  sync.Pool // of *[]byte
-	cache    valueCache
-	staged   staged
+	applying     sync.RWMutex
+	scratch      sync.Pool // of *[]byte
+	cache        valueCache
+	staged       staged
+	expiries     map[ring.PartitionID]*expiryIndex // guarded by staged.flushing
+	answerFloors answerFloors
 
 	mu         sync.Mutex
 	onSynced   func(Position, error)
@@ -149,16 +153,19 @@ func newDisk(dir string, options Options) *disk {
 	d := &disk{
 		options: options.withDefaults(), dir: dir, fatal: make(chan struct{}),
 		snapshots: make(map[*diskSnapshot]struct{}), installs: make(map[*diskInstall]struct{}),
+		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher.init()
-	d.space.reserve = uint64(d.options.ReserveBytes)
+	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
 	d.collector = collector{
 		store: d, options: &d.options, files: &d.files, sizes: &d.sizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
 		due: make(chan struct{}, 1),
 	}
 	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, due: make(chan struct{}, 1)}
 	d.sweeper.due, d.sweeper.excuse = make(chan struct{}, 1), d.unlessConfined
+	d.sweeper.worn = make(chan struct{}, 1)
+	d.pruner = pruner{disk: d, due: make(chan struct{}, 1)}
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.ingester.ingest = d.ingestTables
 	d.sizes.init()
@@ -264,7 +271,7 @@ func (d *disk) openPebble(isNew bool) (err error) {
 	if err := d.damage.load(d.options.FS, d.dataDir()); err != nil {
 		d.options.Logger.Warn("the list of damaged files is lost; the next check finds them again", "error", err)
 	}
-	d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.urgent, d.failData, true)
+	d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.urgent, &d.space, d.failData)
 	return err
 }
 
@@ -349,6 +356,7 @@ func (d *disk) start() {
 	d.reclaimDeleted()
 	d.collector.start(d.log, d.log.failed)
 	d.sweeper.start(d.db, &d.space, d.options, d.log.fail)
+	d.pruner.start()
 }
 
 func (d *disk) reportSynced(position Position, err error) {
@@ -365,8 +373,15 @@ func (d *disk) onFail(err error) {
 	d.options.OnStop(err)
 }
 
-// failData stops the store because of an error in Pebble, unless it is damage to one table.
+// failData stops the store because of an error in Pebble, unless it is damage to one table, or a compaction that can wait for room.
 func (d *disk) failData(err error) {
+	if errors.Is(err, errCramped) && d.sublevels.Load() < lastSublevels {
+		if !d.space.noteCramped() {
+			d.options.Logger.Warn("deleted keys keep their space, because the disk has no room for a compaction: delete more keys, or free some space",
+				"free_bytes", d.space.free.Load())
+		}
+		return
+	}
 	if !errors.As(err, new(fatalError)) && isConfined(d.confine(err)) {
 		return
 	}
@@ -403,6 +418,7 @@ func (d *disk) Close() (err error) {
 		}()
 	}
 	d.urgent.Store(true)
+	d.pruner.close()
 	d.collector.close()
 	d.sweeper.close()
 	d.flusher.close()

@@ -22,8 +22,8 @@ import (
 //	V file(8)                                       empty: D records may point into this file (separate.go)
 //	S                                               bytes of separated values in each partition (value_sizes.go)
 //
-// An X record is a hint, because it stays when its key is overwritten. Its reader compares it with the D record and
-// deletes it if it is stale (expiry.go). The same holds for T and R.
+// An X record is a hint, because it stays when its key is overwritten. Its readers compare it with the D record and
+// delete it if it is stale (expiry.go). The same holds for T and R.
 const (
 	spaceData       = 'D'
 	spaceExpiry     = 'X'
@@ -123,6 +123,16 @@ func decodeFormat(format byte, dataKey, b []byte, v *Value) error {
 	}
 	v.Value = rest
 	return nil
+}
+
+// expiryOf returns the expiry in a record that has not left the memory, so it skips the checksum. A nil record has none.
+func expiryOf(record []byte) (uint64, error) {
+	if record == nil {
+		return 0, nil
+	}
+	var a entry.Attributes
+	_, err := entry.DecodeAttributes(record[valueHeaderBytes:], &a)
+	return a.ExpiresMillis, err
 }
 
 func valueChecksum(dataKey, body []byte) uint32 {

@@ -117,7 +117,7 @@ func (d *disk) flushAfter() time.Duration {
 	left := len(d.left) > 0
 	d.mu.Unlock()
 	if d.space.full.Load() || left && d.space.scarce() {
-		return min(d.options.FlushEvery, flushEveryFull)
+		return min(d.options.FlushEvery, flushEveryFull) + d.space.cramped()
 	}
 	if files, _ := d.files.usage(); files > 0 {
 		// A few deletes can free much space, but the collector sees only what is flushed.
@@ -207,6 +207,7 @@ func (d *disk) flush(always bool) error {
 	d.reclaimDeleted()
 	d.collector.wake()
 	d.sweeper.wake()
+	d.pruner.wake()
 	d.log.beginRecent(keep)
 	return d.dropPast()
 }

@@ -3,7 +3,10 @@ package store
 import (
 	"bytes"
 	"container/heap"
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
@@ -28,6 +31,8 @@ type ScanRange struct {
 	FirstHash, LastHash uint64
 	Keys                int // at most
 	Bytes               int // of keys and values, at most; but at least one key is returned
+	// If Done is closed, Scan soon returns context.Canceled. nil: never.
+	Done <-chan struct{}
 }
 
 // Scanned is the result of Scan.
@@ -51,6 +56,8 @@ const (
 	scanAtLeast  = 2
 	scanLargest  = 4 << 10 // larger values are read when they are returned
 	scanAllBytes = 8 << 20 // of keys and small values that all partitions hold in memory
+	// scanLooksEvery is the number of keys between two looks at ScanRange.Done.
+	scanLooksEvery = 1024
 )
 
 func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error) {
@@ -67,7 +74,12 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		share: scanAllBytes / max(len(partitions), 1),
 	}
 	out, err := s.run(prefixes)
-	if err = firstError(view.check(err), dataError(view.Close())); err != nil {
+	d.sweeper.noteWaste(s.wasted, s.wasteful)
+	err = view.check(err)
+	switch err = firstError(dataError(view.Close()), err); {
+	case errors.Is(err, context.Canceled):
+		return Scanned{}, err
+	case err != nil:
 		return Scanned{}, d.distrust(fmt.Errorf("listing keys: %w", err))
 	}
 	return out, nil
@@ -132,12 +144,16 @@ type scan struct {
 	iter         *pebble.Iterator
 	chunk, share int // keys and bytes that are read of a partition at a time
 	sources      []*scanSource
+
+	visited  int    // keys
+	wasted   int    // steps over tombstones and overwritten values
+	wasteful []span // the ranges with many of those steps
 }
 
 // scanSource is one partition of a scan.
 type scanSource struct {
 	prefix []byte
-	next   []byte // in Pebble, where to continue; nil: at the begin of the range
+	rest   span // in Pebble: the part of the range that is not read yet
 	keys   []ScannedKey
 	at     int // in keys
 	done   bool
@@ -159,19 +175,20 @@ func (s *scan) Pop() any {
 }
 
 func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
-	s.iter, err = s.view.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceData}, UpperBound: []byte{spaceData + 1}})
+	s.iter, err = s.view.NewIter(nil) // each sets the bounds
 	if err != nil {
 		return out, dataError(err)
 	}
 	defer func() { err = firstError(err, dataError(s.iter.Close())) }()
 	for _, prefix := range prefixes {
-		src := &scanSource{prefix: prefix}
+		src := &scanSource{prefix: prefix, rest: span{slices.Concat(prefix, s.From), prefixEnd(prefix)}}
+		if s.To != nil {
+			src.rest.to = slices.Concat(prefix, s.To)
+		}
 		if s.Count {
-			n, err := s.count(src)
-			if err != nil {
+			if err := s.each(src, func() (bool, error) { out.Count++; return true, nil }); err != nil {
 				return out, err
 			}
-			out.Count += n
 			continue
 		}
 		if err := s.fill(src); err != nil {
@@ -219,32 +236,60 @@ func (s *scan) advance(src *scanSource) error {
 	return nil
 }
 
-// begin moves the iterator to where src continues.
-func (s *scan) begin(src *scanSource) bool {
-	switch {
-	case src.next != nil && s.Reverse:
-		return s.iter.SeekLT(append(src.next, 0)) // src.next itself is the first
-	case src.next != nil:
-		return s.iter.SeekGE(src.next)
-	case !s.Reverse:
-		return s.iter.SeekGE(append(bytes.Clone(src.prefix), s.From...))
-	case s.To == nil:
-		return s.iter.SeekLT(prefixEnd(src.prefix))
+// each calls visit with the iterator at the next keys of src, until visit returns false. src then continues with that key.
+//
+// The iterator has the bounds of the range. Without them, Pebble would step over all tombstones up to the next live key, also over
+// those of other prefixes and partitions.
+func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
+	src.done = true
+	if src.rest.empty() {
+		return nil
 	}
-	return s.iter.SeekLT(append(bytes.Clone(src.prefix), s.To...))
+	read, visited := src.rest, s.visited
+	s.iter.SetBounds(read.from, read.to)
+	s.iter.ResetStats()
+	defer func() {
+		if wasted := int(s.iter.Stats().InternalStats.PointCount) - (s.visited - visited); wasted > wasteOfRange+s.visited-visited {
+			s.wasted, s.wasteful = s.wasted+wasted, append(s.wasteful, read)
+		}
+	}()
+	first, move := s.iter.First, s.iter.Next
+	if s.Reverse {
+		first, move = s.iter.Last, s.iter.Prev
+	}
+	if s.abandoned() {
+		return context.Canceled
+	}
+	for valid := first(); valid; valid = move() {
+		s.visited++
+		if s.visited%scanLooksEvery == 0 && s.abandoned() {
+			return context.Canceled
+		}
+		if !s.hashed(src) {
+			continue
+		}
+		if more, err := visit(); err != nil || !more {
+			src.done = false
+			if s.Reverse {
+				src.rest.to = successor(s.iter.Key())
+				read.from = src.rest.to
+			} else {
+				src.rest.from = bytes.Clone(s.iter.Key())
+				read.to = src.rest.from
+			}
+			return err
+		}
+	}
+	return dataError(s.iter.Error())
 }
 
-// within reports whether the iterator is still at a key of src that is in the range.
-func (s *scan) within(src *scanSource) bool {
-	key := s.iter.Key()
-	if !bytes.HasPrefix(key, src.prefix) {
+func (s *scan) abandoned() bool {
+	select {
+	case <-s.Done:
+		return true
+	default:
 		return false
 	}
-	key = key[len(src.prefix):]
-	if s.Reverse {
-		return bytes.Compare(key, s.From) >= 0
-	}
-	return s.To == nil || bytes.Compare(key, s.To) < 0
 }
 
 // hashed reports whether the hash of the iterator's key is in the range.
@@ -256,39 +301,27 @@ func (s *scan) hashed(src *scanSource) bool {
 	return s.FirstHash <= h && h <= s.LastHash
 }
 
-func (s *scan) move() bool {
-	if s.Reverse {
-		return s.iter.Prev()
-	}
-	return s.iter.Next()
-}
-
 // fill reads the next keys of a partition. src.keys is empty if there are none left.
 func (s *scan) fill(src *scanSource) error {
 	src.keys, src.at = src.keys[:0], 0
 	size := 0
-	valid := s.begin(src)
-	for ; valid && s.within(src); valid = s.move() {
-		if !s.hashed(src) {
-			continue
-		}
+	return s.each(src, func() (bool, error) {
 		if len(src.keys) >= s.chunk || size >= s.share && len(src.keys) > 0 {
-			src.next = append(src.next[:0], s.iter.Key()...)
-			return nil
+			return false, nil
 		}
 		b, err := s.iter.ValueAndErr()
 		if err != nil {
-			return dataError(err)
+			return false, dataError(err)
 		}
 		var f found
 		if err := f.decode(s.iter.Key(), b); err != nil {
-			return err
+			return false, err
 		}
 		k := ScannedKey{Key: bytes.Clone(s.iter.Key()[len(src.prefix):]), Value: f.Value, Size: f.length}
 		k.Value.Value = nil
 		if s.Values && k.Size <= scanLargest {
 			if k.Value.Value, err = s.view.valueOf(&f); err != nil {
-				return err
+				return false, err
 			}
 		}
 		size += len(k.Key) + len(k.Value.Value) + entryOverhead
@@ -296,9 +329,8 @@ func (s *scan) fill(src *scanSource) error {
 			src.keys = make([]ScannedKey, 0, s.chunk)
 		}
 		src.keys = append(src.keys, k)
-	}
-	src.done = true
-	return dataError(s.iter.Error())
+		return true, nil
+	})
 }
 
 // complete reads a value that fill has left out because of its size.
@@ -316,13 +348,4 @@ func (s *scan) complete(src *scanSource, k *ScannedKey) error {
 		k.Value.Value, err = s.view.valueOf(&f)
 	}
 	return firstError(err, dataError(closer.Close()))
-}
-
-func (s *scan) count(src *scanSource) (n uint64, err error) {
-	for valid := s.begin(src); valid && s.within(src); valid = s.move() {
-		if s.hashed(src) {
-			n++
-		}
-	}
-	return n, dataError(s.iter.Error())
 }

@@ -14,7 +14,7 @@ const (
 )
 
 // scheduler starts Pebble's compactions, as many at a time as Pebble allows. Unlike Pebble's own scheduler, it pauses after
-// one has failed in a damaged table. Pebble would repeat that one at once, and take a whole processor until the repair.
+// one has failed in a damaged table, or for lack of room. Pebble would repeat that one at once, and take a whole processor until the repair.
 type scheduler struct {
 	db       pebble.DBForCompaction
 	due      chan struct{} // capacity 1: a waiting compaction may be able to start
@@ -24,8 +24,8 @@ type scheduler struct {
 
 	mu       sync.Mutex // taken after Pebble's locks
 	running  int
-	failure  error // of the last compaction that has failed in a table; nil: none
-	failedAt time.Time
+	failure  error // of the last compaction that has failed in a table, or had no room; nil: none
+	resumeAt time.Time
 }
 
 var _ pebble.CompactionScheduler = (*scheduler)(nil)
@@ -74,7 +74,7 @@ func (s *scheduler) take() (ok bool, pause time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.failure != nil {
-		pause = compactionRetryAfter - time.Since(s.failedAt)
+		pause = time.Until(s.resumeAt)
 	}
 	select {
 	case <-s.stop:
@@ -118,11 +118,15 @@ func (s *scheduler) run() {
 }
 
 func (s *scheduler) compactionEnded(info pebble.CompactionInfo) {
-	if _, inTable := tableOf(info.Err); inTable {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.failure, s.failedAt = info.Err, time.Now()
+	pause := compactionRetryAfter
+	if errors.Is(info.Err, errCramped) {
+		pause = crampedFor
+	} else if _, inTable := tableOf(info.Err); !inTable {
+		return
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failure, s.resumeAt = info.Err, time.Now().Add(pause)
 }
 
 // afterError delays the goroutine that reads the statistics of tables, which Pebble also repeats at once. It must not delay

@@ -158,6 +158,9 @@ func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
 	}
 	for i := range batch {
 		a := &batch[i]
+		if a.Entry.Idempotency != nil {
+			d.answerFloors.lower(a.Partition, answeredAt(a.Entry, a.Millis))
+		}
 		if err := addIndexes(b, a.Partition, d.generation(a.Partition), a.Entry, a.Millis, scratch); err != nil {
 			return nil, firstError(dataError(err), b.Close())
 		}

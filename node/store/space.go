@@ -17,12 +17,14 @@ type space struct {
 	dir     string
 	dataDir string // may be on another disk than dir
 	reserve uint64
+	segment uint64 // Options.SegmentBytes
 	onFull  func() // called each time the disk is found to be full
 	opened  time.Time
 
-	asked atomic.Int64 // nanoseconds since opened
-	free  atomic.Uint64
-	full  atomic.Bool
+	asked        atomic.Int64 // nanoseconds since opened
+	free         atomic.Uint64
+	full         atomic.Bool
+	crampedUntil atomic.Int64 // nanoseconds since opened
 }
 
 // ask asks the disk how much is free.
@@ -61,3 +63,30 @@ func (d *disk) Exhausted() bool {
 // scarce reports whether so little disk space is free that deleted data must be compacted at once. It returns true if
 // the free space is unknown.
 func (s *space) scarce() bool { return s.free.Load() < 2*s.reserve }
+
+// margin returns how much a compaction leaves free for the log and for flushes.
+func (s *space) margin() uint64 {
+	return min(max(s.free.Load()/4, s.segment/rewriteMargin), 2*s.segment)
+}
+
+// hasRoom asks whether the disk of the tables has so many bytes free. It returns true if that is unknown.
+func (s *space) hasRoom(bytes uint64) bool {
+	usage, err := s.fs.GetDiskUsage(s.dataDir)
+	return err != nil || usage.AvailBytes >= bytes
+}
+
+// crampedFor is how long compactions and flushes pause after a compaction had no room. Each flush adds a run to level 0, so
+// the deletes of about two minutes can arrive before the store has to stop (lastSublevels).
+const crampedFor = 10 * time.Second
+
+// noteCramped says that a compaction had no room. It reports whether that had happened in the last minute, too.
+func (s *space) noteCramped() (again bool) {
+	now := time.Since(s.opened)
+	before := time.Duration(s.crampedUntil.Swap(int64(now + crampedFor)))
+	return before != 0 && now < before+time.Minute
+}
+
+// cramped returns how long the pause after a compaction without room still lasts.
+func (s *space) cramped() time.Duration {
+	return max(time.Duration(s.crampedUntil.Load())-time.Since(s.opened), 0)
+}

@@ -26,7 +26,8 @@ import (
 //     no apply is in progress (holdApplies).
 //   - A flush of the store (flush.go) first notes how far each partition is applied. Then it flushes all staged data,
 //     and only then does it write the M records. The deletion of old generations comes last.
-//   - Index records, answers, locks and decisions are not staged. The same apply writes them to Pebble, after it has staged the data that
+//   - A value's record in the index of expiries goes to Pebble together with the value (expiry.go).
+//   - Answers, locks and decisions are not staged. The same apply writes them to Pebble, after it has staged the data that
 //     they refer to.
 type staged struct {
 	flushing   sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
@@ -38,11 +39,12 @@ type staged struct {
 }
 
 type stagedPartition struct {
-	values     map[string][]byte // by key; nil: deleted
-	generation uint32            // that the values belong to
-	expected   uint32            // number of values at the last flush
-	readHere   bool              // Applied.ReadHere was set for at least one value
-	separated  bool              // at least one value is a pointer
+	values      map[string][]byte // by key; nil: deleted
+	generation  uint32            // that the values belong to
+	expected    uint32            // number of values at the last flush
+	readHere    bool              // Applied.ReadHere was set for at least one value
+	separated   bool              // at least one value is a pointer
+	expiresFrom uint64            // no value expires earlier; 0: none expires
 	// older is being flushed, or belongs to an earlier generation. That generation is obsolete only once the flip is
 	// durable in the log.
 	older *stagedPartition
@@ -81,6 +83,9 @@ func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entr
 		b := append(s.alloc(len(e.Key)), e.Key...)
 		p.values[unsafe.String(unsafe.SliceData(b), len(b))] = nil
 		return
+	}
+	if at := e.Attributes.ExpiresMillis; at != 0 && (p.expiresFrom == 0 || at < p.expiresFrom) {
+		p.expiresFrom = at
 	}
 	s.key = appendDataKey(s.key[:0], id, generation, e.Key)
 	var b []byte
@@ -124,6 +129,16 @@ func (s *staged) get(id ring.PartitionID, generation uint32, key []byte) (value 
 		}
 	}
 	return nil, false
+}
+
+// expiresFrom returns the earliest expiry of a partition's staged values, or an earlier time; 0: none expires. flushing must be held.
+func (s *staged) expiresFrom(id ring.PartitionID) uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if int(id) >= len(s.partitions) {
+		return 0
+	}
+	return s.partitions[id].expiresFrom
 }
 
 // setAside sets the staged data of a partition aside, so that new entries are kept apart from it. It returns nil if
@@ -268,7 +283,7 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 			return firstError(dataError(err), b.Close())
 		}
 	}
-	if err := d.notePointers(b, id, p); err != nil {
+	if err := firstError(d.notePointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
 		return firstError(err, b.Close())
 	}
 	return d.commitStaged(b)

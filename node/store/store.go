@@ -167,8 +167,8 @@ type Store interface {
 	// last flush. It reads little. It returns 0 on a stopped store.
 	Size(p ring.PartitionID) (bytes uint64)
 
-	// Expired lists up to limit keys that expire at or before a time in Unix milliseconds, earliest first. next is the
-	// next expiry time after those; 0: none. Expired reads at most a few times limit records of its index and removes
+	// Expired lists up to limit keys that expire at or before a time in Unix milliseconds, earliest first. No further
+	// key expires before next; 0: none expires. Expired reads at most a few times limit records of its index and removes
 	// stale ones. It deletes no keys: that takes an entry with OpExpire.
 	Expired(p ring.PartitionID, before uint64, limit int) (due []Expiry, next uint64, err error)
 	// Answer returns the stored answer for an idempotency key, however old, and false if there is none.

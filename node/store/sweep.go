@@ -11,21 +11,38 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// sweeper frees the space of small values that were deleted. A delete only adds a tombstone to an upper level of Pebble.
-// Pebble moves it down to the value as further writes arrive, so never on an idle or a full store. If tombstones cover much
-// of the data, the sweeper compacts it: one table of the lowest level at a time, and only if the disk has room for that.
+// sweeper removes tombstones, and the small values below them. A delete only adds a tombstone to an upper level of Pebble.
+// Pebble moves it down to the value as further writes arrive, so never on an idle or a full store. The sweeper compacts in two cases:
+//
+//   - Tombstones cover much of the data, or the disk is full. It then compacts one table of the lowest level at a time.
+//   - Listings have spent many steps on the tombstones in their own ranges, as at the head of a queue. It then compacts those ranges.
 type sweeper struct {
 	db      *pebble.DB
 	space   *space
 	options Options
 	excuse  func(error) error // returns nil for damage that waits for a repair
 	due     chan struct{}     // capacity 1: Pebble has flushed, or the disk has become full
+	worn    chan struct{}     // capacity 1: wasted has reached wasteOfSweep
 	stop    context.CancelFunc
 	done    sync.WaitGroup
+
+	mu     sync.Mutex
+	wasted int    // steps of all listings since the last compaction for them
+	most   int    // of a single listing
+	ranges []span // of that listing
 }
 
-// A sweep begins if tombstones cover one in so many bytes.
-const sweepShare, sweepShareFull = 4, 20
+const (
+	// A sweep begins if tombstones cover one in so many bytes. A full disk frees any amount, but rests after a sweep for less than
+	// sweepShareFull.
+	sweepShare, sweepShareFull = 4, 20
+	// wasteOfRange is the number of steps over tombstones from which a listing names a range. A seek costs about as much.
+	wasteOfRange = 32
+	// wasteOfSweep is the number of wasted steps that start a compaction. They take about 0.1 s, as a small compaction does.
+	wasteOfSweep = 1 << 20
+	// sweepRest is the rest after a compaction that is not urgent, as a multiple of its time.
+	sweepRest = 10
+)
 
 func (s *sweeper) wake() {
 	select {
@@ -34,15 +51,36 @@ func (s *sweeper) wake() {
 	}
 }
 
+// noteWaste says that a listing has spent steps on tombstones and overwritten values in these ranges.
+func (s *sweeper) noteWaste(steps int, ranges []span) {
+	if steps == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.wasted += steps
+	if steps >= s.most {
+		s.most, s.ranges = steps, ranges
+	}
+	if s.wasted >= wasteOfSweep {
+		select {
+		case s.worn <- struct{}{}:
+		default:
+		}
+	}
+}
+
 func (s *sweeper) start(db *pebble.DB, space *space, options Options, fail func(error)) {
 	ctx, stop := context.WithCancel(context.Background())
 	s.db, s.space, s.options, s.stop = db, space, options, stop
 	s.wake()
-	s.done.Go(func() {
-		if err := s.run(ctx); ctx.Err() == nil {
-			fail(dataError(err))
-		}
-	})
+	for _, run := range []func(context.Context) error{s.freeSpace, s.serveListings} {
+		s.done.Go(func() {
+			if err := run(ctx); ctx.Err() == nil {
+				fail(dataError(err))
+			}
+		})
+	}
 }
 
 func (s *sweeper) close() {
@@ -50,9 +88,10 @@ func (s *sweeper) close() {
 	s.done.Wait()
 }
 
-// run looks some time after each flush. Pebble needs that time for its estimate, and further deletes share the sweep.
-func (s *sweeper) run(ctx context.Context) error {
+// freeSpace looks some time after each flush. Pebble needs that time for its estimate, and further deletes share the sweep.
+func (s *sweeper) freeSpace(ctx context.Context) error {
 	var look <-chan time.Time // nil: no look is due
+	var rested time.Time      // a sweep for little garbage waits until then
 	for soon := false; ; {
 		select {
 		case <-ctx.Done():
@@ -65,83 +104,95 @@ func (s *sweeper) run(ctx context.Context) error {
 			}
 		case <-look:
 			look, soon = nil, false
-			if err := s.excuse(s.sweep(ctx)); err != nil {
+			m, full, began := s.db.Metrics(), s.space.full.Load(), time.Now()
+			garbage, all := int64(m.Table.Garbage.PointDeletionsBytesEstimate), m.Total().TablesSize
+			if garbage < reclaimLeast || !full && garbage*sweepShare < all {
+				continue
+			}
+			if garbage*sweepShareFull < all && began.Before(rested) {
+				look = time.After(rested.Sub(began))
+				continue
+			}
+			complete, err := s.sweep(ctx)
+			if err := s.excuse(err); err != nil {
 				return err
+			}
+			rested = time.Now().Add(sweepRest * time.Since(began))
+			if !complete {
+				look, soon = time.After(crampedFor), true
 			}
 		}
 	}
 }
 
-func (s *sweeper) worthwhile() bool {
-	m, share := s.db.Metrics(), int64(sweepShare)
-	if s.space.full.Load() {
-		share = sweepShareFull
-	}
-	garbage := int64(m.Table.Garbage.PointDeletionsBytesEstimate)
-	return garbage >= reclaimLeast && garbage*share >= m.Total().TablesSize
-}
-
-func (s *sweeper) sweep(ctx context.Context) error {
-	if !s.worthwhile() {
-		return nil
-	}
+// sweep compacts all tables above the lowest level. complete is false if the disk had no room for some of that.
+func (s *sweeper) sweep(ctx context.Context) (complete bool, err error) {
+	complete = true
 	for from := []byte{0}; !bytes.Equal(from, afterAllKeys); {
 		levels, err := s.db.SSTables()
 		if err != nil {
-			return err
+			return true, err
 		}
-		to, needed := nextSweep(levels, from)
-		s.space.ask()
-		if free := s.space.free.Load(); (free > 0 || s.space.full.Load()) && needed+uint64(s.options.SegmentBytes/rewriteMargin) > free {
-			s.options.Logger.Warn("deleted keys keep their space, because the disk has no room for a compaction: free some space",
-				"needed_bytes", needed, "free_bytes", free)
-		} else if needed > 0 {
-			if err := errors.Join(s.db.Compact(ctx, from, to, false), ctx.Err()); err != nil {
-				return err
+		next := span{from, afterAllKeys}
+		lowest := levels[len(levels)-1]
+		if i := slices.IndexFunc(lowest, func(t pebble.SSTableInfo) bool { return bytes.Compare(t.Smallest.UserKey, from) > 0 }); i >= 0 {
+			next.to = lowest[i].Smallest.UserKey
+		}
+		if slices.ContainsFunc(slices.Concat(levels[:len(levels)-1]...), next.overlaps) {
+			done, err := s.compact(ctx, next)
+			if err != nil {
+				return true, err
 			}
-			s.space.ask()
+			complete = complete && done
 		}
-		from = to
+		from = next.to
 	}
-	return nil
+	return complete, nil
 }
 
 var afterAllKeys = []byte{0xff, 0xff}
 
-// nextSweep returns the end of the range that begins at from: the first key of the next table in the lowest level. needed is
-// the most that a compaction of the range writes before it frees anything; 0: there is nothing to compact.
-func nextSweep(levels [][]pebble.SSTableInfo, from []byte) (to []byte, needed uint64) {
-	to = afterAllKeys
-	lowest := levels[len(levels)-1]
-	if i := slices.IndexFunc(lowest, func(t pebble.SSTableInfo) bool { return bytes.Compare(t.Smallest.UserKey, from) > 0 }); i >= 0 {
-		to = lowest[i].Smallest.UserKey
+func (s span) overlaps(t pebble.SSTableInfo) bool {
+	return bytes.Compare(t.Largest.UserKey, s.from) >= 0 && bytes.Compare(t.Smallest.UserKey, s.to) <= 0
+}
+
+// compact moves a range to the lowest level. done is false if the disk has no room for the data that stays.
+func (s *sweeper) compact(ctx context.Context, r span) (done bool, err error) {
+	err = errors.Join(s.db.Compact(ctx, r.from, r.to, false), ctx.Err())
+	s.space.ask()
+	if errors.Is(err, errCramped) {
+		return false, nil
 	}
-	// A compaction takes whole tables, and all tables of the next level that they overlap. Those of level 0 overlap each other.
-	var first, last []byte
-	var above uint64
-	for level, tables := range levels {
-		var moved, merged uint64
-		nextFirst, nextLast := from, to
-		for i := range tables {
-			t := &tables[i]
-			within := func(a, b []byte) bool {
-				return bytes.Compare(t.Largest.UserKey, a) >= 0 && bytes.Compare(t.Smallest.UserKey, b) <= 0
-			}
-			if above > 0 && within(first, last) {
-				merged += t.Size
-			}
-			if level == 0 || within(from, to) {
-				moved += t.Size
-				nextFirst = slices.MinFunc([][]byte{nextFirst, t.Smallest.UserKey}, bytes.Compare)
-				nextLast = slices.MaxFunc([][]byte{nextLast, t.Largest.UserKey}, bytes.Compare)
+	return true, err
+}
+
+// serveListings compacts the ranges of the most wasteful listing, whenever listings have wasted enough.
+func (s *sweeper) serveListings(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-s.worn:
+		}
+		s.mu.Lock()
+		ranges := s.ranges
+		s.mu.Unlock()
+		began := time.Now()
+		for _, r := range mergeSpans(slices.DeleteFunc(slices.Clone(ranges), span.empty)) {
+			if _, err := s.compact(ctx, r); s.excuse(err) != nil {
+				return err
 			}
 		}
-		if above > 0 {
-			needed = max(needed, above+merged)
+		s.mu.Lock()
+		s.wasted, s.most, s.ranges = 0, 0, nil
+		select {
+		case <-s.worn:
+		default:
 		}
-		if moved > 0 {
-			first, last, above = nextFirst, nextLast, above+moved
+		s.mu.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-time.After(sweepRest * time.Since(began)):
 		}
 	}
-	return to, needed
 }

@@ -1,0 +1,218 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// pruner deletes the stale records of the index of expiries (expiry.go) before their time. It compares a partition's whole index
+// with its data: once after the start, because earlier releases left a record for each write, and then after enough changes.
+//
+// A lookup for each write would be exact, but would read a block at random. The pruner sorts many records by key, and reads
+// the data in order.
+type pruner struct {
+	disk *disk
+	due  chan struct{} // capacity 1: the store has flushed
+	stop context.CancelFunc
+	done sync.WaitGroup
+}
+
+const (
+	// pruneShare: a visit is due after one change for so many records. So at most a quarter of the flushed index is stale, and a
+	// change costs at most four comparisons.
+	pruneShare = 4
+	// pruneBytes bounds the records that the pruner sorts at a time.
+	pruneBytes = 4 << 20
+	// pruneAtOnce is how many records it compares while flushes and listings wait. That takes about a millisecond.
+	pruneAtOnce = 512
+	// After its work, the pruner rests for that time, multiplied by the live records for each stale one. So it keeps up with
+	// any rate of renewals. pruneMostRest limits the factor: a search that finds nothing takes 2% of a core.
+	pruneMostRest = 50
+)
+
+func (p *pruner) wake() {
+	select {
+	case p.due <- struct{}{}:
+	default:
+	}
+}
+
+func (p *pruner) start() {
+	ctx, stop := context.WithCancel(context.Background())
+	p.stop = stop
+	p.wake()
+	p.done.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-p.due:
+			}
+			if p.round(ctx) != nil {
+				return // the store is closed, or stopped
+			}
+		}
+	})
+}
+
+func (p *pruner) close() {
+	p.stop()
+	p.done.Wait()
+}
+
+// round visits the partitions that are due.
+func (p *pruner) round(ctx context.Context) error {
+	d := p.disk
+	var ids []ring.PartitionID
+	d.mu.Lock()
+	for id, partition := range d.partitions {
+		if partition != nil {
+			ids = append(ids, ring.PartitionID(id))
+		}
+	}
+	d.mu.Unlock()
+	for _, id := range ids {
+		if err := p.visit(ctx, id); err != nil && !isConfined(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// visit prunes a partition's index if that is due.
+func (p *pruner) visit(ctx context.Context, id ring.PartitionID) error {
+	d := p.disk
+	d.staged.flushing.Lock()
+	x := d.expiryIndexOf(id, d.generation(id))
+	due := !x.counted || x.records > 0 && x.changes*pruneShare >= x.records
+	if due {
+		x.counted, x.records, x.changes = true, 0, 0
+	}
+	from := x.floor
+	d.staged.flushing.Unlock()
+	for due && from != nil {
+		began := time.Now()
+		records, next, err := d.readExpiries(from)
+		if err != nil {
+			return err
+		}
+		slices.SortFunc(records, func(a, b []byte) int { return bytes.Compare(a[expiryKeyPrefixBytes:], b[expiryKeyPrefixBytes:]) })
+		stale := 0
+		for some := range slices.Chunk(records, pruneAtOnce) {
+			n, err := d.pruneRecords(id, x, some)
+			if err := errors.Join(err, ctx.Err()); err != nil {
+				return err
+			}
+			stale += n
+		}
+		if err := p.rest(ctx, time.Since(began), len(records)-stale, stale); err != nil {
+			return err
+		}
+		from = next
+	}
+	return nil
+}
+
+// rest pauses after the comparison of some records, unless the disk needs their space.
+func (p *pruner) rest(ctx context.Context, worked time.Duration, live, stale int) error {
+	if live == 0 || stale > 0 && p.disk.space.full.Load() {
+		return ctx.Err()
+	}
+	select {
+	case <-time.After(worked * time.Duration(min(live/(stale+1), pruneMostRest))):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// readExpiries returns the keys of some X records of one generation, from the key from on. next is where to continue; nil: there
+// are no more.
+func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err error) {
+	if err := d.enter(); err != nil {
+		return nil, nil, err
+	}
+	defer d.open.RUnlock()
+	defer func() { err = d.distrust(err) }()
+	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:dataKeyPrefixBytes])})
+	if err != nil {
+		return nil, nil, dataError(err)
+	}
+	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	for valid, size := iter.First(), 0; valid; valid = iter.Next() {
+		record := bytes.Clone(iter.Key())
+		if err := checkExpiry(record); err != nil {
+			return nil, nil, err
+		}
+		if size >= pruneBytes {
+			return records, record, nil
+		}
+		records, size = append(records, record), size+len(record)+entryOverhead
+	}
+	return records, nil, dataError(iter.Error())
+}
+
+// pruneRecords deletes those X records that no value in Pebble needs, and returns their number. The records are sorted by the
+// keys that they name.
+func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byte) (int, error) {
+	if err := d.enter(); err != nil {
+		return 0, err
+	}
+	defer d.open.RUnlock()
+	d.staged.flushing.Lock()
+	defer d.staged.flushing.Unlock()
+	stale, err := d.findStale(appendPrefix(nil, spaceData, id, x.generation), records)
+	if err == nil {
+		x.records += len(records)
+		err = d.dropStale(x, stale)
+	}
+	if err != nil {
+		return 0, d.distrust(fmt.Errorf("partition %d: %w", id, err))
+	}
+	if len(stale) > 0 { // only a flush lets the sweeper free their space
+		d.mu.Lock()
+		d.markDirty(id)
+		d.mu.Unlock()
+	}
+	return len(stale), nil
+}
+
+func (d *disk) findStale(prefix []byte, records [][]byte) (stale [][]byte, err error) {
+	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	if err != nil {
+		return nil, dataError(err)
+	}
+	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	var f found
+	for i, record := range records {
+		e := decodeExpiry(record)
+		if i == 0 || !bytes.Equal(e.Key, decodeExpiry(records[i-1]).Key) {
+			f = found{}
+			// For a deleted key, SeekGE would step over all tombstones up to the next live key.
+			if key := slices.Concat(prefix, e.Key); iter.SeekPrefixGE(key) {
+				value, err := iter.ValueAndErr()
+				if err == nil {
+					err = f.decode(key, value)
+				}
+				if err != nil {
+					return nil, dataError(err)
+				}
+			}
+			if err := iter.Error(); err != nil {
+				return nil, dataError(err)
+			}
+		}
+		if f.Attributes.ExpiresMillis != e.Millis {
+			stale = append(stale, record)
+		}
+	}
+	return stale, nil
+}

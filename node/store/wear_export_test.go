@@ -1,0 +1,34 @@
+package store
+
+import (
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// ExpiryRecords returns the number of X records in Pebble.
+func ExpiryRecords(s Store) (n int, err error) {
+	iter, err := s.(*disk).db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceExpiry}, UpperBound: []byte{spaceExpiry + 1}})
+	if err != nil {
+		return 0, err
+	}
+	for valid := iter.First(); valid; valid = iter.Next() {
+		n++
+	}
+	return n, iter.Close()
+}
+
+// AddExpiryRecord adds an X record without a value, as earlier releases have left them.
+func AddExpiryRecord(s Store, p ring.PartitionID, millis uint64, key string) error {
+	d := s.(*disk)
+	return d.db.Set(appendExpiryKey(nil, p, d.generation(p), millis, []byte(key)), nil, pebble.NoSync)
+}
+
+// BlockReads returns how many blocks Pebble has looked up in its cache.
+func BlockReads(s Store) int64 {
+	m := s.(*disk).db.Metrics()
+	return m.BlockCache.Hits + m.BlockCache.Misses
+}
+
+// KeepTombstones takes a Pebble snapshot, so that no compaction removes later tombstones.
+func KeepTombstones(s Store) (release func() error) { return s.(*disk).db.NewSnapshot().Close }
