@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/await"
@@ -62,5 +63,39 @@ func TestVirtualExpiryAfterARestart(t *testing.T) {
 		require.EqualValues(t, 1, v.keys())
 		v.pass(time.Until(expires) + 1500*time.Millisecond)
 		require.Zero(t, v.keys())
+	})
+}
+
+// TestVirtualExpiryBehindRenewals: the stale records of other keys come just before the key in the index, and among many partitions.
+func TestVirtualExpiryBehindRenewals(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		v := newVirtual(t, 1, ring.Settings{Partitions: 4096, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		v.healthy()
+		cl := v.client()
+		const sessions = 8000
+		expires := time.Now().Add(5 * time.Second)
+		for _, at := range []time.Time{expires.Add(-time.Millisecond), expires.Add(time.Hour)} {
+			var ops []client.Op
+			for i := range sessions {
+				ops = append(ops, client.Op{Key: fmt.Append(nil, "{t}", i), Options: []client.Option{client.WithAttributes(client.Attributes{Expires: at})}})
+			}
+			_, err := cl.Atomic(t.Context(), ops)
+			require.NoError(t, err)
+			_, err = cl.CountKeys(t.Context(), client.Range{Prefix: []byte("{t}")}) // the records go to Pebble
+			require.NoError(t, err)
+		}
+		mustPut(t, cl, "{t}lock", "v", client.WithAttributes(client.Attributes{Expires: expires}))
+		v.pass(time.Until(expires) + time.Second)
+		n, err := cl.CountKeys(t.Context(), client.Range{Prefix: []byte("{t}")})
+		require.NoError(t, err)
+		require.EqualValues(t, sessions, n)
+
+		registry := prometheus.NewRegistry()
+		require.NoError(t, registry.Register(v.members[0].node.engine.expiryDelay))
+		families, err := registry.Gather()
+		require.NoError(t, err)
+		delay := families[0].GetMetric()[0].GetHistogram()
+		require.EqualValues(t, 1, delay.GetSampleCount())
+		require.Less(t, delay.GetSampleSum(), 1.0)
 	})
 }

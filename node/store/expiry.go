@@ -139,8 +139,7 @@ func (d *disk) scanExpiries(id ring.PartitionID, x *expiryIndex, before uint64, 
 		if err := x.findLatest(iter); err != nil {
 			return nil, 0, err
 		}
-	}
-	if x.latest > before && x.latest-before > expiryHorizon {
+	} else if x.latest > before && x.latest-before > expiryHorizon {
 		next = before + expiryHorizon
 		end = appendExpiryKey(nil, id, x.generation, next, nil)
 	}

@@ -64,9 +64,13 @@ func (d *disk) Exhausted() bool {
 // the free space is unknown.
 func (s *space) scarce() bool { return s.free.Load() < 2*s.reserve }
 
-// margin returns how much a compaction leaves free for the log and for flushes.
+// margin returns how much a compaction leaves free for flushes. If the disk has room for a new segment of the log, that stays too.
 func (s *space) margin() uint64 {
-	return min(max(s.free.Load()/4, s.segment/rewriteMargin), 2*s.segment)
+	free, forFlushes := s.free.Load(), s.segment/rewriteMargin
+	if free < s.segment+2*forFlushes {
+		return forFlushes
+	}
+	return min(max(free/4, s.segment+forFlushes), 2*s.segment)
 }
 
 // hasRoom asks whether the disk of the tables has so many bytes free. It returns true if that is unknown.

@@ -42,6 +42,8 @@ const (
 	wasteOfSweep = 1 << 20
 	// sweepRest is the rest after a compaction that is not urgent, as a multiple of its time.
 	sweepRest = 10
+	// sweepAgain is when a sweep without room is repeated, unless a flush comes first.
+	sweepAgain = time.Minute
 )
 
 func (s *sweeper) wake() {
@@ -119,7 +121,7 @@ func (s *sweeper) freeSpace(ctx context.Context) error {
 			}
 			rested = time.Now().Add(sweepRest * time.Since(began))
 			if !complete {
-				look, soon = time.After(crampedFor), true
+				look = time.After(sweepAgain)
 			}
 		}
 	}
@@ -179,7 +181,8 @@ func (s *sweeper) serveListings(ctx context.Context) error {
 		s.mu.Unlock()
 		began := time.Now()
 		for _, r := range mergeSpans(slices.DeleteFunc(slices.Clone(ranges), span.empty)) {
-			if _, err := s.compact(ctx, r); s.excuse(err) != nil {
+			_, err := s.compact(ctx, r)
+			if err := s.excuse(err); err != nil {
 				return err
 			}
 		}

@@ -96,7 +96,8 @@ func TestExpiryIsFoundAgain(t *testing.T) {
 		l.writeAll("k", 1, expiringAt(millis))
 		l.awaitExpiryRecords(min(int(millis), 1))
 		var due []store.Expiry
-		for now, err := uint64(1), error(nil); now != 0 && due == nil; { // as a node follows the times
+		for now := uint64(1); now != 0 && due == nil; { // as a node follows the times
+			var err error
 			due, now, err = l.Expired(5, now, 10)
 			require.NoError(t, err)
 			require.True(t, due != nil || now <= millis || millis == 0, "the next search at %d misses %d", now, millis)
@@ -232,7 +233,7 @@ func TestDeletesFreeAFullDiskAtEveryLevel(t *testing.T) {
 				deleted := 0
 				for _, deleted = range c.deleted {
 					l.writeAll("k", deleted, asDelete)
-					time.Sleep(time.Minute) //nolint:forbidigo // virtual time
+					time.Sleep(55 * time.Second) //nolint:forbidigo // virtual time
 				}
 				require.NoError(t, l.Flush())
 				require.Less(t, int(l.Stats().DataBytes), before-deleted*size*3/4)
