@@ -12,7 +12,8 @@ import (
 )
 
 // A node with a full disk always serves reads and deletes. It also serves the puts that help to free space: those that make a
-// value smaller or give it an expiry. Each of them takes space in the log for a while. So they end when half of the reserve is used.
+// value smaller or give it an expiry. Each of them takes space in the log for a while. So when half of the reserve is used,
+// only those puts continue that free more than they write. Without them, a deleted tree would keep its pages.
 
 // transientPrefixes have the keys with which gateways serve Redis's SCAN and messages. They hold no data, and expire soon.
 var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Messages)}
@@ -51,22 +52,67 @@ func (d diskReader) lacksRoom(r *request, req *kringv1.Request) ring.NodeID {
 // is exact enough for that.
 func (d diskReader) Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID {
 	node, most := d.fullest(p)
+	if most == pressureNone || most < pressureExhausted && d.addsNothing(p, writes) || d.frees(p, writes) {
+		return ""
+	}
+	return node
+}
+
+// addsNothing reports whether the data is no larger after the writes.
+func (d diskReader) addsNothing(p ring.PartitionID, writes []entry.Entry) bool {
 	ofTrees := 0
-	for i := 0; most != pressureNone && i < len(writes); i++ {
+	for i := range writes {
 		switch w := &writes[i]; {
-		case w.Op == entry.OpPut && most >= pressureExhausted:
-			return node
 		case tree.IsHead(w.Attributes.ContentType) || tree.HiddenPrefixOf(w.Key) != "":
 			growth, _ := d.growth(p, w)
 			ofTrees += growth
 		case w.Op == entry.OpPut && d.grows(p, w):
-			return node
+			return false
 		}
 	}
-	if ofTrees > 0 { // a removal from a tree can enlarge single pages, by a merge
-		return node
+	return ofTrees <= 0 // a removal from a tree can enlarge single pages, by a merge
+}
+
+// frees reports whether the writes are deletes, or free more bytes than their puts take in the log. So a script that removes
+// many jobs may also write its event.
+func (d diskReader) frees(p ring.PartitionID, writes []entry.Entry) bool {
+	if !slices.ContainsFunc(writes, func(w entry.Entry) bool { return w.Op == entry.OpPut }) {
+		return true
 	}
-	return ""
+	written, ofKeys, ofPages, ofItems := 0, 0, 0, 0
+	for i := range writes {
+		w := &writes[i]
+		growth, exists := d.growth(p, w)
+		isHead, isPage := tree.IsHead(w.Attributes.ContentType), tree.HiddenPrefixOf(w.Key) != ""
+		if w.Op == entry.OpPut {
+			written += len(w.Value)
+		}
+		switch {
+		case isPage:
+			ofPages -= growth
+		case w.Op == entry.OpPut && !exists:
+			ofKeys -= len(w.Key) + growth
+		default:
+			ofKeys -= growth
+		}
+		if isHead {
+			ofItems += d.removedWeight(p, w)
+		}
+	}
+	return ofKeys+max(ofPages, ofItems) > written // the items include those of subtrees that a sweeper deletes later
+}
+
+// removedWeight returns by how many bytes the put of a head makes its tree smaller.
+func (d diskReader) removedWeight(p ring.PartitionID, put *entry.Entry) int {
+	stored, exists, err := d.store.Get(p, put.Key)
+	before, wasHead := tree.ParseHead(string(stored.Value))
+	after, isHead := tree.ParseHead(string(put.Value))
+	if err != nil || !exists || !wasHead || !isHead {
+		return 0
+	}
+	_, had := before.Totals()
+	_, has := after.Totals()
+	return had - has
 }
 
 func (d diskReader) grows(p ring.PartitionID, put *entry.Entry) bool {

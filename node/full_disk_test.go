@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -45,7 +46,7 @@ func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
 		require.Equal(t, kverr.DiskFull, both("aaaaa", "b"))
 
 		c.room.Store(false)
-		require.Equal(t, kverr.DiskFull, put(c.a, "a"))
+		require.Equal(t, kverr.DiskFull, put(c.a, "aaa"))
 		require.Equal(t, []string{"aaaa", "bbbb"}, valuesOf(t, c.cl, c.a, c.b))
 	})
 }
@@ -97,3 +98,38 @@ func TestVirtualFullFollowerStopsWrites(t *testing.T) {
 		await.Until(t, "there is room again", func() bool { return put() == nil })
 	})
 }
+
+func TestVirtualExhaustedDiskTakesWhatFrees(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		anchor, job, event := keyIn(homePartition, ".redis/trees/"), keyIn(homePartition, "job"), keyIn(homePartition, "event")
+		write := func(ops ...client.Op) kverr.Code {
+			_, err := c.cl.Atomic(t.Context(), ops)
+			return kverr.CodeOf(err)
+		}
+		list := tree.New(noPages{}, 128)
+		head := func() client.Op {
+			value, _ := list.Flush(string(c.a))
+			return client.Op{Key: c.a, Value: value, Options: []client.Option{client.WithAttributes(client.Attributes{ContentType: tree.ContentTypePrefix + "list"})}}
+		}
+		list.Insert(0, slices.Repeat([]tree.Item{{Value: "element"}}, 1000)...)
+		require.Zero(t, write(head(), client.Op{Key: anchor, Value: []byte("owner")}, client.Op{Key: job, Value: make([]byte, 100)}))
+		c.full.Store(c.primary(homePartition).id)
+
+		_, err := c.cl.Put(t.Context(), anchor, nil) // a sweeper begins
+		require.NoError(t, err)
+		require.Equal(t, kverr.DiskFull, write(head()))
+		list.Remove(0, 1000)
+		list.Insert(0, slices.Repeat([]tree.Item{{Value: "element"}}, 500)...)
+		require.Zero(t, write(head()))
+		remove := client.Op{Kind: client.OpDelete, Key: job}
+		require.Equal(t, kverr.DiskFull, write(remove, client.Op{Key: event, Value: make([]byte, 90)}))
+		require.Zero(t, write(remove, client.Op{Key: event, Value: []byte("removed")}))
+	})
+}
+
+// noPages is the host of a tree that reads no page.
+type noPages struct{}
+
+func (noPages) Read([]tree.Page) ([]string, error) { return nil, tree.ErrChanged }
+func (noPages) Charge(int, int) error              { return nil }
+func (noPages) Take(int) error                     { return nil }
