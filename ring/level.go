@@ -56,3 +56,9 @@ const TreeLevel = 7
 
 // LargeTransactionLevel is the cluster level from which a transaction may have more than 1,024 keys.
 const LargeTransactionLevel = 7
+
+// GuardLevel is the cluster level from which nodes guard absent keys, and take guarded transactions of up to 100,000 keys.
+const GuardLevel = 8
+
+// FrozenLevel is the cluster level from which nodes keep a frozen state of a partition for the reads of a client.
+const FrozenLevel = 8
