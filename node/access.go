@@ -146,8 +146,8 @@ func (c *caller) check(req *kringv1.Request) error {
 			if err := judge(part.Key); err != nil {
 				return err
 			}
-			if part.Op == kringv1.Op_OP_GET && req.Reservation != 0 && h.Write(part.Key) != nil {
-				req.Reservation = 0 // only a caller that may write a key may delay its writes
+			if part.Op == kringv1.Op_OP_GET && (req.Reservation != 0 || req.Guarded) && h.Write(part.Key) != nil {
+				req.Reservation, req.Guarded = 0, false // only a caller that may write a key may delay its writes
 			}
 		}
 		return nil

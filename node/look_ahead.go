@@ -23,7 +23,7 @@ func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 	n.engine.mu.Lock()
 	for _, p := range proposals {
 		replaces := expiring && n.engine.core.MayHoldExpired(p.Partition)
-		if !looksAhead(p) && !replaces {
+		if !looksAhead(p) && !replaces || p.Guarded && len(p.Entry.Parts) > 0 { // so many reads would hold up the stream
 			continue
 		}
 		if mark, ok := n.engine.core.AppliedMark(p.Partition); ok {

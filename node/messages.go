@@ -76,6 +76,7 @@ func fromCondition(c *entry.Condition) *kringv1.Condition {
 	}
 	return &kringv1.Condition{
 		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions, AbsentSince: c.AbsentSince,
+		Guards: c.Guards,
 	}
 }
 
@@ -87,7 +88,7 @@ func fromStates(states []entry.State) []*kringv1.Response_State {
 	for i := range states {
 		s, to := &states[i], &all[i]
 		to.Exists, to.Version, to.Value, to.Attributes = s.Exists, s.Version, s.Value, fromAttributes(&s.Attributes)
-		to.TtlMillis, to.Absence, to.Failed, to.Skipped = s.TTLMillis, s.Absence, s.Failed, s.Skipped
+		to.TtlMillis, to.Absence, to.Guard, to.Failed, to.Skipped = s.TTLMillis, s.Absence, s.Guard, s.Failed, s.Skipped
 		out[i] = to
 	}
 	return out

@@ -85,7 +85,8 @@ type Node struct {
 	halted  chan struct{} // closed: stop at once, like a crash
 
 	// Run shuts down in this order.
-	scans     atomic.Int64   // in progress
+	scans     atomic.Int64 // in progress
+	frozen    frozenStates
 	draining  atomic.Bool    // new requests are refused
 	closing   chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
 	sessions  atomic.Int64   // batch streams that are open
@@ -229,6 +230,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.probeDisk)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
+	run(n.thawStates)
 	forever(n.checker.run)
 	forever(n.repairer.run)
 	forever(n.surveyor.run)

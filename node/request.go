@@ -223,6 +223,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 
 		Reservation:        req.Reservation,
 		ReserveExtraMillis: req.ReserveExtraMillis,
+		Guarded:            req.Guarded,
 
 		Checks: checks,
 		TTLs:   ttls,
@@ -237,6 +238,7 @@ func toCondition(c *kringv1.Condition) *replica.Condition {
 	}
 	return &replica.Condition{
 		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions, AbsentSince: c.AbsentSince,
+		Guards: c.Guards,
 	}
 }
 

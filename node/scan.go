@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -59,7 +60,16 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	defer n.scans.Add(-1)
 
 	at := n.cfg.Clock()
-	found, failure := scanner.Scan(partitions, rangeOf(ctx, req))
+	var found store.Scanned
+	var failure error
+	if req.GetFrozen() != 0 {
+		found, failure = n.frozen.scan(n.cfg.Store, partitions, req)
+	} else {
+		found, failure = scanner.Scan(partitions, rangeOf(ctx, req))
+	}
+	if refusal, ok := errors.AsType[*kverr.Error](failure); ok {
+		return nil, kverr.ToGRPC(refusal)
+	}
 	if ctx.Err() != nil {
 		return nil, kverr.ToGRPC(ctx.Err())
 	}

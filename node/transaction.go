@@ -14,7 +14,7 @@ import (
 // checkTransaction is check for a transaction. It also sets the entry, the checks, the TTLs and the shares of other
 // partitions.
 func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kverr.Error {
-	if err := checkParts(req.Parts); err != nil {
+	if err := checkParts(req.Parts, req.Guarded); err != nil {
 		return err
 	}
 	e, propose := &r.mutation.entry, &r.mutation.propose
@@ -55,9 +55,13 @@ func (r *request) checkTransaction(req *kringv1.Request, partitions uint32) *kve
 var mostForgotten [entry.MaxForgotten]uint32
 
 // checkParts checks the number, the keys and the kinds of a transaction's parts.
-func checkParts(parts []*kringv1.Request_Part) *kverr.Error {
-	if len(parts) == 0 || len(parts) > entry.MaxParts {
-		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: 1 to %d are possible", len(parts), entry.MaxParts)
+func checkParts(parts []*kringv1.Request_Part, guarded bool) *kverr.Error {
+	most := entry.MaxParts
+	if guarded && len(parts) > 0 && parts[0].Op != kringv1.Op_OP_GET {
+		most = entry.MaxGuardedParts
+	}
+	if len(parts) == 0 || len(parts) > most {
+		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: 1 to %d are possible", len(parts), most)
 	}
 	seen := make(map[string]bool, len(parts))
 	for _, part := range parts {
@@ -172,6 +176,8 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 	level := n.level()
 	needs, what := uint32(0), ""
 	switch {
+	case level < ring.GuardLevel && (req.Guarded || slices.ContainsFunc(req.Parts, namesGuards)):
+		needs, what = ring.GuardLevel, "guarded transactions need"
 	case len(req.Parts) > entry.MaxPartsAtLevel6 && level < ring.LargeTransactionLevel:
 		needs, what = ring.LargeTransactionLevel, "transactions of so many keys need"
 	case level >= ring.AnyKeysLevel:
@@ -194,6 +200,8 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 	req.Reservation = 0
 	return nil
 }
+
+func namesGuards(part *kringv1.Request_Part) bool { return len(part.Condition.GetGuards()) > 0 }
 
 // inOrder returns the states of an answer in the order of the request's parts. If a faulty client has used the ID of a running
 // request again, the states are those of the other request, and their number may differ.

@@ -66,7 +66,8 @@ type Run struct {
 	ID   RunID  // not of an OpForget
 	Slot uint32 // an OpPrepare or OpDecide fills it, and an OpResolve empties it
 	Age  Age    // of an OpPrepare; its home is that of ID
-	// Held has the keys that an OpPrepare locks. Each is a put or delete that a commit will write, or an OpNoop.
+	// Held has the keys that an OpPrepare locks. Each is a put or delete that a commit will write, or an OpNoop. If the lock
+	// also has guarded keys, an OpNoop repeats the last key.
 	Held      []Entry
 	Votes     []Vote   // of an OpDecide
 	Forgotten []uint32 // of an OpDecide or OpForget: slots of earlier decisions, which it empties

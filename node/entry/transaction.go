@@ -22,6 +22,12 @@ const partHeaderBytes = 9
 // MaxParts is the largest number of parts of a transaction. All of them together may take MaxValueBytes.
 const MaxParts = 10000
 
+// MaxGuardedParts is MaxParts for a guarded transaction, from cluster level 8 on. Earlier releases cannot decode it.
+const MaxGuardedParts = 100_000
+
+// maxEncodedParts leaves room for the key that a guarded Prepare repeats.
+const maxEncodedParts = MaxGuardedParts + 1
+
 // MaxPartsAtLevel6 is MaxParts at cluster level 6. Earlier releases cannot decode larger transactions.
 const MaxPartsAtLevel6 = 1024
 
@@ -33,7 +39,7 @@ func (e *Entry) validateTransaction() error {
 	case len(e.Key) != 0 || len(e.Value) != 0 || e.Attributes.flags() != 0 || e.IsNumber:
 		return errors.New("entry: a transaction carries keys, values and attributes only in its parts")
 	case len(e.Parts) == 0:
-		return fmt.Errorf("entry: transaction of 0 parts, must be 1 to %d", MaxParts)
+		return fmt.Errorf("entry: transaction of 0 parts, must be 1 to %d", MaxGuardedParts)
 	}
 	if err := validateParts(e.Parts, false); err != nil {
 		return err
@@ -43,8 +49,8 @@ func (e *Entry) validateTransaction() error {
 
 // validateParts checks Entry.Parts, or Run.Held if held is set.
 func validateParts(parts []Entry, held bool) error {
-	if len(parts) > MaxParts {
-		return fmt.Errorf("entry: transaction of %d parts, must be 1 to %d", len(parts), MaxParts)
+	if len(parts) > MaxGuardedParts && !held || len(parts) > maxEncodedParts {
+		return fmt.Errorf("entry: transaction of %d parts, must be 1 to %d", len(parts), MaxGuardedParts)
 	}
 	for i := range parts {
 		part := &parts[i]
@@ -93,8 +99,8 @@ func appendParts(dst []byte, parts []Entry) []byte {
 // decodeParts replaces the value of a transaction by its parts, which alias it.
 func (e *Entry) decodeParts() error {
 	for d := (decoder{b: e.Value}); len(d.b) > 0; {
-		if len(e.Parts) == MaxParts {
-			return fmt.Errorf("%w: transaction of more than %d parts", ErrMalformed, MaxParts)
+		if len(e.Parts) == maxEncodedParts {
+			return fmt.Errorf("%w: transaction of more than %d parts", ErrMalformed, maxEncodedParts)
 		}
 		part := Entry{Seq: e.Seq, Epoch: e.Epoch, HybridTime: e.HybridTime, Op: Op(d.byte())}
 		flags, keyBytes, valueBytes := d.uint16(), int(d.uint16()), int64(d.uint32())

@@ -64,6 +64,9 @@ type Propose struct {
 	Reservation uint64
 	// ReserveExtraMillis is the extra time that a transaction of gets asks for its reservation.
 	ReserveExtraMillis uint32
+	// Guarded makes a transaction of gets within this partition guard its absent keys (State.Guard). With a
+	// Reservation, it allows more extra time instead.
+	Guarded bool
 	// ReadLimit lowers MaxReadBytes for a transaction of gets within this partition. 0: no other limit.
 	ReadLimit int
 }

@@ -78,6 +78,7 @@ func (c *Core) evaluate(p *partition, ev *Propose) {
 	}
 	c.setExpiries(ev)
 	c.append(p, ev.Entry, ev.Token, ev.Deadline)
+	p.table.EndGuards(ev.Checks)
 }
 
 // setExpiries turns the TTLs of a proposal into times in its entry.
@@ -272,6 +273,9 @@ func (c *Core) append(p *partition, e *entry.Entry, token Token, deadline Time) 
 	c.push(p, tailEntry{entry: e, bytes: entry.Encode(make([]byte, 0, e.EncodedBytes()), e), token: token, deadline: deadline, loggedAt: c.now})
 	if p.deletes != nil {
 		p.deletes.Note(e)
+	}
+	if p.table != nil {
+		p.table.Logged(e)
 	}
 	for i := range p.members {
 		m := &p.members[i]

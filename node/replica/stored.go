@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
@@ -15,9 +16,11 @@ import (
 
 // Limits of one node.
 const (
-	keysPerLoad    = 16       // without values; the caller runs several loads at once
-	maxLoadingKeys = 1 << 17  // in loads that have not returned
-	maxLoadedBytes = 64 << 20 // of the values that loads have read, and that requests still pin
+	keysPerLoad = 16 // without values; the caller runs several loads at once
+	// maxLoadsOfRequest makes the loads of a large transaction larger. After each load, the queue looks at all keys of its requests.
+	maxLoadsOfRequest = 64
+	maxLoadingKeys    = 1 << 17  // in loads that have not returned
+	maxLoadedBytes    = 64 << 20 // of the values that loads have read, and that requests still pin
 )
 
 var errManyLoads = errors.New("too many requests wait for the disk")
@@ -211,8 +214,8 @@ func (n *needs) loadUnknown() {
 	if len(values) > 0 {
 		n.load(values)
 	}
-	for ; len(heads) > 0; heads = heads[min(len(heads), keysPerLoad):] {
-		n.load(heads[:min(len(heads), keysPerLoad)])
+	for some := range slices.Chunk(heads, max(keysPerLoad, len(heads)/maxLoadsOfRequest)) {
+		n.load(some)
 	}
 }
 

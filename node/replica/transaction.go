@@ -23,9 +23,13 @@ func (c *Core) judgeTransaction(p *partition, ev *Propose) (done bool, err error
 	if ev.Ahead.usable(p) {
 		read = ev.Ahead.States
 	}
-	j, err := c.judgeChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0, ev.readLimit())
+	guards := ev.Guarded && ev.gets() && ev.Reservation == 0
+	j, err := c.judgeChecks(p, ev.Checks, read, len(ev.Entry.Parts) == 0 && !guards, ev.readLimit())
 	if err != nil {
 		return false, err
+	}
+	if guards {
+		p.guardAbsent(ev.Checks, j.states)
 	}
 	a := Answer{Token: ev.Token, Verdict: OK, States: j.states}
 	switch {
@@ -36,6 +40,22 @@ func (c *Core) judgeTransaction(p *partition, ev *Propose) (done bool, err error
 	}
 	c.answerWithoutLogging(p, j.pending, ev.Deadline, a)
 	return true, nil
+}
+
+// guardAbsent guards the keys of checks that are absent, and sets the guard in their states.
+func (p *partition) guardAbsent(checks []Check, states []State) {
+	var absent [][]byte
+	for i := range states {
+		if !states[i].Exists {
+			absent = append(absent, checks[i].Key)
+		}
+	}
+	guard := p.table.Guard(absent)
+	for i := range states {
+		if !states[i].Exists {
+			states[i].Guard = guard
+		}
+	}
 }
 
 // judgement is the result of judgeChecks.

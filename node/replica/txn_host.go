@@ -70,7 +70,7 @@ func (p *partition) deleteMark(key []byte) uint64 {
 
 // holds reports whether a key in state s, its newest, meets a condition.
 func (p *partition) holds(key []byte, k *Condition, s *State) bool {
-	if !k.Holds(s.Version, s.Exists) {
+	if !k.Holds(s.Version, s.Exists) || k != nil && !p.table.Guarded(k.Guards) {
 		return false
 	}
 	return k == nil || k.AbsentSince == 0 || p.deleteMark(key) <= k.AbsentSince && k.AbsentSince <= p.applied

@@ -129,9 +129,12 @@ func (l *partitionLog) readAgain(ev *Read) {
 
 // useReservation makes or ends the reservation of a proposal that was evaluated.
 func (l *partitionLog) useReservation(ev *Propose) {
-	if own := ev.share(); ev.reserves() {
-		l.p.table.ReserveLonger(ev.Reservation, own.Keys(), time.Duration(ev.ReserveExtraMillis)*time.Millisecond)
-	} else if len(ev.Others) == 0 {
+	switch own, extra := ev.share(), time.Duration(ev.ReserveExtraMillis)*time.Millisecond; {
+	case ev.reserves() && ev.Guarded:
+		l.p.table.ReserveGuarded(ev.Reservation, own.Keys(), extra)
+	case ev.reserves():
+		l.p.table.ReserveLonger(ev.Reservation, own.Keys(), extra)
+	case len(ev.Others) == 0:
 		l.p.table.Release(ev.Reservation)
 	}
 }

@@ -338,14 +338,19 @@ func (s *scan) complete(src *scanSource, k *ScannedKey) error {
 	if !s.Values || k.Size <= scanLargest {
 		return nil
 	}
-	dataKey := append(bytes.Clone(src.prefix), k.Key...)
-	b, closer, err := s.view.Get(dataKey)
+	return s.view.get(slices.Concat(src.prefix, k.Key), k)
+}
+
+// get reads the state of k, with its value.
+func (v *view) get(dataKey []byte, k *ScannedKey) error {
+	b, closer, err := v.Get(dataKey)
 	if err != nil {
 		return dataError(err)
 	}
 	var f found
 	if err = f.decode(dataKey, b); err == nil {
-		k.Value.Value, err = s.view.valueOf(&f)
+		k.Value, k.Size = f.Value, f.length
+		k.Value.Value, err = v.valueOf(&f)
 	}
 	return firstError(err, dataError(closer.Close()))
 }

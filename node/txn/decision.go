@@ -73,6 +73,7 @@ func (t *Table) decide(r *run) {
 		e.Run.Votes[i] = entry.Vote{Partition: r.participants[i].partition, Seq: r.participants[i].seq}
 	}
 	t.appendForgetting(e)
+	t.EndGuards(own.Checks)
 	r.Stored.Release()
 	r.seq, r.Shares, r.Stored = e.Seq, nil, nil
 	t.machine.decisions++

@@ -36,6 +36,8 @@ const (
 	ReserveFor = 50 * time.Millisecond
 	// maxReserveExtra is well below waitFor, so that a run that waits for a reservation outlasts it.
 	maxReserveExtra = 500 * time.Millisecond
+	// maxGuardedExtra replaces it for a guarded transaction, which takes seconds. Other writers of its keys may time out meanwhile.
+	maxGuardedExtra = 10 * time.Second
 )
 
 // Machine holds the transactions of one node. It is not safe for concurrent use.
@@ -55,6 +57,7 @@ type Machine struct {
 	lockedBytes           int
 	decisions             int
 	reservedKeys          int
+	guardedKeys           int
 	counters              Counters
 }
 
@@ -97,7 +100,7 @@ func (m *Machine) Tick() {
 		}
 	}
 	m.active = slices.DeleteFunc(m.active, func(t *Table) bool {
-		t.active = !t.closed && len(t.lockOrder)+len(t.runOrder)+len(t.queue)+len(t.reservations) > 0
+		t.active = !t.closed && len(t.lockOrder)+len(t.runOrder)+len(t.queue)+len(t.reservations)+len(t.guards) > 0
 		return !t.active
 	})
 }

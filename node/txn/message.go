@@ -100,7 +100,7 @@ func (s *Share) Bytes() int {
 	for i := range s.Checks {
 		n += partBytes + len(s.Checks[i].Key)
 		if c := s.Checks[i].Condition; c != nil {
-			n += binary.MaxVarintLen64 * (len(c.IfVersions) + len(c.IfNotVersions))
+			n += binary.MaxVarintLen64 * (len(c.IfVersions) + len(c.IfNotVersions) + len(c.Guards))
 		}
 	}
 	for i := range s.Writes {
@@ -155,6 +155,9 @@ func (s *Share) held(writes []entry.Entry) []entry.Entry {
 	held := slices.Clip(writes)
 	for _, key := range s.onlyChecked() {
 		held = append(held, entry.Entry{Op: entry.OpNoop, Key: key})
+	}
+	if slices.ContainsFunc(s.Checks, namesGuards) {
+		held = append(held, entry.Entry{Op: entry.OpNoop, Key: held[len(held)-1].Key})
 	}
 	return held
 }

@@ -16,6 +16,7 @@ type lock struct {
 	slot    uint32
 	held    []entry.Entry // as entry.Run.Held
 	states  []entry.State // that the vote carries, if the share writes nothing; the next primary lacks them
+	guards  []*guard      // whose keys it locks too; the next primary lacks them
 	bytes   int           // in Machine.lockedBytes
 	since   Time
 	askAt   Time
@@ -124,8 +125,10 @@ func (t *Table) prepare(m *Message, stored Stored) {
 		return
 	}
 	e := &entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{ID: m.Run, Slot: t.slots.get(), Age: m.Age, Held: s.held(writes)}}
+	guards := t.guardsOf(s.Checks) // first, because the Prepare drops a guard whose key it puts
 	t.log.Append(e)
-	t.lock(e, bytes).states = r.States
+	l := t.lock(e, bytes)
+	l.states, l.guards = r.States, guards
 }
 
 // refusePrepare votes against a run that did not get its keys. After a conflict, it tells the home when they are free.
@@ -152,6 +155,9 @@ func (t *Table) lock(e *entry.Entry, bytes int) *lock {
 	}
 	for i := range l.held {
 		put(&t.locked, string(l.held[i].Key), l)
+	}
+	if hasGuards(l.held) {
+		t.guarding = append(t.guarding, l)
 	}
 	put(&t.locks, l.run, l)
 	t.lockOrder = append(t.lockOrder, l)
@@ -217,12 +223,14 @@ func (t *Table) unlock(l *lock) {
 	for i := range l.held {
 		delete(t.locked, string(l.held[i].Key))
 	}
+	t.guarding = slices.DeleteFunc(t.guarding, func(other *lock) bool { return other == l })
 	delete(t.locks, l.run)
 	t.slots.put(l.slot)
 	t.machine.lockedBytes -= l.bytes
 	l.released, l.held, l.states = true, nil, nil
 	t.releasedAt, t.changed = t.host.Now(), true
 	if l.committed {
+		t.endGuards(l.guards)
 		t.host.Send(t.message(Confirm, l.run.Home, l.run))
 	}
 }

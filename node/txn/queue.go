@@ -132,7 +132,7 @@ func (t *Table) obstacleOf(w *waiter) (o obstacle) {
 	for _, key := range w.keys {
 		// A lock whose Resolve is logged waits for no other run, so any run may wait for it. The next turn begins at once: its
 		// run locks its other keys meanwhile.
-		if l := t.locked[string(key)]; l != nil && (!l.resolving || !w.takesTurn()) {
+		if l := t.lockOf(w, key); l != nil && (!l.resolving || !w.takesTurn()) {
 			o.blocked, o.older = true, o.older || !l.resolving && !w.age.Before(l.age)
 			if o.lock == nil || l.stuckAt < o.lock.stuckAt {
 				o.lock = l

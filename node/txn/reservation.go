@@ -18,11 +18,20 @@ func (t *Table) Reserve(id uint64, keys [][]byte) { t.ReserveLonger(id, keys, 0)
 
 // ReserveLonger is Reserve with extra time, of which it grants at most 500 ms.
 func (t *Table) ReserveLonger(id uint64, keys [][]byte, extra time.Duration) {
+	t.reserve(id, keys, min(extra, maxReserveExtra))
+}
+
+// ReserveGuarded is ReserveLonger for a guarded transaction. It grants at most 10 s.
+func (t *Table) ReserveGuarded(id uint64, keys [][]byte, extra time.Duration) {
+	t.reserve(id, keys, min(extra, maxGuardedExtra))
+}
+
+func (t *Table) reserve(id uint64, keys [][]byte, extra time.Duration) {
 	t.expireReservations()
 	if t.machine.reservedKeys+len(keys) > maxReservedKeys {
 		return
 	}
-	r := &reservation{id: id, until: t.after(ReserveFor + min(extra, maxReserveExtra))}
+	r := &reservation{id: id, until: t.after(ReserveFor + extra)}
 	for _, key := range keys {
 		if t.reserved[string(key)] == nil {
 			r.keys = append(r.keys, string(key))

@@ -46,6 +46,10 @@ type Table struct {
 	waking       bool
 	reserved     map[string]*reservation
 	reservations []*reservation
+
+	guards    []*guard
+	lastGuard uint64
+	guarding  []*lock // the locks that have guarded keys
 }
 
 // put sets a key of a map that may be nil.
@@ -129,7 +133,8 @@ func (t *Table) Close() {
 		}
 	}
 	t.machine.reservedKeys -= len(t.reserved)
-	t.locked, t.lockOrder = nil, nil
+	t.dropGuards(func(*guard) bool { return true })
+	t.locked, t.lockOrder, t.guarding = nil, nil, nil
 }
 
 func (t *Table) activate() {
@@ -141,6 +146,7 @@ func (t *Table) activate() {
 
 func (t *Table) tick() {
 	t.expireReservations()
+	t.dropGuards(func(g *guard) bool { return t.host.Now() >= g.until })
 	t.changed = len(t.queue) > 0 // time ends waits too
 	t.wake()
 	t.lockOrder = slices.DeleteFunc(t.lockOrder, func(l *lock) bool { return l.released })

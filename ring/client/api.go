@@ -92,6 +92,8 @@ type Condition struct {
 	// condition can also fail for a key that has stayed absent: after a change of the partition's primary, or
 	// occasionally after the deletion of another key. It needs cluster level 6.
 	AbsentSince Absence
+	// Guards come from reads of the key's partition: the keys of each have stayed absent. See Guarded.
+	Guards []Guard
 }
 
 // Absence is a moment at which Atomic found a key absent. It has a meaning only for that key. The zero value is no moment.
@@ -99,7 +101,7 @@ type Absence uint64
 
 // IsZero reports whether c always holds.
 func (c *Condition) IsZero() bool {
-	return len(c.IfVersions) == 0 && !c.IfExists && !c.IfAbsent && len(c.IfNotVersions) == 0 && c.AbsentSince == 0
+	return len(c.IfVersions) == 0 && !c.IfExists && !c.IfAbsent && len(c.IfNotVersions) == 0 && c.AbsentSince == 0 && len(c.Guards) == 0
 }
 
 // Option changes one call.
@@ -117,6 +119,7 @@ type options struct {
 	once            bool // IdempotencyKey was given, even an empty one
 	reservation     Reservation
 	reserveExtra    time.Duration
+	guarded         bool
 }
 
 // If makes a mutation conditional. If c does not hold, the call fails with kverr.PreconditionFailed and the current

@@ -15,6 +15,7 @@ type Asked struct {
 	IdempotencyKey  string
 	IdempotencyHash []byte
 	NoDefaultTTL    bool
+	Guarded         bool
 }
 
 // AskedBy returns the settings from opts. Replacements of a Client need it, such as an in-memory one for tests.
@@ -23,5 +24,5 @@ func AskedBy(opts ...Option) Asked {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	return Asked{o.condition, o.attributes, o.wantExisted, cmp.Or(o.ttlIfNew, o.ttl), o.idempotencyKey, o.idempotencyHash, o.noDefaultTTL}
+	return Asked{o.condition, o.attributes, o.wantExisted, cmp.Or(o.ttlIfNew, o.ttl), o.idempotencyKey, o.idempotencyHash, o.noDefaultTTL, o.guarded}
 }

@@ -60,7 +60,7 @@ func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResu
 
 // atomic is Atomic. retries is as for readAcross.
 func (c *Client) atomic(ctx context.Context, ops []Op, opts []Option, retries bool) ([]OpResult, error) {
-	q := call{op: kringv1.Op_OP_TRANSACT}
+	q := call{op: kringv1.Op_OP_TRANSACT, guarded: AskedBy(opts...).Guarded}
 	if err := q.addParts(ops); err != nil {
 		return nil, err
 	}
@@ -115,6 +115,8 @@ func otherTag(ops []Op) []byte {
 func (c *Client) checkLevelFor(q *call, other []byte) error {
 	const raise = "once all members run this release, run 'kring level raise'"
 	switch {
+	case q.guarded:
+		return c.requireLevel(ring.GuardLevel, "guarded transactions")
 	case len(q.parts) > maxOpsAtLevel6 && !c.HasLevel(ring.LargeTransactionLevel):
 		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: more than %d need cluster level %d: %s",
 			len(q.parts), maxOpsAtLevel6, ring.LargeTransactionLevel, raise)
@@ -142,8 +144,12 @@ func unmet(key []byte, version uint64) string {
 
 // addParts encodes and checks the operations of a transaction.
 func (q *call) addParts(ops []Op) error {
-	if len(ops) == 0 || len(ops) > MaxAtomicOps {
-		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: give 1 to %d", len(ops), MaxAtomicOps)
+	most := MaxAtomicOps
+	if q.guarded && len(ops) > 0 && ops[0].Kind != OpGet {
+		most = MaxGuardedOps
+	}
+	if len(ops) == 0 || len(ops) > most {
+		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: give 1 to %d", len(ops), most)
 	}
 	gets, size := 0, 0
 	seen := make(map[string]bool, len(ops))
@@ -233,7 +239,7 @@ func (q *call) results(resp *kringv1.Response, absences bool) []OpResult {
 		states = states[1:]
 		r.Version = s.GetVersion()
 		if absences {
-			r.Absence = Absence(s.GetAbsence())
+			r.Absence, r.Guard = Absence(s.GetAbsence()), Guard(s.GetGuard())
 		}
 		switch {
 		case s.GetFailed():

@@ -124,6 +124,7 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 func (r *acrossRead) round(parts []*kringv1.Request_Part, reservation Reservation) *call {
 	return &call{
 		op: r.call.op, key: parts[0].GetKey(), parts: parts, reservation: reservation, reserved: r.call.reservation != 0, slot: &r.slot,
+		guarded: r.call.guarded && (reservation != 0 || parts[0].GetOp() != kringv1.Op_OP_GET), // the second round needs absences
 	}
 }
 

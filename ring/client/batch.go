@@ -37,6 +37,8 @@ type OpResult struct {
 	Err    error
 	// Absence is set if an OpGet of Atomic finds no value, from cluster level 6 on. See IfUnchanged.
 	Absence Absence
+	// Guard replaces Absence with the option Guarded.
+	Guard Guard
 }
 
 // batchLimit bounds the operations of one Batch that are in progress.

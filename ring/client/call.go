@@ -32,6 +32,7 @@ type call struct {
 	reservation     Reservation             // 0: none
 	reserveExtra    time.Duration           // see ReserveLonger
 	reserved        bool                    // it is a later round of a read with a reservation
+	guarded         bool                    // see Guarded
 	readLimit       int                     // of the values that a transaction reads; 0: MaxAtomicBytes
 	slot            *sharedSlot             // of the read that this call is a part of; nil: none
 
@@ -141,7 +142,7 @@ func (c *Client) fill(w *waiter, q *call) {
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
 	r.ReadLimit, r.ReserveExtraMillis = uint32(q.readLimit), uint32(q.reserveExtra.Milliseconds())
-	r.Parts, w.reserved = q.parts, q.reservation != 0 || q.reserved
+	r.Parts, r.Guarded, w.reserved = q.parts, q.guarded, q.reservation != 0 || q.reserved
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()
 	}

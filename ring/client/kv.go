@@ -115,7 +115,7 @@ func (q *call) apply(opts []Option) {
 		opt(&o)
 	}
 	q.unary, q.wantExisted = o.unary, o.wantExisted && q.mutation
-	q.reservation, q.reserveExtra = o.reservation, o.reserveExtra
+	q.reservation, q.reserveExtra, q.guarded = o.reservation, o.reserveExtra, o.guarded
 	if q.op == kringv1.Op_OP_PUT {
 		q.attributes, q.ttl = fromAttributes(&o.attributes), o.ttl
 	}
@@ -167,8 +167,12 @@ func fromCondition(c *Condition) *kringv1.Condition {
 	if c.IsZero() {
 		return nil
 	}
+	var guards []uint64
+	for _, g := range c.Guards {
+		guards = append(guards, uint64(g))
+	}
 	return &kringv1.Condition{
 		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions,
-		AbsentSince: uint64(c.AbsentSince),
+		AbsentSince: uint64(c.AbsentSince), Guards: guards,
 	}
 }

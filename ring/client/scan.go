@@ -25,6 +25,12 @@ type Range struct {
 	Reverse bool   // begin with the last key
 	Limit   int    // keys at most; 0: all
 	Values  bool   // return the values and attributes, too
+	// Frozen names a state of one partition, so that several calls of Scan read the same moment; 0: none. Choose a random number.
+	// Prefix must have a whole hash tag. Without Keys, Scan freezes the present state and lists nothing. With up to 8,192 Keys, it lists
+	// those from that state. It fails with ErrPreconditionFailed if the state has ended: after a pause of 15 s, or a change of the
+	// primary. It needs cluster level 8.
+	Frozen uint64
+	Keys   [][]byte
 }
 
 // Item is one key of a listing.
@@ -48,6 +54,13 @@ const scanKeys = 8192
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		s := newScan(c, &r)
+		if r.Frozen != 0 {
+			if err := c.requireLevel(ring.FrozenLevel, "frozen states"); err != nil {
+				yield(Item{}, err)
+				return
+			}
+			s.frozen, s.keys, s.reverse = r.Frozen, r.Keys, false
+		}
 		if r.Limit == 0 || r.Limit > scanKeys {
 			defer s.readAhead(ctx)()
 		}
@@ -91,6 +104,8 @@ type scan struct {
 	reverse  bool
 	values   bool
 	limit    uint32
+	frozen   uint64 // see Range.Frozen
+	keys     [][]byte
 	counts   bool          // only count keys
 	count    atomic.Uint64 // of the partitions that have answered
 	applied  []uint64      // not nil: only read the last applied entry of each partition, or of the only one
@@ -369,6 +384,7 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 	req := &kringv1.ScanRequest{
 		Partitions: src.partitions, From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: s.limit, Count: s.counts,
 		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
+		Frozen: s.frozen, Keys: s.keys,
 	}
 	resp, err := src.node.client.Scan(ctx, req)
 	if err != nil {

@@ -208,8 +208,11 @@ type Request struct {
 	ReadLimit uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
 	// The reservation of a transaction of gets lasts so much longer, at most 500 ms. Nodes of earlier releases ignore it.
 	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// A transaction of gets within one partition returns Response.State.guard. If it reserves, it may ask for 10 s instead. Any
+	// other transaction may have 100,000 parts. From cluster level 8 on.
+	Guarded       bool `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
@@ -396,6 +399,13 @@ func (x *Request) GetReserveExtraMillis() uint32 {
 	return 0
 }
 
+func (x *Request) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
+}
+
 // Attributes are stored with a value and returned with it.
 type Attributes struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -475,7 +485,10 @@ type Condition struct {
 	IfNotVersions []uint64               `protobuf:"varint,4,rep,packed,name=if_not_versions,json=ifNotVersions,proto3" json:"if_not_versions,omitempty"` // the key is absent or at none of these versions
 	// The key is absent, and was not deleted after this Response.State.absence; 0: not set. It may also fail for a key that
 	// has stayed absent. From cluster level 6 on.
-	AbsentSince   uint64 `protobuf:"varint,5,opt,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"`
+	AbsentSince uint64 `protobuf:"varint,5,opt,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"`
+	// Each is a Response.State.guard of the key's partition: no key that its read has found absent was written since. It may also
+	// fail although all have stayed absent. From cluster level 8 on.
+	Guards        []uint64 `protobuf:"fixed64,6,rep,packed,name=guards,proto3" json:"guards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -543,6 +556,13 @@ func (x *Condition) GetAbsentSince() uint64 {
 		return x.AbsentSince
 	}
 	return 0
+}
+
+func (x *Condition) GetGuards() []uint64 {
+	if x != nil {
+		return x.Guards
+	}
+	return nil
 }
 
 type Response struct {
@@ -824,6 +844,11 @@ type ScanRequest struct {
 	LastHash      uint64 `protobuf:"varint,10,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
 	WantCommitted bool   `protobuf:"varint,11,opt,name=want_committed,json=wantCommitted,proto3" json:"want_committed,omitempty"` // return ScanResponse.committed; only from cluster level 4 on
 	Positions     bool   `protobuf:"varint,12,opt,name=positions,proto3" json:"positions,omitempty"`                              // return only ScanResponse.applied; from cluster level 4 on
+	// A random number that names a frozen state of the only partition; 0: none. Without keys, the request freezes the present state and
+	// returns nothing. With keys, it returns those of the range from that state. If the node no longer has the state, it fails with
+	// PRECONDITION_FAILED. From cluster level 8 on.
+	Frozen        uint64   `protobuf:"fixed64,13,opt,name=frozen,proto3" json:"frozen,omitempty"`
+	Keys          [][]byte `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -940,6 +965,20 @@ func (x *ScanRequest) GetPositions() bool {
 		return x.Positions
 	}
 	return false
+}
+
+func (x *ScanRequest) GetFrozen() uint64 {
+	if x != nil {
+		return x.Frozen
+	}
+	return 0
+}
+
+func (x *ScanRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
 }
 
 type ScanResponse struct {
@@ -1226,6 +1265,7 @@ type Response_State struct {
 	Failed        bool                   `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`                        // the condition does not hold
 	Absence       uint64                 `protobuf:"varint,7,opt,name=absence,proto3" json:"absence,omitempty"`                      // of an absent key, in a transaction without writes: for Condition.absent_since
 	Skipped       bool                   `protobuf:"varint,8,opt,name=skipped,proto3" json:"skipped,omitempty"`                      // the state is not known, because a condition in another partition does not hold
+	Guard         uint64                 `protobuf:"fixed64,9,opt,name=guard,proto3" json:"guard,omitempty"`                         // of an absent key, with Request.guarded: for Condition.guards; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1314,6 +1354,13 @@ func (x *Response_State) GetSkipped() bool {
 		return x.Skipped
 	}
 	return false
+}
+
+func (x *Response_State) GetGuard() uint64 {
+	if x != nil {
+		return x.Guard
+	}
+	return 0
 }
 
 type CountCopiesResponse_Copy struct {
@@ -1672,7 +1719,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xfd\a\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\x97\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1701,7 +1748,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x12\x1d\n" +
 	"\n" +
 	"read_limit\x18P \x01(\rR\treadLimit\x120\n" +
-	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x1a\xfa\x01\n" +
+	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x12\x18\n" +
+	"\aguarded\x18d \x01(\bR\aguarded\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -1721,14 +1769,15 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x13expires_unix_millis\x18\x04 \x01(\x04R\x11expiresUnixMillis\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +
 	"\tCondition\x12\x1f\n" +
 	"\vif_versions\x18\x01 \x03(\x04R\n" +
 	"ifVersions\x12\x1b\n" +
 	"\tif_exists\x18\x02 \x01(\bR\bifExists\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12&\n" +
 	"\x0fif_not_versions\x18\x04 \x03(\x04R\rifNotVersions\x12!\n" +
-	"\fabsent_since\x18\x05 \x01(\x04R\vabsentSince\"\x9b\x06\n" +
+	"\fabsent_since\x18\x05 \x01(\x04R\vabsentSince\x12\x16\n" +
+	"\x06guards\x18\x06 \x03(\x06R\x06guards\"\xb1\x06\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x13.kring.v1.ErrorCodeR\x04code\x12\x18\n" +
@@ -1750,7 +1799,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"ttl_millis\x18\x0e \x01(\x04R\tttlMillis\x12\x1c\n" +
 	"\tforgotten\x18\x0f \x01(\bR\tforgotten\x120\n" +
-	"\x06states\x18\x10 \x03(\v2\x18.kring.v1.Response.StateR\x06states\x1a\xf0\x01\n" +
+	"\x06states\x18\x10 \x03(\v2\x18.kring.v1.Response.StateR\x06states\x1a\x86\x02\n" +
 	"\x05State\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -1762,7 +1811,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"ttl_millis\x18\x05 \x01(\x04R\tttlMillis\x12\x16\n" +
 	"\x06failed\x18\x06 \x01(\bR\x06failed\x12\x18\n" +
 	"\aabsence\x18\a \x01(\x04R\aabsence\x12\x18\n" +
-	"\askipped\x18\b \x01(\bR\askipped\"4\n" +
+	"\askipped\x18\b \x01(\bR\askipped\x12\x14\n" +
+	"\x05guard\x18\t \x01(\x06R\x05guard\"4\n" +
 	"\x12CountCopiesRequest\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\rR\n" +
@@ -1779,7 +1829,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xab\x03\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xd7\x03\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -1796,7 +1846,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tlast_hash\x18\n" +
 	" \x01(\x04R\blastHash\x12%\n" +
 	"\x0ewant_committed\x18\v \x01(\bR\rwantCommitted\x12\x1c\n" +
-	"\tpositions\x18\f \x01(\bR\tpositions\x1a1\n" +
+	"\tpositions\x18\f \x01(\bR\tpositions\x12\x16\n" +
+	"\x06frozen\x18\r \x01(\x06R\x06frozen\x12\x12\n" +
+	"\x04keys\x18\x0e \x03(\fR\x04keys\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xd4\x03\n" +

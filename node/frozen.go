@@ -1,0 +1,123 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// frozenStates has the states of partitions that clients read over several requests, as an export of a busy collection does.
+// Each keeps overwritten data on the disk, so their number and their time are bounded.
+type frozenStates struct {
+	mu     sync.Mutex
+	states []*frozenState // the least recently used first
+}
+
+type frozenState struct {
+	store.Frozen
+	id          uint64
+	partition   ring.PartitionID
+	began, used time.Time
+}
+
+const (
+	maxFrozenStates = 16
+	frozenIdle      = 15 * time.Second // a reader that pauses for longer must begin with another state
+	frozenAtMost    = time.Hour
+)
+
+var errThawed = kverr.New(kverr.PreconditionFailed, "the node no longer has the frozen state: freeze another one")
+
+// scan serves a listing with ScanRequest.frozen.
+func (f *frozenStates) scan(s store.Store, partitions []ring.PartitionID, req *kringv1.ScanRequest) (store.Scanned, error) {
+	freezer, ok := s.(store.Freezer)
+	if !ok || len(partitions) != 1 || len(req.GetKeys()) > maxScanKeys {
+		return store.Scanned{}, kverr.Newf(kverr.BadRequest, "a frozen state has one partition, and a request at most %d keys", maxScanKeys)
+	}
+	state := f.use(req.GetFrozen(), partitions[0])
+	switch {
+	case state == nil && len(req.GetKeys()) == 0:
+		frozen, err := freezer.Freeze(partitions[0])
+		if err != nil {
+			return store.Scanned{}, err
+		}
+		return store.Scanned{}, f.add(&frozenState{frozen, req.GetFrozen(), partitions[0], time.Now(), time.Now()})
+	case state == nil:
+		return store.Scanned{}, errThawed
+	}
+	keys := slices.DeleteFunc(req.GetKeys(), func(key []byte) bool { // the caller's rights cover only the range
+		return bytes.Compare(key, req.GetFrom()) < 0 || len(req.GetTo()) > 0 && bytes.Compare(key, req.GetTo()) >= 0
+	})
+	slices.SortFunc(keys, bytes.Compare)
+	found, err := state.Read(keys, scanBytes)
+	if errors.Is(err, store.ErrThawed) {
+		err = errThawed
+	}
+	return found, err
+}
+
+func (f *frozenStates) use(id uint64, p ring.PartitionID) *frozenState {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i := slices.IndexFunc(f.states, func(s *frozenState) bool { return s.id == id && s.partition == p })
+	if i < 0 {
+		return nil
+	}
+	state := f.states[i]
+	f.states, state.used = append(slices.Delete(f.states, i, i+1), state), time.Now()
+	return state
+}
+
+func (f *frozenStates) add(state *frozenState) error {
+	f.mu.Lock()
+	f.states = append(f.states, state)
+	surplus := len(f.states) - maxFrozenStates
+	f.mu.Unlock()
+	return f.end(func(*frozenState) bool { surplus--; return surplus >= 0 })
+}
+
+// end closes the states for which ends returns true.
+func (f *frozenStates) end(ends func(*frozenState) bool) (err error) {
+	var ended []*frozenState
+	f.mu.Lock()
+	f.states = slices.DeleteFunc(f.states, func(s *frozenState) bool {
+		if !ends(s) {
+			return false
+		}
+		ended = append(ended, s)
+		return true
+	})
+	f.mu.Unlock()
+	for _, s := range ended {
+		err = errors.Join(err, s.Close())
+	}
+	return err
+}
+
+// thawStates ends old and unused frozen states until ctx ends, and then all. On a full disk, a state lasts only frozenIdle.
+func (n *Node) thawStates(ctx context.Context) error {
+	ticker := time.NewTicker(frozenIdle / 3)
+	defer ticker.Stop()
+	for ctx.Err() == nil {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+		}
+		err := n.frozen.end(func(s *frozenState) bool {
+			age := time.Since(s.began)
+			return ctx.Err() != nil || time.Since(s.used) > frozenIdle || age > frozenAtMost || age > frozenIdle && n.cfg.Store.Full()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,72 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// Freezer is a Store that can keep a state of a partition for later reads. New and NewMemory return Freezers.
+type Freezer interface {
+	// Freeze returns the partition's applied state. Until it is closed, the store keeps the data that later entries replace.
+	Freeze(p ring.PartitionID) (Frozen, error)
+}
+
+// Frozen is one state of a partition. It is safe for concurrent use.
+type Frozen interface {
+	// Read returns those of the keys that exist, with their values: as many as fit maxBytes, but at least one.
+	Read(keys [][]byte, maxBytes int) (Scanned, error)
+	Close() error
+}
+
+// ErrThawed means that a Frozen was closed, or that a repair has made it invalid.
+var ErrThawed = errors.New("store: the frozen state has ended")
+
+func (d *disk) Freeze(id ring.PartitionID) (Frozen, error) {
+	if err := d.enter(); err != nil {
+		return nil, err
+	}
+	defer d.open.RUnlock()
+	s, err := d.beginSnapshot(id)
+	if err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s.pin = math.MaxUint64 // its reader needs no log
+	return s, nil
+}
+
+func (s *diskSnapshot) Read(keys [][]byte, maxBytes int) (Scanned, error) {
+	if err := s.disk.enter(); err != nil {
+		return Scanned{}, err
+	}
+	defer s.disk.open.RUnlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.db == nil {
+		return Scanned{}, ErrThawed
+	}
+	var out Scanned
+	var err error
+	for i := 0; i < len(keys) && err == nil && !out.More; i++ {
+		k := ScannedKey{Key: keys[i]}
+		if err = s.db.get(appendDataKey(nil, s.partition, s.generation, k.Key), &k); errors.Is(err, pebble.ErrNotFound) {
+			err = nil
+			continue
+		}
+		out.Keys, maxBytes = append(out.Keys, k), maxBytes-len(k.Key)-k.Size
+		out.More = maxBytes <= 0 && i+1 < len(keys)
+	}
+	if s.db.check(nil) != nil {
+		return Scanned{}, ErrThawed
+	}
+	if err != nil {
+		return Scanned{}, s.disk.distrust(fmt.Errorf("partition %d: %w", s.partition, err))
+	}
+	return out, nil
+}
