@@ -194,6 +194,14 @@ func (h Head) bytes() int { return 32 + len(h.Name) + len(h.Meta) + h.root.size 
 // Totals returns the number of items and their weight.
 func (h Head) Totals() (count, weight int) { return h.root.totals() }
 
+// Top returns the numbers of the pages directly below the head. Each commit that changes a page changes one of these.
+func (h Head) Top() (numbers []uint64) {
+	for i := range h.root.kids {
+		numbers = append(numbers, h.root.kids[i].number)
+	}
+	return numbers
+}
+
 // HasPages reports whether some items are not in the head.
 func (h Head) HasPages() bool { return h.root.height > 0 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -29,13 +30,16 @@ type memory struct {
 	// beforePages runs before each read of pages.
 	beforePages func()
 	changes     [][]*client.Change
+	level       uint32
+	frozen      map[string]client.Value
+	reserved    bool // a read has reserved a key, and no check has ended that
 }
 
 // calls is a memory as the client of a gateway.
 type calls memory
 
 func newMemory(t *testing.T, maxValue int64) *memory {
-	m, config := &memory{values: map[string]client.Value{}, beforePages: func() {}}, core.DefaultConfig()
+	m, config := &memory{values: map[string]client.Value{}, beforePages: func() {}, level: ring.NewestLevel}, core.DefaultConfig()
 	config.ID, config.Client, config.Logger, config.MaxValueBytes = "g1", (*calls)(m), slog.New(slog.DiscardHandler), maxValue
 	c, err := core.New(config)
 	require.NoError(t, err)
@@ -43,14 +47,17 @@ func newMemory(t *testing.T, maxValue int64) *memory {
 	return m
 }
 
-func (*calls) Table() *ring.Table {
-	return &ring.Table{Settings: ring.Settings{Level: ring.NewestLevel}}
+func (m *calls) Table() *ring.Table {
+	return &ring.Table{Settings: ring.Settings{Level: m.level}}
 }
 func (*calls) Stats() client.Stats           { return client.Stats{} }
 func (*calls) WatchStats() client.WatchStats { return client.WatchStats{} }
 
-func (m *calls) Atomic(_ context.Context, ops []client.Op, _ ...client.Option) ([]client.OpResult, error) {
-	if ops[0].Kind == client.OpGet && strings.HasPrefix(string(ops[0].Key), ownkeys.Pages) {
+func (m *calls) Atomic(_ context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
+	if len(options) > 0 {
+		m.reserved = ops[0].Kind == client.OpGet
+	}
+	if !m.reserved && ops[0].Kind == client.OpGet && strings.HasPrefix(string(ops[0].Key), ownkeys.Pages) {
 		m.beforePages()
 	}
 	results := make([]client.OpResult, len(ops))
@@ -109,6 +116,10 @@ func (m *calls) keys(r client.Range) []string {
 
 func (m *calls) Scan(_ context.Context, r client.Range) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
+		if r.Frozen != 0 {
+			m.scanFrozen(r.Keys, yield)
+			return
+		}
 		for _, key := range m.keys(r) {
 			if !yield(itemOf([]byte(key), new(m.values[key])), nil) {
 				return
@@ -304,4 +315,44 @@ func FuzzParts(f *testing.F) {
 			require.True(t, opaque(err), err)
 		}
 	})
+}
+
+func (m *calls) scanFrozen(keys [][]byte, yield func(client.Item, error) bool) {
+	if len(keys) == 0 {
+		m.frozen = maps.Clone(m.values)
+		return
+	}
+	m.beforePages()
+	for _, key := range keys {
+		if v, ok := m.frozen[string(key)]; ok && !yield(itemOf(key, &v), nil) {
+			return
+		}
+	}
+}
+
+// TestExportOfATreeThatNeverRests changes the tree before each read of pages.
+func TestExportOfATreeThatNeverRests(t *testing.T) {
+	from, to, pushed := newMemory(t, 2000), newMemory(t, 1<<20), 0
+	from.advance(&pushed, 1000, 0)
+	from.beforePages = func() { from.advance(&pushed, 3, 3) }
+	for item, err := range from.Store.Export(t.Context(), client.Range{Values: true}) {
+		require.NoError(t, err)
+		_, err = to.Store.Put(t.Context(), item.Key, item.Value, client.WithAttributes(item.Attributes))
+		require.NoError(t, err)
+	}
+	require.False(t, from.reserved)
+	v, err := to.Store.Get(t.Context(), []byte("queue"))
+	require.NoError(t, err)
+	first, err := strconv.Atoi(strings.Split(string(v.Value), "\r\n")[2])
+	require.NoError(t, err)
+	require.Equal(t, flatList(first, first+999), string(v.Value))
+
+	from.level = ring.FrozenLevel - 1
+	for _, err = range from.Store.Export(t.Context(), client.Range{Values: true}) {
+		if err != nil {
+			break
+		}
+	}
+	require.ErrorContains(t, err, `"queue" has changed during every try`)
+	require.False(t, kverr.Retryable(kverr.CodeOf(err)))
 }

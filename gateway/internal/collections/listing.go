@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -127,11 +128,20 @@ func (s Store) exportTree(ctx context.Context, key []byte, v client.Value, yield
 			out.Attributes.ContentType = contentType
 			return send(&out)
 		}}
-		if err := s.pack(ctx, key, &v, &packer); !errors.Is(err, errReplaced) {
+		switch err := s.pack(ctx, key, &v, &packer); {
+		case errors.Is(err, errChanging):
+			return tooBusy(key)
+		case !errors.Is(err, errReplaced):
 			return err
 		}
 	}
-	return errChanging
+	return tooBusy(key)
+}
+
+// tooBusy ends an export. It is not retryable, because each retry would write the collection again.
+func tooBusy(key []byte) error {
+	return kverr.Newf(kverr.BadRequest, "the Redis collection %.100q has changed during every try to export it: pause its writers, or "+
+		"take a backup; below cluster level %d, also try 'kring level raise'", key, ring.FrozenLevel)
 }
 
 func (s Store) pack(ctx context.Context, key []byte, v *client.Value, packer *tree.Packer) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -118,7 +119,7 @@ var errReplaced = errors.New("the key has another value")
 func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Copier) (tree.Head, error) {
 	c.Read = func(pages []tree.Page) ([]string, error) { return s.ReadPages(ctx, pages) }
 	var name tree.Name
-	for try := range tries {
+	for try, frozen := 0, 0; try < tries && frozen <= maxFreezes; try++ {
 		head, ok := tree.ParseHead(string(v.Value))
 		if try > 0 && (head.Name != name || !tree.IsHead(v.Attributes.ContentType)) {
 			return head, errReplaced
@@ -132,10 +133,16 @@ func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Co
 			return head, damaged(key, err)
 		}
 		before := v.Version
-		if *v, err = s.core.Client.Get(ctx, key); err != nil {
+		if level, _ := s.core.Client.Level(); level >= ring.FrozenLevel && try+1 >= passesBeforeFreeze {
+			*v, c.Read, err = s.freeze(ctx, key, name)
+			frozen++
+		} else {
+			*v, err = s.core.Client.Get(ctx, key)
+		}
+		if err != nil {
 			return head, err
 		}
-		if v.Version == before {
+		if unchanged := v.Version == before; unchanged && (frozen == 0 || frozen >= maxFreezes) {
 			return head, damaged(key, tree.ErrChanged)
 		}
 	}
