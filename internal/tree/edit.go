@@ -26,7 +26,21 @@ func (t *Tree) Delete(key string) bool {
 			t.splice(leaf, i, i+1)
 		}
 	})
+	t.stageIfLarge()
 	return true
+}
+
+// DeleteAll removes keys, and returns how many existed. It reads their pages in batches.
+func (t *Tree) DeleteAll(keys []string) (deleted int) {
+	for some := range slices.Chunk(keys, MaxExpected) {
+		t.Expect(some)
+		for _, key := range some {
+			if t.Delete(key) {
+				deleted++
+			}
+		}
+	}
+	return deleted
 }
 
 // Insert adds items before a position, which may be Len. Only a tree without keys can use it.

@@ -7,9 +7,10 @@ import (
 
 // Write is a change of a stored key besides the head. None of these keys may expire.
 type Write struct {
-	Key    string
-	Value  []byte
-	Delete bool
+	Key       string
+	Value     []byte
+	Delete    bool
+	IfVersion uint64 // the version that the key must have; 0: any
 }
 
 // Flush returns the head for key, and the other writes that store the tree's changes. All must commit in one transaction, on the
@@ -31,7 +32,8 @@ func (t *Tree) Flush(key string) (head []byte, writes []Write) {
 	for _, number := range t.dropped {
 		writes = append(writes, Write{Key: t.Name.MarkKey(number)})
 	}
-	t.freed, t.dropped, t.changedBytes = nil, nil, 0
+	writes = append(writes, t.marks...)
+	t.freed, t.dropped, t.marks, t.changedBytes, t.unstaged = nil, nil, nil, 0, 0
 	return t.Encode(), writes
 }
 

@@ -72,6 +72,8 @@ type Tree struct {
 
 	changedBytes   int
 	freed, dropped []uint64 // pages to delete, and subtrees to mark
+	marks          []Write  // of staged pages: the commit deletes them
+	unstaged       int      // of changedBytes: the parents that remained after the last staging
 	taken          int      // of the host's memory
 }
 
@@ -173,6 +175,9 @@ func (t *Tree) load(refs []*ref, height int) (passed int) {
 	t.reserve()
 	return passed
 }
+
+// Reserve takes memory for what the caller copies from the tree.
+func (t *Tree) Reserve(bytes int) { must(t.host.Take(bytes)) }
 
 // reserve takes the memory for the pages that the tree holds: their stored form, their entries, and their next stored form.
 func (t *Tree) reserve() {

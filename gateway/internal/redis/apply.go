@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"time"
+
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/ring/access"
@@ -19,8 +21,17 @@ type operation struct {
 }
 
 func (at *attempt) tookTooLong() error {
-	return limitf("the commands took more than %v: send fewer at once, or ask for a smaller range", at.config.commandTimeout)
+	return limitf("the commands took more than %v: send fewer at once, or ask for a smaller range", at.timeout())
 }
+
+func (at *attempt) timeout() time.Duration {
+	if at.lessons.bulk != nil {
+		return bulkTimeouts * at.config.commandTimeout
+	}
+	return at.config.commandTimeout
+}
+
+func (at *attempt) tooManyKeys() error { return tooManyKeys(at.keyLimit) }
 
 // apply runs a command on keys. With ready, it resumes a waiting one. After a *limitError, the command has changed nothing. After any
 // other error, the attempt must end.
@@ -30,6 +41,9 @@ func (at *attempt) apply(o operation, ready *string) (result command.Result, err
 	}
 	if err := at.fetch(o.uses); err != nil {
 		return result, err
+	}
+	if at.lessons.bulk != nil {
+		defer at.dropSlots(o.uses)
 	}
 	for _, u := range o.uses {
 		at.assumeStored(u)
@@ -143,7 +157,9 @@ func (at *attempt) recount(uses []use) error {
 }
 
 // operations returns the size of the transaction that would commit the attempt. All messages together are one operation.
-func (at *attempt) operations() int { return len(at.slots) + at.pageOps + min(len(at.messages), 1) }
+func (at *attempt) operations() int {
+	return len(at.slots) + len(at.guards) + at.pageOps + min(len(at.messages), 1)
+}
 
 // keyspace shows one database of an attempt to a command.
 type keyspace struct {
@@ -161,6 +177,10 @@ func (k keyspace) Get(key string) *command.Entry {
 func (k keyspace) Put(key string, e *command.Entry) {
 	stored := k.db.nameOf(key)
 	s := k.at.slots[stored]
+	if e == nil && s.entry == nil && s.fetched && !s.changed { // the key stays absent, so WATCH must see no delete
+		s.used = true
+		return
+	}
 	s.entry, s.changed = e, true
 	if n := len(k.at.ready); (n == 0 || k.at.ready[n-1] != stored) && k.at.waiters.any(stored) {
 		k.at.ready = append(k.at.ready, stored)

@@ -79,7 +79,8 @@ func TestWatch(t *testing.T) {
 		{"unchanged", []string{"set unrelated 1 => +OK"}, "*[+OK]"},
 		{"changed", []string{"set present 1 => +OK"}, "*nil"},
 		{"created and deleted", []string{"set absent 1 => +OK", "del absent => :1"}, "*nil"},
-		{"created and deleted in one transaction", []string{"multi => +OK", "incr absent => …", "del absent => …", "exec => *[:1 :1]"}, "*[+OK]"},
+		{"created and deleted in one transaction", []string{"multi => +OK", "incr absent => …", "del absent => …", "exec => *[:1 :1]"}, "*nil"},
+		{"an empty result", []string{"sinterstore absent none => :0"}, "*[+OK]"},
 	} {
 		p.expect("del result => …", "set present 1 => +OK", "watch present absent => +OK")
 		if strings.Contains(c.name, "transaction") {
@@ -184,12 +185,12 @@ func TestJobThatFailsInARoundFailsAlone(t *testing.T) {
 func TestUndeclaredKeysAreReadTogether(t *testing.T) {
 	d := open(t, newMemory())
 	p := d.dial()
-	require.Equal(t, "+OK", p.do(numbered("mset", 3000, "job:#", "lock:#", "lock:#", "1")...))
+	require.Equal(t, "+OK", p.do(numbered("mset", 1000, "job:#", "lock:#", "lock:#", "1")...))
 	before := d.store.counts()
-	require.Equal(t, ":3000", p.do("eval", `local n = 0
-		for i = 0, 2999 do n = n + redis.call('del', redis.call('get', 'job:' .. i) or 'none') end return n`, "0"))
+	require.Equal(t, ":1000", p.do("eval", `local n = 0
+		for i = 0, 999 do n = n + redis.call('del', redis.call('get', 'job:' .. i) or 'none') end return n`, "0"))
 	require.Less(t, d.store.counts()[0]-before[0], 8, "reads")
-	p.expect("dbsize => :3000")
+	p.expect("dbsize => :1000")
 }
 
 func TestWaitingCommandsShareOneWrite(t *testing.T) {

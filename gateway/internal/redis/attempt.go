@@ -24,21 +24,24 @@ type attempt struct {
 	env       command.Env
 	keyLimit  int
 	shared    bool    // it runs several tasks
+	mayBeBulk bool    // it runs one task, which is no bulk task yet
 	writes    bool    // a task may write
 	first     receipt // of the first message, after the commit
 	memory    allowance
 	began     time.Time
 	waited    time.Duration // for the reads of keys
 	pagesRead int
+	staged    bool // a tree has stored pages before the commit
 }
 
 // pass is one run of an attempt's tasks. It holds the keys that they have used, with their changes.
 type pass struct {
 	slots    map[string]*slot
 	messages []message
-	bytes    int  // of the transaction that would commit the attempt
-	pageOps  int  // of that transaction
-	takes    bool // a blocking command has removed an element
+	bytes    int                          // of the transaction that would commit the attempt
+	pageOps  int                          // of that transaction
+	guards   map[ring.PartitionID]*guards // of a bulk task
+	takes    bool                         // a blocking command has removed an element
 
 	ready    []string // keys whose waiters are still to be served
 	served   []service
@@ -49,12 +52,14 @@ type pass struct {
 // slot is one key of an attempt.
 type slot struct {
 	entry    *command.Entry // nil: absent
+	access   command.Access // of its first use
 	fetched  bool
 	version  uint64 // as fetched; 0: absent
 	used     bool   // a command has depended on the fetched state, so the commit needs its version as a condition
 	changed  bool
 	anchored bool // attempt.pageOps counts its anchor
 	bytes    int  // of attempt.bytes
+	decoded  int  // of attempt.memory: what the entry needs besides the stored value
 }
 
 var (
@@ -72,6 +77,13 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
 	}
 	at.known, at.env.Host = map[string]*client.OpResult{}, pageHost{at}
+	at.mayBeBulk = len(tasks) == 1 && len(tasks[0].steps) > 0 && lessons.bulk == nil
+	if b := lessons.bulk; b != nil {
+		at.known, at.reads = b.known, 1
+		if b.guarded {
+			at.keyLimit = client.MaxGuardedOps
+		}
+	}
 	if s.level() >= ring.TreeLevel {
 		at.env.PageBytes = s.config.pageBytes
 	}
@@ -109,7 +121,13 @@ func (at *attempt) run(tasks []*task) error {
 	}
 	for {
 		err := at.runPass(tasks, uses)
-		if len(at.guessed) > 0 {
+		switch {
+		case errors.Is(err, errBulk):
+			return err
+		case len(at.guessed) > 0 && at.lessons.bulk != nil:
+			at.releaseServed()
+			return at.readGuesses()
+		case len(at.guessed) > 0:
 			right, failure := at.checkGuesses()
 			if failure != nil {
 				return failure
@@ -130,11 +148,17 @@ func (at *attempt) run(tasks []*task) error {
 
 func (at *attempt) runPass(tasks []*task, uses []use) error {
 	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, time.Now().UnixMilli()
+	if b := at.lessons.bulk; b != nil {
+		if err := at.take(b.bytes); err != nil {
+			return err
+		}
+	}
 	if err := at.fetch(uses); err != nil {
 		return err
 	}
 	for _, u := range uses {
-		if at.writes && !at.headOnly && at.slots[u.key].fetched && at.waiters.any(u.key) {
+		// A waiter before an EXEC could change a watched key, and the condition of WATCH would still hold.
+		if at.writes && !at.headOnly && tasks[0].watched == nil && at.slots[u.key].fetched && at.waiters.any(u.key) {
 			at.ready = append(at.ready, u.key)
 		}
 	}
@@ -210,7 +234,7 @@ func (at *attempt) runTask(t *task) (err error) {
 // take counts memory until the attempt's answers are encoded.
 func (at *attempt) take(bytes int) error {
 	if limit := int(at.Answers.Limit()); at.memory.used+bytes > limit {
-		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it", limit>>20), ofAttempt: true}
+		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it, or give the gateway more memory", limit>>20), ofAttempt: true}
 	}
 	return at.memory.take(bytes)
 }

@@ -52,6 +52,7 @@ func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops
 	for _, key := range at.reserved {
 		reserved[key] = true
 	}
+	guarded := at.guardConditions()
 	for key, s := range at.slots {
 		if key == emptyKey {
 			continue
@@ -63,6 +64,8 @@ func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops
 			return nil, false, errWatchFailed
 		case isWatched:
 			op.Options = append(op.Options, client.If(condition))
+		case guarded[key].IfAbsent:
+			op.Options = append(op.Options, client.If(guarded[key]))
 		case s.used:
 			op.Options = append(op.Options, client.IfVersion(s.version))
 		case op.Kind == client.OpCheck && (!s.fetched || !reserved[key]):
@@ -119,7 +122,7 @@ func (at *attempt) renewAbsence(watched map[string]client.Condition, key string)
 		}
 		for _, change := range changes {
 			switch change.Kind {
-			case client.ChangePut, client.ChangeReset:
+			case client.ChangePut, client.ChangeDelete, client.ChangeReset: // a commit that creates and deletes a key logs only the delete
 				return errWatchFailed
 			case client.ChangeSynced:
 				watched[key] = client.Condition{IfAbsent: true, AbsentSince: max(change.Absence, since)}
@@ -170,7 +173,7 @@ func (at *attempt) write(ops []client.Op) ([]client.OpResult, error) {
 	late := &lateCommit{done: make(chan struct{})}
 	at.background.Go(func() {
 		defer close(late.done)
-		ctx, cancel := context.WithTimeout(at.Server.ctx, blockingPatience)
+		ctx, cancel := context.WithTimeout(at.Server.ctx, max(blockingPatience, at.timeout()))
 		defer cancel()
 		late.results, late.err = at.send(ctx, ops)
 	})
@@ -184,8 +187,10 @@ func (at *attempt) write(ops []client.Op) ([]client.OpResult, error) {
 
 func (at *attempt) send(ctx context.Context, ops []client.Op) ([]client.OpResult, error) {
 	op := &ops[0]
-	if len(ops) > 1 || op.Kind == client.OpCheck {
-		return at.Client.Atomic(ctx, ops, client.Reserve(at.reservation))
+	// A plain delete of an absent key logs nothing, so WATCH would miss that the key has existed within this attempt.
+	s := at.slots[resp.Text(op.Key)]
+	if len(ops) > 1 || op.Kind == client.OpCheck || op.Kind == client.OpDelete && (s == nil || s.version == 0) {
+		return at.Client.Atomic(ctx, ops, append(at.lessons.bulk.options(), client.Reserve(at.reservation))...)
 	}
 	if at.reservation != 0 {
 		op.Options = append(op.Options, client.Reserve(at.reservation))

@@ -28,7 +28,8 @@ type lessons struct {
 	onlyReads  bool            // the last try had a conflict, and had changed nothing
 	pages      map[string]bool // that such tries have used
 	pageBytes  int
-	mostServed int // waiters
+	mostServed int   // waiters
+	bulk       *bulk // nil: the tasks are no bulk task
 }
 
 const (
@@ -49,6 +50,10 @@ func (at *attempt) conflict(keys ...string) error {
 	for _, key := range keys[:min(len(keys), most)] {
 		at.hot.add(strings.Clone(key))
 		l.contested = append(l.contested, key)
+	}
+	if l.bulk != nil {
+		at.forget(keys)
+		return errConflict
 	}
 	l.used = append(l.used, at.undeclared...)
 	slices.SortFunc(l.used, func(a, b use) int { return strings.Compare(a.key, b.key) })
@@ -76,6 +81,9 @@ func (at *attempt) reserve(uses []use) (rest []string, err error) {
 		return rest, nil
 	}
 	at.reservation = client.NewReservation()
+	if at.lessons.bulk != nil {
+		return rest, at.reserveInOrder()
+	}
 	err = at.record(at.reserved, func() ([]client.OpResult, error) {
 		return at.readAtomic(at.ctx, at.reserved, client.ReserveLonger(at.reservation, 2*at.lessons.work))
 	})
@@ -85,7 +93,8 @@ func (at *attempt) reserve(uses []use) (rest []string, err error) {
 
 func (at *attempt) partitionsToReserve(table *ring.Table, uses []use) map[ring.PartitionID]bool {
 	contested := at.lessons.contested
-	if len(contested) == 0 && (!at.writes || at.hot.empty()) {
+	isBulk := at.writes && at.lessons.bulk != nil && at.lessons.bulk.tries > 0
+	if !isBulk && len(contested) == 0 && (!at.writes || at.hot.empty()) {
 		return nil
 	}
 	all, hot := map[ring.PartitionID]bool{}, map[ring.PartitionID]bool{}
@@ -93,7 +102,7 @@ func (at *attempt) partitionsToReserve(table *ring.Table, uses []use) map[ring.P
 		id, lost := partitionOf(table, u.key), slices.Contains(contested, u.key)
 		all[id] = true
 		switch {
-		case u.access&unwritable == 0 && (lost || at.writes && at.hot.has(u.key)):
+		case u.access&unwritable == 0 && (lost || isBulk || at.writes && at.hot.has(u.key)):
 			hot[id] = true
 		case lost && at.lessons.onlyReads: // a reservation of the other keys would split the read into two moments
 			return nil
@@ -119,7 +128,7 @@ func (at *attempt) endReservation() {
 	var ending sync.WaitGroup
 	for _, key := range keyOf {
 		ending.Go(func() {
-			check := client.Op{Kind: client.OpCheck, Key: resp.Bytes(key), Options: []client.Option{client.IfVersion(at.known[key].Version)}}
+			check := client.Op{Kind: client.OpCheck, Key: resp.Bytes(key), Options: []client.Option{client.IfVersion(0)}}
 			// Any check ends the reservation in its partition, whatever it finds. If it gets lost, the reservation runs out.
 			_, _ = at.Client.Atomic(ctx, []client.Op{check}, client.Reserve(at.reservation))
 		})

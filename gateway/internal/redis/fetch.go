@@ -32,6 +32,7 @@ type reading struct {
 	undeclared []use
 	guesses    int      // passes that may still guess
 	guessed    []string // in this pass
+	found      int      // keys that a try of a bulk task did not know
 }
 
 const (
@@ -61,11 +62,14 @@ func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 	if scripts {
 		at.guesses = passesWithGuesses
 	}
-	if len(seen) > at.keyLimit {
+	if b := lessons.bulk; b != nil && scripts {
+		at.guesses = triesWithGuesses - b.tries
+	}
+	if len(seen) > at.maxKeys() {
 		if len(tasks) == 1 && tasks[0].steps[0].script != nil {
 			return nil, nil // the script may use fewer keys than it declares, or catch the error
 		}
-		return nil, at.tooManyKeys()
+		return nil, tooManyKeys(at.maxKeys())
 	}
 	var wanted []use
 	for _, u := range uses {
@@ -74,7 +78,7 @@ func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 		}
 	}
 	for _, u := range lessons.used {
-		if !seen[u.key] && len(wanted) < at.keyLimit {
+		if !seen[u.key] && len(wanted) < at.maxKeys() {
 			wanted = append(wanted, u)
 		}
 	}
@@ -101,20 +105,23 @@ func (at *attempt) fetch(uses []use) error {
 	for _, u := range uses {
 		s := at.slots[u.key]
 		if s == nil {
-			s = &slot{}
+			s = &slot{access: u.access}
 			at.slots[u.key], at.bytes, added = s, at.bytes+len(u.key)+opBytes, append(added, u.key)
 		}
 		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != emptyKey {
 			s.fetched, missing = true, append(missing, u.key)
-			if at.known[u.key] == nil {
+			if at.known[u.key] == nil && at.lessons.bulk == nil {
 				at.undeclared = append(at.undeclared, u)
 			}
 		}
 	}
 	var err error
-	if at.operations() > at.keyLimit {
+	switch {
+	case at.outgrown(len(at.undeclared) + len(at.lessons.used)), at.mayBeBulk && at.operations() > at.keyLimit:
+		err = errBulk
+	case at.operations() > at.keyLimit:
 		err = at.tooManyKeys()
-	} else if len(missing) > 0 {
+	case len(missing) > 0:
 		err = at.fill(missing)
 	}
 	if err != nil { // a script can catch a limit, and continue
@@ -136,9 +143,16 @@ func (at *attempt) fill(keys []string) error {
 			unknown = append(unknown, key)
 		}
 	}
-	if at.guesses > 0 && len(at.undeclared) > readsBeforeGuesses {
+	var err error
+	switch {
+	case at.lessons.bulk != nil:
+		err = at.findInBulk(unknown)
+	case at.guesses > 0 && len(at.undeclared) > readsBeforeGuesses:
 		at.guessed = append(at.guessed, unknown...)
-	} else if err := at.learn(unknown); err != nil {
+	default:
+		err = at.learn(unknown)
+	}
+	if err != nil {
 		return err
 	}
 	for _, key := range keys {
@@ -147,9 +161,11 @@ func (at *attempt) fill(keys []string) error {
 			continue
 		}
 		value, s := resp.Text(r.Value.Value), at.slots[key]
-		if err := at.take(command.MemoryOf(r.Attributes.ContentType, value)); err != nil {
+		memory := command.MemoryOf(r.Attributes.ContentType, value)
+		if err := at.take(memory); err != nil {
 			return err
 		}
+		s.decoded = memory - len(value)
 		var expiry command.Expiry
 		if !r.Attributes.Expires.IsZero() {
 			expiry = command.Expiry{At: r.Attributes.Expires.UnixMilli(), Left: max(r.TTL.Milliseconds(), 1)}

@@ -1,6 +1,9 @@
 package redis
 
 import (
+	"bytes"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -31,12 +34,7 @@ func (c *conn) flushKeys(call *call) resp.Value {
 		return resp.Errorf("LIMIT %s would also delete the keys of REST applications, which are in database 0: use another database, or "+
 			"start the gateway with --redis-flush", strings.ToUpper(call.name))
 	}
-	var deleted uint64
-	for _, db := range targets {
-		if err = c.flushDatabase(db, &deleted); err != nil {
-			break
-		}
-	}
+	deleted, err := c.flushDatabases(targets)
 	c.sweeper.suspectAll()
 	c.Log.Info("a Redis client has flushed keys", "command", call.name, "prefix", string(targets[0]), "keys", deleted, "token", c.caller.Name())
 	switch {
@@ -46,6 +44,34 @@ func (c *conn) flushKeys(call *call) resp.Value {
 		return resp.Errorf("%s only %d keys were deleted, so send the command again: %s", codeUncertain, deleted, kverr.As(err).Message)
 	}
 	return answerOf(err)
+}
+
+// flushDatabases deletes the keys of one database or of all, and then those that were written meanwhile (flush_moves.go).
+func (c *conn) flushDatabases(targets []database) (deleted uint64, err error) {
+	const tries = 3
+	flushes := func(key []byte) bool {
+		return slices.ContainsFunc(targets, func(db database) bool {
+			return bytes.HasPrefix(key, []byte(db)) && (db != "" || !bytes.HasPrefix(key, []byte(reservedPrefix)))
+		})
+	}
+	for try := range tries {
+		w, before := written{conn: c, prefix: targets[0], flushes: flushes, keys: map[string]bool{}}, deleted
+		if err := w.catchUp(); err != nil {
+			return deleted, err
+		}
+		for _, db := range targets {
+			if err := c.flushDatabase(db, &deleted); err != nil {
+				return deleted, err
+			}
+		}
+		if try == 0 && deleted-before > flushAtOnce {
+			continue // the history would repeat all these deletes, and a second deletion has less to do
+		}
+		if err = w.deleteAll(); !errors.Is(err, errHistoryLost) {
+			break
+		}
+	}
+	return deleted, err
 }
 
 // mayFlushMore returns an error if the client has stopped waiting. The deletion of one prefix spares the values that are written

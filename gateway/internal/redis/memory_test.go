@@ -32,6 +32,9 @@ type memory struct {
 	deleted      map[string]uint64
 	changes      []*client.Change
 	reservations atomic.Int64 // reads with one
+	guards       [][]string   // the absent keys of each guarded read; nil: one of them was written
+	guardOf      map[string][]int
+	mostOps      int // of a write
 	reads        int
 	changed      chan struct{}
 	writes       int
@@ -40,7 +43,7 @@ type memory struct {
 }
 
 func newMemory() *memory {
-	return &memory{level: ring.NewestLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, changed: make(chan struct{})}
+	return &memory{level: ring.NewestLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, guardOf: map[string][]int{}, changed: make(chan struct{})}
 }
 
 func (m *memory) Table() *ring.Table {
@@ -114,6 +117,9 @@ func (m *memory) put(key, value []byte, asked *client.Asked) {
 		v.Attributes.Expires = time.Now().Add(asked.TTL)
 	}
 	m.values[string(key)] = v
+	for _, i := range m.guardOf[string(key)] {
+		m.guards[i] = nil
+	}
 	change := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: bytes.Clone(key), Version: m.version}}
 	if string(key) == messagesKey {
 		change.Value = v.Value
@@ -130,10 +136,15 @@ func (m *memory) announce(change *client.Change) {
 }
 
 func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
-	if ops[0].Kind == client.OpGet && len(options) > 0 {
+	guarded, most := client.AskedBy(options...).Guarded, client.MaxAtomicOpsAt(m.Table().Settings.Level)
+	guards := guarded && len(options) == 1
+	if ops[0].Kind == client.OpGet && len(options) > 0 && !guards {
 		m.reservations.Add(1)
 	}
-	if len(ops) == 0 || len(ops) > client.MaxAtomicOpsAt(m.Table().Settings.Level) {
+	if guarded && ops[0].Kind != client.OpGet {
+		most = client.MaxGuardedOps
+	}
+	if len(ops) == 0 || len(ops) > most || guarded && m.Table().Settings.Level < ring.GuardLevel {
 		return nil, kverr.Newf(kverr.BadRequest, "%d operations", len(ops))
 	}
 	if err := m.begin(ctx, ops...); err != nil {
@@ -148,7 +159,8 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.
 		switch {
 		case op.Kind == client.OpGet:
 			r.Value, r.Err, r.Absence, size = old, absent, client.Absence(m.version+1), size+len(old.Value)
-		case c.IfAbsent && absent == nil, len(c.IfVersions) > 0 && c.IfVersions[0] != old.Version,
+		case slices.ContainsFunc(c.Guards, func(g client.Guard) bool { return m.guards[g-1] == nil }),
+			c.IfAbsent && absent == nil, len(c.IfVersions) > 0 && c.IfVersions[0] != old.Version,
 			c.AbsentSince != 0 && max(m.deleted[string(op.Key)], m.failedOver) >= uint64(c.AbsentSince):
 			r.Err = &kverr.Error{Code: kverr.PreconditionFailed, Version: old.Version}
 			return results, r.Err
@@ -159,19 +171,37 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.
 	}
 	if !slices.ContainsFunc(ops, writes) {
 		m.reads++
+		if guards {
+			m.guard(ops, results)
+		}
 		return results, nil
 	}
+	m.mostOps = max(m.mostOps, len(ops))
 	m.version++
 	m.writes++
-	for _, op := range ops {
+	for i, op := range ops {
+		results[i].Version = m.version
 		switch asked := client.AskedBy(op.Options...); op.Kind {
 		case client.OpPut:
 			m.put(op.Key, op.Value, &asked)
 		case client.OpDelete:
+			if _, exists := m.values[string(op.Key)]; !exists && len(options) > 0 { // unlike Delete, a commit logs an absent key
+				m.values[string(op.Key)] = client.Value{}
+			}
 			m.remove(op.Key)
 		}
 	}
 	return results, nil
+}
+
+func (m *memory) guard(ops []client.Op, results []client.OpResult) {
+	keys := []string{}
+	for i := range results {
+		if key := string(ops[i].Key); results[i].Err != nil {
+			keys, m.guardOf[key], results[i].Guard = append(keys, key), append(m.guardOf[key], len(m.guards)), client.Guard(len(m.guards)+1)
+		}
+	}
+	m.guards = append(m.guards, keys)
 }
 
 func writes(op client.Op) bool { return op.Kind != client.OpGet && op.Kind != client.OpCheck }
@@ -266,22 +296,30 @@ func (m *memory) CountKeys(_ context.Context, r client.Range) (uint64, error) {
 
 func (m *memory) DeletePrefix(ctx context.Context, prefix []byte, _ func(uint64) error) (deleted uint64, err error) {
 	for _, item := range m.items(client.Range{Prefix: prefix}) {
-		if _, err := m.Delete(ctx, item.Key); err != nil {
+		switch _, err := m.Delete(ctx, item.Key, client.IfVersion(item.Version)); {
+		case err == nil:
+			deleted++
+		case kverr.CodeOf(err) != kverr.PreconditionFailed:
 			return deleted, err
 		}
-		deleted++
 	}
 	return deleted, nil
 }
 
-// WatchBatches watches one key. Only messagesKey has values. A change without a key reaches all watches.
+// WatchBatches watches one key, or a prefix without an end. Only messagesKey has values. A change without a key reaches all watches.
 func (m *memory) WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error] {
 	since := func(i int) []*client.Change {
-		return slices.DeleteFunc(slices.Clone(m.changes[i:]), func(c *client.Change) bool { return c.Key != nil && !bytes.Equal(c.Key, r.Prefix) })
+		return slices.DeleteFunc(slices.Clone(m.changes[i:]), func(c *client.Change) bool {
+			return c.Key != nil && !bytes.Equal(c.Key, r.Prefix) && (r.End != nil || !bytes.HasPrefix(c.Key, r.Prefix))
+		})
 	}
 	return func(yield func([]*client.Change, error) bool) {
 		m.mu.Lock()
 		sent, changed, batch := len(m.changes), m.changed, []*client.Change{{Kind: client.ChangeSynced}}
+		batch[0].Position = client.Position(strconv.Itoa(sent))
+		if from, err := strconv.Atoi(string(o.Since)); err == nil {
+			batch = append(since(from), batch...)
+		}
 		if o.Absent != 0 {
 			batch[0].Absence = client.Absence(m.version + 1)
 			batch = append(slices.DeleteFunc(since(0), func(c *client.Change) bool { return c.Version < uint64(o.Absent) }), batch...)

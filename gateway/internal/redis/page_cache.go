@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
@@ -18,11 +19,15 @@ type pageCache struct {
 	order   list.List // of *cachedPage, the least recently used first
 	byKey   map[string]*list.Element
 	bytes   int
+	ticks   int                 // calls of tick
 	written map[string][]string // the pages of the last small commit, for some hash tags
 }
 
 // cachedPage also has the value before the newest. A read that overlaps a commit of this gateway then need not run again.
-type cachedPage struct{ key, newest, before string }
+type cachedPage struct {
+	key, newest, before string
+	used                int // pageCache.ticks at its last use
+}
 
 func (p *cachedPage) bytes() int { return len(p.key) + len(p.newest) + len(p.before) + recordBytes }
 
@@ -35,6 +40,7 @@ func (c *pageCache) get(page tree.Page) (string, bool) {
 	}
 	c.order.MoveToBack(e)
 	p := e.Value.(*cachedPage)
+	p.used = c.ticks
 	for _, value := range [...]string{p.newest, p.before} {
 		if value != "" && tree.StampOf(value) == page.Stamp {
 			return value, true
@@ -47,7 +53,7 @@ func (c *pageCache) get(page tree.Page) (string, bool) {
 func (c *pageCache) put(key, value string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := &cachedPage{key: strings.Clone(key), newest: value}
+	p := &cachedPage{key: strings.Clone(key), newest: value, used: c.ticks}
 	if e := c.byKey[key]; e != nil {
 		old := c.remove(e)
 		p.before = old.newest
@@ -61,6 +67,23 @@ func (c *pageCache) put(key, value string) {
 	c.byKey[p.key], c.bytes = c.order.PushBack(p), c.bytes+p.bytes()
 	for c.bytes > c.maxBytes {
 		c.remove(c.order.Front())
+	}
+}
+
+// An unused page stays for about two minutes. To read it again costs one request.
+const (
+	tickEvery = 30 * time.Second
+	idleTicks = 4
+)
+
+// tick drops the pages that were not used for a while. Nothing else tells the cache that a collection is gone, so it would fill up
+// with the pages of deleted ones.
+func (c *pageCache) tick() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ticks++
+	for e := c.order.Front(); e != nil && c.ticks-e.Value.(*cachedPage).used > idleTicks; e = c.order.Front() {
+		c.remove(e)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -25,12 +26,42 @@ func (h pageHost) Take(bytes int) error { return h.take(bytes) }
 func (h pageHost) Charge(keys, bytes int) error {
 	h.pageOps, h.bytes = h.pageOps+keys, h.bytes+bytes+keys*pageOpBytes
 	switch {
+	case h.outgrown(h.pageOps):
+		return errBulk
 	case h.operations() > h.keyLimit:
 		return command.TooLargeError(fmt.Sprintf("a command, MULTI or script may change at most %d keys and pages of collections: split it", h.keyLimit))
 	case h.bytes > client.MaxAtomicBytes:
 		return errTooManyBytes
 	}
 	return nil
+}
+
+// StageFrom lets a bulk task stage pages. Sweepers of earlier releases would ignore the lease of their mark. A full disk refuses staged
+// pages, so the first staging waits until they would soon exceed a transaction. Later ones leave room for the deletes of the old pages.
+func (h pageHost) StageFrom() int {
+	const pagesAtFirst, pagesLater = 2560, 512
+	switch b := h.lessons.bulk; {
+	case b == nil || !b.guarded || len(h.guessed) > 0:
+		return 0
+	case h.staged:
+		return pagesLater * h.env.PageBytes
+	}
+	return pagesAtFirst * h.env.PageBytes
+}
+
+func (h pageHost) Stage(pages []tree.Write, mark string) (uint64, error) {
+	lease := tree.Anchor{Until: time.Now().Add(2 * h.timeout()).UnixMilli(), Key: mark}
+	options := []client.Option{client.NoDefaultTTL(), client.IfVersion(0)}
+	ops := []client.Op{{Kind: client.OpPut, Key: []byte(mark), Value: lease.Encode(), Options: options}}
+	for _, page := range pages {
+		ops = append(ops, client.Op{Kind: client.OpPut, Key: []byte(page.Key), Value: page.Value, Options: options})
+	}
+	h.staged = true
+	results, err := h.Client.Atomic(h.ctx, ops)
+	if err != nil {
+		return 0, ofRead(err)
+	}
+	return results[0].Version, nil
 }
 
 func (h pageHost) Read(pages []tree.Page) ([]string, error) {
@@ -174,9 +205,12 @@ type flushed struct {
 func (f *flushed) operations(ops []client.Op) []client.Op {
 	options := []client.Option{client.NoDefaultTTL()}
 	for _, w := range f.writes {
-		if w.Delete {
+		switch {
+		case w.IfVersion != 0:
+			ops = append(ops, client.Op{Kind: client.OpDelete, Key: resp.Bytes(w.Key), Options: []client.Option{client.IfVersion(w.IfVersion)}})
+		case w.Delete:
 			ops = append(ops, client.Op{Kind: client.OpDelete, Key: resp.Bytes(w.Key)})
-		} else {
+		default:
 			ops = append(ops, client.Op{Kind: client.OpPut, Key: resp.Bytes(w.Key), Value: w.Value, Options: options})
 		}
 	}

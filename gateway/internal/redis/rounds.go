@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -15,6 +16,7 @@ type job struct {
 	tasks    []*task
 	keys     []string // sorted; empty if the job needs no turn
 	deadline time.Time
+	renewed  bool // the wait for a bulk task has moved the deadline
 	err      error
 }
 
@@ -52,6 +54,9 @@ func keysToWrite(tasks []*task) (keys []string) {
 	slices.Sort(keys)
 	return slices.Compact(keys)
 }
+
+// clientLeft reports whether the connection of the task has ended.
+func (t *task) clientLeft() bool { return t.socket != nil && socket.Finished(t.socket) }
 
 // watches reports whether j is an EXEC after WATCH. Its conditions must not fail other jobs.
 func (j *job) watches() bool { return j.tasks[0].watched != nil }
@@ -109,6 +114,9 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 		err := s.runAttempt(ctx, tasks, &lessons)
 		if errors.Is(err, errServeFewer) {
 			continue
+		}
+		if errors.Is(err, errBulk) {
+			return s.settleBulk(tasks[0], deadline.Add(-s.config.commandTimeout))
 		}
 		if !errors.Is(err, errConflict) {
 			return err

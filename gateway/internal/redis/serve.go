@@ -110,7 +110,7 @@ func (at *attempt) endService(tasks []*task, err error) error {
 	lasting := len(served) > 0 && err != nil && !uncertain(err) && !passing(err)
 	own := slices.ContainsFunc(tasks, func(t *task) bool { return len(t.steps) > 0 })
 	switch {
-	case errors.Is(err, errWatchFailed):
+	case errors.Is(err, errWatchFailed), errors.Is(err, errBulk), errors.Is(err, errNextTry):
 	case lasting && own:
 		at.lessons.mostServed, err = 0, errServeFewer
 	case lasting && at.lessons.mostServed > 1:

@@ -37,6 +37,7 @@ type Config struct {
 	// Tests change these; 0: the constants.
 	commandTimeout, clientTimeout, sweepEvery time.Duration
 	pageBytes                                 int
+	tickEvery                                 time.Duration
 }
 
 // Server serves Redis's protocol. It is a core.Door.
@@ -78,7 +79,7 @@ func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
 	config.sweepEvery, config.pageBytes = cmp.Or(config.sweepEvery, sweepEvery), cmp.Or(config.pageBytes, tree.PageBytes)
 	s := &Server{
-		Core: c, config: config, turns: turns{queues: map[string][]*round{}}, stopped: make(chan struct{}),
+		Core: c, config: config, turns: turns{queues: map[string][]*round{}, timeout: config.commandTimeout}, stopped: make(chan struct{}),
 		pages: pageCache{maxBytes: min(int(c.Answers.Limit())/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
 		hot:   recent[string]{lifetime: time.Second}, silent: recent[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
@@ -186,8 +187,10 @@ func (s *Server) level() uint32 {
 // maxKeys returns the most keys of a transaction. The door serves no command below ring.AnyKeysLevel.
 func (s *Server) maxKeys() int { return client.MaxAtomicOpsAt(max(s.level(), ring.AnyKeysLevel)) }
 
-func (s *Server) tooManyKeys() error {
-	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", s.maxKeys()), ofAttempt: true}
+func (s *Server) tooManyKeys() error { return tooManyKeys(s.maxKeys()) }
+
+func tooManyKeys(limit int) error {
+	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", limit), ofAttempt: true}
 }
 
 func (s *Server) answerTooLarge() error {

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -72,12 +73,17 @@ func (s *sweeper) replaced(key string, name tree.Name) {
 func (s *sweeper) run(ctx context.Context) {
 	timer := time.NewTimer(s.server.config.sweepEvery)
 	defer timer.Stop()
+	cache := time.NewTicker(cmp.Or(s.server.config.tickEvery, tickEvery))
+	defer cache.Stop()
 	for {
 		var name tree.Name
 		select {
 		case name = <-s.suspects:
 		case <-s.flushed:
 		case <-timer.C:
+		case <-cache.C:
+			s.server.pages.tick()
+			continue
 		case <-ctx.Done():
 			return
 		}
@@ -104,10 +110,8 @@ func (s *sweeper) sweep(ctx context.Context, name tree.Name) (search time.Durati
 		if !ok {
 			continue
 		}
-		began, garbage := time.Now(), true
-		if number == 0 {
-			garbage, err = s.condemn(ctx, &item)
-		}
+		began := time.Now()
+		garbage, err := s.condemn(ctx, &item)
 		switch {
 		case err != nil:
 		case !garbage:
@@ -123,6 +127,7 @@ func (s *sweeper) sweep(ctx context.Context, name tree.Name) (search time.Durati
 }
 
 // condemn reports whether the head of an anchor is gone. Before that, it empties the anchor, so that no restore completes the tree.
+// A mark is empty from the start, unless it is that of staged pages. It then has the form of an anchor that no head names.
 func (s *sweeper) condemn(ctx context.Context, item *client.Item) (bool, error) {
 	anchor, ok := tree.ParseAnchor(resp.Text(item.Value))
 	if !ok || anchor.Until > time.Now().UnixMilli() {

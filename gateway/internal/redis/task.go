@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"net"
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -18,6 +19,7 @@ type task struct {
 	watched map[string]client.Condition // of WATCH, by stored key
 	uses    []use                       // the keys that the steps declare
 	writes  bool                        // a step may write
+	socket  *net.TCPConn                // of its client; nil: unknown
 
 	// The results of the last run.
 	answer    resp.Value
@@ -57,7 +59,7 @@ func (c *conn) newTask(call call) *task {
 	if refusal.Failed() {
 		return &task{answer: refusal}
 	}
-	return &task{steps: []step{s}, uses: s.uses, writes: s.writes()}
+	return &task{steps: []step{s}, uses: s.uses, writes: s.writes(), socket: c.tcp}
 }
 
 // newStep checks the keys of a command, and the caller's rights to them.

@@ -174,3 +174,16 @@ func TestApproximateTrimming(t *testing.T) {
 	require.Equal(t, ":299", p.do("eval", "for i = 1, 1099 do redis.call('xadd', 'x', 'maxlen', '~', 200, '*', 'n', i) end return redis.call('xlen', 'x')", "0"))
 	p.expect("xtrim x maxlen ~ 0 limit 150 => :100", "xtrim x maxlen ~ 0 => :199", "exists x => :1")
 }
+
+func TestPagesOfDeletedCollectionsLeaveTheCache(t *testing.T) {
+	d := open(t, newMemory(), smallPages, func(_ *core.Config, c *Config) { c.tickEvery = time.Millisecond })
+	p := d.dial()
+	require.Equal(t, ":500", p.do(numbered("sadd s", 500, "member#")...))
+	require.Positive(t, d.store.ofTrees())
+	p.expect("del s => :1")
+	await.Until(t, "the cache is empty", func() bool {
+		d.pages.mu.Lock()
+		defer d.pages.mu.Unlock()
+		return d.pages.bytes == 0
+	})
+}

@@ -23,7 +23,10 @@ import (
 var twinSeeds = flag.Uint64("twin.seeds", 3, "seeds of TestRandomCommands")
 
 // startRedis returns a connection to a new redis-server 7.0. Other versions print scores and errors differently.
-func startRedis(t *testing.T) *peer {
+func startRedis(t *testing.T) *peer { return dial(t, "unix", redisSocket(t)) }
+
+// redisSocket starts a redis-server, and returns the path of its socket.
+func redisSocket(t *testing.T) string {
 	t.Helper()
 	version, err := exec.Command("redis-server", "--version").Output()
 	if err != nil || !strings.Contains(string(version), " v=7.0.") {
@@ -47,7 +50,7 @@ func startRedis(t *testing.T) *peer {
 		conn, err := net.Dial("unix", socket)
 		return err == nil && conn.Close() == nil
 	})
-	return dial(t, "unix", socket)
+	return socket
 }
 
 // forms are the commands that the generator fills in. S, H, E, Z and L are keys that usually have one type, and K is any

@@ -101,18 +101,13 @@ func (t treeScores) between(from, to int, reverse bool) iter.Seq[member] {
 	return mapped(t.Between(t.len()+from, t.len()+to, reverse), fromScore)
 }
 
+// removeRange removes the items by name in their order. It then changes each page once, and at once to its final size.
 func (t treeScores) removeRange(from, to int) {
-	for left := to - from; left > 0; {
-		n, start := min(left, tree.MaxExpected), t.len()+from
-		keys := slices.Collect(mapped(t.between(from, from+n, false), func(m member) string { return tree.NameKey(m.name) }))
-		t.Remove(start, start+n)
-		t.Expect(keys)
-		for _, key := range keys {
-			if !t.Delete(key) {
-				tree.Fail(tree.ErrInvalid)
-			}
-		}
-		left -= n
+	t.Reserve(t.weight(from, to))
+	keys := slices.Sorted(mapped(t.between(from, to, false), func(m member) string { return tree.NameKey(m.name) }))
+	t.Remove(t.len()+from, t.len()+to)
+	if t.DeleteAll(keys) != len(keys) {
+		tree.Fail(tree.ErrInvalid)
 	}
 }
 

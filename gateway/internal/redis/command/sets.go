@@ -32,7 +32,7 @@ func init() {
 
 func storeAccess(_ []string, i int) Access {
 	if i == 1 {
-		return Writes
+		return Looks | Writes // an empty result must not delete an absent key
 	}
 	return read
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -185,11 +186,10 @@ func (g *group) createConsumer(name string) bool {
 // deleteConsumer returns the number of pending entries that the consumer had.
 func (g *group) deleteConsumer(name string) int {
 	from, to := g.withPrefix(g.ownedBy(name))
-	owned := g.items(from, to, 0, false)
+	g.Reserve(g.Weight(from, to))
+	owned := slices.Collect(mapped(g.Between(from, to, false), func(item tree.Item) string { return g.prefix("p") + idOf(item).key() }))
 	g.Remove(from, to)
-	for _, item := range owned {
-		g.Delete(g.prefix("p") + idOf(item).key())
-	}
+	g.DeleteAll(owned)
 	if g.Delete(g.prefix("c") + name) {
 		g.save()
 	}
