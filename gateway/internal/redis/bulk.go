@@ -84,6 +84,14 @@ func (at *attempt) outgrown(count int) bool { return count > bulkFrom && at.mayB
 
 // readGuesses ends a try of a bulk task that has guessed.
 func (at *attempt) readGuesses() error {
+	defer func() { // after an error, no later try may take a guess for a read
+		for _, key := range at.guessed {
+			if at.known[key] == guessAbsent {
+				delete(at.known, key)
+				at.lessons.bulk.bytes -= len(key) + absentBytes
+			}
+		}
+	}()
 	at.endReservation()
 	at.holds = false
 	at.memory.release(at.memory.used)
