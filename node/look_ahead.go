@@ -23,7 +23,8 @@ func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 	n.engine.mu.Lock()
 	for _, p := range proposals {
 		replaces := expiring && n.engine.core.MayHoldExpired(p.Partition)
-		if !looksAhead(p) && !replaces || p.Guarded && len(p.Entry.Parts) > 0 { // so many reads would hold up the stream
+		// The many reads of a guarded transaction would hold up the stream, and a busy partition would need them all again.
+		if !looksAhead(p) && !replaces || p.Guarded {
 			continue
 		}
 		if mark, ok := n.engine.core.AppliedMark(p.Partition); ok {
