@@ -67,6 +67,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		SilentPeers:  n.silentPeers(),
 		Leaving:      n.leaving.Load(),
 
+		Latency:               n.directWaits.take(next.at.Sub(last.at)),
 		Transfers:             n.transfersTold(),
 		TransferBytesSent:     n.transferSent.Load(),
 		TransferBytesReceived: n.transferReceived.Load(),
@@ -86,7 +87,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now())...)
 	n.checker.report(req)
-	n.delays.report(req, n.engine, &stats, next.at)
+	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
 	n.repairer.report(req, stats)
 	*last = next
 	return req

@@ -19,14 +19,14 @@ const (
 )
 
 // bar is how much longer than for its other peers a node must wait for a slow one: both by a time and by a factor. So neither
-// zones that are a few milliseconds apart nor a cluster that is slow as a whole reach it.
+// racks that are a few milliseconds apart nor a cluster that is slow as a whole reach it.
 type bar struct{ floor, factor float64 } // floor in microseconds
 
 func (b bar) over(usual float64) float64 { return b.floor + b.factor*usual }
 
 var (
 	usualBar = bar{floor: 15_000, factor: 4}
-	// A node that receives copies, compacts, or works for a backup is expected to be slower than the others.
+	// A node that has more copies than the others, receives copies, compacts, or works for a backup is expected to be slower.
 	choresBar = bar{floor: 75_000, factor: 4}
 	// A sidelined node has less work, so it must stay below a lower bar to count as well.
 	returnBar = bar{floor: 10_000, factor: 3}
@@ -52,37 +52,39 @@ const (
 	saturated = 60
 	// leastWork is added to the requests a second of each node, because small numbers differ by chance.
 	leastWork = 200
-	// warmsUpFor is how long a node may be slow after a restart. It catches up, and its caches are cold.
-	warmsUpFor = 10 * time.Second
 )
 
-// complaint is the statement of one witness that a node is slow. The times are in microseconds.
-type complaint struct{ wait, usual float64 }
+// complaint is the statement of one witness that a node is slow. The times are in microseconds, without distances.
+type complaint struct {
+	wait, usual float64
+	distant     bool // a distance was subtracted from wait
+}
 
 // complain compares the delays of a node with those of the witness's other peers. measured is false if the witness cannot tell.
-// A node is over the bar only while its newest reports are, so old evidence alone decides nothing.
-func (w *witness) complain(of *series, node ring.NodeID, s signal, b bar, win window) (c *complaint, measured bool) {
+// A node is over the bar only while its newest reports are, so old evidence alone decides nothing. far is the part of the delays that
+// the node's distance explains.
+func (w *witness) complain(of *series, far float64, node ring.NodeID, s signal, b bar, win window) (c *complaint, measured bool) {
 	if of.mean(recent, false) == 0 {
 		return nil, false
 	}
-	if of.above(latest, b.floor) == 0 {
+	if of.above(latest, far+b.floor) == 0 {
 		return nil, len(w.peers) > 1
 	}
 	var others []float64
 	for id, p := range w.peers {
-		if id != node && p[s].above(latest, 1) > 0 { // the delays of a node that has failed are from a time with another load
-			others = append(others, p[s].mean(win.reports, false))
+		if id != node && p.of[s].above(latest, 1) > 0 { // the delays of a node that has failed are from a time with another load
+			others = append(others, max(p.of[s].mean(win.reports, false)-p.explained(s), 0))
 		}
 	}
 	if len(others) == 0 {
 		return nil, false
 	}
 	usual := median(others)
-	limit, wait := b.over(usual), of.mean(win.reports, true)
+	limit, wait := far+b.over(usual), of.mean(win.reports, true)
 	if wait < limit || of.above(win.reports, limit) < win.over || of.above(latest, limit) == 0 {
 		return nil, true
 	}
-	return &complaint{max(wait, of.mean(win.over, false)), usual}, true
+	return &complaint{max(wait, of.mean(win.over, false)) - far, usual, far > 0}, true
 }
 
 // median returns the middle value, or the higher of the two in the middle. It sorts values, which must not be empty.
@@ -110,6 +112,7 @@ type comparison struct {
 
 func compare(e evidence, t *ring.Table, copies map[ring.NodeID]int, now time.Time) *comparison {
 	c := &comparison{evidence: e, now: now, witnesses: map[ring.NodeID][]*witness{}, copies: copies, usualCopies: 1}
+	e.measureDistances(t, now)
 	var counts, traffic []float64
 	for i := range t.Members {
 		id := t.Members[i].Node
@@ -136,20 +139,16 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 	if own == nil {
 		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
 	}
-	if !own.restarted.IsZero() && c.now.Sub(own.restarted) < warmsUpFor {
-		return nil
-	}
-	size := max(float64(c.copies[id])/c.usualCopies, 1)
+	size := float64(c.copies[id]) / c.usualCopies
 	traffic := (own.work.mean(latest, false) + leastWork) / (c.usualTraffic + leastWork)
 	if max(size, traffic) >= moreWork && own.cpu.mean(latest, false) >= saturated {
 		return nil
 	}
 	for _, win := range slowWindows {
 		b := usualBar
-		if own.chores.above(win.reports, 1) >= win.over-1 { // the chores could explain the slow reports
+		if size >= moreWork || own.chores.above(win.reports, 1) >= win.over-1 { // its work could explain the slow reports
 			b = choresBar
 		}
-		b.floor, b.factor = b.floor*size, b.factor*size*size // queues grow faster than the load that fills them
 		receives := own.transfers.above(win.reports, 1) >= win.over-1
 		if f, _ := c.ask(id, b, win); f != nil && (!receives || !f.queued) {
 			return f
@@ -189,7 +188,8 @@ func (c *comparison) ask(id ring.NodeID, b bar, win window) (f *finding, measure
 		var complaints []*complaint
 		asked := 0
 		for _, w := range c.witnesses[id] {
-			one, can := w.complain(&w.peers[id][s], id, s, b, win)
+			l := w.peers[id]
+			one, can := w.complain(&l.of[s], l.explained(s), id, s, b, win)
 			if can {
 				asked++
 			}
@@ -198,7 +198,7 @@ func (c *comparison) ask(id ring.NodeID, b bar, win window) (f *finding, measure
 			}
 		}
 		if s == acks && c.now.Sub(own.at) <= fresh {
-			if one, _ := own.complain(&own.sync, id, s, b, win); one != nil {
+			if one, _ := own.complain(&own.sync, 0, id, s, b, win); one != nil {
 				complaints, asked = append(complaints, one), asked+1
 			}
 		}
@@ -227,6 +227,9 @@ func (w *witness) explain(c *complaint, s signal) *finding {
 		f.queued = true
 	}
 	f.reason += fmt.Sprintf("; peers wait %s for it, and %s for each other", text(c.wait), text(c.usual))
+	if c.distant {
+		f.reason += ", beyond the distances between zones"
+	}
 	return f
 }
 
