@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"net"
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -20,6 +21,7 @@ type task struct {
 	uses    []use                       // the keys that the steps declare
 	writes  bool                        // a step may write
 	caller  admission.Caller            // whose share of the memory it uses
+	socket  *net.TCPConn                // of its client; nil: unknown
 
 	// The results of the last run.
 	answer    resp.Value
@@ -59,7 +61,7 @@ func (c *conn) newTask(call call) *task {
 	if refusal.Failed() {
 		return &task{answer: refusal}
 	}
-	return &task{steps: []step{s}, uses: s.uses, writes: s.writes()}
+	return &task{steps: []step{s}, uses: s.uses, writes: s.writes(), socket: c.tcp}
 }
 
 // newStep checks the keys of a command, and the caller's rights to them.
