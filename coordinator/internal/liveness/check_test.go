@@ -100,7 +100,9 @@ func (w *world) checkRest() {
 func (w *world) onlySlowNodesAreFree(p *ring.Partition) bool {
 	held := slices.Concat(p.InSync, p.Joining)
 	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.runs && n.lags && p.IsJoining(n.replica()) }) &&
-		!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.runs && !n.slow && n.disk == largeDisk && !slices.Contains(held, n.replica()) })
+		!slices.ContainsFunc(w.nodes, func(n *node) bool {
+			return n.runs && !n.slow && n.disk == largeDisk && !slices.Contains(held, n.replica())
+		})
 }
 
 // hasRoomInItsZones is false if a copy of p must stay on an ill node, because its zone has no other place and no other zone is free.
