@@ -39,7 +39,7 @@ var loadPatterns = []struct {
 }
 
 // usualCells run in make test-all.
-const usualCells = `^(burst,100,256,tls|loop,100,256,plain|flood,1048576,256,tls|failover,100,4096,plain)$`
+const usualCells = `^(burst,100,256,tls|loop,100,256,plain|failover,100,4096,plain)$`
 
 // TestLoadPatterns runs the cells whose names match KRING_E2E_CELLS. With KRING_E2E_CELLS=. it runs all.
 func TestLoadPatterns(t *testing.T) {
