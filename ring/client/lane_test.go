@@ -95,3 +95,23 @@ func TestLargeRequestsDoNotGather(t *testing.T) {
 	l.onWire = fewOnWire - 1
 	require.True(t, l.due())
 }
+
+// TestSparseRequestsDoNotGather has the 8 unanswered writes of 100 a second over 80 ms.
+func TestSparseRequestsDoNotGather(t *testing.T) {
+	var l lane
+	now := time.Now()
+	send := func(count int, gap time.Duration) {
+		for range count {
+			now = now.Add(gap)
+			l.noteSent(now)
+		}
+		l.onWire = 8
+	}
+	l.push(&waiter{bytes: 1})
+	send(16, 10*time.Millisecond)
+	require.True(t, l.due())
+	send(32, 0)
+	require.False(t, l.due())
+	send(1, time.Hour)
+	require.False(t, l.due(), "one pause does not make the requests sparse")
+}

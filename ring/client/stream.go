@@ -335,7 +335,7 @@ func (s *batchStream) gather() int {
 			w.request.Id = s.lastID
 			w.request.TimeoutMillis = timeoutMillis(w.deadline.Sub(now))
 			s.onWire[w.id] = wireEntry{waiter: w, bytes: w.bytes, lane: n}
-			l.onWire++
+			l.noteSent(now)
 			s.wireBytes += w.bytes
 			bytes += w.bytes
 			s.frame.Requests = append(s.frame.Requests, &w.request)

@@ -107,6 +107,9 @@ const (
 	// holdAtMost is how long a request waits for others to join. It matters if no answers arrive, while a partition has
 	// no primary.
 	holdAtMost = 5 * time.Millisecond
+	// sparseGap is the mean time between requests from which they do not wait. Over a long distance, many are unanswered
+	// although few would join in a hold.
+	sparseGap = holdAtMost / 2
 )
 
 // lane holds a stream's reads or its writes. Nodes answer reads at once, but writes only once they are durable. So
@@ -117,6 +120,9 @@ type lane struct {
 	bytes  int  // of their keys and values
 	onWire int  // requests that were sent and not answered
 	urgent bool // its requests never wait
+
+	last time.Time     // when a request was last sent
+	gap  time.Duration // the recent mean of the time between two requests
 }
 
 const (
@@ -148,9 +154,16 @@ func (l *lane) remove(w *waiter) {
 	l.bytes -= w.bytes
 }
 
+// noteSent counts a request that has entered a frame.
+func (l *lane) noteSent(now time.Time) {
+	l.onWire++
+	l.gap += (min(now.Sub(l.last), 2*holdAtMost) - l.gap) / 16
+	l.last = now
+}
+
 // due reports whether the lane has requests to send now.
 func (l *lane) due() bool {
-	return l.queued > 0 && (l.urgent || l.onWire < fewOnWire || l.queued >= l.onWire || l.bytes >= manyBytes)
+	return l.queued > 0 && (l.urgent || l.gap >= sparseGap || l.onWire < fewOnWire || l.queued >= l.onWire || l.bytes >= manyBytes)
 }
 
 // lane returns the lane of w. Called with mu held.
