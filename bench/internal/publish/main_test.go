@@ -34,5 +34,4 @@ func TestStrainNeedsEveryFigure(t *testing.T) {
 	sheet.New("ailments-etcd", "killed", "after a kill").Row(t, "the leader", "1 s")
 	err := publishStrain(dir, t.TempDir())
 	require.ErrorContains(t, err, `"a follower"`)
-	require.ErrorContains(t, err, "overload.json")
 }

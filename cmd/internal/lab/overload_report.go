@@ -53,7 +53,7 @@ func (s *overloadSystem) sentence() string {
 			least, p99, unknown = min(least, step.Succeeded), max(p99, step.P99), max(unknown, step.Unknown)
 		}
 	}
-	return fmt.Sprintf("**%s**: in each overload, at least %.0f%% of the capacity succeeds, with a p99 of at most %.0f ms. "+
+	return fmt.Sprintf("**%s**: in each overload, at least %.0f%% of the rate of 64 callers succeeds, with a p99 of at most %.0f ms. "+
 		"At most %.1f%% of the writes have an unknown outcome.", s.Title, 100*least/s.Capacity, p99, 100*unknown)
 }
 
@@ -61,7 +61,7 @@ func (r *overloadReport) WriteText(w io.Writer) error { return r.WriteMarkdown(w
 
 func (r *overloadReport) WriteMarkdown(w io.Writer, _ string) error {
 	var sentences strings.Builder
-	t := table.Table{Header: []string{"system", "offered", "sent a second", "succeed a second", "of the capacity", "p99 ms", "refused", "outcome unknown"}}
+	t := table.Table{Header: []string{"system", "offered", "sent a second", "succeed a second", "of 64 callers", "p99 ms", "refused", "outcome unknown"}}
 	whole := func(v float64) string { return fmt.Sprintf("%.0f", v) }
 	for _, s := range r.Systems {
 		fmt.Fprintf(&sentences, "- %s\n", s.sentence())
