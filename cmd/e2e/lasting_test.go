@@ -19,21 +19,28 @@ import (
 // ill is the node with the lasting condition. It has the small disk.
 const ill = "n1"
 
-// lastingCondition never ends. begin causes it, and the coordinators then give the node the standing.
+// lastingCondition never ends. begin causes it, and the coordinators then show it.
 type lastingCondition struct {
-	standing string
-	begin    func(t *testing.T, b *breakable)
+	shows func(api.Node) bool
+	begin func(t *testing.T, b *breakable)
+}
+
+func noPrimaryAs(standing string) func(api.Node) bool {
+	return func(n api.Node) bool { return n.Standing == standing && n.Primaries == 0 }
 }
 
 var lastingConditions = map[string]lastingCondition{
-	"sidelined": {"aside", func(t *testing.T, b *breakable) {
+	"sidelined": {noPrimaryAs("aside"), func(t *testing.T, b *breakable) {
 		_, err := b.rest[0].Sideline(t.Context(), ill, true)
 		require.NoError(t, err)
 	}},
-	"slow-disk":   {"aside", func(t *testing.T, b *breakable) { require.NoError(t, b.ward().Infect(ill, "slow-disk")) }},
-	"wrong-clock": {"reluctant", func(t *testing.T, b *breakable) { require.NoError(t, b.syncs.SetClock(ill, time.Hour)) }},
-	"low-disk":    {"reluctant", func(t *testing.T, b *breakable) { b.leaveFree(t, 200<<20) }},
-	"full-disk":   {"full", func(t *testing.T, b *breakable) { b.leaveFree(t, 100<<20) }},
+	"slow-disk": {noPrimaryAs("aside"), func(t *testing.T, b *breakable) { require.NoError(t, b.ward().Infect(ill, "slow-disk")) }},
+	"low-disk":  {noPrimaryAs("reluctant"), func(t *testing.T, b *breakable) { b.leaveFree(t, 200<<20) }},
+	"full-disk": {noPrimaryAs("full"), func(t *testing.T, b *breakable) { b.leaveFree(t, 100<<20) }},
+	"wrong-clock": { // The node follows the cluster's clock, so it stays fit.
+		func(n api.Node) bool { return n.ClockSkewMillis > time.Minute.Milliseconds() && n.Primaries > 0 },
+		func(t *testing.T, b *breakable) { require.NoError(t, b.syncs.SetClock(ill, time.Hour)) },
+	},
 }
 
 func (b *breakable) leaveFree(t *testing.T, bytes uint64) {
@@ -51,13 +58,12 @@ func (b *breakable) befall(t *testing.T, name string) {
 	require.True(t, known, "no lasting condition is called %q; there are %v", name, slices.Sorted(maps.Keys(lastingConditions)))
 	c.begin(t, b)
 	puts := 0
-	await.Until(t, ill+" is "+c.standing+", and no primary", func() bool {
+	await.Until(t, ill+" shows the condition "+name, func() bool {
 		puts++ // a slow disk shows only while there are writes
 		if _, err := b.store.Put(t.Context(), fmt.Sprint("lasting/", puts), []byte("v"), faults.PutOptions{}); err != nil {
 			return false
 		}
-		n := b.member(t, ill)
-		return n.Standing == c.standing && n.Primaries == 0
+		return c.shows(b.member(t, ill))
 	})
 	b.waitHealthy(t)
 }
