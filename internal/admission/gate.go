@@ -36,7 +36,8 @@ func (g *Gate) NoteLag(waited time.Duration) {
 	defer g.mu.Unlock()
 	g.lag, g.lagUntil = min(g.sample, waited), 0 // a single request may have waited behind another one of its connection
 	if g.lag >= long {
-		g.lagUntil = g.now() + lasts
+		g.lagged = g.now()
+		g.lagUntil = g.lagged + lasts
 	}
 	g.sample = waited
 }

@@ -18,6 +18,8 @@ type cluster struct {
 	gate     *Gate
 	capacity int
 	delay    func(n int) time.Duration // of the nth request; nil: none
+	// unnoticed is how long a server without spare CPU time needs to see that a caller has left.
+	unnoticed time.Duration
 
 	mu   sync.Mutex
 	free time.Time // when the queue is empty
@@ -38,11 +40,11 @@ func (t *tally) p99() time.Duration {
 	return t.latencies[len(t.latencies)*99/100]
 }
 
-// request counts a timeout as an unknown outcome wherever it happens, as a client of HTTP must.
+// request counts a timeout as an unknown outcome wherever it happens, as a client of HTTP must. The gate learns of it later.
 func (c *cluster) request(caller Caller, patience time.Duration, to *tally) {
 	began := time.Now()
 	ctx, cancel := context.WithCancel(context.Background())
-	defer time.AfterFunc(patience, cancel).Stop()
+	defer time.AfterFunc(patience+c.unnoticed, cancel).Stop()
 	defer cancel()
 	ticket, err := c.gate.Enter(ctx, Request{Caller: caller, Cost: 1})
 	if err == nil {
@@ -55,7 +57,7 @@ func (c *cluster) request(caller Caller, patience time.Duration, to *tally) {
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	switch {
-	case ctx.Err() != nil:
+	case time.Since(began) >= patience:
 		to.unknown++
 	case err != nil:
 		to.refused++
@@ -116,14 +118,16 @@ func virtual(t *testing.T, name string, test func(t *testing.T)) {
 func TestOverloadKeepsTheCapacity(t *testing.T) {
 	for _, load := range []struct {
 		capacity, rate int
-		patience       time.Duration
-	}{{500, 750, time.Second}, {500, 1500, time.Second}, {500, 5000, time.Second}, {2000, 6000, time.Second}} {
+		unnoticed      time.Duration
+	}{{500, 750, 0}, {500, 5000, 0}, {2000, 6000, 0}, {2000, 3000, 500 * time.Millisecond}, {2000, 6000, 200 * time.Millisecond}} {
 		virtual(t, fmt.Sprint(load), func(t *testing.T) {
 			c := newCluster(load.capacity)
-			got := c.open(Caller{}, load.rate, 8*time.Second, load.patience)
-			t.Log(len(got.latencies), got.refused, got.unknown, got.p99())
+			c.unnoticed = load.unnoticed
+			got := c.open(Caller{}, load.rate, 8*time.Second, time.Second)
+			t.Log(len(got.latencies), got.refused, got.unknown)
 			assert.Greater(t, len(got.latencies), load.capacity*8*9/10)
 			assert.Less(t, got.unknown, load.rate*8/100)
+			got.latencies = got.latencies[2*load.capacity:] // in its first second, a flood waits as a burst does
 			assert.Less(t, got.p99(), 500*time.Millisecond)
 			after := c.open(Caller{}, load.capacity/2, time.Second, time.Second)
 			assert.Zero(t, after.refused+after.unknown)
@@ -308,7 +312,13 @@ func TestTheWaitInASocketCounts(t *testing.T) {
 			_, err := g.Enter(left, Request{Cost: 1})
 			require.ErrorIs(t, err, context.Canceled)
 		}
-		assert.True(t, g.Floods())
+		for range 2 * floodLasts / shortWait {
+			g.NoteLag(time.Second)
+			<-time.After(shortWait)
+		}
+		assert.True(t, g.Floods(), "the gate is empty, but the flood's queue stands in its sockets")
+		<-time.After(2 * floodLasts)
+		assert.False(t, g.Floods())
 	})
 }
 

@@ -47,6 +47,7 @@ type queues struct {
 	swept   time.Duration // when tick last looked at all waiters
 
 	lag, lagUntil time.Duration // until then, requests have waited so long in their sockets; see Gate.NoteLag
+	lagged        time.Duration // when that was last so
 }
 
 // client exists while it holds something, or is active.
@@ -59,18 +60,20 @@ type client struct {
 	turns   int           // since the last sweep
 	pace    float64       // recent turns in a nanosecond
 	longest int           // of waiters at a sweep, since there were none
-	grows   bool          // the last sweep has raised longest
+	grows   int           // sweeps for which the last rise of longest still counts
 }
 
-// first returns the request that gets the client's next turn. While a young queue grows, that is the newest. If callers
-// have a short timeout that they did not declare, the oldest then show it early, and admitted requests still succeed.
+// first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind. If
+// callers have a short timeout that they did not declare, these few show it while all others can still get an answer.
 func (c *client) first() *waiter {
 	const young = 2500 * time.Millisecond // most short timeouts are 1 s or 2 s
-	oldest, newest := c.oldest(), c.waiters.Back().Value.(*waiter)
-	if c.grows && !c.Patient && newest.arrived-oldest.arrived < young && oldest.deadline-oldest.arrived > 2*young {
-		return newest
+	e, oldest, newest := c.waiters.Front(), c.oldest(), c.waiters.Back().Value.(*waiter)
+	if c.grows > 0 && !c.Patient && newest.arrived-oldest.arrived < young && oldest.deadline-oldest.arrived > 2*young {
+		for range min(2*leastInVain, c.waiters.Len()-1) {
+			e = e.Next()
+		}
 	}
-	return oldest
+	return e.Value.(*waiter)
 }
 
 func (c *client) oldest() *waiter { return c.waiters.Front().Value.(*waiter) }
@@ -205,7 +208,7 @@ func (q *queues) end(c *client, w *waiter, err error) {
 	q.waiting.Add(-1)
 	w.place, w.err = nil, err
 	if c.waiters.Len() == 0 {
-		c.longest, c.grows = 0, false
+		c.longest, c.grows = 0, 0
 	}
 	close(w.done)
 }

@@ -66,11 +66,14 @@ func (q *queues) Refuses(caller Caller) bool {
 	return c != nil && q.refuses(q.now(), c)
 }
 
-// refuses reports whether sweep would probably refuse a new request of c, at its queue's present pace.
-// An early refusal costs less.
+// refuses reports whether a new request of c might not get its turn in time, at its queue's present pace. A refusal by sweep
+// costs several times as much. So a server that has just lacked CPU time keeps a wide margin.
 func (q *queues) refuses(now time.Duration, c *client) bool {
-	stand := max(c.stand-q.unseen(now), tickEvery)
-	full := c.stand > 0 && float64(c.waiters.Len()) > c.pace*float64(stand*3/4) && now-c.oldest().arrived > stand/2
+	stand := (c.stand - q.unseen(now)) * 3 / 4
+	if now < q.lagged+floodLasts && q.lagged > 0 {
+		stand /= 3
+	}
+	full := c.stand > 0 && float64(c.waiters.Len()) > max(c.pace*float64(stand), leastLimit)
 	if !full && (q.waiting.Load() < mostWaiting || c.waiters.Len() == 0) {
 		return false
 	}
@@ -97,11 +100,16 @@ func (q *queues) tick() {
 	for e := q.active.Front(); e != nil; {
 		c := e.Value.(*client)
 		e = e.Next()
+		if c.stand > 0 && q.unseen(now) > 0 { // the flood's queue stands in its sockets
+			c.until = max(c.until, now+floodLasts)
+		}
 		if now >= c.until {
 			c.flood = flood{}
 		}
 		if n := c.waiters.Len(); all {
-			c.grows, c.longest = n > c.longest && c.stand == 0, max(c.longest, n)
+			if c.grows--; n > c.longest && c.stand == 0 {
+				c.grows, c.longest = 3, n
+			}
 			c.pace, c.turns = (3*c.pace+float64(c.turns)/float64(sinceSweep))/4, 0
 		}
 		q.sweep(now, c, all)
