@@ -38,7 +38,9 @@ var lastingConditions = map[string]lastingCondition{
 	"low-disk":  {noPrimaryAs("reluctant"), func(t *testing.T, b *breakable) { b.leaveFree(t, 200<<20) }},
 	"full-disk": {noPrimaryAs("full"), func(t *testing.T, b *breakable) { b.leaveFree(t, 100<<20) }},
 	"wrong-clock": { // The node follows the cluster's clock, so it stays fit.
-		func(n api.Node) bool { return n.ClockSkewMillis > time.Minute.Milliseconds() && n.Primaries > 0 },
+		func(n api.Node) bool {
+			return n.Primaries > 0 && n.Report != nil && (time.Duration(n.Report.ClockSkewMillis)*time.Millisecond).Abs() > time.Minute
+		},
 		func(t *testing.T, b *breakable) { require.NoError(t, b.syncs.SetClock(ill, time.Hour)) },
 	},
 }
