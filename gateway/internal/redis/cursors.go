@@ -3,12 +3,10 @@ package redis
 import (
 	"bytes"
 	"context"
-	"errors"
 	"hash/maphash"
 	"strconv"
 	"time"
 
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -18,11 +16,12 @@ const (
 	cursorTTL = time.Hour
 	// maxCursorBytes bounds the cursors that a gateway remembers for a token: about 4,000 with short keys.
 	maxCursorBytes = 1 << 20
+	// maxCursor has 14 digits, because Lua's tostring and cjson.encode print no more.
+	maxCursor = 1e14 - 1
 )
 
 // cursors stores the keys at which SCANs continue, and the members at which HSCAN and its relatives do.
-// Clients parse a cursor as a number, some as a float64. So the cursor cannot
-// hold the key itself.
+// Clients parse a cursor as a number, so the cursor cannot hold the key itself.
 //
 // The number is a hash of the token's name and the key, so a repeated SCAN stores nothing new. For a token that may not
 // write, the gateway also deletes the cursors that have left its ledger.
@@ -39,7 +38,7 @@ func newCursors(s *Server) *cursors {
 func cursorKey(cursor uint64) string { return cursorsPrefix + strconv.FormatUint(cursor, 10) }
 
 func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder) (uint64, error) {
-	cursor := 1 + maphash.Comparable(c.seed, [2]string{rights.Name(), string(next)})%(1<<53-1)
+	cursor := 1 + maphash.Comparable(c.seed, [2]string{rights.Name(), string(next)})%maxCursor
 	key := cursorKey(cursor)
 	for _, old := range c.recent.push(rights.Name(), key, string(next)) {
 		if rights.ReadOnly() {
@@ -55,6 +54,9 @@ func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder)
 	return cursor, err
 }
 
+// load returns the key at which a scan continues. For an unknown cursor, it returns nil, and the scan restarts: a scan may
+// return a key twice, and a client that has stored its cursor would repeat an error forever. A cursor whose key the
+// caller may not read counts as unknown.
 func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder) ([]byte, error) {
 	if cursor == 0 {
 		return nil, nil
@@ -64,21 +66,20 @@ func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder
 	}
 	value, err := c.server.Client.Get(ctx, []byte(cursorKey(cursor)))
 	if kverr.CodeOf(err) == kverr.NotFound || err == nil && rights.Read(value.Value) != nil {
-		return nil, errCursor
+		return nil, nil
 	}
 	return value.Value, err
 }
 
-var errCursor = kverr.New(kverr.BadRequest, command.ErrCursor.Error())
-
 // memberCursor returns what the cursor of HSCAN and its relatives stores. It begins with the key, so it needs the right to that.
 func memberCursor(key, name string) []byte { return []byte(key + "\x00" + name) }
 
+// loadMember returns the member at which the scan of a key continues. For the cursor of another key, the scan restarts.
 func (c *cursors) loadMember(ctx context.Context, cursor uint64, key string, rights *access.Holder) (string, error) {
 	next, err := c.load(ctx, cursor, rights)
 	name, ok := bytes.CutPrefix(next, memberCursor(key, ""))
-	if errors.Is(err, errCursor) || err == nil && !ok {
-		return "", command.ErrCursor
+	if !ok {
+		return "", ofRead(err)
 	}
-	return string(name), ofRead(err)
+	return string(name), nil
 }

@@ -76,7 +76,7 @@ func TestScanAndFlushSpareOtherDatabases(t *testing.T) {
 	}
 	require.Equal(t, want, got)
 	require.Equal(t, 3, pages)
-	p.expect("dbsize => :2006", "keys .* => *[$. $.red $.redis $.redis0 $.redisx]", "keys .redis/* => *[]", "scan 12345 => -ERR invalid cursor…",
+	p.expect("dbsize => :2006", "keys .* => *[$. $.red $.redis $.redis0 $.redisx]", "keys .redis/* => *[]",
 		"sadd kset a => :1", "scan 0 match ks* type set => *[$0 *[$kset]]", "scan 0 match ks* type hash => *[$0 *[]]",
 		"multi => +OK", "keys * => -LIMIT Command not allowed inside a transaction…", "exec => -EXECABORT…",
 		"flushdb => +OK", "dbsize => :0", "select 1 => +OK", "keys * => *[$other]", "flushall => +OK", "dbsize => :0")

@@ -97,10 +97,11 @@ func TestTokenReachesOnlyItsPrefix(t *testing.T) {
 	shop.requireAnswer("-NOPERM…", shop.do("eval", "return redis.pcall('publish', 'secret/channel', 'x')", "0"))
 	shop.requireAnswer("-NOPERM…", shop.do("eval", "return redis.pcall('get', KEYS[1])", "1", "secret/1"))
 	root.expect("unsubscribe => *[$unsubscribe $secret/channel :0]")
+	root.expect("set prices/0 v => +OK")
 	root.send([]string{"scan", "0"})
-	shop.expect("scan " + root.read().items[0].text + " match shop/* => -ERR invalid cursor…")
+	shop.expect("scan " + root.read().items[0].text + " match prices/* => *[$0 *[$prices/0]]") // the cursor of a foreign key is unknown
 	d.stop()
-	require.Len(t, d.store.values, 1001+1, "the secrets and the cursor, after %d writes", d.store.writeCount()-writes)
+	require.Len(t, d.store.values, 1001+2, "the secrets, the price and the cursor, after %d writes", d.store.writeCount()-writes)
 }
 
 // TestRateLimitKeepsTheMeaningOfAPipeline uses a token that allows one command.

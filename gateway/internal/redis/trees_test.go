@@ -154,8 +154,6 @@ func TestScanReturnsEachLastingMemberOnce(t *testing.T) {
 		require.Len(t, seen, 300, scan)
 		require.Equal(t, 43, calls)
 	}
-	peers[0].do(numbered("sadd k", 300, "m#")...)
-	peers[0].expect("sscan k 12345 => -ERR invalid cursor…")
 }
 
 func TestLargeAnswerIsRefusedWithoutReadingIt(t *testing.T) {

@@ -16,6 +16,7 @@ type Keys interface {
 	// Put says that a command has created or changed an entry. A nil entry deletes the key.
 	Put(key string, e *Entry)
 	// StoreCursor returns a cursor for the name at which the scan of a key continues. LoadCursor is its inverse.
+	// For an unknown cursor, it returns the empty name.
 	StoreCursor(key, name string) (uint64, error)
 	LoadCursor(key string, cursor uint64) (name string, err error)
 }

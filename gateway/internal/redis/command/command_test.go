@@ -27,7 +27,7 @@ func (k strictKeys) Put(key string, e *Entry) {
 }
 
 func (strictKeys) StoreCursor(string, string) (uint64, error) { return 1, nil }
-func (strictKeys) LoadCursor(string, uint64) (string, error)  { return "", ErrCursor }
+func (strictKeys) LoadCursor(string, uint64) (string, error)  { return "", nil }
 
 // noPages is a host whose pages are all absent.
 type noPages struct{}

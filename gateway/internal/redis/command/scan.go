@@ -1,7 +1,6 @@
 package command
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -102,9 +101,6 @@ func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
 	start := prefix
 	if o.Cursor != 0 {
 		name, err := c.keys.LoadCursor(c.args[1], o.Cursor)
-		if errors.Is(err, ErrCursor) {
-			panic(refusal("ERR " + err.Error()))
-		}
 		must(err)
 		start = max(start, name)
 	}
@@ -122,6 +118,3 @@ func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
 	}
 	return items, 0
 }
-
-// ErrCursor says that a cursor is unknown.
-var ErrCursor = errors.New("invalid cursor: a cursor is valid for at most one hour, so begin again with 0")
