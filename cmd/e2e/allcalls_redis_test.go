@@ -115,6 +115,7 @@ zdiff 2 @y @z => [b c d]; zunionstore @u 2 @y @z => 4; zinterstore @u 2 @y @u =>
 zrangestore @u @y 0 1 => 2; zmpop 1 @u min => [@u [[b 2]]]; bzmpop 0 1 @u max => [@u [[c 3]]]
 setbit @t 7 1 => 0; getbit @t 7 => 1; bitcount @t => 1; bitpos @t 1 => 7; bitop not @v @t => 1; bitfield @t incrby u8 0 2 => [3]
 bitfield_ro @v get u8 0 => [254]; memory usage @t => …; client list => …cmd=client…
+pfadd @p a b => 1; pfadd @p a => 0; pfadd @q b c => 1; pfcount @p => 2; pfcount @p @q => 3; pfmerge @p @q => OK; pfcount @p => 3
 xadd @r 1-1 f a => 1-1; xadd @r 2-1 f b => 2-1; xadd @r 3-1 f c => 3-1; xlen @r => 3; xrange @r - 1 => [[1-1 [f a]]]; xtrim @r maxlen 2 => 1
 xrevrange @r + 3 => [[3-1 [f c]]]; xread count 1 streams @r 2-1 => [[@r [[3-1 [f c]]]]]; xgroup create @r g 0 => OK; xsetid @r 4-1 => OK
 xreadgroup group g c count 1 streams @r > => [[@r [[2-1 [f b]]]]]; xclaim @r g d 0 2-1 justid => [2-1]; xpending @r g => [1 2-1 2-1 [[d 1]]]

@@ -61,6 +61,9 @@ func (at *attempt) apply(o operation, ready *string) (result command.Result, err
 	if err != nil {
 		return result, at.ofTrees(err, o.uses)
 	}
+	if result.Cached != nil {
+		at.noteCached(o.uses[0], result.Cached)
+	}
 	if !o.spec.Writes() {
 		return result, nil
 	}

@@ -44,6 +44,7 @@ type pass struct {
 	answered int                          // bytes of all answers
 	takes    bool                         // a blocking command has removed an element
 	guards   map[ring.PartitionID]*guards // of a bulk task
+	cached   *command.Entry               // see storeCached
 
 	ready    []string // keys whose waiters are still to be served
 	served   []service
@@ -110,6 +111,7 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 	if err != nil {
 		return err
 	}
+	at.storeCached(tasks[0])
 	for _, t := range tasks {
 		if t.published > 0 {
 			t.receipt = receipt{at.first.parcel, at.first.index + t.published - 1}

@@ -102,7 +102,7 @@ func ofRead(err error) error {
 func codeOf(answer resp.Value) string {
 	switch code, _, _ := strings.Cut(answer.Text, " "); code {
 	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", "NOGROUP", "BUSYGROUP", "UNBLOCKED",
-		codeUnavailable, codeUncertain, codeLimit:
+		"INVALIDOBJ", codeUnavailable, codeUncertain, codeLimit:
 		return code
 	}
 	return "other"

@@ -178,7 +178,9 @@ func TestNewBytesCountAsMemory(t *testing.T) {
 		p.requireAnswer("-LIMIT the command needs more than the 4 MiB…",
 			p.do("eval", "for i = 1, 12 do redis.call("+call+") end", "0", strings.Repeat("x", 500_000)), call)
 	}
-	p.expect("dbsize => :1")
+	p.do(numbered("pfadd dense", 3000, "#")...)
+	p.requireAnswer("-LIMIT the command needs more than the 4 MiB…", p.do("eval", "for i = 1, 400 do redis.call('pfmerge', i, 'dense') end", "0"))
+	p.expect("dbsize => :2")
 	require.Equal(t, "$nil", p.do("eval", "for i = 1, 50 do redis.call('setbit', 'big', i, 1) end", "0"), "a value that replaces another")
 }
 

@@ -55,7 +55,7 @@ func redisSocket(t *testing.T) string {
 
 // forms are the commands that the generator fills in. S, H, E, Z and L are keys that usually have one type, and K is any
 // key. v is a value, m a member, n a small integer, f a float, r a bound of scores, x a bound of names, and t a long TTL.
-// X is a stream, g a group, i an ID, and j a bound of IDs. b is the offset of a bit, and w the type of a field.
+// P is a HyperLogLog, X a stream, g a group, i an ID, and j a bound of IDs. b is the offset of a bit, and w the type of a field.
 // A word in brackets is optional, and a|b is a choice.
 var forms = strings.Split(`get S;set S v [nx|xx] [get] [keepttl];set S v ex|px t [nx|xx];set K v exat 4000000000;setnx S v;setex S t v;psetex S t v;
 getset S v;getdel S;getex S [persist];getex S ex|px t;mget K K K;mset S v S v;msetnx S v S v;append S v;strlen S;getrange S n n;substr S n n;
@@ -85,10 +85,10 @@ xread block 1 streams X i|$;xgroup create X g i|$|0|0 [mkstream];xgroup create X
 xgroup destroy X g;xgroup createconsumer|delconsumer X g m;xreadgroup group g m count n [noack] streams X >;xreadgroup group g m streams X >|i;
 xreadgroup group g m count 1 streams X X > >;xack X g i [i];xpending X g;xpending X g j j 10 [m];xpending X g idle 0|100000000 - + n;
 xclaim X g m 0|100000000 i i [force] [justid];xclaim X g m 0 i retrycount n lastid i;xautoclaim X g m 0 j count n [justid];
-xinfo stream X [full];xinfo groups X;xinfo consumers X g`, ";")
+xinfo stream X [full];xinfo groups X;xinfo consumers X g;pfadd P [m] [m] [v];pfcount P [P];pfmerge P [P] [P]`, ";")
 
 var fillers = map[string][]string{
-	"S": {"s1", "s2"}, "H": {"h1", "h2"}, "E": {"e1", "e2"}, "Z": {"z1", "z2"}, "L": {"l1", "l2"},
+	"S": {"s1", "s2"}, "H": {"h1", "h2"}, "E": {"e1", "e2"}, "Z": {"z1", "z2"}, "L": {"l1", "l2"}, "P": {"p1", "p2"},
 	"K": {"s1", "s2", "h1", "h2", "e1", "e2", "z1", "z2", "l1", "l2", "x1"}, "X": {"x1", "x2"}, "g": {"g1", "g1", "g2"},
 	"i": {"0", "1", "2", "2-1", "2-*", "3", "4-1", "5", "6-*", "7", "8", "9-*", "9-*", "9-*", "9-1", "9-2", "9-3", "x"},
 	"j": {"-", "+", "-", "+", "2", "(2", "5", "9-1", "(9-0"}, "b": {"0", "1", "7", "9", "30", "#2", "-1"}, "w": {"u1", "u8", "i8", "i5", "u63", "i64", "u64"},

@@ -41,6 +41,8 @@ type Result struct {
 	Wait *Wait
 	// Undo is a command that gives back what a blocking command has removed, if only the answer has that.
 	Undo []string
+	// Cached is the entry of the command's only key, with the answer cached in it. The caller may store it in place of the old one.
+	Cached *Entry
 }
 
 // call is one run of a command.

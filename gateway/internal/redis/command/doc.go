@@ -1,4 +1,4 @@
-// Package command has the meaning of Redis's commands on keys: strings, expiry, hashes, sets, sorted sets, lists and streams.
+// Package command has the meaning of Redis's commands on keys: strings, HyperLogLog, expiry, collections and streams.
 //
 // The package has no clock, and reaches the cluster only through its caller. A Spec says which keys a command uses. The caller
 // reads those keys, and Run then applies the command to their entries. The same function serves a single command, a MULTI and
