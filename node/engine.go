@@ -43,6 +43,7 @@ type engine struct {
 	expiryBusy   atomic.Bool // keys have expired in the last rounds
 	expiryRounds int         // rounds that found expired keys; guarded by expiring
 	expiryDelay  prometheus.Histogram
+	expired      atomic.Uint64 // see countExpired
 
 	feeds feeds
 	loads loadQueue
@@ -285,6 +286,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 			}
 			e.step(&replica.Applied{Batch: batch})
 			e.feeds.mark(forStore)
+			e.countExpired(forStore)
 		}
 		clear(batch)
 		clear(forStore)

@@ -8,8 +8,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -109,4 +112,13 @@ func (e *engine) expire(p ring.PartitionID, before uint64) (found int, more bool
 	}
 	e.step(&ev)
 	return len(due), more, nil
+}
+
+// countExpired counts the keys of users whose expiry this node has applied as their primary.
+func (e *engine) countExpired(batch []store.Applied) {
+	for i := range batch {
+		if a := &batch[i]; a.ReadHere && a.Entry.Op == entry.OpExpire && (string(a.Entry.Key) < ownkeys.First || string(a.Entry.Key) >= ownkeys.End) {
+			e.expired.Add(1)
+		}
+	}
 }

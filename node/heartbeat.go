@@ -206,6 +206,7 @@ func (n *Node) load(stats store.Stats) *kringv1.Load {
 		SyncP99Millis:     stats.SyncP99,
 		DiskFreeBytes:     stats.FreeBytes,
 		DiskFull:          n.cfg.Store.Full(),
+		ExpiredKeys:       n.engine.expired.Load(),
 	}
 }
 

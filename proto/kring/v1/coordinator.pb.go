@@ -665,6 +665,7 @@ type Load struct {
 	P99Micros         uint64 `protobuf:"varint,13,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"`
 	CheckedUnixMillis int64  `protobuf:"varint,20,opt,name=checked_unix_millis,json=checkedUnixMillis,proto3" json:"checked_unix_millis,omitempty"` // end of the last complete check of all data (CheckService); 0: there was none
 	Checking          bool   `protobuf:"varint,21,opt,name=checking,proto3" json:"checking,omitempty"`                                              // such a check is running
+	ExpiredKeys       uint64 `protobuf:"varint,30,opt,name=expired_keys,json=expiredKeys,proto3" json:"expired_keys,omitempty"`                     // that the node has removed as their primary since its start, without the gateways' own keys
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -802,6 +803,13 @@ func (x *Load) GetChecking() bool {
 		return x.Checking
 	}
 	return false
+}
+
+func (x *Load) GetExpiredKeys() uint64 {
+	if x != nil {
+		return x.ExpiredKeys
+	}
+	return 0
 }
 
 type HeartbeatResponse struct {
@@ -2881,7 +2889,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05bytes\x18\x03 \x03(\x04R\x05bytes\"\xb5\x04\n" +
+	"\x05bytes\x18\x03 \x03(\x04R\x05bytes\"\xd8\x04\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2900,7 +2908,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
 	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
-	"\bchecking\x18\x15 \x01(\bR\bchecking\"\xef\x03\n" +
+	"\bchecking\x18\x15 \x01(\bR\bchecking\x12!\n" +
+	"\fexpired_keys\x18\x1e \x01(\x04R\vexpiredKeys\"\xef\x03\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +
