@@ -54,6 +54,7 @@ func (at *attempt) apply(o operation, ready *string) (result command.Result, err
 		before = at.save(o.args, o.uses)
 	}
 	if ready == nil {
+		at.countLookups(&o)
 		result, err = o.spec.Run(at.env, keys, o.args)
 	} else {
 		result, err = o.spec.Resume(at.env, keys, o.args, *ready)

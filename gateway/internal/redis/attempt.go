@@ -36,15 +36,16 @@ type attempt struct {
 
 // pass is one run of an attempt's tasks. It holds the keys that they have used, with their changes.
 type pass struct {
-	slots    map[string]*slot
-	messages []message
-	bytes    int                          // of the transaction that would commit the attempt
-	pageOps  int                          // of that transaction
-	covered  int                          // the most of those bytes that the gateway has counted; see room
-	answered int                          // bytes of all answers
-	takes    bool                         // a blocking command has removed an element
-	guards   map[ring.PartitionID]*guards // of a bulk task
-	cached   *command.Entry               // see storeCached
+	slots        map[string]*slot
+	messages     []message
+	bytes        int                          // of the transaction that would commit the attempt
+	pageOps      int                          // of that transaction
+	covered      int                          // the most of those bytes that the gateway has counted; see room
+	answered     int                          // bytes of all answers
+	hits, misses int64                        // see countLookups
+	takes        bool                         // a blocking command has removed an element
+	guards       map[ring.PartitionID]*guards // of a bulk task
+	cached       *command.Entry               // see storeCached
 
 	ready    []string // keys whose waiters are still to be served
 	served   []service
@@ -111,6 +112,8 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 	if err != nil {
 		return err
 	}
+	at.stats.lookups.hits.Add(at.hits)
+	at.stats.lookups.misses.Add(at.misses)
 	at.storeCached(tasks[0])
 	for _, t := range tasks {
 		if t.published > 0 {

@@ -76,6 +76,13 @@ func (b *broker) size() int {
 	return len(b.subscribers)
 }
 
+// countNames returns the numbers of the different channels and patterns that have subscribers.
+func (b *broker) countNames() (channels, patterns int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.channels), len(b.patterns)
+}
+
 // countTopics returns the numbers of the subscriptions of s, which may be nil.
 func (b *broker) countTopics(s *subscriber) (channels, patterns int) {
 	if s == nil {

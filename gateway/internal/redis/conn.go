@@ -61,7 +61,7 @@ type request struct {
 
 func newConn(s *Server, accepted net.Conn) *conn {
 	c := &conn{
-		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted), out: newOutput(accepted, s.Answers, s.config.clientTimeout),
+		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted), out: newOutput(s, accepted),
 		memory: allowance{budget: s.Bodies}, caller: s.Caller(""), protocol: 2,
 	}
 	c.address, c.gone = accepted.RemoteAddr().String(), c.hasLeft
@@ -79,6 +79,7 @@ func (c *conn) serve() {
 	}()
 	var admitted bool
 	if c.slot, admitted = c.takeSlot(); !admitted {
+		c.stats.refused.Add(1)
 		c.answer(resp.Error("ERR max number of clients reached"), core.NoLatency)
 		c.flush()
 		return
@@ -157,6 +158,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 	n, err := c.socket.Read(p)
 	if n > 0 {
+		c.stats.received.Add(int64(n))
 		c.out.extend()
 	}
 	return n, err
@@ -224,6 +226,7 @@ func (c *conn) answer(v resp.Value, took time.Duration) {
 	if v.Failed() {
 		code = codeOf(v)
 		c.metrics.errors.WithLabelValues(code).Inc()
+		c.stats.errors.Add(1)
 	}
 	c.Observe(took, code == codeUnavailable || code == codeUncertain || code == "OOM")
 	c.answers = v.Append(c.answers, c.protocol)

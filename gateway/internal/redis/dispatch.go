@@ -117,6 +117,7 @@ func (c *conn) dispatch(r *request) {
 		return
 	}
 	call, refusal := c.check(r)
+	c.stats.begin(call.verb, refusal)
 	if c.subscriber != nil && !refusal.Failed() && call.local == nil {
 		c.deliverEarlierMessages()
 	}
@@ -150,6 +151,7 @@ func (c *conn) runLocal(call *call) {
 	if call.traits&stored != 0 {
 		if err := c.mayBegin(); err != nil {
 			c.refused(call.verb)
+			c.stats.end(call.verb, answerOf(err), 0)
 			c.enqueueAnswer(answerOf(err))
 			return
 		}
@@ -157,6 +159,7 @@ func (c *conn) runLocal(call *call) {
 	began := time.Now()
 	if answer := call.local(c, call); answer.Kind != answered.Kind {
 		c.noteAnswer(answer, time.Since(began))
+		c.stats.end(call.verb, answer, time.Since(began))
 		c.enqueueAnswer(answer)
 	}
 }
@@ -180,7 +183,6 @@ func (c *conn) check(r *request) (out call, refusal resp.Value) {
 			out.name)
 	}
 	c.metrics.commands.WithLabelValues(out.name).Inc()
-	c.commands.Add(1)
 	c.lastCommand = out.name
 	if out.traits&beforeAuth != 0 {
 		return out, resp.Null

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -17,46 +18,93 @@ import (
 
 // This file has the commands that describe the server. Clients ask them to learn whether they can use it.
 
+// section is a part of INFO.
+type section struct {
+	name  string
+	lines func(*conn, *call) []string
+	extra bool // only INFO ALL and its own name show it
+}
+
+var sections = []section{
+	{name: "Server", lines: (*conn).serverInfo},
+	{name: "Clients", lines: (*conn).clientsInfo},
+	{name: "Memory", lines: (*conn).memoryInfo},
+	{name: "Persistence", lines: fixedLines("loading:0")},
+	{name: "Stats", lines: (*conn).statsInfo},
+	{name: "Replication", lines: fixedLines("role:master", "connected_slaves:0")},
+	{name: "CPU", lines: (*conn).cpuInfo},
+	{name: "Commandstats", lines: func(c *conn, _ *call) []string { return c.stats.commandLines() }, extra: true},
+	{name: "Cluster", lines: fixedLines("cluster_enabled:0")},
+	{name: "Keyspace", lines: func(c *conn, call *call) []string { return c.census.lines(call.rights) }},
+}
+
+func fixedLines(lines ...string) func(*conn, *call) []string {
+	return func(*conn, *call) []string { return lines }
+}
+
+func field(name string, value any) string { return fmt.Sprint(name, ":", value) }
+
 func (c *conn) info(call *call) resp.Value {
-	uptime := int(time.Since(c.Started).Seconds())
-	memory := heapBytes()
-	peak := max(memory, c.peakMemory.Load())
-	c.peakMemory.Store(peak)
-	sections := [][]string{
-		{
-			"Server", "redis_version:" + script.RedisVersion, "redis_mode:standalone", "arch_bits:64", "server_name:kring",
-			"kring_version:" + c.Version, "kring_gateway:" + c.ID, "uptime_in_seconds:" + strconv.Itoa(uptime),
-			"uptime_in_days:" + strconv.Itoa(uptime/(24*3600)),
-		},
-		{
-			"Clients", "connected_clients:" + strconv.Itoa(c.connections()), "maxclients:" + strconv.Itoa(c.maxConnections()),
-			"blocked_clients:" + strconv.FormatInt(c.waiters.count.Load(), 10),
-		},
-		slices.Concat([]string{"Memory"}, bytesField("used_memory", memory), bytesField("used_memory_peak", peak),
-			[]string{"maxmemory:0", "maxmemory_human:0B", "maxmemory_policy:noeviction"}),
-		{"Persistence", "loading:0"},
-		{
-			"Stats", "total_connections_received:" + strconv.FormatInt(c.lastID.Load(), 10),
-			"total_commands_processed:" + strconv.FormatInt(c.commands.Load(), 10),
-		},
-		{"Replication", "role:master", "connected_slaves:0"},
-		{"Cluster", "cluster_enabled:0"},
-		{"Keyspace"},
+	names := call.args[1:]
+	if len(names) == 0 {
+		names = []string{"default"}
 	}
 	var text []string
-	for _, section := range sections {
-		wanted := func(name string) bool {
+	for _, s := range sections {
+		if slices.ContainsFunc(names, func(name string) bool {
 			name = strings.ToLower(name)
-			return name == "all" || name == "default" || name == "everything" || strings.EqualFold(name, section[0])
-		}
-		if len(call.args) == 1 || slices.ContainsFunc(call.args[1:], wanted) {
-			if section[0] == "Keyspace" {
-				section = append(section, c.census.lines(call.rights)...)
-			}
-			text = append(text, "# "+strings.Join(section, "\r\n")+"\r\n")
+			return name == "all" || name == "everything" || name == "default" && !s.extra || strings.EqualFold(name, s.name)
+		}) {
+			text = append(text, strings.Join(slices.Concat([]string{"# " + s.name}, s.lines(c, call)), "\r\n")+"\r\n")
 		}
 	}
 	return resp.Value{Kind: resp.KindVerbatim, Text: strings.Join(text, "\r\n")}
+}
+
+func (c *conn) serverInfo(*call) []string {
+	uptime := int(time.Since(c.Started).Seconds())
+	return []string{
+		field("redis_version", script.RedisVersion), "redis_mode:standalone", "arch_bits:64", "server_name:kring",
+		field("kring_version", c.Version), field("kring_gateway", c.ID), field("uptime_in_seconds", uptime), field("uptime_in_days", uptime/(24*3600)),
+	}
+}
+
+func (c *conn) clientsInfo(*call) []string {
+	return []string{
+		field("connected_clients", c.connections()), field("maxclients", c.maxConnections()), field("blocked_clients", c.waiters.count.Load()),
+	}
+}
+
+func (c *conn) memoryInfo(*call) []string {
+	memory := heapBytes()
+	peak := max(memory, c.peakMemory.Load())
+	c.peakMemory.Store(peak)
+	return slices.Concat(bytesField("used_memory", memory), bytesField("used_memory_peak", peak),
+		[]string{"maxmemory:0", "maxmemory_human:0B", "maxmemory_policy:noeviction"})
+}
+
+func (c *conn) statsInfo(*call) []string {
+	s := c.stats
+	channels, patterns := c.broker.countNames()
+	return []string{
+		field("total_connections_received", c.lastID.Load()), field("total_commands_processed", s.calls()),
+		field("total_net_input_bytes", s.received.Load()), field("total_net_output_bytes", s.sent.Load()),
+		field("rejected_connections", s.refused.Load()), field("expired_keys", c.census.expiredKeys()), "evicted_keys:0",
+		field("keyspace_hits", s.lookups.hits.Load()), field("keyspace_misses", s.lookups.misses.Load()),
+		field("pubsub_channels", channels), field("pubsub_patterns", patterns), field("total_error_replies", s.errors.Load()),
+	}
+}
+
+func (c *conn) cpuInfo(*call) []string {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		c.Log.Warn("Redis's INFO lacks the gateway's CPU time", "error", err)
+		return nil
+	}
+	return []string{
+		fmt.Sprintf("used_cpu_sys:%f", time.Duration(usage.Stime.Nano()).Seconds()),
+		fmt.Sprintf("used_cpu_user:%f", time.Duration(usage.Utime.Nano()).Seconds()),
+	}
 }
 
 func bytesField(name string, bytes uint64) []string {

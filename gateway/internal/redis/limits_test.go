@@ -135,12 +135,15 @@ func TestStoppedScriptWritesNothing(t *testing.T) {
 
 func TestConnectionsLeaveSlotsForREST(t *testing.T) {
 	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxConnections, own.commandTimeout = 8, 50*time.Millisecond })
+	var last *peer
 	for range 7 {
-		d.dial().expect("ping => +PONG")
+		last = d.dial()
+		last.expect("ping => +PONG")
 	}
 	surplus := d.dial()
 	surplus.expect("ping => -ERR max number of clients reached")
 	surplus.requireClosed()
+	require.Equal(t, "1", last.info("stats")["rejected_connections"])
 }
 
 // TestRefusalsOfKringBeginWithLimit has the refusals that no other test reaches. phpredis hides an error that begins with ERR.

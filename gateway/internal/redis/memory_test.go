@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/ownkeys"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -38,6 +39,7 @@ type memory struct {
 	reads        int
 	changed      chan struct{}
 	writes       int
+	nodes        []*kringv1.NodeInfo
 	// before runs before each call, without the lock. Its error fails the call.
 	before func(ctx context.Context, ops []client.Op) error
 }
@@ -57,6 +59,12 @@ func (m *memory) Table() *ring.Table {
 
 func (m *memory) Stats() client.Stats           { return client.Stats{} }
 func (m *memory) WatchStats() client.WatchStats { return client.WatchStats{} }
+
+func (m *memory) Cluster(context.Context) (*kringv1.GetClusterResponse, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return &kringv1.GetClusterResponse{Nodes: m.nodes}, nil
+}
 
 func (m *memory) intercept(before func(ctx context.Context, ops []client.Op) error) {
 	m.mu.Lock()

@@ -139,7 +139,7 @@ func (c *conn) exec(*call) resp.Value {
 
 func (c *conn) taskOfMulti(m *multi) (*task, resp.Value) {
 	// The rights were checked when each command was queued. A token that has ended since then does not reach EXEC.
-	t := &task{steps: m.steps, multi: true, watched: c.watch.keys, socket: c.tcp}
+	t := &task{verb: verbs["exec"], steps: m.steps, multi: true, watched: c.watch.keys, socket: c.tcp}
 	for i := range t.steps {
 		s := &t.steps[i]
 		if s.name == "script" && len(s.args) == 3 && s.word(1) == "load" {

@@ -17,6 +17,7 @@ type output struct {
 	raw      syscall.RawConn // nil with TLS
 	budget   *core.Budget
 	patience time.Duration // see write
+	sent     *atomic.Int64 // bytes of all outputs
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -35,8 +36,8 @@ type chunk struct {
 // chunkBytes is the memory of a chunk's place in a queue.
 const chunkBytes = 16
 
-func newOutput(socket net.Conn, budget *core.Budget, patience time.Duration) *output {
-	o := &output{socket: socket, budget: budget, patience: patience}
+func newOutput(s *Server, socket net.Conn) *output {
+	o := &output{socket: socket, budget: s.Answers, patience: s.config.clientTimeout, sent: &s.stats.sent}
 	o.changed.L = &o.mu
 	if tcp, ok := socket.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil { // without it, drain writes everything
@@ -58,6 +59,7 @@ func (o *output) send(data []byte) (kept bool) {
 			}
 			return true
 		})
+		o.sent.Add(int64(written))
 		if err == nil && written == len(data) {
 			return false
 		}
@@ -148,6 +150,7 @@ func (o *output) write(data []byte) error {
 			return err
 		}
 		n, err := o.socket.Write(data[:min(len(data), pieceBytes)])
+		o.sent.Add(int64(n))
 		if err != nil {
 			return err
 		}

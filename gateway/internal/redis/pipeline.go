@@ -170,6 +170,7 @@ func (t *task) fail(err error) {
 // finish answers a task that has run.
 func (c *conn) finish(t *task, took time.Duration) {
 	c.noteAnswer(t.answer, took)
+	c.stats.end(t.verb, t.answer, took)
 	if len(t.uses) == 0 {
 		took = core.NoLatency
 	}

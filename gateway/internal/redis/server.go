@@ -46,6 +46,7 @@ type Server struct {
 	*core.Core
 	config         Config
 	metrics        *metrics
+	stats          *stats
 	turns          turns
 	scripts        *scriptCache
 	readersScripts *ledger
@@ -66,7 +67,6 @@ type Server struct {
 	sweeping   sync.Once
 	background sync.WaitGroup // goroutines that end with ctx
 	peakMemory atomic.Uint64  // that INFO has seen
-	commands   atomic.Int64   // since the start
 	lastID     atomic.Int64
 	seated     atomic.Int64   // connections that have a slot
 	running    sync.WaitGroup // connections
@@ -88,7 +88,7 @@ func New(c *core.Core, config Config) *Server {
 	}
 	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(context.Background()))
 	s.broker, s.cursors, s.publisher.server = newBroker(s), newCursors(s), s
-	s.census.server, s.metrics = s, newMetrics(s)
+	s.census.server, s.metrics, s.stats = s, newMetrics(s), newStats()
 	s.waiters.server, s.waiters.keys = s, map[string]*awaited{}
 	s.sweeper = sweeper{server: s, suspects: make(chan tree.Name, maxSuspects), flushed: make(chan struct{}, 1), trees: map[string]tree.Name{}}
 	return s
@@ -164,7 +164,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.running.Wait()
 	s.broker.close()
 	s.cancel()
-	s.census.running.Wait()
 	s.background.Wait()
 	if !stop() {
 		return ctx.Err()

@@ -15,6 +15,7 @@ import (
 // task is what must be atomic: one command, one script, or the commands of a MULTI. A task without steps has its answer
 // from the beginning. If it has uses, it makes an attempt serve the waiters of those keys.
 type task struct {
+	verb    *verb // for which INFO counts the answer; nil: none
 	steps   []step
 	multi   bool
 	watched map[string]client.Condition // of WATCH, by stored key
@@ -59,9 +60,9 @@ func (c *conn) newTask(call call) *task {
 		refusal = c.findScript(&s)
 	}
 	if refusal.Failed() {
-		return &task{answer: refusal}
+		return &task{verb: call.verb, answer: refusal}
 	}
-	return &task{steps: []step{s}, uses: s.uses, writes: s.writes(), socket: c.tcp}
+	return &task{verb: call.verb, steps: []step{s}, uses: s.uses, writes: s.writes(), socket: c.tcp}
 }
 
 // newStep checks the keys of a command, and the caller's rights to them.

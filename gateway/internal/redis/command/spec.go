@@ -109,6 +109,10 @@ func WrongArity(name string) resp.Value {
 // Writes reports whether the command can change a key.
 func (s *Spec) Writes() bool { return s.access&Writes != 0 }
 
+// IsLookup reports whether INFO counts a key with this access as a hit or a miss. That holds for a key that the command only
+// reads, and for the key of GETEX, GETDEL and GETSET.
+func (s *Spec) IsLookup(how Access) bool { return how&Writes == 0 || strings.HasPrefix(s.Name, "get") }
+
 // Keys returns the keys of a command whose arguments fit its arity. A key may occur several times.
 func (s *Spec) Keys(args []string) iter.Seq2[string, Access] {
 	return func(yield func(string, Access) bool) {
