@@ -60,6 +60,9 @@ const LargeTransactionLevel = 7
 // StandingLevel is the cluster level from which the partition map has Member.Full, Member.Reluctant and Settings.PrimaryZones.
 const StandingLevel = 8
 
+// NotificationLevel is the cluster level from which all gateways send Redis's keyspace notifications.
+const NotificationLevel = 8
+
 // GuardLevel is the cluster level from which nodes guard absent keys, and take guarded transactions of up to 100,000 keys.
 const GuardLevel = 8
 

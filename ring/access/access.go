@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -253,6 +254,15 @@ func (h *Holder) Read(key []byte) error {
 		return nil
 	}
 	return kverr.Newf(kverr.Forbidden, "the token %s may not read this key", h.Name())
+}
+
+// ReadSome returns an error unless h may read at least one key with this prefix.
+func (h *Holder) ReadSome(prefix []byte) error {
+	below := func(p []byte) bool { return bytes.HasPrefix(p, prefix) }
+	if h.Read(prefix) == nil || slices.ContainsFunc(h.token.GetRead(), below) || slices.ContainsFunc(h.token.GetWrite(), below) {
+		return nil
+	}
+	return kverr.Newf(kverr.Forbidden, "the token %s may read none of these keys", h.Name())
 }
 
 // Write returns an error unless h may write key.

@@ -66,9 +66,12 @@ func TestRights(t *testing.T) {
 	require.NoError(t, shop.Read([]byte("prices/1")))
 	for _, refused := range []error{
 		shop.Write([]byte("prices/1")), shop.Read([]byte("shop")), shop.Admin(), shop.List(nil, nil, nil), shop.List([]byte("s"), nil, nil),
-		shop.List(nil, []byte("shop/"), nil), shop.List(nil, []byte("shop/"), []byte("shop0a")),
+		shop.List(nil, []byte("shop/"), nil), shop.List(nil, []byte("shop/"), []byte("shop0a")), shop.ReadSome([]byte("shops")),
 	} {
 		require.Equal(t, kverr.Forbidden, kverr.CodeOf(refused))
+	}
+	for _, prefix := range []string{"", "s", "pri", "prices/1"} {
+		require.NoError(t, shop.ReadSome([]byte(prefix)))
 	}
 	require.NoError(t, shop.List([]byte("shop/a"), nil, nil))
 	require.NoError(t, shop.List(nil, []byte("shop/a"), []byte("shop/b")))
