@@ -1,9 +1,11 @@
 package redis
 
 import (
-	"context"
 	"iter"
 	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
@@ -27,7 +29,8 @@ type subscriber struct {
 	caller   *core.Caller
 	protocol int
 	topics   map[topic]struct{}
-	feed     *feed
+	// The broker's feeds when the subscriber joined. They never change.
+	messages, setting *feed
 }
 
 type audience = map[*subscriber]struct{}
@@ -36,29 +39,24 @@ type audience = map[*subscriber]struct{}
 //
 // A subscriber never misses a message silently. If it would, the broker disconnects it, and its client subscribes again.
 type broker struct {
-	server  *Server
-	counts  counts
-	running sync.WaitGroup
+	server   *Server
+	counts   counts
+	running  sync.WaitGroup
+	warnings rate.Sometimes
 
 	mu                 sync.Mutex
 	subscribers        audience
 	channels, patterns map[string]audience
-	feed               *feed              // nil while there is no subscriber
+	messages, setting  *feed     // of messagesKey and settingKey; nil while there is no subscriber
+	selection          selection // as the feed of the setting has it
+	watches            map[scope]*keyWatch
 	expected           map[string]*parcel // this gateway's parcels whose receivers must be counted, by ID
-}
-
-// feed is one watch of messagesKey. The broker's mutex guards its fields.
-type feed struct {
-	cancel  context.CancelFunc
-	synced  bool
-	version uint64 // every message up to this version is delivered, or precedes all subscriptions
-	err     error
-	changed chan struct{} // closed and replaced when another field changes
 }
 
 func newBroker(s *Server) *broker {
 	b := &broker{
 		server: s, subscribers: audience{}, channels: map[string]audience{}, patterns: map[string]audience{}, expected: map[string]*parcel{},
+		watches: map[scope]*keyWatch{}, warnings: rate.Sometimes{Interval: time.Minute},
 	}
 	b.counts = counts{broker: b, changed: make(chan struct{}, 1), stop: make(chan struct{})}
 	return b
@@ -105,18 +103,16 @@ func (b *broker) topicsOf(pattern bool) map[string]audience {
 	return b.channels
 }
 
-// join returns a subscriber without topics. The first one starts the feed.
+// join returns a subscriber without topics. The first one starts the feeds.
 func (b *broker) join(c *conn) *subscriber {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.feed == nil {
-		ctx, cancel := context.WithCancel(b.server.ctx)
-		f := &feed{cancel: cancel, changed: make(chan struct{})}
-		b.feed = f
-		b.running.Go(func() { b.follow(ctx, f) })
+	if b.messages == nil {
+		b.messages = b.start(&feed{keys: valuesOf(messagesKey), initial: true, receive: b.receiveParcel, fail: b.disconnectAll})
+		b.setting = b.start(&feed{keys: valuesOf(settingKey), initial: true, receive: b.receiveSetting, fail: b.disconnectAll})
 		b.counts.started.Do(func() { b.running.Go(b.counts.run) })
 	}
-	s := &subscriber{out: c.out, caller: c.caller, protocol: c.protocol, topics: map[topic]struct{}{}, feed: b.feed}
+	s := &subscriber{out: c.out, caller: c.caller, protocol: c.protocol, topics: map[topic]struct{}{}, messages: b.messages, setting: b.setting}
 	b.subscribers[s] = struct{}{}
 	return s
 }
@@ -130,7 +126,7 @@ func (b *broker) update(c *conn) {
 	}
 }
 
-// leave ends all subscriptions of s, which may be nil. The last subscriber ends the feed.
+// leave ends all subscriptions of s, which may be nil. The last subscriber ends the feeds.
 func (b *broker) leave(s *subscriber) {
 	if s != nil {
 		b.mu.Lock()
@@ -144,10 +140,22 @@ func (b *broker) remove(s *subscriber) {
 		b.drop(s, t)
 	}
 	delete(b.subscribers, s)
-	if len(b.subscribers) == 0 && b.feed != nil {
-		b.feed.cancel()
-		b.feed = nil
+	if len(b.subscribers) == 0 {
+		b.messages.stop()
+		b.setting.stop()
+		b.messages, b.setting, b.selection = nil, nil, ""
 	}
+}
+
+func (b *broker) add(s *subscriber, t topic) {
+	topics := b.topicsOf(t.pattern)
+	if topics[t.name] == nil {
+		topics[t.name] = audience{}
+		if w := b.watchOf(t); w != nil {
+			w.namesOf(t.pattern)[t.name] = struct{}{}
+		}
+	}
+	s.topics[t], topics[t.name][s] = struct{}{}, struct{}{}
 }
 
 func (b *broker) drop(s *subscriber, t topic) {
@@ -156,6 +164,10 @@ func (b *broker) drop(s *subscriber, t topic) {
 	delete(topics[t.name], s)
 	if len(topics[t.name]) == 0 {
 		delete(topics, t.name)
+		if w := b.watchOf(t); w != nil {
+			delete(w.namesOf(t.pattern), t.name)
+			b.adjust(w)
+		}
 	}
 	b.counts.notify()
 }
@@ -167,68 +179,23 @@ func (b *broker) disconnect(s *subscriber) {
 	s.out.abort()
 }
 
-// follow delivers the versions of messagesKey until the feed is canceled or cannot continue without a gap.
-func (b *broker) follow(ctx context.Context, f *feed) {
-	r := client.OneKey([]byte(messagesKey))
-	r.Values = true
-	var failure error
-	for changes, err := range b.server.Client.WatchBatches(ctx, r, client.WatchOptions{Initial: true}) {
-		failure = err
-		if failure == nil {
-			failure = b.receive(f, changes)
-		}
-		if failure != nil {
-			break
-		}
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	f.err = kverr.Newf(kverr.Unavailable, "the gateway cannot receive messages: %v", failure)
-	f.notify()
-	if b.feed != f {
-		return
-	}
-	f.cancel()
-	b.feed = nil
-	b.server.Log.Warn("disconnecting Redis subscribers, because they could miss messages", "subscribers", len(b.subscribers), "error", failure)
+// disconnectAll follows the failure of a feed that all subscribers need.
+func (b *broker) disconnectAll(err error) {
+	b.server.Log.Warn("disconnecting Redis subscribers, because they could miss messages", "subscribers", len(b.subscribers), "error", err)
 	for s := range b.subscribers {
 		if len(s.topics) > 0 {
 			b.disconnect(s)
-		} else { // its first SUBSCRIBE is waiting, and gets f.err
-			delete(b.subscribers, s)
+		} else { // its first SUBSCRIBE is waiting, and gets an error
+			b.remove(s)
 		}
 	}
 }
 
-func (f *feed) notify() {
-	close(f.changed)
-	f.changed = make(chan struct{})
-}
-
-func (b *broker) receive(f *feed, changes []*client.Change) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	defer f.notify()
-	for _, change := range changes {
-		switch {
-		case b.feed != f:
-			return context.Canceled
-		case change.Kind == client.ChangeSynced:
-			f.synced = true
-		case change.Kind == client.ChangeReset && f.synced:
-			return kverr.New(kverr.Unavailable, "the nodes no longer have the messages that this gateway lacks")
-		case change.Kind == client.ChangeStalled:
-			return kverr.New(kverr.Unavailable, "the partition of messages has sent nothing for 10 s")
-		case change.Kind == client.ChangePut && f.synced:
-			b.deliverParcel(change.Value)
-		}
-		f.version = max(f.version, change.Version)
+func (b *broker) receiveParcel(f *feed, change *client.Change) {
+	if !f.synced || change.Kind != client.ChangePut { // the present state precedes all subscriptions
+		return
 	}
-	return nil
-}
-
-func (b *broker) deliverParcel(value []byte) {
-	texts, ok := resp.ParseStrings(resp.Text(value))
+	texts, ok := resp.ParseStrings(resp.Text(change.Value))
 	if !ok || len(texts)%2 != 1 {
 		b.server.Log.Warn("ignoring a value that holds no Redis messages", "key", messagesKey)
 		return
@@ -238,8 +205,8 @@ func (b *broker) deliverParcel(value []byte) {
 	}
 	for i := 1; i < len(texts); i += 2 {
 		m := message{texts[i], texts[i+1]}
-		for t, receivers := range b.audiences(m.channel) {
-			b.deliver(m, t, receivers)
+		for t := range b.audiences(m.channel) {
+			b.deliver(m, t, nil)
 		}
 	}
 }
@@ -258,17 +225,27 @@ func (b *broker) audiences(channel string) iter.Seq2[topic, audience] {
 	}
 }
 
-func (b *broker) deliver(m message, t topic, receivers audience) {
+// deliver sends a message to the subscribers of a topic. A notification has the stored key that has changed, and goes only to those
+// that may read it. Any other message needs the right to its channel.
+func (b *broker) deliver(m message, t topic, changed []byte) {
+	key := changed
+	if key == nil {
+		key = resp.Bytes(m.channel)
+	}
 	push := resp.Push(resp.Bulk("message"), resp.Bulk(m.channel), resp.Bulk(m.text))
 	if t.pattern {
 		push = resp.Push(resp.Bulk("pmessage"), resp.Bulk(t.name), resp.Bulk(m.channel), resp.Bulk(m.text))
 	}
 	var encoded [4]*chunk // by protocol
-	for s := range receivers {
+	for s := range b.topicsOf(t.pattern)[t.name] {
+		err := s.caller.Read(key)
+		if kverr.CodeOf(err) == kverr.Forbidden && (changed != nil || t.forEvents()) {
+			continue // the subscription has needed only the right to some keys
+		}
 		if encoded[s.protocol] == nil {
 			encoded[s.protocol] = &chunk{data: push.Append(make([]byte, 0, m.bytes()+len(t.name)+32), s.protocol)}
 		}
-		if s.caller.Read(resp.Bytes(m.channel)) != nil || !s.out.push(encoded[s.protocol]) {
+		if err != nil || !s.out.push(encoded[s.protocol]) {
 			b.disconnect(s)
 		}
 	}

@@ -17,6 +17,8 @@
 //   - direct.go skips the attempt where one call of the client does the same.
 //   - blocking.go makes a command that has found nothing a waiter (waiters.go). A later attempt runs it again (serve.go).
 //
+// broker.go delivers messages to subscribers, and notify.go keyspace notifications. Both read watches (feed.go).
+//
 // Only the condition of the commit makes a task atomic. Rounds and reservations just make conflicts rare.
 //
 // Package command has the meaning of each command, package script runs Lua, and package resp is the wire format.

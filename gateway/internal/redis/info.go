@@ -118,18 +118,33 @@ func heapBytes() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// settings is CONFIG GET. It has the settings of Redis that describe Kring's behaviour.
+// settings is CONFIG. It has the settings of Redis that describe Kring's behaviour. Only that of notifications can change.
 func (c *conn) settings(call *call) resp.Value {
-	if call.word(1) != "get" || len(call.args) < 3 {
+	switch word, n := call.word(1), len(call.args); {
+	case word == "set" && n == 4 && call.word(2) == settingName:
+		return c.selectEvents(call, call.args[3])
+	case word != "get" || n < 3:
 		return unknownSubcommand(call.args)
+	}
+	wanted := func(name string) bool {
+		return slices.ContainsFunc(call.args[2:], func(pattern string) bool { return command.Match(strings.ToLower(pattern), name) })
+	}
+	var selected selection
+	if wanted(settingName) {
+		ctx, cancel := c.command()
+		defer cancel()
+		var err error
+		if selected, err = c.readSelection(ctx); err != nil {
+			return answerOf(err)
+		}
 	}
 	out := resp.Map()
 	for _, setting := range [][2]string{
 		{"appendfsync", "always"}, {"appendonly", "yes"}, {"cluster-enabled", "no"}, {"databases", strconv.Itoa(databases)},
 		{"maxclients", strconv.Itoa(c.maxConnections())}, {"maxmemory", "0"}, {"maxmemory-policy", "noeviction"},
-		{"notify-keyspace-events", ""}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
+		{settingName, string(selected)}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
 	} {
-		if slices.ContainsFunc(call.args[2:], func(pattern string) bool { return command.Match(strings.ToLower(pattern), setting[0]) }) {
+		if wanted(setting[0]) {
 			out.Items = append(out.Items, resp.Bulk(setting[0]), resp.Bulk(setting[1]))
 		}
 	}

@@ -19,6 +19,8 @@ const (
 	emptyKey       = reservedPrefix + "0/" // stands for the empty key of database 0, and is never written
 	messagesKey    = ownkeys.Messages + "messages"
 	countsPrefix   = ownkeys.Messages + "gateways/"
+	// settingKey has the hash tag of messagesKey, so a subscriber needs no further partition. Unlike that key, a restore brings it back.
+	settingKey = reservedPrefix + "settings/{pubsub}" + settingName
 )
 
 const databases = 16

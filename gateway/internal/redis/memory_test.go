@@ -38,6 +38,7 @@ type memory struct {
 	mostOps      int // of a write
 	reads        int
 	changed      chan struct{}
+	watches      atomic.Int64 // that run
 	writes       int
 	nodes        []*kringv1.NodeInfo
 	// before runs before each call, without the lock. Its error fails the call.
@@ -99,6 +100,7 @@ func (m *memory) get(key []byte) (client.Value, error) {
 		if v.TTL <= 0 {
 			m.version++
 			m.remove(key)
+			m.changes[len(m.changes)-1].Expired = true
 			ok = false
 		}
 	}
@@ -129,7 +131,7 @@ func (m *memory) put(key, value []byte, asked *client.Asked) {
 		m.guards[i] = nil
 	}
 	change := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: bytes.Clone(key), Version: m.version}}
-	if string(key) == messagesKey {
+	if string(key) == messagesKey || string(key) == settingKey {
 		change.Value = v.Value
 	}
 	if !strings.HasPrefix(string(key), ownkeys.Pages) {
@@ -314,7 +316,7 @@ func (m *memory) DeletePrefix(ctx context.Context, prefix []byte, _ func(uint64)
 	return deleted, nil
 }
 
-// WatchBatches watches one key, or a prefix without an end. Only messagesKey has values. A change without a key reaches all watches.
+// WatchBatches watches one key, or a prefix without an end. Only messagesKey and settingKey have values. A change without a key reaches all watches.
 func (m *memory) WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error] {
 	since := func(i int) []*client.Change {
 		return slices.DeleteFunc(slices.Clone(m.changes[i:]), func(c *client.Change) bool {
@@ -322,6 +324,8 @@ func (m *memory) WatchBatches(ctx context.Context, r client.Range, o client.Watc
 		})
 	}
 	return func(yield func([]*client.Change, error) bool) {
+		m.watches.Add(1)
+		defer m.watches.Add(-1)
 		m.mu.Lock()
 		sent, changed, batch := len(m.changes), m.changed, []*client.Change{{Kind: client.ChangeSynced}}
 		batch[0].Position = client.Position(strconv.Itoa(sent))

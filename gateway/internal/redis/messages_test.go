@@ -42,7 +42,7 @@ func TestSubscriberThatWouldMissMessagesIsDisconnected(t *testing.T) {
 		p := d.dial()
 		p.expect("subscribe c => *[$subscribe $c :1]")
 		d.store.mu.Lock()
-		d.store.announce(&client.Change{Kind: kind})
+		d.store.announce(&client.Change{Kind: kind, Stall: &client.Stall{Offline: true}})
 		d.store.mu.Unlock()
 		p.requireClosed()
 	}
@@ -97,7 +97,7 @@ func TestAnswerFollowsEarlierMessages(t *testing.T) {
 	p := d.dial()
 	p.expect("subscribe c => *[$subscribe $c :1]")
 	// The message is stored, and reaches the gateway only when the gateway asks for it.
-	late := &client.Change{Kind: client.ChangePut, Item: client.Item{Version: 100, Value: resp.AppendStrings(nil, []string{"id", "c", "m"})}}
+	late := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: []byte(messagesKey), Version: 100, Value: resp.AppendStrings(nil, []string{"id", "c", "m"})}}
 	d.store.mu.Lock()
 	d.store.values[messagesKey] = client.Value{Result: client.Result{Version: late.Version}}
 	d.store.mu.Unlock()

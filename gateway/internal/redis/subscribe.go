@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -17,15 +16,21 @@ import (
 // bytes returns the memory of one subscription.
 func (t topic) bytes() int { return len(t.name) + 384 }
 
-// check returns an error unless the caller may get all messages of the topic. A channel needs the right to the key of that name.
+// check returns an error unless the caller may subscribe to the topic. A channel needs the right to the key of that name. For
+// notifications, the right to one of their keys is enough.
 func (t topic) check(rights *access.Holder) error {
-	switch {
-	case len(t.name) > ring.MaxKeyBytes:
+	if len(t.name) > ring.MaxKeyBytes {
 		return limitf("the channel or pattern has %d bytes: give at most %d", len(t.name), ring.MaxKeyBytes)
-	case t.pattern:
-		return rights.List([]byte(command.LiteralPrefix(t.name)), nil, nil)
 	}
-	return rights.Read(resp.Bytes(t.name))
+	err := rights.Read(resp.Bytes(t.name))
+	if t.pattern {
+		err = rights.List([]byte(t.literal()), nil, nil)
+	}
+	if err != nil && t.forEvents() {
+		keys, _ := t.scope()
+		return keys.check(rights)
+	}
+	return err
 }
 
 func topicsOf(call *call) []topic {
@@ -49,12 +54,18 @@ func (c *conn) subscribe(call *call) resp.Value {
 	}
 	ctx, cancel := c.command()
 	defer cancel()
-	err := c.broker.catchUp(ctx, c.subscriber.feed)
+	held, err := c.broker.holdWatches(ctx, c.subscriber, topics)
 	if err == nil {
-		err = c.addTopics(call.name, topics)
+		err = c.broker.catchUp(ctx, c.subscriber.messages)
 	}
+	if err == nil {
+		err = c.addTopics(call.name, topics, held)
+	}
+	c.broker.release(held)
 	c.leaveBrokerIfIdle()
 	if err != nil {
+		// Clients such as go-redis ignore the error, and would wait for messages forever. On a new connection, they subscribe again.
+		c.closing = c.closing || passing(err)
 		return answerOf(err)
 	}
 	c.Observe(core.NoLatency, false)
@@ -62,11 +73,11 @@ func (c *conn) subscribe(call *call) resp.Value {
 }
 
 // addTopics subscribes and confirms under the broker's mutex. So no message precedes its confirmation, and none is missed after it.
-func (c *conn) addTopics(name string, topics []topic) error {
+func (c *conn) addTopics(name string, topics []topic, held []*keyWatch) error {
 	h, s := c.broker, c.subscriber
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, joined := h.subscribers[s]; !joined {
+	if _, joined := h.subscribers[s]; !joined || slices.ContainsFunc(held, func(w *keyWatch) bool { return h.watches[w.scope] != w }) {
 		return kverr.New(kverr.Unavailable, "the gateway has stopped receiving messages: subscribe again")
 	}
 	bytes, added := 0, 0
@@ -84,16 +95,12 @@ func (c *conn) addTopics(name string, topics []topic) error {
 	}
 	var confirmations []byte
 	for _, t := range topics {
-		all := h.topicsOf(t.pattern)
 		if _, known := s.topics[t]; known {
 			c.memory.release(t.bytes())
 		} else {
 			c.subscribed += t.bytes()
 		}
-		if all[t.name] == nil {
-			all[t.name] = audience{}
-		}
-		s.topics[t], all[t.name][s] = struct{}{}, struct{}{}
+		h.add(s, t)
 		confirmations = resp.Push(resp.Bulk(name), resp.Bulk(t.name), resp.Int(len(s.topics))).Append(confirmations, c.protocol)
 	}
 	c.out.send(confirmations)
@@ -111,7 +118,7 @@ func (c *conn) unsubscribe(call *call) resp.Value {
 		// as it would by disconnecting.
 		ctx, cancel := c.command()
 		defer cancel()
-		if err := c.broker.catchUp(ctx, s.feed); err != nil {
+		if err := c.broker.catchUp(ctx, s.messages); err != nil {
 			c.Log.Debug("a Redis client unsubscribes without the last messages", "error", err)
 		}
 	}
@@ -171,39 +178,7 @@ func (c *conn) deliverEarlierMessages() {
 	c.caughtUp = true
 	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
-	if err := c.broker.catchUp(ctx, c.subscriber.feed); err != nil {
+	if err := c.broker.catchUp(ctx, c.subscriber.messages); err != nil {
 		c.Log.Debug("a Redis subscriber gets an answer before earlier messages", "error", err)
-	}
-}
-
-// catchUp waits until the feed has delivered every message that was published before the call. A subscription that begins
-// afterwards gets none of those.
-func (b *broker) catchUp(ctx context.Context, f *feed) error {
-	if err := b.await(ctx, f, 0); err != nil {
-		return err
-	}
-	last, err := b.server.Client.Head(ctx, []byte(messagesKey))
-	switch {
-	case kverr.CodeOf(err) == kverr.NotFound:
-		return nil
-	case err != nil:
-		return ofRead(err)
-	}
-	return b.await(ctx, f, last.Version)
-}
-
-func (b *broker) await(ctx context.Context, f *feed, version uint64) error {
-	for {
-		b.mu.Lock()
-		reached, err, changed := f.synced && f.version >= version, f.err, f.changed
-		b.mu.Unlock()
-		if err != nil || reached {
-			return err
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return kverr.New(kverr.Unavailable, "the partition of messages does not answer: try again")
-		}
 	}
 }

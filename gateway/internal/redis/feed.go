@@ -1,0 +1,133 @@
+package redis
+
+import (
+	"context"
+
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// feed is a watch of the broker. It ends if it cannot continue without a gap. The broker's mutex guards the fields below cancel,
+// and is held during receive and fail.
+type feed struct {
+	keys    client.Range
+	initial bool // it begins with the present state
+	// patient says that the feed waits for partitions that are offline. They take no writes, and the other partitions still do.
+	patient bool
+	receive func(*feed, *client.Change) // gets each put and delete
+	fail    func(error)                 // follows the end, unless stop has caused it
+	cancel  context.CancelFunc
+
+	synced, stopped bool
+	version         uint64 // of a feed of one key: receive has had every change up to this one
+	err             error
+	changed         chan struct{} // closed and replaced when another field changes
+}
+
+// start runs a feed, and returns it. The caller holds the mutex.
+func (b *broker) start(f *feed) *feed {
+	ctx, cancel := context.WithCancel(b.server.ctx)
+	f.cancel, f.changed = cancel, make(chan struct{})
+	b.running.Go(func() {
+		defer cancel()
+		err := b.follow(ctx, f)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		f.err = kverr.Newf(kverr.Unavailable, "the gateway cannot receive messages: %v", err)
+		f.notify()
+		if !f.stopped {
+			f.fail(err)
+		}
+	})
+	return f
+}
+
+// stop ends a feed, which may be nil.
+func (f *feed) stop() {
+	if f != nil {
+		f.stopped = true
+		f.cancel()
+	}
+}
+
+func (f *feed) notify() {
+	close(f.changed)
+	f.changed = make(chan struct{})
+}
+
+func (b *broker) follow(ctx context.Context, f *feed) error {
+	for changes, err := range b.server.Client.WatchBatches(ctx, f.keys, client.WatchOptions{Initial: f.initial}) {
+		if err != nil {
+			return err
+		}
+		for i, change := range changes {
+			b.mu.Lock() // for each change, because a batch can be large, and PUBLISH needs the mutex too
+			err := f.apply(change)
+			if i == len(changes)-1 {
+				f.notify()
+			}
+			b.mu.Unlock()
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+func (f *feed) apply(change *client.Change) error {
+	switch stall := change.Stall; {
+	case f.stopped:
+		return context.Canceled
+	case change.Kind == client.ChangeSynced:
+		f.synced = true
+	case change.Kind == client.ChangeReset && f.synced:
+		return kverr.New(kverr.Unavailable, "the nodes no longer have the changes that this gateway lacks")
+	case change.Kind == client.ChangeStalled && (!f.patient || !f.synced || !stall.Offline):
+		return kverr.New(kverr.Unavailable, stall.Reason)
+	case change.Kind == client.ChangePut, change.Kind == client.ChangeDelete:
+		f.receive(f, change)
+	}
+	f.version = max(f.version, change.Version)
+	return nil
+}
+
+// catchUp waits until a feed of one key has received every put that preceded the call. A subscription that begins
+// afterwards gets no earlier message.
+func (b *broker) catchUp(ctx context.Context, f *feed) error {
+	if err := b.await(ctx, f, 0); err != nil {
+		return err
+	}
+	last, err := b.server.Client.Head(ctx, f.keys.Prefix)
+	switch {
+	case kverr.CodeOf(err) == kverr.NotFound:
+		return nil
+	case err != nil:
+		return ofRead(err)
+	}
+	return b.await(ctx, f, last.Version)
+}
+
+// await waits until a feed has begun, and has reached a version.
+func (b *broker) await(ctx context.Context, f *feed, version uint64) error {
+	for {
+		b.mu.Lock()
+		reached, err, changed := f.synced && f.version >= version, f.err, f.changed
+		b.mu.Unlock()
+		if err != nil || reached {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return kverr.New(kverr.Unavailable, "a partition that the subscription needs does not answer: try again")
+		}
+	}
+}
+
+// valuesOf returns the range of one key with its values.
+func valuesOf(key string) client.Range {
+	r := client.OneKey([]byte(key))
+	r.Values = true
+	return r
+}
