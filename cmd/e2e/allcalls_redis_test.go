@@ -173,6 +173,28 @@ func (r *round) redisMessages() {
 	r.equal("[message "+r.prefix+"one "+value+"]", listener.read())
 	r.equal(strings.ReplaceAll("[pmessage @t* @two 2]", "@", r.prefix), listener.read())
 	listener.expect("unsubscribe => [unsubscribe @one 1]", "punsubscribe => [punsubscribe @t* 0]", "get @k => 2")
+	r.redisNotifications()
+}
+
+func (r *round) redisNotifications() {
+	listener, writer := r.dial(), r.dial()
+	defer listener.Close()
+	defer writer.Close()
+	pattern := "__keyspace@0__:" + r.prefix + "*"
+	writer.expect("config set notify-keyspace-events KEA => OK")
+	listener.expect("config get notify-keyspace-events => [notify-keyspace-events AKE]")
+	r.equal("[psubscribe "+pattern+" 1]", listener.do("psubscribe", pattern))
+	next := func(event string) {
+		r.equal(fmt.Sprintf("[pmessage %s __keyspace@0__:%sn %s]", pattern, r.prefix, event), listener.read())
+	}
+	r.call(201, "PUT", r.path("n"), "v")
+	next("set")
+	writer.expect("del @n => 1")
+	next("del")
+	writer.expect("set @n v px 1 => OK")
+	next("set")
+	next("expired")
+	writer.expect("info stats => …expired_keys:…")
 }
 
 func (r *round) redisNames() []string {

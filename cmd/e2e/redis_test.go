@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/await"
 )
 
 // redisClient returns a go-redis client that sends no command twice.
@@ -60,6 +61,11 @@ func TestRedisClients(t *testing.T) {
 		_, err := tx.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Del(ctx, "page").Err() })
 		return err
 	}, "absent"), redis.TxFailedErr)
+
+	// Each expiry counts once, although three replicas apply it.
+	require.NoError(t, first.Set(ctx, "brief", 1, time.Millisecond).Err())
+	await.Until(t, "INFO to count the expiry", func() bool { return second.InfoMap(ctx, "stats").Item("Stats", "expired_keys") != "0" })
+	require.Equal(t, "1", second.InfoMap(ctx, "stats").Item("Stats", "expired_keys"))
 
 	t.Run("redis-py", func(t *testing.T) { runRedisPy(t, f.redis) })
 
