@@ -65,7 +65,7 @@ func (c *cursors) load(ctx context.Context, cursor uint64, rights *access.Holder
 		return []byte(next), nil
 	}
 	value, err := c.server.Client.Get(ctx, []byte(cursorKey(cursor)))
-	if kverr.CodeOf(err) == kverr.NotFound || err == nil && rights.Read(value.Value) != nil {
+	if kverr.CodeOf(err) == kverr.NotFound || err == nil && kverr.CodeOf(rights.Read(value.Value)) == kverr.Forbidden {
 		return nil, nil
 	}
 	return value.Value, err
