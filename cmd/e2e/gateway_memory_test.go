@@ -62,7 +62,7 @@ var growers = []string{
 	"each('setbit', 8e6, 1)", "each('setrange', 1e6, 'x')", "each('bitfield', 'set', 'u8', 8e6, 1)", "each('append', s)", "each('set', s)",
 	"for i = 1, 1000 do call('bitop', 'not', k .. i, 'text') end",
 	"each('sunionstore', 'set')", "each('zunionstore', 1, 'zset')", "each('zrangestore', 'zset', 0, -1)",
-	"for i = 1, 3000 do t[i] = i end call('pfadd', k, unpack(t)) each('pfmerge', k)",
+	"k = k .. 'pf' for i = 1, 3000 do t[i] = i end call('pfadd', k, unpack(t)) each('pfmerge', k)",
 	"call('rpush', k, unpack(t))", "call('sadd', k, unpack(t))", "call('hset', k, unpack(t))", "call('xadd', k, '*', unpack(t))",
 	"each('rpush', s)", "each('zadd', 1, s)", "each('xadd', '*', 'f', s)", "for i = 1, 1000 do call('publish', k, s) end",
 	"return call('srandmember', 'set', -1e5)", "return call('hrandfield', 'hash', -1e5, 'withvalues')", "return call('zrandmember', 'zset', -1e5)",
