@@ -54,12 +54,16 @@ func (at *attempt) apply(o operation, ready *string) (result command.Result, err
 		before = at.save(o.args, o.uses)
 	}
 	if ready == nil {
+		at.countLookups(&o)
 		result, err = o.spec.Run(at.env, keys, o.args)
 	} else {
 		result, err = o.spec.Resume(at.env, keys, o.args, *ready)
 	}
 	if err != nil {
 		return result, at.ofTrees(err, o.uses)
+	}
+	if result.Cached != nil {
+		at.noteCached(o.uses[0], result.Cached)
 	}
 	if !o.spec.Writes() {
 		return result, nil

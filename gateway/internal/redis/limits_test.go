@@ -135,12 +135,15 @@ func TestStoppedScriptWritesNothing(t *testing.T) {
 
 func TestConnectionsLeaveSlotsForREST(t *testing.T) {
 	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxConnections, own.commandTimeout = 8, 50*time.Millisecond })
+	var last *peer
 	for range 7 {
-		d.dial().expect("ping => +PONG")
+		last = d.dial()
+		last.expect("ping => +PONG")
 	}
 	surplus := d.dial()
 	surplus.expect("ping => -ERR max number of clients reached")
 	surplus.requireClosed()
+	require.Equal(t, "1", last.info("stats")["rejected_connections"])
 }
 
 // TestRefusalsOfKringBeginWithLimit has the refusals that no other test reaches. phpredis hides an error that begins with ERR.
@@ -178,7 +181,9 @@ func TestNewBytesCountAsMemory(t *testing.T) {
 		p.requireAnswer("-LIMIT the command needs more than the 4 MiB…",
 			p.do("eval", "for i = 1, 12 do redis.call("+call+") end", "0", strings.Repeat("x", 500_000)), call)
 	}
-	p.expect("dbsize => :1")
+	p.do(numbered("pfadd dense", 3000, "#")...)
+	p.requireAnswer("-LIMIT the command needs more than the 4 MiB…", p.do("eval", "for i = 1, 400 do redis.call('pfmerge', i, 'dense') end", "0"))
+	p.expect("dbsize => :2")
 	require.Equal(t, "$nil", p.do("eval", "for i = 1, 50 do redis.call('setbit', 'big', i, 1) end", "0"), "a value that replaces another")
 }
 

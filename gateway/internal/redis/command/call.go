@@ -16,6 +16,7 @@ type Keys interface {
 	// Put says that a command has created or changed an entry. A nil entry deletes the key.
 	Put(key string, e *Entry)
 	// StoreCursor returns a cursor for the name at which the scan of a key continues. LoadCursor is its inverse.
+	// For an unknown cursor, it returns the empty name.
 	StoreCursor(key, name string) (uint64, error)
 	LoadCursor(key string, cursor uint64) (name string, err error)
 }
@@ -40,6 +41,8 @@ type Result struct {
 	Wait *Wait
 	// Undo is a command that gives back what a blocking command has removed, if only the answer has that.
 	Undo []string
+	// Cached is the entry of the command's only key, with the answer cached in it. The caller may store it in place of the old one.
+	Cached *Entry
 }
 
 // call is one run of a command.
