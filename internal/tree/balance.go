@@ -94,10 +94,14 @@ func Separator(low, high string) string {
 	return high[:min(common+1, len(high))]
 }
 
-// balanceRoot makes the tree higher or lower. A large item always gets a page, so that the head stays small.
+// tooLargeForHead reports whether a node cannot be the root. A large item always gets a page, so that the head stays small.
+func (t *Tree) tooLargeForHead(n *node) bool {
+	return t.overfull(n) || n.height == 0 && n.size > t.pageBytes
+}
+
+// balanceRoot makes the tree higher or lower.
 func (t *Tree) balanceRoot() {
-	large := func(n *node) bool { return t.overfull(n) || n.height == 0 && n.size > t.pageBytes }
-	for large(t.root) {
+	for t.tooLargeForHead(t.root) {
 		old := t.top
 		t.setRoot(&node{height: t.root.height + 1, kids: []ref{old}})
 		t.charge(1, old.changed.size)
