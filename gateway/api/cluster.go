@@ -26,8 +26,9 @@ type Cluster struct {
 	CoordinatorsError     string          `json:"coordinators_error,omitempty"`
 	TableVersion          uint64          `json:"table_version"`
 	Settings              Settings        `json:"settings"`
-	Level                 *Level          `json:"level,omitempty"`        // nil: no leader answered, or an older one
-	Coordinators          *Count          `json:"coordinators,omitempty"` // nil: none answered
+	MaxValueBytes         int64           `json:"max_value_bytes,omitempty"` // of the gateway that answers
+	Level                 *Level          `json:"level,omitempty"`           // nil: no leader answered, or an older one
+	Coordinators          *Count          `json:"coordinators,omitempty"`    // nil: none answered
 	Nodes                 Count           `json:"nodes"`
 	Gateways              *int            `json:"gateways,omitempty"`
 	Partitions            PartitionCounts `json:"partitions"`

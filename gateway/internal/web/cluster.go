@@ -53,6 +53,7 @@ func (srv *Server) getCluster(x *exchange, r *http.Request) error {
 // describe adds the fields that come from this gateway's configuration.
 func (srv *Server) describe(v api.Cluster) api.Cluster {
 	v.ClusterName, v.Dev = srv.config.ClusterName, srv.config.Dev != nil
+	v.MaxValueBytes = srv.core.Limits.MaxValueBytes
 	v.Detours = view.Detours(srv.core.Client.Detours())
 	if t := srv.core.Client.Table(); t != nil && t.Settings.PrimaryZones != "" {
 		primaries := view.Primaries(t)
