@@ -1,0 +1,67 @@
+package collection
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/kringdb/kring/cmd/internal/records/spill"
+	"github.com/kringdb/kring/internal/tree"
+)
+
+// ordering turns elements in any order into the items of a tree, in the tree's order.
+type ordering struct {
+	kind   string
+	take   func(tree.Item) error
+	sorter spill.Sorter
+}
+
+// add takes the texts of one element. Only the elements of a list are passed on at once.
+func (o *ordering) add(element []string) error {
+	switch o.kind {
+	case List:
+		return o.take(tree.Item{Value: element[0]})
+	case Set:
+		return o.sorter.Add(tree.Item{Key: element[0]})
+	case SortedSet:
+		score, err := parseScore(element[1])
+		if err != nil {
+			return err
+		}
+		return o.sorter.Add(tree.ByName(element[0], score))
+	}
+	return o.sorter.Add(tree.Item{Key: element[0], Value: element[1]})
+}
+
+func parseScore(text string) (float64, error) {
+	score, err := strconv.ParseFloat(text, 64)
+	if err != nil || math.IsNaN(score) {
+		return 0, fmt.Errorf("the score %.40q is no number", text)
+	}
+	return score, nil
+}
+
+// drain passes on the sorted items. A scan can return a name twice, and then its first element counts.
+func (o *ordering) drain() (err error) {
+	var byScore spill.Sorter
+	defer func() { err = errors.Join(err, byScore.Close()) }()
+	last, begun := "", false
+	err = o.sorter.Drain(func(item tree.Item) error {
+		if begun && item.Key == last {
+			return nil
+		}
+		last, begun = item.Key, true
+		if o.kind == SortedSet {
+			name, score, _ := tree.ParseByName(item) // add has made the item
+			if err := byScore.Add(tree.ByScore(name, score)); err != nil {
+				return err
+			}
+		}
+		return o.take(item)
+	})
+	if err != nil {
+		return err
+	}
+	return byScore.Drain(o.take)
+}

@@ -1,0 +1,53 @@
+package records
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// Omission is data of another database that an import does not store.
+type Omission struct {
+	What string // such as: key "a"
+	Why  string
+	// Temporary says that the key belongs to a lease or a lock of its database. Its owner creates it again, so leaving it out loses
+	// nothing. All other omissions do not fit into the cluster.
+	Temporary bool
+}
+
+// String returns one line.
+func (o Omission) String() string { return o.What + ": " + o.Why }
+
+// longestKeyName is the number of bytes of a key that a message shows.
+const longestKeyName = 200
+
+// KeyName names a key in a message.
+func KeyName(key string) string {
+	if len(key) > longestKeyName {
+		return "key " + strconv.Quote(key[:longestKeyName]) + "…"
+	}
+	return "key " + strconv.Quote(key)
+}
+
+// Reserved begins the stored keys of Redis's port, besides those of database 0.
+const Reserved = ".redis/"
+
+// CheckKey returns why a key does not fit below a prefix that the cluster adds, or "".
+func CheckKey(prefix, key string) string {
+	switch {
+	case prefix == "" && key == "":
+		return "the key is empty"
+	case len(prefix)+len(key) > ring.MaxKeyBytes:
+		return fmt.Sprintf("the key has %d bytes, and Kring allows %d", len(key), ring.MaxKeyBytes-len(prefix))
+	case prefix == "" && strings.HasPrefix(key, Reserved):
+		return "keys that begin with " + Reserved + " are reserved"
+	}
+	return ""
+}
+
+// TooLarge returns why a value or an element does not fit.
+func TooLarge(what string, size, most int) string {
+	return fmt.Sprintf("%s has %d bytes, and the gateway allows %d (--max-value-bytes)", what, size, most)
+}
