@@ -7,6 +7,8 @@ import (
 	"io"
 )
 
+const rdbAdvice = "the file is a snapshot of Redis or Valkey: let redis-server or valkey-server load it, and import from redis://HOST:PORT"
+
 // kinds are files that are no text, by their first bytes, and what to do with them.
 var kinds = []struct{ begin, advice string }{
 	{"\x1f\x8b", "the file is compressed with gzip: run zcat FILE | kring import -"},
@@ -16,6 +18,8 @@ var kinds = []struct{ begin, advice string }{
 	{"PK\x03\x04", "the file is a workbook, such as .xlsx or .ods, or another zip archive: save the sheet as CSV, or unpack the archive"},
 	{"\xd0\xcf\x11\xe0", "the file is a workbook (.xls): save the sheet as CSV"},
 	{"SQLite format 3\x00", "the file is an SQLite database: export a table as CSV"},
+	{"REDIS00", rdbAdvice},
+	{"VALKEY0", rdbAdvice},
 	{"PAR1", "the file is in the Parquet format: convert it to CSV"},
 	{"%PDF-", "the file is a PDF document: import reads CSV, and JSON with one object on each line"},
 }

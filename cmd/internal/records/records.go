@@ -1,5 +1,5 @@
-// Package records reads keys and values from the files that people and spreadsheets save, and turns each record into a
-// line for POST /v1/batch. Keys and values arrive byte for byte; what cannot be decoded is an error.
+// Package records reads keys and values from the files that people, spreadsheets, etcd and Consul save, and turns each
+// record into a line for POST /v1/batch. Keys and values arrive byte for byte; what cannot be decoded is an error.
 package records
 
 import (
@@ -15,9 +15,11 @@ import (
 
 // Formats of a file.
 const (
-	Auto   = "auto" // by its first character
+	Auto   = "auto" // by its beginning
 	NDJSON = "ndjson"
 	CSV    = "csv"
+	Etcd   = "etcd"
+	Consul = "consul"
 )
 
 // Options say how to read a file. The zero value of each finds it out, unless the comment says otherwise.
@@ -36,13 +38,17 @@ type Options struct {
 	Separator string
 	Quotes    string // one of the Quotes constants; required
 
+	// Of exports of other databases; required for them.
+	MaxValue func() (int, error)  // returns the size of the largest value
+	Omit     func(Omission) error // gets each key that is left out; an error ends the reading
+
 	Notice func(text string) // gets what the user should know about the file
 }
 
 // Record is one key with its value.
 type Record struct {
 	Text []byte // for POST /v1/batch, with the line end
-	Line int    // where it begins in the file
+	Line int    // where it begins in the file; 0: the source has no lines
 	Key  uint64 // hash of the key
 }
 
@@ -50,6 +56,8 @@ type Record struct {
 type File struct {
 	// About says how the file is read: its format, encoding, separator and header.
 	About []string
+	// Export says that the file is an export of another database.
+	Export bool
 
 	next func() (Record, error)
 }
@@ -80,28 +88,41 @@ func Open(r io.Reader, o Options) (*File, error) {
 		f.next = func() (Record, error) { return Record{}, io.EOF }
 		return f, nil
 	}
-	format := o.Format
-	if format == Auto {
-		switch {
-		case first[0] == '{' || isList(first):
-			format = NDJSON
-		case first[0] == '[':
-			o.Notice("the file begins with a bracket, and is read as a table; if it is JSON, use --format ndjson")
-			format = CSV
-		default:
-			format = CSV
-		}
-	}
-	if format == CSV {
+	first = bytes.Clone(first) // further reads move the buffer
+	format, err := formatOf(from, first, &o)
+	switch {
+	case err != nil:
+		return nil, err
+	case format == CSV:
 		return f, f.openTable(from, &o, returns)
-	}
-	if isList(first) {
+	case format == Etcd, format == Consul:
+		return f, f.openExport(from, &o, format)
+	case isList(first):
 		return nil, errors.New("the file is one JSON list: write one object on each line, for example with: jq -c '.[]' FILE. " +
 			"If it is a table, use --format csv")
 	}
 	f.About = append(f.About, "format: JSON, one object on each line")
 	f.next = newLines(from, &o, returns).next
 	return f, nil
+}
+
+// formatOf returns the format of a text that begins with first.
+func formatOf(from *bufio.Reader, first []byte, o *Options) (string, error) {
+	if o.Format != Auto {
+		return o.Format, nil
+	}
+	if o.Key == "key" && o.Value == "value" { // other names describe lines of the user's own
+		if format, err := exportFormat(from, first); format != "" || err != nil {
+			return format, err
+		}
+	}
+	switch {
+	case first[0] == '{' || isList(first):
+		return NDJSON, nil
+	case first[0] == '[':
+		o.Notice("the file begins with a bracket, and is read as a table; if it is JSON, use --format ndjson")
+	}
+	return CSV, nil
 }
 
 // begin returns what has arrived of the text from its first visible character on, and whether carriage returns alone end
