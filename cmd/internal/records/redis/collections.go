@@ -1,0 +1,126 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/collection"
+)
+
+// write stores the collection that fill adds. If the source is only checked, fill gets nil.
+func (s *scan) write(k key, fill func(*collection.Writer) (meta string, expires time.Time, err error)) error {
+	var w *collection.Writer
+	if s.to.Record != nil {
+		w = collection.NewWriter(s.stored(k), k.kind, s.MaxValue, s.to.Record)
+	}
+	meta, expires, err := fill(w)
+	if w == nil {
+		return err
+	}
+	if err == nil {
+		err = local(w.Finish(meta, expires))
+	}
+	return cmp.Or(local(w.Close()), err)
+}
+
+// add checks elements, and adds them unless w is nil.
+func (s *scan) add(ctx context.Context, w *collection.Writer, k key, texts []string) error {
+	if err := s.pace(ctx, len(texts)/collection.Width(k.kind)); err != nil {
+		return err
+	}
+	for _, text := range texts {
+		if len(text) > s.MaxValue {
+			return unfit(records.TooLarge("an element", len(text), s.MaxValue))
+		}
+	}
+	if w == nil {
+		return nil
+	}
+	return local(w.Add(texts))
+}
+
+var scanCommands = map[string]string{collection.Hash: "hscan", collection.Set: "sscan", collection.SortedSet: "zscan"}
+
+// readLarge reads a collection in pieces.
+func (s *scan) readLarge(ctx context.Context, k key) error {
+	err := s.write(k, func(w *collection.Writer) (meta string, expires time.Time, err error) {
+		switch k.kind {
+		case collection.Stream:
+			meta, err = s.readStream(ctx, w, k)
+		case collection.List:
+			err = s.readList(ctx, w, k)
+		default:
+			err = s.readMembers(ctx, w, k)
+		}
+		if err != nil {
+			return "", time.Time{}, err
+		}
+		asked, answer := time.Now(), s.askExpiry(k.name)
+		if err = s.pipeline(ctx, answer); err == nil {
+			expires, err = s.expiry(answer, asked)
+		}
+		return meta, expires, err
+	})
+	if errors.Is(err, errAnswerTooLarge) {
+		return s.errOversized()
+	}
+	return err
+}
+
+// inPieces runs a command for count elements until take reports the end. It fits count to the size of the answers.
+func (s *scan) inPieces(ctx context.Context, ask func(count int) []any, take func(answer *redis.Cmd, count int) (end bool, err error)) error {
+	const firstCount, growth = 16, 4
+	for count := min(firstCount, s.mostAsked()); ; {
+		answer := s.do(ctx, ask(count)...)
+		if errors.Is(answer.Err(), errAnswerTooLarge) && count > 1 {
+			count = 1
+			continue
+		}
+		fitting := count * stepBytes / max(s.received, 1)
+		if end, err := take(answer, count); end || err != nil {
+			return err
+		}
+		count = max(min(fitting, growth*count, s.mostAsked()), 1)
+	}
+}
+
+func (s *scan) readMembers(ctx context.Context, w *collection.Writer, k key) error {
+	cursor := "0"
+	return s.inPieces(ctx, func(count int) []any { return []any{scanCommands[k.kind], k.name, cursor, "count", count} },
+		func(answer *redis.Cmd, _ int) (end bool, err error) {
+			var texts []string
+			if cursor, texts, err = scanAnswer(answer); err != nil {
+				return false, err
+			}
+			if len(texts)%collection.Width(k.kind) != 0 {
+				return false, errForm(answer)
+			}
+			expiring, err := s.expiringFields(ctx, []key{k}, [][]string{texts})
+			switch {
+			case err != nil:
+				return false, err
+			case expiring[0]:
+				return false, errFieldTTL
+			}
+			return cursor == endCursor, s.add(ctx, w, k, texts)
+		})
+}
+
+// readList reads at most the length that the list had at first, so it ends although the list grows.
+func (s *scan) readList(ctx context.Context, w *collection.Writer, k key) error {
+	next := 0
+	return s.inPieces(ctx, func(count int) []any { return []any{"lrange", k.name, next, next + count - 1} },
+		func(answer *redis.Cmd, count int) (end bool, err error) {
+			texts, err := answer.StringSlice()
+			if err != nil {
+				return false, err
+			}
+			next += len(texts)
+			return len(texts) < count || next >= k.length, s.add(ctx, w, k, texts)
+		})
+}

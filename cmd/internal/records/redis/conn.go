@@ -1,0 +1,211 @@
+package redis
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+)
+
+// leastAnswerLimit and answerFactor bound the answers to one pipeline: the larger of this many bytes, and of so many of the largest
+// values. A scan with COUNT 1 can return a whole bucket of a hash table.
+const (
+	leastAnswerLimit = 24 << 20
+	answerFactor     = 8
+)
+
+var (
+	errAnswerTooLarge = errors.New("an answer of the source is too large")
+	errRestarted      = errors.New("the server has restarted")
+)
+
+// silence keeps the library from writing errors to standard error. It also returns them.
+var silence = sync.OnceFunc(logging.Disable)
+
+// conn is the connection to one database of one server. It is for one goroutine. After an error, it connects again, but only to
+// the same process: the cursors of another one mean something else.
+type conn struct {
+	client *redis.Client
+	stop   func() bool
+	runID  *string // nil until the first connection
+
+	limit, received int // bytes of the current pipeline
+}
+
+// connect returns a connection. The first command opens it.
+func (s *Source) connect(ctx context.Context, address string, database int) *conn {
+	silence()
+	c := &conn{limit: max(leastAnswerLimit, answerFactor*s.MaxValue)}
+	c.client = redis.NewClient(&redis.Options{
+		Addr: address, DB: database, Username: s.User, Password: s.Password,
+		Protocol: 2, DisableIdentity: true, // all versions then answer in the same form
+		PoolSize: 1, MaxRetries: -1, DialerRetries: 1, DialTimeout: s.Timeout, ReadTimeout: s.Timeout,
+		Dialer: func(dialing context.Context, _, address string) (net.Conn, error) {
+			socket, err := s.dial(dialing, address)
+			if err != nil {
+				return nil, err
+			}
+			return &limited{socket, c}, nil
+		},
+		OnConnect: c.checkProcess,
+	})
+	c.stop = context.AfterFunc(ctx, func() { _ = c.client.Close() }) // ends a read that waits; only read
+	return c
+}
+
+func (c *conn) close() {
+	if c.stop() {
+		_ = c.client.Close() // only read
+	}
+}
+
+func (s *Source) dial(ctx context.Context, address string) (net.Conn, error) {
+	if !s.TLS {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	socket, err := (&tls.Dialer{Config: s.TLSConfig}).DialContext(ctx, "tcp", address)
+	if _, wrongName := errors.AsType[x509.HostnameError](err); wrongName && address != s.hostPort() {
+		// The nodes of a cluster often announce IP addresses, and share a certificate for the name that the user has given.
+		config := s.TLSConfig.Clone()
+		config.ServerName = s.Host
+		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+	}
+	return socket, err
+}
+
+func (c *conn) checkProcess(ctx context.Context, opened *redis.Conn) error {
+	text, err := opened.Info(ctx, "server").Result()
+	if err != nil {
+		return err
+	}
+	id := parseInfo(text)["run_id"]
+	if c.runID != nil && *c.runID != id {
+		return errRestarted
+	}
+	c.runID = &id
+	return nil
+}
+
+// limited fails when the answers to a pipeline exceed the limit. Only an estimate says how large they will be.
+type limited struct {
+	net.Conn
+	of *conn
+}
+
+// Read implements io.Reader.
+func (l *limited) Read(p []byte) (int, error) {
+	const most = 1 << 20 // the library reads a whole string with one call
+	if l.of.received > l.of.limit {
+		return 0, errAnswerTooLarge
+	}
+	n, err := l.Conn.Read(p[:min(len(p), most)])
+	l.of.received += n
+	return n, err
+}
+
+// pipeline runs commands. It returns an error if the connection fails. The caller must check the error of each command.
+func (c *conn) pipeline(ctx context.Context, commands ...*redis.Cmd) error {
+	p := c.client.Pipeline()
+	for _, command := range commands {
+		if err := p.Process(ctx, command); err != nil {
+			return err
+		}
+	}
+	c.received = 0
+	_, err := p.Exec(ctx)
+	for _, command := range commands {
+		if command.Err() != nil && !refused(command.Err()) {
+			return command.Err()
+		}
+	}
+	if slices.ContainsFunc(commands, func(command *redis.Cmd) bool { return command.Err() != nil }) {
+		return nil
+	}
+	return err // of opening the connection
+}
+
+func command(args ...any) *redis.Cmd { return redis.NewCmd(context.Background(), args...) }
+
+// do runs one command.
+func (c *conn) do(ctx context.Context, args ...any) *redis.Cmd {
+	one := command(args...)
+	if err := c.pipeline(ctx, one); err != nil {
+		one.SetErr(err)
+	}
+	return one
+}
+
+// knows reports whether the server has a command that needs arguments.
+func (c *conn) knows(ctx context.Context, name string) (bool, error) {
+	err := c.do(ctx, name).Err()
+	if err != nil && (!refused(err) || temporary(err)) {
+		return false, err
+	}
+	return !unknown(err), nil
+}
+
+// parseInfo returns the fields of an answer to INFO.
+func parseInfo(text string) map[string]string {
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields
+}
+
+// refused reports whether err is an answer of the server.
+func refused(err error) bool {
+	_, ok := errors.AsType[redis.Error](err)
+	return ok
+}
+
+func unknown(err error) bool {
+	return refused(err) && strings.Contains(strings.ToLower(err.Error()), "unknown command")
+}
+
+// passing begins the refusals that end without an operator: the server is not ready, a slot has moved, or a client has changed a
+// key between two commands.
+var passing = []string{
+	"LOADING ", "BUSY ", "MASTERDOWN ", "max number of clients", "CLUSTERDOWN ", "TRYAGAIN ", "MOVED ", "ASK ",
+	"WRONGTYPE ", "NOGROUP ", "no such key",
+}
+
+// temporary reports whether another try may succeed.
+func temporary(err error) bool {
+	_, network := errors.AsType[net.Error](err)
+	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, errRestarted) || errors.Is(err, errMoving) ||
+		slices.ContainsFunc(passing, func(word string) bool { return redis.HasErrorPrefix(err, word) })
+}
+
+// explain says that an error is one of the source, and what to do.
+func (s *Source) explain(err error) error {
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
+	advice := ""
+	switch {
+	case redis.IsAuthError(err):
+		advice = ": give the password in REDISCLI_AUTH, and a user as in redis://USER@HOST"
+	case redis.IsPermissionError(err):
+		advice = ": the user needs ~* +@read +@connection +info +cluster|slots +cluster|nodes +function|list"
+	case untrusted:
+		advice = ": name the authority of its certificate with --source-ca"
+	case s.TLS && strings.Contains(err.Error(), "certificate required"):
+		advice = ": give a client certificate with --source-cert and --source-key"
+	case s.TLS && !s.reached && temporary(err):
+		advice = ": check the address; for a port without TLS, write redis://"
+	case !s.reached && temporary(err) && !refused(err):
+		advice = ": check the address; for a port with TLS, write rediss://"
+	}
+	return fmt.Errorf("the source %s: %w%s", s.Address, err, advice)
+}

@@ -1,0 +1,305 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/collection"
+	"github.com/kringdb/kring/internal/wording"
+)
+
+// This file reads the keys of one database. A step takes one answer of SCAN, and asks for the types, the sizes and the small values
+// of its keys in a pipeline each.
+
+const (
+	mostAsked = 1000    // keys or elements in one command: about a millisecond of the source's time
+	stepBytes = 1 << 20 // the wanted size of the answers to one pipeline; the source holds them in its memory, too
+)
+
+// mostAsked returns how many keys or elements one command may ask for. With a rate, that is the share of a tenth of a second.
+func (s *Source) mostAsked() int {
+	if s.Rate == 0 {
+		return mostAsked
+	}
+	return min(max(s.Rate/10, 1), mostAsked)
+}
+
+// pace waits until the rate allows n keys or elements.
+func (s *Source) pace(ctx context.Context, n int) error {
+	for ; s.limiter != nil && n > 0; n -= s.limiter.Burst() {
+		if err := s.limiter.WaitN(ctx, min(n, s.limiter.Burst())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan is the scan of one database.
+type scan struct {
+	*reading
+	*conn
+	primary  *primary
+	database int
+
+	// Of the current step.
+	keys      int
+	omissions []records.Omission
+}
+
+// key is a key of a step.
+type key struct {
+	name, kind string
+	length     int // bytes of a string, or elements
+	bytes      int // estimate
+}
+
+const stringKind = "string"
+
+// lengthCommands has the types that Kring has.
+var lengthCommands = map[string]string{
+	stringKind: "strlen", collection.Hash: "hlen", collection.Set: "scard", collection.SortedSet: "zcard", collection.List: "llen",
+	collection.Stream: "xlen",
+}
+
+// unfit says why a key does not fit.
+type unfit string
+
+func (u unfit) Error() string { return string(u) }
+
+func (r *reading) scan(ctx context.Context, p *primary, database int) error {
+	id := p.scanID(database)
+	if database >= databases {
+		return r.pass(id, endCursor, 0, []records.Omission{{
+			What: fmt.Sprintf("database %d with %s", database, wording.Plural(int(p.keys[database]), "key")),
+			Why:  fmt.Sprintf("Kring has the databases 0 to %d; SWAPDB moves the keys of the source to one of them", databases-1),
+		}})
+	}
+	s := &scan{reading: r, conn: r.connect(ctx, p.address, database), primary: p, database: database}
+	defer s.close()
+	s.runID = &p.runID
+	for cursor := cmp.Or(r.at.Cursors[id], "0"); ; {
+		next, names, err := scanAnswer(s.do(ctx, "scan", cursor, "count", r.mostAsked()))
+		if err == nil {
+			err = s.step(ctx, names)
+		}
+		if err == nil {
+			err = r.pass(id, next, s.keys, s.omissions)
+		}
+		if err != nil || next == endCursor {
+			return err
+		}
+		cursor, s.keys, s.omissions = next, 0, nil
+	}
+}
+
+func (s *scan) step(ctx context.Context, names []string) error {
+	if err := s.pace(ctx, len(names)); err != nil {
+		return err
+	}
+	keys, err := s.types(ctx, names)
+	if err == nil {
+		err = s.sizes(ctx, keys)
+	}
+	if err != nil {
+		return err
+	}
+	var small []key
+	bytes := 0
+	for _, k := range keys {
+		switch {
+		case k.kind == stringKind && k.length > s.MaxValue:
+			err = s.settle(k.name, unfit(records.TooLarge("the string", k.length, s.MaxValue)))
+		case k.kind == stringKind && s.to.Record == nil:
+			s.keys++
+		case k.kind == collection.Stream, k.kind != stringKind && (k.length > s.mostAsked() || k.bytes > stepBytes):
+			err = s.settle(k.name, s.readLarge(ctx, k))
+		default:
+			small, bytes = append(small, k), bytes+k.bytes
+		}
+		if err == nil && bytes >= stepBytes {
+			err, small, bytes = s.readSmall(ctx, small), nil, 0
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.readSmall(ctx, small)
+}
+
+// errGone says that a key was deleted or has expired during its step.
+var errGone = errors.New("the key no longer exists")
+
+// settle notes the outcome of one key. It returns the error if that ends the step.
+func (s *scan) settle(name string, outcome error) error {
+	why, isUnfit := errors.AsType[unfit](outcome)
+	switch {
+	case outcome == nil:
+		s.keys++
+	case isUnfit:
+		s.omissions = append(s.omissions, records.Omission{What: keyName(s.database, name), Why: string(why)})
+	case !errors.Is(outcome, errGone):
+		return outcome
+	}
+	return nil
+}
+
+// types returns the keys whose names and types fit.
+func (s *scan) types(ctx context.Context, names []string) (keys []key, _ error) {
+	commands := make([]*redis.Cmd, len(names))
+	for i, name := range names {
+		commands[i] = command("type", name)
+	}
+	if err := s.pipeline(ctx, commands...); err != nil {
+		return nil, err
+	}
+	for i, name := range names {
+		kind, err := commands[i].Text()
+		switch why := records.CheckKey(databasePrefix(s.database), s.Prefix+name); {
+		case err != nil:
+		case kind == "none":
+		case why != "":
+			err = s.settle(name, unfit(why))
+		case lengthCommands[kind] == "":
+			err = s.settle(name, unfit(fmt.Sprintf("Kring does not have its type %s, which belongs to a module or to a newer Redis", kind)))
+		default:
+			keys = append(keys, key{name: name, kind: kind})
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return keys, nil
+}
+
+// sizes sets the lengths and the bytes of keys.
+func (s *scan) sizes(ctx context.Context, keys []key) error {
+	const assumedElementBytes = 1 << 10 // if the source refuses MEMORY USAGE
+	var commands []*redis.Cmd
+	for _, k := range keys {
+		commands = append(commands, command(lengthCommands[k.kind], k.name))
+		if k.kind != stringKind {
+			commands = append(commands, command("memory", "usage", k.name))
+		}
+	}
+	if err := s.pipeline(ctx, commands...); err != nil {
+		return err
+	}
+	for i := range keys {
+		k := &keys[i]
+		var err error
+		if k.length, err = commands[0].Int(); err != nil {
+			return err
+		}
+		k.bytes, commands = k.length, commands[1:]
+		if k.kind != stringKind {
+			if k.bytes, err = commands[0].Int(); err != nil {
+				k.bytes = k.length * assumedElementBytes
+			}
+			commands = commands[1:]
+		}
+	}
+	return nil
+}
+
+// readSmall reads each key with one command, so it gets a state that the key has had.
+func (s *scan) readSmall(ctx context.Context, keys []key) error {
+	commands := make([]*redis.Cmd, 0, 2*len(keys))
+	for _, k := range keys {
+		// The expiry comes second, so a key that expires in between cannot become permanent.
+		commands = append(commands, readWhole(k), s.askExpiry(k.name))
+	}
+	asked := time.Now()
+	err := s.pipeline(ctx, commands...)
+	if errors.Is(err, errAnswerTooLarge) {
+		return s.readEach(ctx, keys)
+	}
+	if err != nil {
+		return err
+	}
+	texts := make([][]string, len(keys))
+	for i, k := range keys {
+		if k.kind != stringKind {
+			if texts[i], err = elementsOf(k.kind, commands[2*i]); err != nil {
+				return err
+			}
+		}
+	}
+	expiring, err := s.expiringFields(ctx, keys, texts)
+	if err != nil {
+		return err
+	}
+	for i, k := range keys {
+		expires, err := s.expiry(commands[2*i+1], asked)
+		switch {
+		case err != nil:
+		case expiring[i]:
+			err = errFieldTTL
+		case k.kind == stringKind:
+			err = s.putString(k, commands[2*i], expires)
+		default:
+			err = s.write(k, func(w *collection.Writer) (string, time.Time, error) { return "", expires, s.add(ctx, w, k, texts[i]) })
+		}
+		if err := s.settle(k.name, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readEach reads keys that are far larger than their estimates.
+func (s *scan) readEach(ctx context.Context, keys []key) (err error) {
+	for _, k := range keys {
+		switch {
+		case k.kind != stringKind:
+			err = s.settle(k.name, s.readLarge(ctx, k))
+		case len(keys) > 1:
+			err = s.readSmall(ctx, []key{k})
+		default:
+			err = s.settle(k.name, s.errOversized())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *scan) errOversized() unfit {
+	return unfit(fmt.Sprintf("a value or an element of it has over %d bytes, and the gateway allows %d (--max-value-bytes)", s.limit, s.MaxValue))
+}
+
+func readWhole(k key) *redis.Cmd {
+	switch k.kind {
+	case collection.Hash:
+		return command("hgetall", k.name)
+	case collection.Set:
+		return command("smembers", k.name)
+	case collection.SortedSet:
+		return command("zrange", k.name, 0, -1, "withscores")
+	case collection.List:
+		return command("lrange", k.name, 0, -1)
+	}
+	return command("get", k.name)
+}
+
+func (s *scan) stored(k key) string { return databasePrefix(s.database) + s.Prefix + k.name }
+
+func (s *scan) putString(k key, answer *redis.Cmd, expires time.Time) error {
+	value, err := answer.Text()
+	switch {
+	case errors.Is(err, redis.Nil):
+		return errGone
+	case err != nil:
+		return err
+	case len(value) > s.MaxValue:
+		return unfit(records.TooLarge("the string", len(value), s.MaxValue))
+	}
+	p := records.Put{Key: []byte(s.stored(k)), Value: []byte(value), Expires: expires}
+	return local(s.to.Record(p.Record()))
+}
