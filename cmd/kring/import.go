@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -12,19 +13,31 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
+	"github.com/kringdb/kring/cmd/internal/records/redis"
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
-const importHelp = `Store the keys and values of FILE, or of standard input. It replaces the values of keys that exist. FILE has one of two
-formats, which import recognizes by the first character:
+const importHelp = `Store the keys and values of FILE, of standard input, or of a running Redis. It replaces the values of keys that exist.
+FILE has one of four formats, which import recognizes by their beginnings:
 
   NDJSON  one JSON object on each line, as kring export writes it:
           {"key":"a","value":"1"}
   CSV     a header with the columns key and value, or with those of --key
           and --value. Commas, semicolons, tabs and pipes separate cells. With
           --whole-row, each value is its whole row as a JSON object.
+  etcd    the output of: etcdctl get "" --prefix -w json
+  Consul  the output of: consul kv export
 
---dry-run stores nothing: it checks FILE, and prints the first records as they would be stored, with the separator,
+URL is redis://[USER@]HOST[:PORT][/DATABASE], or rediss:// for TLS. It names a Redis or Valkey server, or any node of a Redis
+Cluster. Without DATABASE, import copies all databases. Put the password into REDISCLI_AUTH, or write USER:PASSWORD. The
+import only reads the source, and takes no snapshot: stop the writers for an exact copy.
+
+If data of Redis, etcd or Consul does not fit into the cluster, import names it and stores nothing. --skip-unfit stores the rest.
+Keys with a lease, and Consul's locks, are always skipped.
+
+--compare stores nothing: it names each key that differs between the source and the cluster, and then exits with 1.
+
+--dry-run stores nothing: it checks the source, and lists all that does not fit. It prints the first records of FILE as they would be stored, with the separator,
 encoding and header that import has found. Other options correct them.
 --columns with --header renames the columns.
 
@@ -34,48 +47,62 @@ the limit of the cluster. A row of a table has at most 32 MiB and 1,048,576 cell
 Records for one key take effect in their order, and the summary counts the replaced ones.
 The import waits while nodes fail. It stops at the first record that
 cannot be read or stored, and names its line. After an interruption, run the same command again: it continues where
-FILE.progress says, unless FILE, the options or the cluster have changed.`
+FILE.progress says, unless FILE, the options or the cluster have changed. For Redis, that file is redis-HOST-PORT.progress
+in the working directory.`
 
 const importExamples = `  kring import all.ndjson
   kring import users.csv --key email --whole-row --prefix users/
   kring import users.csv --key email --whole-row --dry-run
   kring import words.tsv --columns key,value   a table without a header
-  zcat all.ndjson.gz | kring import -`
+  zcat all.ndjson.gz | kring import -
+  kring import redis://10.0.0.5:6379 --dry-run
+  kring import redis://10.0.0.5:6379
+  kring import redis://10.0.0.5:6379 --compare
+  consul kv export | kring import - --prefix consul/`
 
 type importFlags struct {
 	clientFlags
 	records.Options
-	columns string
-	dryRun  bool
+	sourceFlags
+	report                     *importReport
+	columns                    string
+	dryRun, compare, skipUnfit bool
 }
 
 func newImport() *cobra.Command {
 	var f importFlags
 	cmd := &cobra.Command{
-		Use: "import FILE|-", Short: "Store the keys and values of a file", Long: importHelp, Example: importExamples,
-		Args: arguments(1, 1, "FILE, or - for standard input"),
+		Use: "import FILE|-|URL", Short: "Store the keys and values of a file or of Redis", Long: importHelp, Example: importExamples,
+		Args: arguments(1, 1, "FILE, - for standard input, or redis://HOST:PORT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := output.Check(f.Format, records.Auto, records.NDJSON, records.CSV)
+			err := output.Check(f.Format, records.Auto, records.NDJSON, records.CSV, records.Etcd, records.Consul)
 			if err == nil {
 				err = output.Check(f.Quotes, records.QuotesAuto, records.QuotesEnclose, records.QuotesText)
 			}
 			if err == nil {
 				f.Columns, err = records.ColumnNames(f.columns)
 			}
+			if err == nil && f.dryRun && f.compare {
+				err = errors.New("give --dry-run or --compare, not both")
+			}
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			f.Notice = func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), output.Escape(text)) }
-			if f.dryRun {
-				return f.preview(cmd, args[0])
+			f.report = &importReport{out: cmd.OutOrStdout(), errs: cmd.ErrOrStderr()}
+			f.Notice = f.report.notice
+			if redis.IsURL(args[0]) {
+				return f.runRedis(cmd, args[0])
 			}
 			return f.session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
 		},
 	}
 	f.registerWith(cmd, waitTimeout)
 	flags := cmd.Flags()
-	flags.BoolVar(&f.dryRun, "dry-run", false, "store nothing; check FILE and print its first records")
-	flags.StringVar(&f.Format, "format", records.Auto, "auto, ndjson or csv")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "store nothing; check the source, and print the first records of FILE")
+	flags.BoolVar(&f.compare, "compare", false, "store nothing; name the keys that differ between the source and the cluster")
+	flags.BoolVar(&f.skipUnfit, "skip-unfit", false, "Redis, etcd, Consul: name and skip what does not fit, and store the rest")
+	f.registerSource(flags)
+	flags.StringVar(&f.Format, "format", records.Auto, "auto, ndjson, csv, etcd or consul")
 	flags.StringVar(&f.Encoding, "encoding", "", "encoding of the text, such as windows-1252")
 	flags.StringVar(&f.Prefix, "prefix", "", "put this before each key")
 	flags.StringVar(&f.Key, "key", "key", "column or field of the keys")
@@ -100,27 +127,25 @@ func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clien
 	if err != nil {
 		return err
 	}
-	t := newTally(cmd.ErrOrStderr(), file.Size())
-	i := importer.Import{
-		Options: f.Options, Client: c, Timeout: f.timeout, Fingerprint: f.place(),
-		Stored: func(keys uint64, read int64) { t.add(keys, read-t.bytes) }, Ended: t.end,
+	i := f.newImport(c)
+	switch {
+	case f.dryRun:
+		_, err = untilDone(ctx, func() (any, error) { return nil, i.Preview(ctx, file, f.report.show) }) // a pipe may never end
+		return err
+	case f.compare:
+		return f.compareWith(ctx, c, comparedSource{prefixes: []string{f.Prefix}, name: fileKeyName, write: func(w io.Writer) (int, error) {
+			return i.Lines(ctx, file, w, f.report.show)
+		}})
 	}
 	return i.Run(ctx, file)
 }
 
-func (f *importFlags) preview(cmd *cobra.Command, path string) error {
-	file, err := openImport(cmd, path)
-	if err != nil {
-		return err
+func (f *importFlags) newImport(c *rest.Client) *importer.Import {
+	return &importer.Import{
+		Options: f.Options, Fingerprint: f.place(), SkipUnfit: f.skipUnfit,
+		Target:   &importer.Target{Client: c, Timeout: f.timeout, Notice: f.Notice, Optional: f.dryRun},
+		NewMeter: func(name string, size int64) importer.Meter { return f.report.meter(name, size) },
 	}
-	return importer.Preview(file, f.Options, func(line []byte) error {
-		text := string(line)
-		if isTerminal(cmd.OutOrStdout()) {
-			text = output.Escape(strings.TrimSuffix(text, "\n")) + "\n"
-		}
-		_, err := io.WriteString(cmd.OutOrStdout(), text)
-		return err
-	})
 }
 
 // place returns the options on which the number of a record depends.

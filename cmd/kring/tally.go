@@ -13,9 +13,10 @@ import (
 type tally struct {
 	w        io.Writer
 	terminal bool
-	keysOnly bool  // the bytes are not known
-	total    int64 // bytes; 0: not known
-	skipped  int64 // of total, by an earlier run
+	label    string // begins each line
+	keysOnly bool   // the bytes are not known
+	total    int64  // bytes; 0: not known
+	skipped  int64  // of total, by an earlier run
 	began    time.Time
 	told     time.Time
 	keys     uint64
@@ -50,7 +51,7 @@ func (t *tally) add(keys uint64, bytes int64) {
 func (t *tally) text(now time.Time) string {
 	seconds := max(now.Sub(t.began).Seconds(), 0.001)
 	if t.keysOnly {
-		return fmt.Sprintf("%d keys, %.0f keys/s", t.keys, float64(t.keys)/seconds)
+		return t.label + fmt.Sprintf("%d keys, %.0f keys/s", t.keys, float64(t.keys)/seconds)
 	}
 	text := fmt.Sprintf("%d keys, %s, %.0f keys/s", t.keys, output.Size(uint64(t.bytes)), float64(t.keys)/seconds)
 	if t.total > 0 && t.bytes > t.skipped {
@@ -58,7 +59,7 @@ func (t *tally) text(now time.Time) string {
 		left := time.Duration(float64(t.total-t.bytes) / float64(t.bytes-t.skipped) * seconds * float64(time.Second))
 		text = fmt.Sprintf("%3.0f%%  %s, %s left", min(share, 1)*100, text, output.Span(max(left, 0)))
 	}
-	return text
+	return t.label + text
 }
 
 // erase removes the line from a terminal.

@@ -1,5 +1,5 @@
-// Package importer stores the records of a file in a cluster. It reads the next records while it sends the last ones,
-// repeats those that fail for a time, and notes its progress beside the file, so that an interrupted import resumes.
+// Package importer stores the records of a file or of a Redis server in a cluster. It reads the next records while it sends the
+// last ones, repeats those that fail for a time, and notes its progress in a file, so that an interrupted import resumes.
 package importer
 
 import (
@@ -7,40 +7,56 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
-	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
 // Import describes one import.
 type Import struct {
-	records.Options
-	Client  *rest.Client
-	Timeout time.Duration // of a request, and of the time without any success
+	records.Options // the import sets those for exports
+	Target          *Target
 	// Fingerprint has the options on which the number of a record depends. An import resumes only with the same one.
 	Fingerprint string
-	// Stored is called after each request, with the number of new keys and the bytes of the file that are done.
-	Stored func(keys uint64, read int64)
-	// Ended is called before the summary, unless the import could not begin.
-	Ended func(err error)
+	// SkipUnfit says to leave out the data of another database that does not fit. Otherwise, such data stops the import.
+	SkipUnfit bool
+	// NewMeter begins to show the progress of one pass. Passes that store nothing have a name. size is the bytes of the whole pass;
+	// 0: not known.
+	NewMeter func(name string, size int64) Meter
+}
+
+// Meter shows the progress of one pass over a source.
+type Meter interface {
+	Add(keys uint64, bytes int64)
+	End(err error)
+}
+
+func (i *Import) options(ctx context.Context, omit func(records.Omission) error) records.Options {
+	o := i.Options
+	o.MaxValue, o.Omit = func() (int, error) { return i.Target.MaxValue(ctx) }, omit
+	return o
 }
 
 // Run stores the records of a file, and closes it.
 func (i *Import) Run(ctx context.Context, file *File) (err error) {
 	place := &file.progress
 	place.Options = i.Fingerprint
-	if err := place.load(ctx, i.Client, i.Timeout, i.Notice); err != nil {
+	if err = place.load(ctx, i.Target, i.Notice); err == nil && place.path != "" && place.Records == 0 {
+		err = i.checkExport(ctx, io.NewSectionReader(file.file, 0, file.size))
+	}
+	if err != nil {
 		file.close()
 		return err
 	}
-	r := startReading(ctx, file, i.Options, place.Records)
-	defer r.stop()
 	var sum total
+	var left omissions
+	r := startReading(ctx, file, i.options(ctx, left.whileStoring(i.SkipUnfit, i.Notice)), place.Records)
+	defer r.stop()
+	meter, read := i.NewMeter("", file.size), int64(0)
 	defer func() {
-		i.Ended(err)
+		meter.End(err)
 		sum.report(i.Notice, err)
+		left.report(i.Notice)
 	}()
 	for {
 		part, err := r.next(ctx)
@@ -50,10 +66,11 @@ func (i *Import) Run(ctx context.Context, file *File) (err error) {
 		if err != nil {
 			return place.keep(err)
 		}
-		s := sending{client: i.Client, timeout: i.Timeout, all: part.records, stored: make([]bool, len(part.records))}
+		s := sending{client: i.Target.Client, timeout: i.Target.Timeout, all: part.records, stored: make([]bool, len(part.records))}
 		err = s.send(ctx)
 		place.Records += uint64(s.before())
-		i.Stored(sum.count(&s), part.read)
+		meter.Add(sum.count(&s), part.read-read)
+		read = part.read
 		if err != nil {
 			return place.keep(err)
 		}
@@ -61,25 +78,51 @@ func (i *Import) Run(ctx context.Context, file *File) (err error) {
 	}
 }
 
+// checkExport reads an export of another database to its end, so that nothing is stored if it is incomplete or does not fit.
+func (i *Import) checkExport(ctx context.Context, from io.Reader) error {
+	var found omissions
+	o := i.options(ctx, found.naming(i.Notice))
+	o.Notice = func(string) {} // the import reads the file again
+	if i.SkipUnfit {
+		o.Omit = func(records.Omission) error { return nil }
+	}
+	file, err := records.Open(from, o)
+	if err != nil || !file.Export {
+		return nil //nolint:nilerr // the import gets the same error, after its notices
+	}
+	for err == nil && ctx.Err() == nil {
+		_, err = file.Next()
+	}
+	switch {
+	case errors.Is(err, io.EOF):
+		return found.verdict(i.SkipUnfit)
+	case err == nil:
+		return exit.ErrInterrupted
+	}
+	return fmt.Errorf("%w; nothing was stored", err)
+}
+
 // Previewed is how many records Preview shows.
 const Previewed = 10
 
-// Preview reads a whole file, and closes it. It says how the file is read, and shows its first records.
-func Preview(in *File, o records.Options, show func(text []byte) error) error {
+// Preview reads a whole file, and closes it. It says how the file is read, and shows its first records and all that an import
+// would leave out.
+func (i *Import) Preview(ctx context.Context, in *File, show func(text []byte) error) error {
 	defer in.close()
-	file, err := records.Open(in, o)
+	var found omissions
+	file, err := records.Open(in, i.options(ctx, found.listing(show)))
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
 	for _, line := range file.About {
-		o.Notice(line)
+		i.Notice(line)
 	}
 	var keys keySet
 	for all := 0; ; all++ {
 		r, err := file.Next()
 		if errors.Is(err, io.EOF) {
-			o.Notice(fmt.Sprintf("%d records with %d keys can be read; nothing was stored", all, keys.count))
-			return nil
+			i.Notice(fmt.Sprintf("%d records with %d keys can be read; nothing was stored", all, keys.count))
+			return found.verdict(i.SkipUnfit)
 		}
 		if err == nil && all < Previewed {
 			err = show(r.Text)

@@ -9,12 +9,11 @@ import (
 	"os"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
-	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/cmd/internal/records/redis"
 )
 
-// progressFile says how many records of a file are stored in which cluster. Without a path, it does nothing.
+// progressFile says how many records of a source are stored in which cluster. Without a path, it does nothing.
 type progressFile struct {
 	path     string
 	exists   bool
@@ -24,18 +23,24 @@ type progressFile struct {
 	Modified time.Time `json:"modified"`
 	Options  string    `json:"options"`
 	Cluster  string    `json:"cluster"`
+	MaxValue int64     `json:"max_value,omitempty"` // decides which keys of an export are records
+
+	// Of an import from Redis. Records then counts its keys.
+	Position redis.Position `json:"position,omitzero"`
+	Unfit    int64          `json:"unfit,omitempty"`
 }
 
 // load continues where an earlier run has stopped. If the file, the options or the cluster have changed since, the import
 // starts at the first record: storing a value twice does no harm.
-func (p *progressFile) load(ctx context.Context, c *rest.Client, timeout time.Duration, say func(string)) error {
+func (p *progressFile) load(ctx context.Context, t *Target, say func(string)) error {
 	if p.path == "" {
 		return nil
 	}
-	var err error
-	if p.Cluster, err = clusterID(ctx, c, timeout); err != nil {
+	cluster, err := t.cluster(ctx)
+	if err != nil {
 		return err
 	}
+	p.Cluster, p.MaxValue = cluster.ClusterID, cluster.MaxValueBytes
 	text, err := os.ReadFile(p.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -46,39 +51,17 @@ func (p *progressFile) load(ctx context.Context, c *rest.Client, timeout time.Du
 	p.exists = true
 	var old progressFile
 	if err := json.Unmarshal(text, &old); err != nil {
-		return fmt.Errorf("%s is not what an import has left (%w): remove it to import the whole file", p.path, err)
+		return fmt.Errorf("%s is not what an import has left (%w): remove it to import all records", p.path, err)
 	}
 	switch {
-	case old.Size != p.Size || !old.Modified.Equal(p.Modified) || old.Options != p.Options:
+	case old.Size != p.Size || !old.Modified.Equal(p.Modified) || old.Options != p.Options || old.MaxValue != p.MaxValue:
 	case p.Cluster == "" || old.Cluster != p.Cluster:
-		say("importing the whole file, because " + p.path + " is not of this cluster")
+		say("importing all records, because " + p.path + " is not of this cluster")
 	default:
-		p.Records = old.Records
+		p.Records, p.Position, p.Unfit = old.Records, old.Position, old.Unfit
 		say(fmt.Sprintf("continuing after %d records, as %s says", p.Records, p.path))
 	}
 	return nil
-}
-
-// clusterID returns the ID of the cluster, or "" if the gateway refuses to tell it. It waits while gateways fail.
-func clusterID(ctx context.Context, c *rest.Client, timeout time.Duration) (string, error) {
-	for retries := rest.NewPatience(timeout); ; {
-		call, cancel := context.WithTimeout(ctx, timeout)
-		cluster, err := c.Cluster(call)
-		cancel()
-		if err == nil {
-			return cluster.ClusterID, nil
-		}
-		var p *rest.Problem
-		if errors.As(err, &p) && !p.Retryable {
-			return "", nil
-		}
-		if !retries.Again(ctx) {
-			if ctx.Err() != nil {
-				err = exit.ErrInterrupted
-			}
-			return "", err
-		}
-	}
 }
 
 // saveSometimes saves at most once a second. If there is no place for the file, the import continues without it.

@@ -45,9 +45,6 @@ func Open(path string) (*File, error) {
 	return f, nil
 }
 
-// Size returns the bytes of the file; 0: not known.
-func (f *File) Size() int64 { return f.size }
-
 func (f *File) close() {
 	if f.file != nil {
 		_ = f.file.Close() // only read

@@ -91,7 +91,7 @@ func (s *sending) take(sent []int, failures []api.BatchAnswer) (again []int, ref
 		}
 		at := sent[a.Line-1]
 		failed[at] = true
-		why := fmt.Errorf("line %d: %s (%s)", s.all[at].Line, a.Error, a.Code)
+		why := fmt.Errorf("%s: %s (%s)", s.all[at].Place(), a.Error, a.Code)
 		if a.Outcome == "unknown" {
 			if _, known := unsure[s.all[at].Key]; !known {
 				unsure[s.all[at].Key] = at

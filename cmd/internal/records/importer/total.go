@@ -12,7 +12,7 @@ type total struct {
 	stored   uint64
 	refused  int
 	replaced uint64 // records that have replaced an earlier one of the file
-	first    int    // line of the first of them
+	first    string // place of the first of them
 }
 
 // count adds the records of a chunk. It returns the number of keys that are new.
@@ -25,8 +25,8 @@ func (t *total) count(s *sending) uint64 {
 		t.stored++
 		if !t.keys.add(s.all[i].Key) {
 			t.replaced++
-			if t.first == 0 {
-				t.first = s.all[i].Line
+			if t.first == "" {
+				t.first = s.all[i].Place()
 			}
 		}
 	}
@@ -50,7 +50,7 @@ func (t *total) report(say func(string), err error) {
 	if t.keys.full() {
 		least = "at least "
 	}
-	say(fmt.Sprintf("%s%d of %d records have replaced earlier ones with the same key, the first in line %d", least, t.replaced, t.stored, t.first))
+	say(fmt.Sprintf("%s%d of %d records have replaced earlier ones with the same key, the first in %s", least, t.replaced, t.stored, t.first))
 }
 
 // keySet finds repeated keys by their hashes. It grows up to mostSlots, and then knows only the keys that it has.

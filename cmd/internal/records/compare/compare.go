@@ -1,0 +1,177 @@
+// Package compare finds the keys that differ between two sequences of lines: those that an import would store, and those of an
+// export of the cluster. It sorts a summary of each key in temporary files, so its memory does not grow with the data.
+package compare
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/collection"
+	"github.com/kringdb/kring/cmd/internal/records/spill"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/internal/wording"
+)
+
+// Comparison collects the lines of both sides. It is for one goroutine, and the caller must close it.
+type Comparison struct {
+	Source, Cluster Side
+
+	name   func(key string) string
+	sorter spill.Sorter // each value is the mark of a side, and a summary
+	parts  collection.PartReader
+}
+
+// Marks of the sides.
+const (
+	ofSource = iota
+	ofCluster
+)
+
+// New returns a Comparison. name returns how to call a stored key, or "" if the key does not count.
+func New(name func(key string) string) *Comparison {
+	c := &Comparison{name: name}
+	c.Source, c.Cluster = Side{of: c, mark: ofSource}, Side{of: c, mark: ofCluster}
+	return c
+}
+
+// Close removes the temporary files.
+func (c *Comparison) Close() error { return errors.Join(c.sorter.Close(), c.parts.Close()) }
+
+// Side takes lines for POST /v1/batch, in pieces of any size. Among several states of a key, the last one counts. The lines of
+// one side must be complete before those of the other begin.
+type Side struct {
+	of   *Comparison
+	mark byte
+	rest []byte // the beginning of a line
+}
+
+// Write implements io.Writer.
+func (s *Side) Write(text []byte) (int, error) {
+	for line := range bytes.Lines(text) {
+		s.rest = append(s.rest, line...)
+		if line[len(line)-1] != '\n' {
+			break
+		}
+		if err := s.add(s.rest); err != nil {
+			return 0, err
+		}
+		s.rest = s.rest[:0]
+	}
+	return len(text), nil
+}
+
+func (s *Side) add(text []byte) error {
+	var line api.BatchLine
+	if err := json.Unmarshal(text, &line); err != nil {
+		return fmt.Errorf("the line %.100q cannot be compared: %w", text, err)
+	}
+	key, err := decode(line.Key, line.KeyBase64)
+	if err != nil || s.of.name(key) == "" {
+		return err
+	}
+	state, err := summarize(&line, &s.of.parts)
+	if err != nil {
+		return fmt.Errorf("%s cannot be compared: %w", records.KeyName(key), err)
+	}
+	if state == nil {
+		return nil
+	}
+	return s.of.sorter.Add(tree.Item{Key: key, Value: string(state.append([]byte{s.mark}))})
+}
+
+// Result has the numbers of keys.
+type Result struct {
+	Equal, Different, Missing, Extra int
+	Expired                          int // keys that only one side had, and that have expired by now
+}
+
+// Finish shows one line for each key that differs, in the order of the stored keys.
+func (c *Comparison) Finish(now time.Time, show func(line []byte) error) (r Result, err error) {
+	var key string
+	var states [2]*summary
+	judge := func() error {
+		source, cluster := states[ofSource], states[ofCluster]
+		states = [2]*summary{}
+		var text string
+		switch only := cmp.Or(source, cluster); {
+		case only == nil:
+			return nil
+		case source != nil && cluster != nil:
+			why := difference(source, cluster, now)
+			if why == "" {
+				r.Equal++
+				return nil
+			}
+			r.Different++
+			text = "differs: " + c.name(key) + ": " + why
+		case only.expires > never && only.expires <= now.Add(tolerance).UnixMilli():
+			r.Expired++
+			return nil
+		case source != nil:
+			r.Missing++
+			text = "only in the source: " + c.name(key)
+		default:
+			r.Extra++
+			text = "only in the cluster: " + c.name(key)
+		}
+		return show([]byte(text + "\n"))
+	}
+	err = c.sorter.Drain(func(item tree.Item) (err error) {
+		if item.Key != key {
+			err = judge()
+		}
+		key, states[item.Value[0]] = item.Key, parseSummary(item.Value[1:])
+		return err
+	})
+	if err == nil {
+		err = judge()
+	}
+	return r, err
+}
+
+// tolerance is how far equal expiries may be apart. Before Redis 7.0, a source tells only the remaining time. Tools that copy a
+// key also send that.
+const tolerance = 2 * time.Second
+
+// difference says how two states differ, or returns "".
+func difference(source, cluster *summary, now time.Time) string {
+	horizon := now.AddDate(99, 0, 0).UnixMilli() // Kring shortens a TTL to 100 years
+	apart := min(source.expires, horizon) - min(cluster.expires, horizon)
+	switch {
+	case source.kind != cluster.kind || source.size != cluster.size:
+		return fmt.Sprintf("%s in the source, %s in the cluster", source.describe(), cluster.describe())
+	case source.content != cluster.content:
+		return source.describe() + " with another content"
+	case source.groups != cluster.groups:
+		return "the stream has other counters, groups, consumers or pending entries"
+	case source.attributes != cluster.attributes:
+		return "it has another content type, encoding or metadata"
+	case source.expires == relative && cluster.expires != never:
+	case max(apart, -apart) > tolerance.Milliseconds() || source.expires == relative:
+		return fmt.Sprintf("it expires %s in the source, %s in the cluster", source.expiry(), cluster.expiry())
+	}
+	return ""
+}
+
+func (s *summary) describe() string {
+	if s.kind == stringKind {
+		return "a string of " + wording.Plural(int(s.size), "byte")
+	}
+	return "a " + s.kind + " of " + wording.Plural(int(s.size), "element")
+}
+
+func (s *summary) expiry() string {
+	switch s.expires {
+	case never:
+		return "never"
+	case relative:
+		return "after a TTL"
+	}
+	return "at " + time.UnixMilli(s.expires).UTC().Format(time.RFC3339)
+}

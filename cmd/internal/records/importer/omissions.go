@@ -1,0 +1,73 @@
+package importer
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/internal/wording"
+)
+
+// omissions counts what an import leaves out. The reading goroutine counts, and another one reports.
+type omissions struct{ unfit, temporary atomic.Int64 }
+
+func (o *omissions) count(one records.Omission) {
+	if one.Temporary {
+		o.temporary.Add(1)
+	} else {
+		o.unfit.Add(1)
+	}
+}
+
+const unfitAdvice = "change the source, or import the rest with --skip-unfit"
+
+// naming returns the function that counts each omission, and names those that do not fit.
+func (o *omissions) naming(say func(string)) func(records.Omission) error {
+	return func(one records.Omission) error {
+		o.count(one)
+		if !one.Temporary {
+			say("does not fit: " + one.String())
+		}
+		return nil
+	}
+}
+
+// listing returns the function that counts and shows each omission.
+func (o *omissions) listing(show func(text []byte) error) func(records.Omission) error {
+	return func(one records.Omission) error {
+		o.count(one)
+		if one.Temporary {
+			return show([]byte("skipped: " + one.String() + "\n"))
+		}
+		return show([]byte("does not fit: " + one.String() + "\n"))
+	}
+}
+
+// whileStoring is naming, but without skipUnfit, it stops at the first omission that does not fit.
+func (o *omissions) whileStoring(skipUnfit bool, say func(string)) func(records.Omission) error {
+	name := o.naming(say)
+	return func(one records.Omission) error {
+		if !one.Temporary && !skipUnfit {
+			return fmt.Errorf("%s: %s", one, unfitAdvice)
+		}
+		return name(one)
+	}
+}
+
+// verdict returns the result of a check that has stored nothing.
+func (o *omissions) verdict(skipUnfit bool) error {
+	if n := o.unfit.Load(); n > 0 && !skipUnfit {
+		return fmt.Errorf("%s of the source would not fit, and nothing was stored: %s", wording.Plural(int(n), "item"), unfitAdvice)
+	}
+	return nil
+}
+
+// report says what was left out.
+func (o *omissions) report(say func(string)) {
+	if n := o.temporary.Load(); n > 0 {
+		say(fmt.Sprintf("skipped %s with a lease or of a lock: their owners must create them again, and --dry-run lists them", wording.Plural(int(n), "key")))
+	}
+	if n := o.unfit.Load(); n > 0 {
+		say(fmt.Sprintf("skipped %s that would not fit", wording.Plural(int(n), "item")))
+	}
+}

@@ -1,0 +1,178 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/redis"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/inorder"
+	"github.com/kringdb/kring/internal/wording"
+	"github.com/kringdb/kring/ring"
+)
+
+// RunRedis stores the keys of a source. Unless it resumes or may skip keys, it first checks that all of them fit.
+func (i *Import) RunRedis(ctx context.Context, source *redis.Source) (err error) {
+	if err := i.prepare(ctx, source); err != nil {
+		return err
+	}
+	place := &progressFile{path: progressPath(source.Address), Options: i.Fingerprint}
+	if err := place.load(ctx, i.Target, i.Notice); err != nil {
+		return err
+	}
+	if place.Records == 0 && !i.SkipUnfit {
+		var found omissions
+		if _, err := i.checkRedis(ctx, source, found.naming(i.Notice)); err != nil {
+			return err
+		}
+		if err := found.verdict(false); err != nil {
+			return err
+		}
+	}
+	c := &copying{Import: i, source: source, place: place, from: place.Position, meter: i.NewMeter("", 0)}
+	c.left.unfit.Store(place.Unfit)
+	err = inorder.Run(ctx, inorder.Limit{Tasks: requestsAtOnce, Bytes: requestsAtOnce * requestBytes}, c.tasks(ctx), c.deliver, func() error { return nil })
+	if ctx.Err() != nil {
+		err = exit.ErrInterrupted
+	}
+	err = cmp.Or(err, c.readErr)
+	c.meter.End(err)
+	c.left.report(i.Notice)
+	if err != nil {
+		return place.keep(err)
+	}
+	if c.changed {
+		i.Notice("the source may have changed during the import: stop its writers, and check the copy with --compare")
+	}
+	return place.remove()
+}
+
+// progressPath returns the name of the progress file in the working directory.
+func progressPath(a redis.Address) string {
+	return "redis-" + strings.NewReplacer(":", "-", "/", "-", "[", "", "]", "").Replace(a.String()) + ".progress"
+}
+
+// prepare gives the source the limits of the cluster.
+func (i *Import) prepare(ctx context.Context, source *redis.Source) (err error) {
+	if source.MaxValue, err = i.Target.MaxValue(ctx); err != nil {
+		return err
+	}
+	if level := i.Target.known.Level; level != nil && level.Level < ring.TreeLevel {
+		return fmt.Errorf("an import from Redis needs cluster level %d: once all members run this release, run 'kring level raise'", ring.TreeLevel)
+	}
+	return nil
+}
+
+// checkRedis passes all that does not fit to omit, and returns the number of the other keys.
+func (i *Import) checkRedis(ctx context.Context, source *redis.Source, omit func(records.Omission) error) (keys int, err error) {
+	meter := i.NewMeter("checked", 0)
+	_, err = source.Read(ctx, redis.Position{}, redis.Sink{Omit: omit, Passed: func(n int, _ redis.Position) error {
+		keys += n
+		meter.Add(uint64(n), 0)
+		return nil
+	}})
+	meter.End(err)
+	return keys, err
+}
+
+// PreviewRedis reads a whole source, and shows all that does not fit.
+func (i *Import) PreviewRedis(ctx context.Context, source *redis.Source, show func(text []byte) error) error {
+	if err := i.prepare(ctx, source); err != nil {
+		return err
+	}
+	var found omissions
+	keys, err := i.checkRedis(ctx, source, found.listing(show))
+	if err != nil {
+		return err
+	}
+	i.Notice(wording.Plural(keys, "key") + " would fit; nothing was stored")
+	return found.verdict(i.SkipUnfit)
+}
+
+// requestsAtOnce keeps the gateway busy while the last lines of a request wait for their disks.
+const requestsAtOnce = 4
+
+// copying stores the records of a source in several requests at once.
+type copying struct {
+	*Import
+	source *redis.Source
+	from   redis.Position
+	place  *progressFile
+	meter  Meter
+	left   omissions
+
+	// Results of the reading.
+	changed bool
+	readErr error
+}
+
+// request is the records of one request, and what is done once they and all earlier ones are stored.
+type request struct {
+	records []records.Record
+	bytes   int
+	keys    uint64
+	parts   bool            // a collection continues in the next request, or from the last one
+	reached *redis.Position // nil: the request ends within a step
+	unfit   int64           // up to reached
+	err     error
+}
+
+var errStopped = errors.New("a request has failed")
+
+// tasks reads the source, and yields a task for each request.
+func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
+	return func(yield func(inorder.Task[*request]) bool) {
+		next, number := &request{}, 0
+		send := func() error {
+			r := next
+			number++
+			task := inorder.Task[*request]{Key: strconv.Itoa(number), Bytes: int64(r.bytes), Run: func(ctx context.Context) *request {
+				s := sending{client: c.Target.Client, timeout: c.Target.Timeout, all: r.records, stored: make([]bool, len(r.records))}
+				r.err = s.send(ctx)
+				return r
+			}}
+			if r.parts {
+				task.Key = "parts" // these requests run in their order
+			}
+			next = &request{parts: len(r.records) > 0 && rest.IsEarlyPart(r.records[len(r.records)-1].Text)}
+			if !yield(task) {
+				return errStopped
+			}
+			return nil
+		}
+		c.changed, c.readErr = c.source.Read(ctx, c.from, redis.Sink{
+			Omit: c.left.whileStoring(c.SkipUnfit, c.Notice),
+			Record: func(r records.Record) error {
+				next.records, next.bytes = append(next.records, r), next.bytes+len(r.Text)
+				next.parts = next.parts || rest.IsEarlyPart(r.Text)
+				if next.bytes < requestBytes {
+					return nil
+				}
+				return send()
+			},
+			Passed: func(keys int, at redis.Position) error {
+				next.keys, next.reached, next.unfit = uint64(keys), &at, c.left.unfit.Load()
+				return send()
+			},
+		})
+	}
+}
+
+func (c *copying) deliver(r *request) error {
+	if r.err != nil {
+		return r.err
+	}
+	c.meter.Add(r.keys, int64(r.bytes))
+	if r.reached != nil {
+		c.place.Records, c.place.Position, c.place.Unfit = c.place.Records+r.keys, *r.reached, r.unfit
+		c.place.saveSometimes(c.Notice)
+	}
+	return nil
+}
