@@ -32,8 +32,8 @@ URL is redis://[USER@]HOST[:PORT][/DATABASE], or rediss:// for TLS. It names a R
 Cluster. Without DATABASE, import copies all databases. Put the password into REDISCLI_AUTH, or write USER:PASSWORD. The
 import only reads the source, and takes no snapshot: stop the writers for an exact copy.
 
-If data of Redis, etcd or Consul does not fit into the cluster, import names it and stores nothing. --skip-unfit stores the rest.
-Keys with a lease, and Consul's locks, are always skipped.
+If data of Redis, etcd or Consul does not fit into the cluster, import names it and stores nothing. From a pipe, it stores
+the keys before it. --skip-unfit stores all that fits. Import always skips keys with a lease, and Consul's locks.
 
 --compare stores nothing: it names each key that differs between the source and the cluster, and then exits with 1.
 

@@ -239,8 +239,8 @@ func (l *lines) check(o *object) error {
 	case op != "" && op != `"put"` && op != `""`, f[fieldIfVersion] != nil, string(f[fieldIfAbsent]) == "true", string(f[fieldIfExists]) == "true":
 		return l.errorf("has an op or a condition: import only stores values; send such lines to POST %s", api.BatchPath)
 	case exportFields[string(o.unknown)] != "":
-		return l.errorf("has the field %s, as the keys of %s have, whose values are base64: import the export of %[2]s unchanged. "+
-			"If the value is plain text, remove the field", quoted(string(o.unknown)), exportFields[string(o.unknown)])
+		return l.errorf("has the field %s, as the keys of %s have, whose values are base64: import the whole export unchanged. "+
+			"If the line is not from there, remove the field", quoted(string(o.unknown)), exportFields[string(o.unknown)])
 	case o.unknown != nil:
 		return l.errorf("has the field %s, which import does not know: remove it, name the fields of the key and the value with --key and --value, "+
 			"or store whole lines with --whole-row and a --key other than key", quoted(string(o.unknown)))

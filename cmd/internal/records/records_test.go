@@ -17,6 +17,7 @@ import (
 func options(change func(*Options)) (Options, *[]string) {
 	notices := &[]string{}
 	o := Options{Format: Auto, Key: "key", Value: "value", Quotes: QuotesAuto, Notice: func(text string) { *notices = append(*notices, text) }}
+	o.MaxValue, o.Omit = func() (int, error) { return 1 << 20, nil }, func(Omission) error { return nil }
 	if change != nil {
 		change(&o)
 	}

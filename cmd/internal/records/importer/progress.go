@@ -54,7 +54,8 @@ func (p *progressFile) load(ctx context.Context, t *Target, say func(string)) er
 		return fmt.Errorf("%s is not what an import has left (%w): remove it to import all records", p.path, err)
 	}
 	switch {
-	case old.Size != p.Size || !old.Modified.Equal(p.Modified) || old.Options != p.Options || old.MaxValue != p.MaxValue:
+	case old.Size != p.Size || !old.Modified.Equal(p.Modified) || old.Options != p.Options:
+	case old.MaxValue != p.MaxValue && old.MaxValue != 0: // earlier releases did not note it
 	case p.Cluster == "" || old.Cluster != p.Cluster:
 		say("importing all records, because " + p.path + " is not of this cluster")
 	default:

@@ -200,11 +200,10 @@ func (s *Source) explain(err error) error {
 		advice = ": the user needs ~* +@read +@connection +info +cluster|slots +cluster|nodes +function|list"
 	case untrusted:
 		advice = ": name the authority of its certificate with --source-ca"
-	case s.TLS && strings.Contains(err.Error(), "certificate required"):
-		advice = ": give a client certificate with --source-cert and --source-key"
-	case s.TLS && !s.reached && temporary(err):
-		advice = ": check the address; for a port without TLS, write redis://"
-	case !s.reached && temporary(err) && !refused(err):
+	case s.reached || refused(err):
+	case s.TLS: // a server that misses a client certificate may only close the connection
+		advice = ": check the address; for a port without TLS, write redis://; if the server wants a client certificate, give --source-cert"
+	default:
 		advice = ": check the address; for a port with TLS, write rediss://"
 	}
 	return fmt.Errorf("the source %s: %w%s", s.Address, err, advice)
