@@ -110,13 +110,17 @@ func requireRedisKeys(ctx context.Context, t *testing.T, c *redis.Client, page s
 }
 
 func runRedisPy(t *testing.T, addresses []string) {
+	out, err := exec.CommandContext(t.Context(), pythonWithRedis(t), append([]string{"testdata/redis_py.py"}, addresses...)...).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+}
+
+func pythonWithRedis(t *testing.T) string {
 	for _, python := range []string{"python3", "/usr/bin/python3"} { // Debian's python3-redis serves only the second
 		if exec.Command(python, "-c", "import redis").Run() == nil {
-			out, err := exec.CommandContext(t.Context(), python, append([]string{"testdata/redis_py.py"}, addresses...)...).CombinedOutput()
-			require.NoError(t, err, "%s", out)
-			return
+			return python
 		}
 	}
 	require.NotEqual(t, "required", os.Getenv("KRING_TEST_REDIS"), "Python has no package redis")
 	t.Skip("needs Python with the package redis")
+	return ""
 }
