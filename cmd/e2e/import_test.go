@@ -283,7 +283,7 @@ func importProtected(t *testing.T, i *importing) {
 	trusting := []string{"--source-ca", certificate, "--source-cert", certificate}
 	refused := func(advice, url string, flags ...string) {
 		t.Helper()
-		out := i.expect(t, exit.Failed, append(flags, url)...)
+		out := i.expect(t, exit.Failed, append([]string{url}, flags...)...)
 		require.Contains(t, out, advice)
 		require.NotContains(t, out, "cret")
 	}

@@ -77,6 +77,7 @@ func (f *importFlags) runRedis(cmd *cobra.Command, url string) error {
 	}
 	return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
 		i := f.newImport(c)
+		i.Fingerprint = f.Prefix // no other option changes what is stored, so the import also resumes at another gateway
 		switch {
 		case f.dryRun:
 			return i.PreviewRedis(ctx, source, f.report.show)
