@@ -139,7 +139,9 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 		}
 		resp.HeldMicros = uint64(held.Microseconds())
 	}
-	e.backup.retainUntil = now + replica.Time(backupRetains)
+	if !req.GetStream() { // it would never stop asking, and a longer recent log makes restarts slower
+		e.backup.retainUntil = now + replica.Time(backupRetains)
+	}
 	for _, p := range e.core.LeasedPositions(now) {
 		if p.Unsettled && req.GetHold() != 0 {
 			return nil, kverr.ToGRPC(kverr.Newf(kverr.Unavailable, "a transaction of partition %d is not complete", p.Partition))

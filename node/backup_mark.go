@@ -55,24 +55,38 @@ func continuesMark(history store.Historian, at *kringv1.BackupPosition, mark *kr
 	return mark.GetRun() == at.GetRun() && mark.GetEpoch() == at.GetEpoch(), nil
 }
 
-// entryFingerprint returns a hash that is the same on all replicas of an applied entry; 0: the log no longer holds it.
-// The hybrid time and the request's ID distinguish it from another entry with the same sequence number and epoch.
+// entryFingerprint returns the fingerprint of an applied entry; 0: the log no longer holds it.
 func entryFingerprint(history store.Historian, id ring.PartitionID, seq uint64) (uint64, error) {
+	e, err := loggedEntry(history, id, seq)
+	if e == nil {
+		return 0, err
+	}
+	return fingerprint(e), nil
+}
+
+// loggedEntry returns an applied entry; nil: the log no longer holds it.
+func loggedEntry(history store.Historian, id ring.PartitionID, seq uint64) (*entry.Entry, error) {
 	if seq == 0 {
-		return 0, nil
+		return nil, nil
 	}
 	encoded, err := history.History(id, seq-1, seq, 1)
 	switch {
 	case errors.Is(err, store.ErrTrimmed):
-		return 0, nil
+		return nil, nil
 	case err != nil:
-		return 0, err
+		return nil, err
 	case len(encoded) == 0:
-		return 0, errHistoryPending
+		return nil, errHistoryPending
 	}
-	var e entry.Entry
-	if err := entry.Decode(encoded[0], &e); err != nil {
-		return 0, err
+	e := new(entry.Entry)
+	if err := entry.Decode(encoded[0], e); err != nil {
+		return nil, err
 	}
-	return xxhash.Sum64(fmt.Appendf(nil, "%d %d %x", uint64(e.Epoch), e.HybridTime, e.Request[:])) | 1, nil
+	return e, nil
+}
+
+// fingerprint returns a hash that is the same on all replicas of an entry, and never 0. The hybrid time and the request's ID
+// distinguish the entry from another one with the same sequence number and epoch.
+func fingerprint(e *entry.Entry) uint64 {
+	return xxhash.Sum64(fmt.Appendf(nil, "%d %d %x", uint64(e.Epoch), e.HybridTime, e.Request[:])) | 1
 }

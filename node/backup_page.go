@@ -25,6 +25,8 @@ const (
 	maxPages = 16 // being read at a time
 )
 
+var errTooManyPages = kverr.Retry(kverr.Busy, scanBusyAfter, "this node has reached its limit of concurrent reads for backups")
+
 // ReadPage reads keys or log entries for a backup. It needs no lease: a page may be old, as long as it has everything up
 // to the position that it names.
 func (s backupServer) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
@@ -37,7 +39,7 @@ func (s backupServer) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest
 	paced := !req.GetLog() || !req.GetUrgent()
 	defer s.node.backups.pages.Add(-1)
 	if s.node.backups.pages.Add(1) > maxPages {
-		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node has reached its limit of concurrent reads for backups"))
+		return nil, kverr.ToGRPC(errTooManyPages)
 	}
 	if paced && !s.reserve(ctx, pageCost) {
 		return &kringv1.ReadPageResponse{Postponed: true}, nil
@@ -61,18 +63,23 @@ func (s backupServer) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 	p := new(page)
 	p.Position = s.fromPosition(before, before.Applied)
 	if err := p.fill(s.node.cfg.Store, req); err != nil {
-		if errors.Is(err, errHistoryPending) {
-			return nil, kverr.Retry(kverr.Unavailable, scanBusyAfter, err.Error())
-		}
-		var failure kringv1.Response
-		fillError(&failure, err)
-		return nil, kverr.New(failure.Code, failure.Message)
+		return nil, pageError(err)
 	}
 	// In another epoch, this copy may have been dropped or replaced while it was read.
 	if after, ok := s.position(id); !ok || after.Epoch != before.Epoch {
 		return nil, kverr.Newf(kverr.Unavailable, "partition %d has changed its epoch", id)
 	}
 	return p, nil
+}
+
+// pageError converts an error of the store into one for the caller.
+func pageError(err error) error {
+	if errors.Is(err, errHistoryPending) {
+		return kverr.Retry(kverr.Unavailable, scanBusyAfter, err.Error())
+	}
+	var failure kringv1.Response
+	fillError(&failure, err)
+	return kverr.New(failure.Code, failure.Message)
 }
 
 func (s backupServer) position(id ring.PartitionID) (replica.Position, bool) {
@@ -172,6 +179,10 @@ func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) 
 		}
 		p.Position.Seq, p.read = e.Seq, p.read+len(b)
 	}
+	return p.addSorted(changes)
+}
+
+func (p *page) addSorted(changes map[string]*kringv1.BackupRecord) error {
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
 		if err := p.add(changes[key]); err != nil {
 			return err

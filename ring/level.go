@@ -13,7 +13,7 @@ package ring
 //	5  nodes keep large values in value files, and apply default TTLs; coordinators store concerns as events, and mark recovered partitions
 //	6  nodes run transactions over any keys
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
-//	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states
+//	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states, and serve continuous backups
 const NewestLevel = 8
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -65,3 +65,6 @@ const GuardLevel = 8
 
 // FrozenLevel is the cluster level from which nodes keep a frozen state of a partition for the reads of a client.
 const FrozenLevel = 8
+
+// StreamLevel is the cluster level from which nodes serve continuous backups, and coordinators note their progress.
+const StreamLevel = 8

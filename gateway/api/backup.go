@@ -7,6 +7,7 @@ import "time"
 const (
 	BackupPositionsPath = "/v1/backup/positions"
 	BackupPagePath      = "/v1/backup/page"
+	BackupLogsPath      = "/v1/backup/logs"
 	BackupNotesPath     = "/v1/backup/notes"
 	BackupTokensPath    = "/v1/backup/tokens"
 	RestoreKeysPath     = "/v1/restore/keys"
@@ -23,6 +24,7 @@ const MaxRestoreKeys = 16384
 // Backups is what the coordinators know of backups and restores of the keys.
 type Backups struct {
 	Newest   time.Time `json:"newest,omitzero"`    // the moment of the newest complete backup
+	Stream   time.Time `json:"stream,omitzero"`    // the newest moment that a continuous backup has reported as saved
 	Restores []Restore `json:"restores,omitempty"` // that are not finished
 }
 

@@ -114,6 +114,7 @@ var rules = map[string]rule{
 	kringv1.BackupService_HoldWrites_FullMethodName:           {Node | Gateway, NoToken},
 	kringv1.BackupService_GetPositions_FullMethodName:         {Node | Gateway, NoToken},
 	kringv1.BackupService_ReadPage_FullMethodName:             {Node | Gateway, NoToken},
+	kringv1.BackupService_ReadLogs_FullMethodName:             {Node | Gateway, NoToken},
 	kringv1.BackupService_ReserveBytes_FullMethodName:         {Node | Gateway, NoToken},
 	kringv1.BackupControlService_NoteBackup_FullMethodName:    {Node | Gateway, NoToken},
 	kringv1.BackupControlService_RaiseVersions_FullMethodName: {Admin, AdminToken},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,6 +25,8 @@ const (
 	firstHold, longestHold = 50 * time.Millisecond, time.Second
 	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
 	pauseOfHold = 5
+	// A stream never stops asking. So after a failed hold, it rests this many times as long as writes may have waited.
+	restOfHold = 10
 )
 
 // Backups returns the calls for backups and restores. They need cluster level 4.
@@ -63,29 +66,47 @@ func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (re
 
 // Positions returns the position of every partition. For exact ones, all primaries hold writes for one round trip.
 func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequest) (resp *kringv1.BackupPositions, err error) {
-	limit := firstHold
+	if req.GetStream() {
+		if err := b.checkStreamLevel(); err != nil {
+			return nil, err
+		}
+	}
+	var limit time.Duration
 	err = b.retry(ctx, func(t *ring.Table) (failure *kverr.Error) {
 		// No write waits for a node that is known not to answer.
-		if resp, failure = b.positions(ctx, t, 0); failure != nil || !req.GetExact() {
+		began := time.Now()
+		if resp, failure = b.positions(ctx, t, &kringv1.GetPositionsRequest{Stream: req.GetStream()}); failure != nil || !req.GetExact() {
 			return failure
 		}
-		hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
-		var refused *kverr.Error
-		if t.Settings.Level >= ring.AnyKeysLevel {
-			pause := min(pauseOfHold*limit, longestHold)
-			refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pause.Milliseconds()), Decisions: true})
+		// With distant nodes, a limit below some round trips would only stall the writes and fail.
+		limit = min(max(2*limit, firstHold, 3*time.Since(began)), longestHold)
+		began = time.Now()
+		resp, failure = b.cut(ctx, t, limit, req.GetStream())
+		if failure != nil && req.GetStream() {
+			return kverr.Retry(failure.Code, max(failure.RetryAfter, restOfHold*min(time.Since(began), limit)), failure.Message)
 		}
-		limit = min(2*limit, longestHold)
-		if refused == nil {
-			refused = b.hold(ctx, t, hold)
-		}
-		resp, failure = b.positions(ctx, t, hold.Hold) // also after a refusal, to end the other holds
-		return cmp.Or(refused, failure)
+		return failure
 	})
 	if err != nil {
 		return nil, err
 	}
 	return resp, nil
+}
+
+// cut makes one attempt to get exact positions. The primaries hold writes for at most limit.
+func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, stream bool) (*kringv1.BackupPositions, *kverr.Error) {
+	hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
+	var refused *kverr.Error
+	if t.Settings.Level >= ring.AnyKeysLevel {
+		pause := min(pauseOfHold*limit, longestHold)
+		refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pause.Milliseconds()), Decisions: true})
+	}
+	if refused == nil {
+		refused = b.hold(ctx, t, hold)
+	}
+	// Also after a refusal, to end the other holds.
+	resp, failure := b.positions(ctx, t, &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: stream})
+	return resp, cmp.Or(refused, failure)
 }
 
 func (b Backups) hold(ctx context.Context, t *ring.Table, req *kringv1.HoldWritesRequest) *kverr.Error {
@@ -95,14 +116,15 @@ func (b Backups) hold(ctx context.Context, t *ring.Table, req *kringv1.HoldWrite
 	})
 }
 
-func (b Backups) positions(ctx context.Context, t *ring.Table, hold uint64) (*kringv1.BackupPositions, *kverr.Error) {
+func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, *kverr.Error) {
 	all := &kringv1.BackupPositions{ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions))}
 	var mu sync.Mutex
+	var times []int64
 	failure := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
-		resp, err := n.GetPositions(ctx, &kringv1.GetPositionsRequest{Hold: hold})
+		resp, err := n.GetPositions(ctx, req)
 		mu.Lock()
 		defer mu.Unlock()
-		all.UnixMillis, all.HeldMicros = max(all.UnixMillis, resp.GetUnixMillis()), max(all.HeldMicros, resp.GetHeldMicros())
+		times, all.HeldMicros = append(times, resp.GetUnixMillis()), max(all.HeldMicros, resp.GetHeldMicros())
 		for _, p := range resp.GetPartitions() {
 			// The epoch rules out a primary that an operator has overridden, which may still have its lease.
 			if known := t.Partition(ring.PartitionID(p.GetPartition())); known != nil && p.GetEpoch() >= uint64(known.Epoch) {
@@ -116,7 +138,16 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, hold uint64) (*kr
 			return nil, cmp.Or(failure, kverr.Newf(kverr.Unavailable, "partition %d does not serve: see kring status", id))
 		}
 	}
+	all.UnixMillis = momentOf(times)
 	return all, failure
+}
+
+// momentOf returns the moment of a cut, given the times at which the nodes have ended their holds. That is the first of
+// them: until then all nodes held, and afterwards one may have acknowledged a write. A time that no hold can explain is
+// of a wrong clock.
+func momentOf(times []int64) int64 {
+	last := slices.Max(times)
+	return slices.Min(slices.DeleteFunc(times, func(t int64) bool { return t < last-longestHold.Milliseconds() }))
 }
 
 func (b Backups) checkCluster(id string) error {

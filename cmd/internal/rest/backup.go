@@ -61,6 +61,18 @@ func (b *Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*
 	return resp, b.post(ctx, api.BackupPagePath, req, resp)
 }
 
+// Cut returns exact positions for a stream.
+func (b *Backups) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
+	resp := new(kringv1.BackupPositions)
+	return resp, b.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: true, Stream: true}, resp)
+}
+
+// ReadLogs reads log entries of many partitions.
+func (b *Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
+	resp := new(kringv1.LogPages)
+	return resp, b.post(ctx, api.BackupLogsPath, req, resp)
+}
+
 // Note changes the coordinators' notes and returns them.
 func (b *Backups) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	resp := new(kringv1.BackupNotes)

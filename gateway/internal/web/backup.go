@@ -34,6 +34,7 @@ func (srv *Server) backupRoutes(mux *chi.Mux) {
 	notes := new(noteLimit)
 	mux.Post(api.BackupPositionsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.Positions)))
 	mux.Post(api.BackupPagePath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadPage)))
+	mux.Post(api.BackupLogsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadLogs)))
 	mux.Post(api.BackupNotesPath, backupRoute(srv, mayNote, notes.guard(onBackups(srv, client.Backups.Note))))
 	mux.Post(api.BackupTokensPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.ListTokens)))
 	mux.Post(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, srv.restoreKeys))
@@ -45,7 +46,7 @@ func (srv *Server) backupRoutes(mux *chi.Mux) {
 // tokens, so a refusal of that call does not belong in the audit log.
 func judgedByBody(path string) bool {
 	switch path {
-	case api.BackupPositionsPath, api.BackupPagePath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
+	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
 		return true
 	}
 	return false
@@ -63,7 +64,7 @@ func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
 	if r := req.GetRestore(); r != nil && h.Write(r.GetToPrefix()) != nil {
 		return kverr.Newf(kverr.Forbidden, "the token %s may not restore these keys: create one with --write %.100q", h.Name(), r.GetToPrefix())
 	}
-	if req.GetBackupUnixMillis() != 0 {
+	if req.GetBackupUnixMillis() != 0 || req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
 		return mayBackUp(h, req)
 	}
 	return nil

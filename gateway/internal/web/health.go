@@ -72,6 +72,7 @@ func (srv *Server) getIndex(x *exchange, r *http.Request) error {
 			"POST /v1/operations/{id}/cancel",
 			"POST /v1/backup/positions",
 			"POST /v1/backup/page",
+			"POST /v1/backup/logs",
 			"POST /v1/backup/notes",
 			"POST /v1/backup/tokens",
 			"POST /v1/restore/keys",

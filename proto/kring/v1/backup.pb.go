@@ -67,7 +67,7 @@ func (x BackupRecord_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BackupRecord_Kind.Descriptor instead.
 func (BackupRecord_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10, 0}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14, 0}
 }
 
 type HoldWritesRequest struct {
@@ -171,6 +171,7 @@ func (*HoldWritesResponse) Descriptor() ([]byte, []int) {
 type GetPositionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hold          uint64                 `protobuf:"fixed64,1,opt,name=hold,proto3" json:"hold,omitempty"` // ends this hold, and fails if it has ended before; 0: none
+	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,10 +213,18 @@ func (x *GetPositionsRequest) GetHold() uint64 {
 	return 0
 }
 
+func (x *GetPositionsRequest) GetStream() bool {
+	if x != nil {
+		return x.Stream
+	}
+	return false
+}
+
 // BackupPositionsRequest is the body of POST /v1/backup/positions.
 type BackupPositionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Exact         bool                   `protobuf:"varint,1,opt,name=exact,proto3" json:"exact,omitempty"` // all positions are of one moment
+	Exact         bool                   `protobuf:"varint,1,opt,name=exact,proto3" json:"exact,omitempty"`   // all positions are of one moment
+	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"` // the caller asks every second, so nodes keep no additional log for it; from cluster level 8 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +262,13 @@ func (*BackupPositionsRequest) Descriptor() ([]byte, []int) {
 func (x *BackupPositionsRequest) GetExact() bool {
 	if x != nil {
 		return x.Exact
+	}
+	return false
+}
+
+func (x *BackupPositionsRequest) GetStream() bool {
+	if x != nil {
+		return x.Stream
 	}
 	return false
 }
@@ -695,6 +711,281 @@ func (x *ReadPageResponse) GetUnproven() bool {
 	return false
 }
 
+// ReadLogsRequest is the body of POST /v1/backup/logs.
+type ReadLogsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Ranges        []*LogRange            `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"` // of different partitions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadLogsRequest) Reset() {
+	*x = ReadLogsRequest{}
+	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadLogsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadLogsRequest) ProtoMessage() {}
+
+func (x *ReadLogsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadLogsRequest.ProtoReflect.Descriptor instead.
+func (*ReadLogsRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReadLogsRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ReadLogsRequest) GetRanges() []*LogRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+// LogRange asks for the entries after since, up to until. If both are equal, it asks only for the entry at mark_seq.
+type LogRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Since         uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
+	Until         uint64                 `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`                    // committed
+	MarkSeq       uint64                 `protobuf:"varint,4,opt,name=mark_seq,json=markSeq,proto3" json:"mark_seq,omitempty"` // of the caller's mark; at least since
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogRange) Reset() {
+	*x = LogRange{}
+	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogRange) ProtoMessage() {}
+
+func (x *LogRange) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogRange.ProtoReflect.Descriptor instead.
+func (*LogRange) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *LogRange) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LogRange) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *LogRange) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *LogRange) GetMarkSeq() uint64 {
+	if x != nil {
+		return x.MarkSeq
+	}
+	return 0
+}
+
+// LogPages has a page for some of the ranges, and from a gateway for at least one. The caller asks again for the rest.
+type LogPages struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pages         []*LogPage             `protobuf:"bytes,1,rep,name=pages,proto3" json:"pages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogPages) Reset() {
+	*x = LogPages{}
+	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogPages) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogPages) ProtoMessage() {}
+
+func (x *LogPages) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogPages.ProtoReflect.Descriptor instead.
+func (*LogPages) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *LogPages) GetPages() []*LogPage {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+type LogPage struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Since           uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
+	Seq             uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                                                 // its last entry
+	Records         []byte                 `protobuf:"bytes,4,opt,name=records,proto3" json:"records,omitempty"`                                          // an encoded BackupRecords: the last change of each key
+	Fingerprint     uint64                 `protobuf:"fixed64,5,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`                                // of the entry at seq; 0: the page has no entry
+	MarkFingerprint uint64                 `protobuf:"fixed64,6,opt,name=mark_fingerprint,json=markFingerprint,proto3" json:"mark_fingerprint,omitempty"` // of the entry at mark_seq; 0: the log no longer has it
+	MarkEpoch       uint64                 `protobuf:"varint,7,opt,name=mark_epoch,json=markEpoch,proto3" json:"mark_epoch,omitempty"`                    // of that entry
+	Run             uint64                 `protobuf:"fixed64,8,opt,name=run,proto3" json:"run,omitempty"`                                                // of the process that has read the page
+	Trimmed         bool                   `protobuf:"varint,9,opt,name=trimmed,proto3" json:"trimmed,omitempty"`                                         // the log no longer reaches back to since; from a gateway: that of no in-sync replica does
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *LogPage) Reset() {
+	*x = LogPage{}
+	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogPage) ProtoMessage() {}
+
+func (x *LogPage) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogPage.ProtoReflect.Descriptor instead.
+func (*LogPage) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *LogPage) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LogPage) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *LogPage) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LogPage) GetRecords() []byte {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *LogPage) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *LogPage) GetMarkFingerprint() uint64 {
+	if x != nil {
+		return x.MarkFingerprint
+	}
+	return 0
+}
+
+func (x *LogPage) GetMarkEpoch() uint64 {
+	if x != nil {
+		return x.MarkEpoch
+	}
+	return 0
+}
+
+func (x *LogPage) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *LogPage) GetTrimmed() bool {
+	if x != nil {
+		return x.Trimmed
+	}
+	return false
+}
+
 // BackupRecords is sorted by key, and has no key twice.
 type BackupRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -705,7 +996,7 @@ type BackupRecords struct {
 
 func (x *BackupRecords) Reset() {
 	*x = BackupRecords{}
-	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	mi := &file_kring_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +1008,7 @@ func (x *BackupRecords) String() string {
 func (*BackupRecords) ProtoMessage() {}
 
 func (x *BackupRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	mi := &file_kring_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +1021,7 @@ func (x *BackupRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecords.ProtoReflect.Descriptor instead.
 func (*BackupRecords) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BackupRecords) GetRecords() []*BackupRecord {
@@ -752,7 +1043,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	mi := &file_kring_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +1055,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	mi := &file_kring_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +1068,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BackupRecord) GetKey() []byte {
@@ -817,7 +1108,7 @@ type ReserveBytesRequest struct {
 
 func (x *ReserveBytesRequest) Reset() {
 	*x = ReserveBytesRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	mi := &file_kring_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +1120,7 @@ func (x *ReserveBytesRequest) String() string {
 func (*ReserveBytesRequest) ProtoMessage() {}
 
 func (x *ReserveBytesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	mi := &file_kring_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +1133,7 @@ func (x *ReserveBytesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveBytesRequest.ProtoReflect.Descriptor instead.
 func (*ReserveBytesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReserveBytesRequest) GetBytes() uint32 {
@@ -861,7 +1152,7 @@ type ReserveBytesResponse struct {
 
 func (x *ReserveBytesResponse) Reset() {
 	*x = ReserveBytesResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	mi := &file_kring_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1164,7 @@ func (x *ReserveBytesResponse) String() string {
 func (*ReserveBytesResponse) ProtoMessage() {}
 
 func (x *ReserveBytesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	mi := &file_kring_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1177,7 @@ func (x *ReserveBytesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveBytesResponse.ProtoReflect.Descriptor instead.
 func (*ReserveBytesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReserveBytesResponse) GetPostponed() bool {
@@ -909,7 +1200,7 @@ type RestoreKeysRequest struct {
 
 func (x *RestoreKeysRequest) Reset() {
 	*x = RestoreKeysRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[13]
+	mi := &file_kring_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1212,7 @@ func (x *RestoreKeysRequest) String() string {
 func (*RestoreKeysRequest) ProtoMessage() {}
 
 func (x *RestoreKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[13]
+	mi := &file_kring_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1225,7 @@ func (x *RestoreKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeysRequest.ProtoReflect.Descriptor instead.
 func (*RestoreKeysRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RestoreKeysRequest) GetClusterId() string {
@@ -975,7 +1266,7 @@ type RestoreKeysResponse struct {
 
 func (x *RestoreKeysResponse) Reset() {
 	*x = RestoreKeysResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[14]
+	mi := &file_kring_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1278,7 @@ func (x *RestoreKeysResponse) String() string {
 func (*RestoreKeysResponse) ProtoMessage() {}
 
 func (x *RestoreKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[14]
+	mi := &file_kring_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1291,7 @@ func (x *RestoreKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeysResponse.ProtoReflect.Descriptor instead.
 func (*RestoreKeysResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RestoreKeysResponse) GetExisted() uint32 {
@@ -1022,13 +1313,14 @@ type BackupNotes struct {
 	NewestUnixMillis int64                  `protobuf:"varint,1,opt,name=newest_unix_millis,json=newestUnixMillis,proto3" json:"newest_unix_millis,omitempty"` // the moment of the newest complete backup; 0: none
 	Restores         []*RestoreNote         `protobuf:"bytes,2,rep,name=restores,proto3" json:"restores,omitempty"`                                            // that are not finished
 	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                         // from a gateway
+	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // the newest moment that a stream has saved; 0: no stream is expected
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *BackupNotes) Reset() {
 	*x = BackupNotes{}
-	mi := &file_kring_v1_backup_proto_msgTypes[15]
+	mi := &file_kring_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1332,7 @@ func (x *BackupNotes) String() string {
 func (*BackupNotes) ProtoMessage() {}
 
 func (x *BackupNotes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[15]
+	mi := &file_kring_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1345,7 @@ func (x *BackupNotes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupNotes.ProtoReflect.Descriptor instead.
 func (*BackupNotes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupNotes) GetNewestUnixMillis() int64 {
@@ -1077,6 +1369,13 @@ func (x *BackupNotes) GetClusterId() string {
 	return ""
 }
 
+func (x *BackupNotes) GetStreamUnixMillis() int64 {
+	if x != nil {
+		return x.StreamUnixMillis
+	}
+	return 0
+}
+
 // RestoreNote is the progress of a restore. There is at most one for each to_prefix.
 type RestoreNote struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -1092,7 +1391,7 @@ type RestoreNote struct {
 
 func (x *RestoreNote) Reset() {
 	*x = RestoreNote{}
-	mi := &file_kring_v1_backup_proto_msgTypes[16]
+	mi := &file_kring_v1_backup_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1403,7 @@ func (x *RestoreNote) String() string {
 func (*RestoreNote) ProtoMessage() {}
 
 func (x *RestoreNote) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[16]
+	mi := &file_kring_v1_backup_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1416,7 @@ func (x *RestoreNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreNote.ProtoReflect.Descriptor instead.
 func (*RestoreNote) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreNote) GetToPrefix() []byte {
@@ -1166,14 +1465,16 @@ type NoteBackupRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"` // a backup of this moment is complete
 	Restore          *RestoreNote           `protobuf:"bytes,2,opt,name=restore,proto3" json:"restore,omitempty"`
-	Forget           bool                   `protobuf:"varint,3,opt,name=forget,proto3" json:"forget,omitempty"` // remove the note of restore
+	Forget           bool                   `protobuf:"varint,3,opt,name=forget,proto3" json:"forget,omitempty"`                                               // remove the note of restore
+	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // a stream has saved this moment; from cluster level 8 on
+	ForgetStream     bool                   `protobuf:"varint,5,opt,name=forget_stream,json=forgetStream,proto3" json:"forget_stream,omitempty"`               // expect no stream any more; from cluster level 8 on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NoteBackupRequest) Reset() {
 	*x = NoteBackupRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[17]
+	mi := &file_kring_v1_backup_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1486,7 @@ func (x *NoteBackupRequest) String() string {
 func (*NoteBackupRequest) ProtoMessage() {}
 
 func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[17]
+	mi := &file_kring_v1_backup_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1499,7 @@ func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBackupRequest.ProtoReflect.Descriptor instead.
 func (*NoteBackupRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NoteBackupRequest) GetBackupUnixMillis() int64 {
@@ -1222,6 +1523,20 @@ func (x *NoteBackupRequest) GetForget() bool {
 	return false
 }
 
+func (x *NoteBackupRequest) GetStreamUnixMillis() int64 {
+	if x != nil {
+		return x.StreamUnixMillis
+	}
+	return 0
+}
+
+func (x *NoteBackupRequest) GetForgetStream() bool {
+	if x != nil {
+		return x.ForgetStream
+	}
+	return false
+}
+
 // RaiseVersionsRequest skips a partition that has another epoch, or joiners.
 type RaiseVersionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1234,7 +1549,7 @@ type RaiseVersionsRequest struct {
 
 func (x *RaiseVersionsRequest) Reset() {
 	*x = RaiseVersionsRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[18]
+	mi := &file_kring_v1_backup_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1561,7 @@ func (x *RaiseVersionsRequest) String() string {
 func (*RaiseVersionsRequest) ProtoMessage() {}
 
 func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[18]
+	mi := &file_kring_v1_backup_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1574,7 @@ func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsRequest.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RaiseVersionsRequest) GetClusterId() string {
@@ -1291,7 +1606,7 @@ type RaiseVersionsResponse struct {
 
 func (x *RaiseVersionsResponse) Reset() {
 	*x = RaiseVersionsResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[19]
+	mi := &file_kring_v1_backup_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1618,7 @@ func (x *RaiseVersionsResponse) String() string {
 func (*RaiseVersionsResponse) ProtoMessage() {}
 
 func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[19]
+	mi := &file_kring_v1_backup_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1631,7 @@ func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsResponse.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{23}
 }
 
 var File_kring_v1_backup_proto protoreflect.FileDescriptor
@@ -1328,11 +1643,13 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x04hold\x18\x01 \x01(\x06R\x04hold\x12\x16\n" +
 	"\x06millis\x18\x02 \x01(\rR\x06millis\x12\x1c\n" +
 	"\tdecisions\x18\x03 \x01(\bR\tdecisions\"\x14\n" +
-	"\x12HoldWritesResponse\")\n" +
+	"\x12HoldWritesResponse\"A\n" +
 	"\x13GetPositionsRequest\x12\x12\n" +
-	"\x04hold\x18\x01 \x01(\x06R\x04hold\".\n" +
+	"\x04hold\x18\x01 \x01(\x06R\x04hold\x12\x16\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"F\n" +
 	"\x16BackupPositionsRequest\x12\x14\n" +
-	"\x05exact\x18\x01 \x01(\bR\x05exact\"\xac\x01\n" +
+	"\x05exact\x18\x01 \x01(\bR\x05exact\x12\x16\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xac\x01\n" +
 	"\x0fBackupPositions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1f\n" +
@@ -1377,7 +1694,29 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\tpostponed\x18\b \x01(\bR\tpostponed\x12(\n" +
 	"\x04mark\x18\t \x01(\v2\x14.kring.v1.BackupMarkR\x04mark\x12\x1a\n" +
 	"\bunproven\x18\n" +
-	" \x01(\bR\bunproven\"A\n" +
+	" \x01(\bR\bunproven\"\\\n" +
+	"\x0fReadLogsRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12*\n" +
+	"\x06ranges\x18\x02 \x03(\v2\x12.kring.v1.LogRangeR\x06ranges\"o\n" +
+	"\bLogRange\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x14\n" +
+	"\x05until\x18\x03 \x01(\x04R\x05until\x12\x19\n" +
+	"\bmark_seq\x18\x04 \x01(\x04R\amarkSeq\"3\n" +
+	"\bLogPages\x12'\n" +
+	"\x05pages\x18\x01 \x03(\v2\x11.kring.v1.LogPageR\x05pages\"\x81\x02\n" +
+	"\aLogPage\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x10\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12\x18\n" +
+	"\arecords\x18\x04 \x01(\fR\arecords\x12 \n" +
+	"\vfingerprint\x18\x05 \x01(\x06R\vfingerprint\x12)\n" +
+	"\x10mark_fingerprint\x18\x06 \x01(\x06R\x0fmarkFingerprint\x12\x1d\n" +
+	"\n" +
+	"mark_epoch\x18\a \x01(\x04R\tmarkEpoch\x12\x10\n" +
+	"\x03run\x18\b \x01(\x06R\x03run\x12\x18\n" +
+	"\atrimmed\x18\t \x01(\bR\atrimmed\"A\n" +
 	"\rBackupRecords\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.kring.v1.BackupRecordR\arecords\"\xe1\x01\n" +
 	"\fBackupRecord\x12\x10\n" +
@@ -1403,12 +1742,13 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"M\n" +
 	"\x13RestoreKeysResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\rR\aexisted\x12\x1c\n" +
-	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\x8d\x01\n" +
+	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xbb\x01\n" +
 	"\vBackupNotes\x12,\n" +
 	"\x12newest_unix_millis\x18\x01 \x01(\x03R\x10newestUnixMillis\x121\n" +
 	"\brestores\x18\x02 \x03(\v2\x15.kring.v1.RestoreNoteR\brestores\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\tR\tclusterId\"\xd2\x01\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
+	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\"\xd2\x01\n" +
 	"\vRestoreNote\x12\x1b\n" +
 	"\tto_prefix\x18\x01 \x01(\fR\btoPrefix\x12\x18\n" +
 	"\aoptions\x18\x02 \x01(\fR\aoptions\x12,\n" +
@@ -1417,11 +1757,13 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12*\n" +
-	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\x8a\x01\n" +
+	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\xdd\x01\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
-	"\x06forget\x18\x03 \x01(\bR\x06forget\"\x85\x01\n" +
+	"\x06forget\x18\x03 \x01(\bR\x06forget\x12,\n" +
+	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12#\n" +
+	"\rforget_stream\x18\x05 \x01(\bR\fforgetStream\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -1429,12 +1771,13 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x18.kring.v1.BackupPositionR\n" +
 	"partitions\"\x17\n" +
-	"\x15RaiseVersionsResponse2\xb4\x02\n" +
+	"\x15RaiseVersionsResponse2\xef\x02\n" +
 	"\rBackupService\x12G\n" +
 	"\n" +
 	"HoldWrites\x12\x1b.kring.v1.HoldWritesRequest\x1a\x1c.kring.v1.HoldWritesResponse\x12H\n" +
 	"\fGetPositions\x12\x1d.kring.v1.GetPositionsRequest\x1a\x19.kring.v1.BackupPositions\x12A\n" +
-	"\bReadPage\x12\x19.kring.v1.ReadPageRequest\x1a\x1a.kring.v1.ReadPageResponse\x12M\n" +
+	"\bReadPage\x12\x19.kring.v1.ReadPageRequest\x1a\x1a.kring.v1.ReadPageResponse\x129\n" +
+	"\bReadLogs\x12\x19.kring.v1.ReadLogsRequest\x1a\x12.kring.v1.LogPages\x12M\n" +
 	"\fReserveBytes\x12\x1d.kring.v1.ReserveBytesRequest\x1a\x1e.kring.v1.ReserveBytesResponse2\xaa\x01\n" +
 	"\x14BackupControlService\x12@\n" +
 	"\n" +
@@ -1454,7 +1797,7 @@ func file_kring_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_kring_v1_backup_proto_goTypes = []any{
 	(BackupRecord_Kind)(0),         // 0: kring.v1.BackupRecord.Kind
 	(*HoldWritesRequest)(nil),      // 1: kring.v1.HoldWritesRequest
@@ -1466,48 +1809,56 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*BackupMark)(nil),             // 7: kring.v1.BackupMark
 	(*ReadPageRequest)(nil),        // 8: kring.v1.ReadPageRequest
 	(*ReadPageResponse)(nil),       // 9: kring.v1.ReadPageResponse
-	(*BackupRecords)(nil),          // 10: kring.v1.BackupRecords
-	(*BackupRecord)(nil),           // 11: kring.v1.BackupRecord
-	(*ReserveBytesRequest)(nil),    // 12: kring.v1.ReserveBytesRequest
-	(*ReserveBytesResponse)(nil),   // 13: kring.v1.ReserveBytesResponse
-	(*RestoreKeysRequest)(nil),     // 14: kring.v1.RestoreKeysRequest
-	(*RestoreKeysResponse)(nil),    // 15: kring.v1.RestoreKeysResponse
-	(*BackupNotes)(nil),            // 16: kring.v1.BackupNotes
-	(*RestoreNote)(nil),            // 17: kring.v1.RestoreNote
-	(*NoteBackupRequest)(nil),      // 18: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),   // 19: kring.v1.RaiseVersionsRequest
-	(*RaiseVersionsResponse)(nil),  // 20: kring.v1.RaiseVersionsResponse
-	(*Attributes)(nil),             // 21: kring.v1.Attributes
+	(*ReadLogsRequest)(nil),        // 10: kring.v1.ReadLogsRequest
+	(*LogRange)(nil),               // 11: kring.v1.LogRange
+	(*LogPages)(nil),               // 12: kring.v1.LogPages
+	(*LogPage)(nil),                // 13: kring.v1.LogPage
+	(*BackupRecords)(nil),          // 14: kring.v1.BackupRecords
+	(*BackupRecord)(nil),           // 15: kring.v1.BackupRecord
+	(*ReserveBytesRequest)(nil),    // 16: kring.v1.ReserveBytesRequest
+	(*ReserveBytesResponse)(nil),   // 17: kring.v1.ReserveBytesResponse
+	(*RestoreKeysRequest)(nil),     // 18: kring.v1.RestoreKeysRequest
+	(*RestoreKeysResponse)(nil),    // 19: kring.v1.RestoreKeysResponse
+	(*BackupNotes)(nil),            // 20: kring.v1.BackupNotes
+	(*RestoreNote)(nil),            // 21: kring.v1.RestoreNote
+	(*NoteBackupRequest)(nil),      // 22: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),   // 23: kring.v1.RaiseVersionsRequest
+	(*RaiseVersionsResponse)(nil),  // 24: kring.v1.RaiseVersionsResponse
+	(*Attributes)(nil),             // 25: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
 	6,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
 	7,  // 1: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
 	6,  // 2: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
 	7,  // 3: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
-	11, // 4: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	21, // 5: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
-	0,  // 6: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
-	11, // 7: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
-	17, // 8: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
-	17, // 9: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
-	6,  // 10: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	1,  // 11: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 12: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	8,  // 13: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	12, // 14: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	18, // 15: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	19, // 16: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 17: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 18: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	9,  // 19: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	13, // 20: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	16, // 21: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	20, // 22: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	17, // [17:23] is the sub-list for method output_type
-	11, // [11:17] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	11, // 4: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
+	13, // 5: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
+	15, // 6: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
+	25, // 7: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	0,  // 8: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
+	15, // 9: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
+	21, // 10: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
+	21, // 11: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
+	6,  // 12: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
+	1,  // 13: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 14: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	8,  // 15: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	10, // 16: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
+	16, // 17: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	22, // 18: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	23, // 19: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 20: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 21: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	9,  // 22: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	12, // 23: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
+	17, // 24: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	20, // 25: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	24, // 26: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	20, // [20:27] is the sub-list for method output_type
+	13, // [13:20] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -1522,7 +1873,7 @@ func file_kring_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_backup_proto_rawDesc), len(file_kring_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -22,6 +22,7 @@ const (
 	BackupService_HoldWrites_FullMethodName   = "/kring.v1.BackupService/HoldWrites"
 	BackupService_GetPositions_FullMethodName = "/kring.v1.BackupService/GetPositions"
 	BackupService_ReadPage_FullMethodName     = "/kring.v1.BackupService/ReadPage"
+	BackupService_ReadLogs_FullMethodName     = "/kring.v1.BackupService/ReadLogs"
 	BackupService_ReserveBytes_FullMethodName = "/kring.v1.BackupService/ReserveBytes"
 )
 
@@ -35,10 +36,12 @@ type BackupServiceClient interface {
 	// HoldWrites stops the node from applying entries, and so from acknowledging writes. Reads and replication continue.
 	HoldWrites(ctx context.Context, in *HoldWritesRequest, opts ...grpc.CallOption) (*HoldWritesResponse, error)
 	// GetPositions returns the positions of the partitions for which the node may answer reads. The node then keeps more
-	// of its log for two minutes.
+	// of its log for two minutes, unless a stream asks.
 	GetPositions(ctx context.Context, in *GetPositionsRequest, opts ...grpc.CallOption) (*BackupPositions, error)
 	// ReadPage reads keys or log entries of a partition of which the node is the primary.
 	ReadPage(ctx context.Context, in *ReadPageRequest, opts ...grpc.CallOption) (*ReadPageResponse, error)
+	// ReadLogs reads log entries of many partitions for a stream, from cluster level 8 on. Any replica may answer.
+	ReadLogs(ctx context.Context, in *ReadLogsRequest, opts ...grpc.CallOption) (*LogPages, error)
 	// ReserveBytes counts bytes that a restore is about to write against the node's limit for transfers.
 	ReserveBytes(ctx context.Context, in *ReserveBytesRequest, opts ...grpc.CallOption) (*ReserveBytesResponse, error)
 }
@@ -81,6 +84,16 @@ func (c *backupServiceClient) ReadPage(ctx context.Context, in *ReadPageRequest,
 	return out, nil
 }
 
+func (c *backupServiceClient) ReadLogs(ctx context.Context, in *ReadLogsRequest, opts ...grpc.CallOption) (*LogPages, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LogPages)
+	err := c.cc.Invoke(ctx, BackupService_ReadLogs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backupServiceClient) ReserveBytes(ctx context.Context, in *ReserveBytesRequest, opts ...grpc.CallOption) (*ReserveBytesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReserveBytesResponse)
@@ -101,10 +114,12 @@ type BackupServiceServer interface {
 	// HoldWrites stops the node from applying entries, and so from acknowledging writes. Reads and replication continue.
 	HoldWrites(context.Context, *HoldWritesRequest) (*HoldWritesResponse, error)
 	// GetPositions returns the positions of the partitions for which the node may answer reads. The node then keeps more
-	// of its log for two minutes.
+	// of its log for two minutes, unless a stream asks.
 	GetPositions(context.Context, *GetPositionsRequest) (*BackupPositions, error)
 	// ReadPage reads keys or log entries of a partition of which the node is the primary.
 	ReadPage(context.Context, *ReadPageRequest) (*ReadPageResponse, error)
+	// ReadLogs reads log entries of many partitions for a stream, from cluster level 8 on. Any replica may answer.
+	ReadLogs(context.Context, *ReadLogsRequest) (*LogPages, error)
 	// ReserveBytes counts bytes that a restore is about to write against the node's limit for transfers.
 	ReserveBytes(context.Context, *ReserveBytesRequest) (*ReserveBytesResponse, error)
 	mustEmbedUnimplementedBackupServiceServer()
@@ -125,6 +140,9 @@ func (UnimplementedBackupServiceServer) GetPositions(context.Context, *GetPositi
 }
 func (UnimplementedBackupServiceServer) ReadPage(context.Context, *ReadPageRequest) (*ReadPageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadPage not implemented")
+}
+func (UnimplementedBackupServiceServer) ReadLogs(context.Context, *ReadLogsRequest) (*LogPages, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadLogs not implemented")
 }
 func (UnimplementedBackupServiceServer) ReserveBytes(context.Context, *ReserveBytesRequest) (*ReserveBytesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReserveBytes not implemented")
@@ -204,6 +222,24 @@ func _BackupService_ReadPage_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _BackupService_ReadLogs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadLogsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).ReadLogs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_ReadLogs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).ReadLogs(ctx, req.(*ReadLogsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _BackupService_ReserveBytes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReserveBytesRequest)
 	if err := dec(in); err != nil {
@@ -240,6 +276,10 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadPage",
 			Handler:    _BackupService_ReadPage_Handler,
+		},
+		{
+			MethodName: "ReadLogs",
+			Handler:    _BackupService_ReadLogs_Handler,
 		},
 		{
 			MethodName: "ReserveBytes",

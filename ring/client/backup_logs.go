@@ -1,0 +1,132 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// These bound the memory of one call of ReadLogs.
+const (
+	logPagesBytes = 8 << 20 // of an answer; the last page may exceed it
+	logNodes      = 8       // that are asked at a time
+)
+
+// ReadLogs reads log entries of many partitions, with one call to each primary. If a primary's log does not reach back, it
+// asks the other in-sync replicas: after a move, the log of the new replica begins at its snapshot.
+func (b Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
+	if err := cmp.Or(b.checkStreamLevel(), b.checkCluster(req.GetClusterId())); err != nil {
+		return nil, err
+	}
+	ranges := make(map[uint32]*kringv1.LogRange)
+	for _, r := range req.GetRanges() {
+		if b.client.Table().Partition(ring.PartitionID(r.GetPartition())) == nil || r.GetSince() > min(r.GetUntil(), r.GetMarkSeq()) {
+			return nil, kverr.Newf(kverr.BadRequest, "partition %d does not exist, or its range is not valid", r.GetPartition())
+		}
+		ranges[r.GetPartition()] = r
+	}
+	var read *logReading
+	err := b.retry(ctx, func(t *ring.Table) *kverr.Error {
+		read = &logReading{Backups: b, table: t, ranges: ranges, trimmed: req.GetRanges()}
+		for turn := 0; len(read.trimmed) > 0; turn++ {
+			read.ask(ctx, turn)
+		}
+		if len(read.pages) > 0 || len(ranges) == 0 {
+			return nil
+		}
+		return cmp.Or(read.failure, kverr.New(kverr.Unavailable, "the replicas have not applied these entries yet"))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &kringv1.LogPages{Pages: read.pages}, nil
+}
+
+func (b Backups) checkStreamLevel() error {
+	if level := b.client.Table().Settings.Level; level < ring.StreamLevel {
+		return kverr.Newf(kverr.UpgradeFirst, "a continuous backup needs cluster level %d, and this cluster has level %d: once all members "+
+			"run this release, run 'kring level raise'", ring.StreamLevel, level)
+	}
+	return nil
+}
+
+// logReading is one attempt of ReadLogs.
+type logReading struct {
+	Backups
+	table  *ring.Table
+	ranges map[uint32]*kringv1.LogRange // by partition
+
+	mu      sync.Mutex
+	trimmed []*kringv1.LogRange // for the next replica
+	pages   []*kringv1.LogPage
+	bytes   int
+	failure *kverr.Error
+}
+
+// ask sends each range in trimmed to one replica: in turn 0 to the primary, then to the followers.
+func (l *logReading) ask(ctx context.Context, turn int) {
+	byNode := make(map[ring.NodeID][]*kringv1.LogRange)
+	for _, r := range l.trimmed {
+		if node, ok := replicaInTurn(l.table.Partition(ring.PartitionID(r.GetPartition())), turn); ok {
+			byNode[node] = append(byNode[node], r)
+		} else {
+			l.pages = append(l.pages, &kringv1.LogPage{Partition: r.GetPartition(), Trimmed: true})
+		}
+	}
+	l.trimmed = nil
+	var calls sync.WaitGroup
+	places := make(chan struct{}, logNodes)
+	for node, ranges := range byNode {
+		places <- struct{}{}
+		calls.Go(func() {
+			defer func() { <-places }()
+			l.askNode(ctx, node, ranges)
+		})
+	}
+	calls.Wait()
+}
+
+func (l *logReading) askNode(ctx context.Context, node ring.NodeID, ranges []*kringv1.LogRange) {
+	l.mu.Lock()
+	full := l.bytes >= logPagesBytes
+	l.mu.Unlock()
+	if full {
+		return
+	}
+	var resp *kringv1.LogPages
+	failure := l.onNode(ctx, l.table, node, func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+		resp, err = n.ReadLogs(ctx, &kringv1.ReadLogsRequest{Ranges: ranges})
+		return err
+	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failure = cmp.Or(l.failure, failure)
+	for _, p := range resp.GetPages() {
+		switch {
+		case p.GetTrimmed():
+			l.trimmed = append(l.trimmed, l.ranges[p.GetPartition()])
+		case l.bytes < logPagesBytes:
+			l.pages, l.bytes = append(l.pages, p), l.bytes+len(p.GetRecords())
+		}
+	}
+}
+
+// replicaInTurn returns the primary for turn 0, and then one follower after the other.
+func replicaInTurn(p *ring.Partition, turn int) (ring.NodeID, bool) {
+	if turn == 0 {
+		return p.Primary.Node, true
+	}
+	for _, r := range p.InSync {
+		if r != p.Primary {
+			turn--
+		}
+		if turn == 0 {
+			return r.Node, true
+		}
+	}
+	return "", false
+}
