@@ -33,7 +33,11 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	if at := req.GetRestore().GetMomentUnixMillis(); at < 0 || at > time.Now().AddDate(100, 0, 0).UnixMilli() {
 		return nil, kverr.New(kverr.BadRequest, "the moment of the restore is out of range")
 	}
-	err := c.proposeForBackup("note_backup", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
+	level := uint32(ring.BackupLevel)
+	if req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
+		level = ring.StreamLevel
+	}
+	err := c.proposeForBackup("note_backup", level, &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
 	if err != nil {
 		return nil, err
 	}
@@ -47,17 +51,17 @@ func (c *Coordinator) raiseVersions(_ context.Context, req *kringv1.RaiseVersion
 	if len(req.GetPartitions()) > ring.MaxPartitions {
 		return nil, kverr.Newf(kverr.BadRequest, "%d partitions, at most %d at once", len(req.GetPartitions()), ring.MaxPartitions)
 	}
-	return &kringv1.RaiseVersionsResponse{}, c.proposeForBackup("raise_versions",
+	return &kringv1.RaiseVersionsResponse{}, c.proposeForBackup("raise_versions", ring.BackupLevel,
 		&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RaiseVersions{RaiseVersions: req}})
 }
 
 // proposeForBackup proposes a command only if every coordinator knows it and all its fields.
-func (c *Coordinator) proposeForBackup(name string, cmd *kringv1.CoordinatorCommand) error {
+func (c *Coordinator) proposeForBackup(name string, needs uint32, cmd *kringv1.CoordinatorCommand) error {
 	if err := c.checkDeciding(); err != nil {
 		return err
 	}
-	if level := c.mapFeed.table().Settings.Level; level < ring.BackupLevel {
-		return kverr.Newf(kverr.UpgradeFirst, "backups need cluster level %d, and the level is %d", ring.BackupLevel, level)
+	if level := c.mapFeed.table().Settings.Level; level < needs {
+		return kverr.Newf(kverr.UpgradeFirst, "these backups need cluster level %d, and the level is %d", needs, level)
 	}
 	state.DiscardUnknown(cmd.ProtoReflect())
 	_, err := c.proposeRepeatable(name, cmd)
@@ -87,6 +91,9 @@ func backupMetrics(c *Coordinator) []prometheus.Collector {
 	return []prometheus.Collector{
 		gauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
 			return float64(c.machine.backups().GetNewestUnixMillis()) / 1000
+		}),
+		gauge("backup_stream_timestamp_seconds", "The newest moment that a continuous backup has reported as saved; 0: there is none.", func() float64 {
+			return float64(c.machine.backups().GetStreamUnixMillis()) / 1000
 		}),
 		gauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {
 			idle := 0.0

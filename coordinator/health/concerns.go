@@ -17,6 +17,9 @@ import (
 const (
 	// maxAhead is how wrong a wall clock may be. It allows for the delay of the message that reports it.
 	maxAhead = 2 * time.Second
+	// maxStreamLag is how old the newest moment of a continuous backup may be. It reports every 5 s, and a failover or a
+	// restart takes some more.
+	maxStreamLag = 30 * time.Second
 	// Bounds of what one member reports.
 	maxReported  = 16
 	maxTextBytes = 512
@@ -50,6 +53,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 		l.addReported("gateway "+in.Gateways[i].ID, &in.Gateways[i])
 	}
 	l.addShared(in.State.Table)
+	l.addStream(in)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
 			"runs at %s and %s", c.GetAddress(), strings.Join(c.GetOthers(), ", ")))
@@ -76,6 +80,14 @@ func (l *list) addWaits(waits []*kringv1.Wait) {
 		subject = "1 partition does not serve"
 	}
 	l.add("", concern.New(concern.NotServing, waits[0].GetRemedy(), "%s: %s", subject, waits[0].GetReason()))
+}
+
+func (l *list) addStream(in *Input) {
+	if millis := in.State.Backups.GetStreamUnixMillis(); millis != 0 && in.Now.Sub(time.UnixMilli(millis)) > maxStreamLag {
+		l.add("", concern.New(concern.StreamStopped,
+			"start 'kring backup --continuous', or read its log; if it is no longer wanted, run 'kring backup --abandon-stream'",
+			"the continuous backup has saved nothing since %s", time.UnixMilli(millis).UTC().Format(time.RFC3339)))
+	}
 }
 
 // addReported adds what any member can report.

@@ -22,6 +22,9 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
 		Restores:         slices.Clone(s.Backups.GetRestores()),
 	}
+	if !c.GetForgetStream() {
+		next.StreamUnixMillis = min(max(s.Backups.GetStreamUnixMillis(), c.GetStreamUnixMillis()), now)
+	}
 	if r := proto.CloneOf(c.GetRestore()); r != nil {
 		next.Restores = slices.DeleteFunc(next.Restores, func(old *kringv1.RestoreNote) bool {
 			return bytes.Equal(old.GetToPrefix(), r.GetToPrefix())

@@ -56,9 +56,12 @@ const (
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
+// StreamStopped is a warning: a continuous backup has run, and no longer saves the changes.
+const StreamStopped Kind = "stream_stopped"
+
 var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped}
 )
 
 // Kinds returns all kinds of this release.

@@ -234,6 +234,9 @@ func viewBackups(notes *kringv1.BackupNotes) *api.Backups {
 	if millis := notes.GetNewestUnixMillis(); millis != 0 {
 		v.Newest = time.UnixMilli(millis).UTC()
 	}
+	if millis := notes.GetStreamUnixMillis(); millis != 0 {
+		v.Stream = time.UnixMilli(millis).UTC()
+	}
 	for _, r := range notes.GetRestores() {
 		v.Restores = append(v.Restores, api.Restore{
 			Moment: time.UnixMilli(r.GetMomentUnixMillis()).UTC(), Reported: time.UnixMilli(r.GetNotedUnixMillis()).UTC(),
