@@ -26,6 +26,9 @@ const keysBackupHelp = `Save all keys and values as of one moment, while clients
 first backup is full; later ones add what has changed. After an interruption, the same command resumes. Without a --keep
 flag, all backups stay.
 
+With --continuous, the command keeps running, and also saves the changes of every second. 'kring restore --at' then
+restores any of these seconds. --keep and --keep-within say how far back.
+
 A token needs --read ''. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
 from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. The limits of 'kring rebalance' apply:
 the backup slows down when client latency rises.
@@ -36,7 +39,8 @@ the backup slows down when client latency rises.
 
 const keysBackupExamples = `  kring backup /mnt/backups/kring
   kring backup s3://backups/kring --encrypt-to backup.pub \
-      --every 1h --keep-within 2d --keep-daily 14`
+      --every 1h --keep-within 2d --keep-daily 14
+  kring backup s3://backups/kring --continuous --keep-within 7d`
 
 // retryBackupAfter is the longest wait of --every after a failure.
 const retryBackupAfter = time.Minute
@@ -48,6 +52,8 @@ type keysBackupFlags struct {
 	take      backup.TakeOptions
 	every     time.Duration
 	newTarget bool
+
+	continuous, abandonStream bool
 
 	scheduled bool // probably no operator reads the messages
 	memory    *targetMemory
@@ -66,29 +72,39 @@ func newKeysBackup() *cobra.Command {
 	registerRetention(cmd, &f.take.Keep)
 	flags := cmd.Flags()
 	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
+	flags.BoolVar(&f.continuous, "continuous", false, "keep running, and save the changes of every second; implies --every 1h")
+	flags.BoolVar(&f.abandonStream, "abandon-stream", false, "take no backup, and end the warning that --continuous has stopped")
 	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
 	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
 	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
-	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupPrune(), newBackupDelete(), newBackupKeygen())
+	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupChanges(), newBackupPrune(), newBackupDelete(), newBackupKeygen())
 	return cmd
 }
 
 func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	switch {
+	case f.abandonStream:
+		return f.forgetStream(cmd)
 	case f.every < 0:
 		return exit.Usagef("--every must not be negative")
 	case f.take.Plain && len(f.public.items) > 0:
 		return exit.Usagef("--encrypt-to and --no-encryption: give one of them")
 	case len(args) > 0 && looksLikeCommand(args[0], f.target.location != ""):
-		return exit.Usagef("%q is no command: there are 'kring backup list', verify, prune, delete and keygen, and 'kring restore'; "+
-			"for a directory, write ./%[1]s", args[0])
+		return exit.Usagef("%q is no command: there are 'kring backup list', verify, changes, prune, delete and keygen, and "+
+			"'kring restore'; for a directory, write ./%[1]s", args[0])
+	}
+	if f.continuous {
+		f.every = cmp.Or(f.every, streamBackupEvery)
 	}
 	if err := checkRetention(cmd.ErrOrStderr(), f.take.Keep, f.every); err != nil {
 		return err
 	}
 	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)
-	if f.every == 0 {
+	switch {
+	case f.continuous:
+		return f.stream(cmd, args)
+	case f.every == 0:
 		return f.connected(cmd, args, f.once)
 	}
 	return f.repeat(cmd, args)
@@ -108,13 +124,13 @@ func looksLikeCommand(word string, hasTarget bool) bool {
 	}
 	guesses := strings.Fields(`check info show init run start stop now take make new add remove forget expire purge clean cleanup gc
 		compact snapshots stats inspect describe validate repair unlock resume cancel abort schedule mount diff copy sync get
-		version encrypt decrypt key history log logs`)
-	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"prune", "delete", "keygen"})) > 0
+		version encrypt decrypt key history log logs stream follow continuous`)
+	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"changes", "prune", "delete", "keygen"})) > 0
 }
 
 // backupRun is what one backup works with.
 type backupRun struct {
-	cluster backup.Cluster
+	cluster backup.StreamCluster
 	target  target.Target
 	options backup.TakeOptions
 	end     func() // of the progress; call it before printing
@@ -227,10 +243,14 @@ func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, r *backu
 		return failure
 	}
 	f.remember(cmd, taken.Cluster, r.target)
+	return errors.Join(failure, f.printTaken(cmd, taken, time.Since(began)))
+}
+
+func (f *keysBackupFlags) printTaken(cmd *cobra.Command, taken *backup.Taken, took time.Duration) error {
 	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, backup.Stamp(taken.Moment),
-		output.Size(uint64(taken.NewBytes)), taken.Target, time.Since(began).Round(10*time.Millisecond), describeContents(&taken.Info))
+		output.Size(uint64(taken.NewBytes)), taken.Target, took.Round(10*time.Millisecond), describeContents(&taken.Info))
 	if taken.Deleted > 0 {
 		text += fmt.Sprintf("; old backups deleted: %d", taken.Deleted)
 	}
-	return errors.Join(failure, f.target.print(cmd.OutOrStdout(), taken, text))
+	return f.target.print(cmd.OutOrStdout(), taken, text)
 }

@@ -20,13 +20,16 @@ import (
 
 const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what a backup has written; NEEDS includes the files that it shares
 with earlier ones. A backup is complete if all its files are there with their sizes, and no check has found damage. No
-cluster and no secret key is needed.`
+cluster and no secret key is needed.
+
+A second table shows the periods of 'kring backup --continuous'. Any second of a period can be restored.`
 
 const backupVerifyHelp = `Read every file of the backups in TARGET and check its checksum. Then read the newest backup as a restore does, and count
-its keys. If it is encrypted, that last step needs --decrypt-with. No cluster is needed.
+its keys. If it is encrypted, that last step needs --decrypt-with. Then read every segment of the periods. No cluster is
+needed.
 
-The command marks damaged files in TARGET, so that no later backup builds on them. The exit code is 1 if a backup is
-damaged or cannot be read, and 3 if none is complete.`
+The command marks damaged files in TARGET, so that no later backup builds on them. The exit code is 1 if a backup or
+a period is damaged or cannot be read, and 3 if none is complete.`
 
 func newBackupList() *cobra.Command {
 	return inspectBackups(&cobra.Command{
@@ -60,9 +63,13 @@ func inspectBackups(
 		defer stop()
 		ctx, common, end := f.begin(ctx, cmd.ErrOrStderr())
 		infos, err := inspect(ctx, t, common)
+		var periods []backup.Period
+		if err == nil {
+			periods, err = backup.Periods(ctx, t, common, strict)
+		}
 		end()
 		if err == nil {
-			err = printBackups(cmd.OutOrStdout(), f.format, t, infos)
+			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods)
 		}
 		has := func(state string) bool {
 			return slices.ContainsFunc(infos, func(i backup.Info) bool { return i.State == state })
@@ -74,6 +81,8 @@ func inspectBackups(
 			return fmt.Errorf("%s has damaged backups: if the newest is one of them, run 'kring backup --full'", t)
 		case has(backup.Unreadable):
 			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
+		case slices.ContainsFunc(periods, func(p backup.Period) bool { return p.State != backup.Complete }):
+			return fmt.Errorf("%s has periods that end early: the moments from their end up to the stream's next backup cannot be restored", t)
 		case !has(backup.Complete):
 			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
 		}
@@ -82,9 +91,9 @@ func inspectBackups(
 	return cmd
 }
 
-func printBackups(w io.Writer, format string, t target.Target, infos []backup.Info) error {
+func printBackups(w io.Writer, format string, t target.Target, infos []backup.Info, periods []backup.Period) error {
 	if format == output.JSON {
-		return output.Write(w, map[string]any{"target": t.String(), "backups": infos})
+		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods})
 	}
 	if len(infos) == 0 {
 		_, err := fmt.Fprintln(w, "no backups in", t)
@@ -108,7 +117,21 @@ func printBackups(w io.Writer, format string, t target.Target, infos []backup.In
 		}
 		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
 	}
-	return output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows)
+	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil || len(periods) == 0 {
+		return err
+	}
+	return printPeriods(w, periods)
+}
+
+func printPeriods(w io.Writer, periods []backup.Period) error {
+	var rows [][]string
+	for _, p := range periods {
+		rows = append(rows, []string{backup.Stamp(p.From), backup.Stamp(p.To), output.Span(p.To.Sub(p.From)), cmp.Or(p.Problem, p.State)})
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return output.Rows(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
 }
 
 func describeContents(i *backup.Info) (text string) {
@@ -128,6 +151,9 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 	}
 	if !b.Newest.IsZero() {
 		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
+	}
+	if !b.Stream.IsZero() {
+		rows = append(rows, []string{"stream", "saved up to " + output.Span(max(now.Sub(b.Stream), 0)) + " ago"})
 	}
 	for _, r := range b.Restores {
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,

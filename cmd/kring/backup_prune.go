@@ -20,6 +20,7 @@ import (
 
 const backupPruneHelp = `Delete the backups in TARGET that no --keep flag keeps, and the files that no backup needs. Days, weeks and months are
 those of UTC, and count only if they have a backup. The command works in a full target, and beside a running backup.
+The seconds of a continuous backup stay from the oldest backup on that --keep or --keep-within keeps.
 
 The backup of an unfinished restore stays. Before the command deletes a backup, it reads enough of a remaining one to
 know that the last intact backup stays. It needs no secret key.`

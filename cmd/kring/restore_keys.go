@@ -21,6 +21,8 @@ const keysRestoreHelp = `Write the keys of a backup to a running cluster of any 
 restore checks all data before it writes the first key, and never deletes a key. Without --merge or --overwrite, it
 refuses a range that has keys.
 
+After 'kring backup --continuous', --at selects any second. 'kring backup changes' finds the one before a mistake.
+
 Clients see the keys as they arrive. After an interruption, the same command resumes, on any machine. It checks that the
 keys of the earlier run are still there. Until then, 'kring status' shows the restore as not finished.
 
@@ -52,7 +54,7 @@ func newKeysRestore() *cobra.Command {
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
-	flags.StringVar(&f.at, "at", "", "use the newest backup up to this time: 2026-03-01T04:00 (UTC), a time that kring has printed, or an age such as 2h")
+	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00 (UTC), a time that kring has printed, or an age such as 2h")
 	flags.StringVar(&f.prefix, "prefix", "", "restore only the keys that begin with this")
 	flags.StringVar(&f.toPrefix, "to-prefix", "", "put this in the place of --prefix")
 	flags.BoolVar(&o.Merge, "merge", false, "add missing keys to a range that has keys; those keep their values")

@@ -16,8 +16,9 @@ import (
 type series struct{ stem, extension string }
 
 var (
-	claims      = series{"writer", ""}
-	checkpoints = series{"unfinished", ".json"}
+	claims       = series{"writer", ""}
+	streamClaims = series{"streamer", ""} // a backup beside a stream does not stop it
+	checkpoints  = series{"unfinished", ".json"}
 )
 
 func (s series) name(number int) string {
@@ -88,8 +89,8 @@ type claim struct {
 	text   string
 }
 
-func newClaim(ctx context.Context, t target.Target, sizes map[string]int64) (*claim, error) {
-	c := &claim{target: t, slot: claims.newest(sizes), text: rand.Text() + claimSuffix}
+func newClaim(ctx context.Context, t target.Target, of series, sizes map[string]int64) (*claim, error) {
+	c := &claim{target: t, slot: of.newest(sizes), text: rand.Text() + claimSuffix}
 	if err := c.slot.put(ctx, t, []byte(c.text)); err != nil {
 		return nil, err
 	}
@@ -102,6 +103,8 @@ func (c *claim) check(ctx context.Context) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s has lost its files during the backup: check that its disk is mounted (%w)", c.target, err)
+	case err == nil && text != c.text && c.slot.series == streamClaims:
+		return fmt.Errorf("%w %s", ErrSuperseded, c.target)
 	case err == nil && text != c.text:
 		return fmt.Errorf("a newer kring backup has taken over %s", c.target)
 	}

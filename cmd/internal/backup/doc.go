@@ -25,6 +25,16 @@
 // Nodes of older releases have no marks. For them, the epoch must be unchanged, and some node must have run all the time.
 // A backup builds on earlier files only if every partition has such a proof (base.go).
 //
+// # Streams
+//
+// A stream takes exact positions, a cut, every second, and saves the logs up to them as a segment (stream_step.go). It takes
+// backups beside that. The moment of each is one of its cuts, and its manifest names the folder of the segments that follow. So
+// a restore of any cut is a backup and the segments after it (restore_stream.go). Marks prove that each page continues the
+// one before. If they cannot, a backup begins a new period.
+//
+// A standby could follow a target: it lists the last folder for new segments, and the markers for a new folder. Each record is
+// the whole state of its key, so it may apply a segment twice. It is at a cut after each segment that is not partial.
+//
 // # Files
 //
 //	backup-TIME.json   the manifest, written last: the positions, and all data files that this backup needs, in order
@@ -32,9 +42,12 @@
 //	data-RANDOM.age    the same, with each frame encrypted as an age message of its own
 //	unfinished.json    the checkpoint: a manifest without a moment
 //	writer             a random name of the run that may write; a newer run takes over
+//	streamer           the same for a stream
+//	stream/FOLDER/NUMBER-AFTER-MOMENT  a segment (segment.go); FOLDER has a marker (folder.go)
 //
-// Only the last two are ever overwritten. If the target refuses that, they continue as unfinished-1.json, writer-1 and so
-// on. markers.go describes the empty files with which restores and checks inform later runs.
+// Only unfinished.json, writer and streamer are ever overwritten. If the target refuses that, they continue as
+// unfinished-1.json, writer-1 and so on. markers.go describes the empty files with which restores and checks inform
+// later runs.
 //
 // A page is a BackupRecords of backup.proto. A manifest has checksums of itself, of each data file and of its index. The
 // index has those of the pages. All checksums are of the stored bytes, so that no secret key is needed to check them.

@@ -56,6 +56,7 @@ type manifest struct {
 	PublicKeys []string   `json:"public_keys,omitempty"` // to which it is encrypted, sorted
 	Settings   []byte     `json:"settings,omitempty"`    // savedSettings, stored like a page
 	HasTokens  bool       `json:"has_tokens,omitempty"`  // in Settings
+	Stream     string     `json:"stream,omitempty"`      // the folder of the segments that continue it
 }
 
 func (m *manifest) encrypted() bool { return len(m.PublicKeys) > 0 }
@@ -169,6 +170,9 @@ func decodeManifest(name string, b []byte) (*manifest, error) {
 		return !dataName.MatchString(f.Name) || f.IndexBytes <= 0 || f.IndexBytes > f.Bytes || f.Bytes > maxFileBytes
 	}) {
 		return nil, damaged(name, "its partitions or files are out of range")
+	}
+	if m.Stream != "" && !folderID.MatchString(m.Stream) {
+		return nil, damaged(name, "the folder of its stream is not valid")
 	}
 	if m.encrypted() != (e.Format == encryptedFormat) {
 		return nil, damaged(name, "its format is wrong")

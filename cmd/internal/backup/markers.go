@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
@@ -14,6 +15,7 @@ import (
 //	damaged-FILE                        a check has found FILE damaged
 //	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
 //	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
+//	stream-FOLDER-PARENT-COUNT          the segments in FOLDER continue the first COUNT of PARENT
 //
 // Times are Unix milliseconds. WHERE is a hash of a cluster's ID, and RANGE one of a prefix.
 const (
@@ -47,10 +49,11 @@ func secondLook(check func() error) error {
 	return check()
 }
 
-// markDamage keeps later backups from building on the file that err names. It does nothing if err is no damage.
+// markDamage keeps later backups from building on the file that err names. It does nothing if err is no damage, or
+// is about a segment or a temporary file.
 func markDamage(ctx context.Context, t target.Target, o Common, err error) {
 	var d *damage
-	if !errors.As(err, &d) {
+	if !errors.As(err, &d) || strings.Contains(d.file, "/") {
 		return
 	}
 	if err := t.Put(ctx, damagedPrefix+d.file, nil); err != nil {

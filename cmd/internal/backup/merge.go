@@ -15,14 +15,30 @@ type cursor func() (*record, error)
 // walk calls visit for each key that a partition had at the moment, in order. It holds one page of each scan in memory,
 // and the last change of each key in the log.
 func (r *reader) walk(ctx context.Context, partition int, visit func(*record) error) error {
-	next := cursor(func() (*record, error) { return nil, nil })
+	next := cursorOf(nil)
 	for _, l := range r.layers[partition] {
 		changes, err := r.changes(ctx, l.log)
 		if err != nil {
 			return err
 		}
-		next = withChanges(r.withValues(r.pages(ctx, l.scan), next), changes)
+		next = withChanges(r.withValues(r.pages(ctx, l.scan), next), cursorOf(changes))
 	}
+	if r.spool != nil {
+		next = withChanges(next, r.spool.changes(partition, r.prefix))
+	}
+	return next.each(visit)
+}
+
+func cursorOf(sorted []*record) cursor {
+	return func() (rec *record, _ error) {
+		if len(sorted) > 0 {
+			rec, sorted = sorted[0], sorted[1:]
+		}
+		return rec, nil
+	}
+}
+
+func (next cursor) each(visit func(*record) error) error {
 	for {
 		rec, err := next()
 		if err != nil || rec == nil {
@@ -34,13 +50,17 @@ func (r *reader) walk(ctx context.Context, partition int, visit func(*record) er
 	}
 }
 
-// pages returns the records of some pages that have the prefix.
 func (r *reader) pages(ctx context.Context, pages []*page) cursor {
+	return recordsOf(pages, r.prefix, func(p *page) ([]record, error) { return r.read(ctx, p) })
+}
+
+// recordsOf returns the records of some pages that have a prefix.
+func recordsOf(pages []*page, prefix []byte, read func(*page) ([]record, error)) cursor {
 	var records []record
 	return func() (_ *record, err error) {
 		for len(records) > 0 || len(pages) > 0 {
 			if len(records) == 0 {
-				if records, err = r.read(ctx, pages[0]); err != nil {
+				if records, err = read(pages[0]); err != nil {
 					return nil, err
 				}
 				pages = pages[1:]
@@ -48,7 +68,7 @@ func (r *reader) pages(ctx context.Context, pages []*page) cursor {
 			}
 			rec := &records[0]
 			records = records[1:]
-			if bytes.HasPrefix(rec.Key, r.prefix) {
+			if bytes.HasPrefix(rec.Key, prefix) {
 				return rec, nil
 			}
 		}
@@ -94,27 +114,40 @@ func (r *reader) withValues(scan, before cursor) cursor {
 	}
 }
 
-// withChanges applies sorted changes to a state.
-func withChanges(state cursor, changes []*record) cursor {
-	var ahead *record // of state, not returned yet
-	return func() (rec *record, err error) {
+// withChanges applies changes to a state.
+func withChanges(state, changes cursor) cursor {
+	next := overlaid(state, changes)
+	return func() (*record, error) {
 		for {
-			if ahead == nil {
-				if ahead, err = state(); err != nil {
-					return nil, err
-				}
-			}
-			if len(changes) == 0 || ahead != nil && bytes.Compare(ahead.Key, changes[0].Key) < 0 {
-				rec, ahead = ahead, nil
-				return rec, nil
-			}
-			rec, changes = changes[0], changes[1:]
-			if bytes.Equal(ahead.GetKey(), rec.Key) {
-				ahead = nil
-			}
-			if rec.Kind != kringv1.BackupRecord_KIND_DELETED {
-				return rec, nil
+			if rec, err := next(); err != nil || rec.GetKind() != kringv1.BackupRecord_KIND_DELETED {
+				return rec, err
 			}
 		}
+	}
+}
+
+// overlaid merges two cursors. If both have a key, it returns the record of newer.
+func overlaid(older, newer cursor) cursor {
+	var old, change *record // not returned yet
+	return func() (rec *record, err error) {
+		if old == nil {
+			if old, err = older(); err != nil {
+				return nil, err
+			}
+		}
+		if change == nil {
+			if change, err = newer(); err != nil {
+				return nil, err
+			}
+		}
+		if change == nil || old != nil && bytes.Compare(old.Key, change.Key) < 0 {
+			rec, old = old, nil
+			return rec, nil
+		}
+		if old != nil && bytes.Equal(old.Key, change.Key) {
+			old = nil
+		}
+		rec, change = change, nil
+		return rec, nil
 	}
 }

@@ -78,12 +78,20 @@ func (m *memory) Get(_ context.Context, name string, offset, length int64) ([]by
 	return b[min(offset, int64(len(b))):min(offset+length, int64(len(b)))], m.pass()
 }
 
-func (m *memory) List(context.Context) (map[string]int64, error) {
+func (m *memory) List(context.Context) (map[string]int64, error) { return m.list("") }
+
+func (m *memory) ListFolder(_ context.Context, folder string) (map[string]int64, error) {
+	return m.list(folder + "/")
+}
+
+func (m *memory) list(prefix string) (map[string]int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	sizes := map[string]int64{}
 	for name, b := range m.files {
-		sizes[name] = int64(len(b))
+		if name, ok := strings.CutPrefix(name, prefix); ok && !strings.Contains(name, "/") {
+			sizes[name] = int64(len(b))
+		}
 	}
 	return sizes, m.pass()
 }
@@ -110,6 +118,7 @@ type model struct {
 	moments  map[int64]map[string]string // the state at each exact position
 	notes    map[string]*kringv1.RestoreNote
 	newest   int64  // backup in the coordinators' notes
+	streamed int64  // the moment of the stream in those notes
 	between  func() // runs before each call of a backup, and before keys are restored
 	pages    int    // of keys
 	restored int    // records
@@ -126,6 +135,7 @@ type modelLog struct {
 type modelEntry struct {
 	seq         uint64
 	fingerprint uint64
+	epoch       uint64
 	*record     // nil: a no-op
 }
 
@@ -168,15 +178,17 @@ func (m *model) failOver() {
 }
 
 func (m *model) append(l *modelLog, r *record) {
-	l.entries = append(l.entries, modelEntry{l.last() + 1, m.random.Uint64() | 1, r})
+	l.entries = append(l.entries, modelEntry{l.last() + 1, m.random.Uint64() | 1, m.epoch, r})
 }
 
-// fingerprint returns 0 for an entry that the log does not hold.
-func (l *modelLog) fingerprint(seq uint64) uint64 {
+func (l *modelLog) fingerprint(seq uint64) uint64 { return l.entry(seq).fingerprint }
+
+// entry returns the zero value for an entry that the log does not hold.
+func (l *modelLog) entry(seq uint64) modelEntry {
 	if i := slices.IndexFunc(l.entries, func(e modelEntry) bool { return e.seq == seq }); i >= 0 && seq > l.trim {
-		return l.entries[i].fingerprint
+		return l.entries[i]
 	}
-	return 0
+	return modelEntry{}
 }
 
 // proves follows the rule of node/backup_mark.go.
@@ -331,6 +343,41 @@ func (m *model) ReadPage(_ context.Context, req *kringv1.ReadPageRequest) (resp 
 	return resp, errors.Join(err, m.pass())
 }
 
+func (m *model) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
+	return m.Positions(ctx, true)
+}
+
+// ReadLogs answers some of the ranges, with at most three entries each.
+func (m *model) ReadLogs(_ context.Context, req *kringv1.ReadLogsRequest) (_ *kringv1.LogPages, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.between()
+	resp := new(kringv1.LogPages)
+	for i, r := range req.Ranges {
+		l := &m.logs[r.Partition]
+		page := &kringv1.LogPage{Partition: r.Partition, Since: r.Since, Seq: min(r.Since+3, r.Until, l.last()), Run: m.run}
+		switch {
+		case l.last() < r.MarkSeq || page.Seq == r.Since && r.Since < r.Until:
+			return nil, errCut // a real gateway waits for that entry
+		case i > 0 && m.random.IntN(3) == 0:
+			continue
+		case page.Seq > r.Since:
+			page.Fingerprint, page.Trimmed = l.fingerprint(page.Seq), r.Since < l.trim
+		}
+		marked := l.entry(r.MarkSeq)
+		page.MarkFingerprint, page.MarkEpoch = marked.fingerprint, marked.epoch
+		var records kringv1.BackupRecords
+		for _, e := range l.changes(r.Since, page.Seq) {
+			records.Records = append(records.Records, e.record)
+		}
+		if page.Records, err = records.MarshalVT(); err != nil {
+			return nil, err
+		}
+		resp.Pages = append(resp.Pages, page)
+	}
+	return resp, m.pass()
+}
+
 func (m *model) Note(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -342,7 +389,7 @@ func (m *model) Note(_ context.Context, req *kringv1.NoteBackupRequest) (*kringv
 	case req.Restore != nil:
 		m.notes[string(req.Restore.ToPrefix)] = req.Restore
 	}
-	m.newest = max(m.newest, req.BackupUnixMillis)
+	m.newest, m.streamed = max(m.newest, req.BackupUnixMillis), max(m.streamed, req.StreamUnixMillis)
 	return &kringv1.BackupNotes{ClusterId: m.id, NewestUnixMillis: m.newest, Restores: slices.Collect(maps.Values(m.notes))}, nil
 }
 

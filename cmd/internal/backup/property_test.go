@@ -29,13 +29,17 @@ type history struct {
 	keys      map[time.Time]map[string]string
 	faults    int // that may still hit the present command
 	restores  int // that have ended without an error
+
+	stream *streamer   // nil: none runs
+	saved  []time.Time // moments that a stream has reported as saved
 }
 
 // TestExitZeroMeansTheKeys checks the two promises of the package. If Take returns no error, its backup restores to the
-// cluster's keys at its moment. If Restore returns no error, the range has the backup's keys.
+// cluster's keys at its moment. If Restore returns no error, the range has the backup's keys. If a stream has saved a
+// moment, that moment restores to the cluster's keys until it is pruned.
 func TestExitZeroMeansTheKeys(t *testing.T) {
 	public, secret := testKeys(t)
-	var increments, restores int
+	var increments, restores, streamed int
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{t: t, c: newModel("source", 3, seed), to: newMemory(), take: taking(), common: quiet, keys: map[time.Time]map[string]string{}}
@@ -46,18 +50,21 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 			h.c.churn(60)
 			h.snapshots = []disks{h.c.snapshot()}
 			steps := []func(){h.backUp, h.backUp, h.backUp, h.restore, h.restore, h.prune, h.event, h.event, h.event, h.event, h.event}
-			for range 50 {
+			if !h.c.noMarks {
+				steps = append(steps, h.streamOn, h.streamOn, h.streamOn, h.streamOn, h.streamOn)
+			}
+			for range len(steps) * 9 / 2 {
 				steps[h.c.random.IntN(len(steps))]()
 			}
 			h.checkTarget()
 			for _, taken := range h.taken {
 				increments += min(taken.m.Increments, 1)
 			}
-			restores += h.restores
+			restores, streamed = restores+h.restores, streamed+h.checkPeriods()
 		})
 	}
 	if *seedCount > 10 {
-		require.Greater(t, min(increments, restores), int(*seedCount), "the histories must not avoid the risk")
+		require.Greater(t, min(increments, restores, streamed), int(*seedCount), "the histories must not avoid the risk")
 	}
 }
 
@@ -145,7 +152,84 @@ func (h *history) backUp() {
 		return
 	}
 	h.taken, h.keys[taken.Moment] = append(h.taken, taken), h.c.moments[taken.Moment.UnixMilli()]
-	require.Equal(h.t, h.keys[taken.Moment], h.read(time.Time{}), "the newest backup, of %s", taken.Moment)
+	var newest time.Time
+	periods, err := Periods(h.t.Context(), h.to, quiet, false)
+	require.NoError(h.t, err)
+	if slices.ContainsFunc(periods, func(p Period) bool { return p.To.After(taken.Moment) }) { // the clock has jumped within the past
+		newest = taken.Moment
+	}
+	require.Equal(h.t, h.keys[taken.Moment], h.read(newest), "the newest backup, of %s", taken.Moment)
+}
+
+// streamOn lets the stream take some steps. It starts one if none runs.
+func (h *history) streamOn() {
+	ctx, o := h.t.Context(), streaming()
+	o.TakeOptions = h.take
+	if h.chance(4) {
+		o.Keep = h.retention()
+	}
+	if h.chance(4) {
+		h.stream = nil // it is killed
+	}
+	ok := h.disturbed(2, func() (err error) {
+		if h.stream == nil {
+			if h.stream, err = openStream(ctx, h.c, h.to, o); err != nil {
+				return err
+			}
+		}
+		for range 4 {
+			s := h.stream
+			if s.tip == nil || h.chance(8) {
+				if err := s.endPeriod(s.takeBackup(ctx)); err != nil {
+					return err
+				}
+				continue
+			}
+			at, err := s.step(ctx, h.chance(2))
+			if err == nil && s.tip.written == at.UnixMillis {
+				h.saved = append(h.saved, timeOf(at.UnixMillis))
+			}
+			if err := s.endPeriod(err); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if !ok {
+		h.stream = nil
+	}
+}
+
+// checkPeriods restores the saved moments that are in a period, and returns their number.
+func (h *history) checkPeriods() (checked int) {
+	periods, err := Periods(h.t.Context(), h.to, h.common, true)
+	require.NoError(h.t, err)
+	for _, p := range periods {
+		require.Empty(h.t, p.Problem)
+	}
+	for _, moment := range h.saved {
+		if !slices.ContainsFunc(periods, func(p Period) bool { return !moment.Before(p.From) && !moment.After(p.To) }) {
+			continue
+		}
+		into, o := newModel("source", 1, 1), restoringAll()
+		o.Common, o.At, o.batchKeys = h.common, moment, 0
+		result, err := Restore(h.t.Context(), into, h.to, o)
+		if err != nil {
+			require.ErrorContains(h.t, err, "a clock was wrong")
+			continue
+		}
+		require.Equal(h.t, h.keysAt(result.Moment), into.values(), "at %s", moment)
+		if result.Moment.Equal(moment) {
+			checked++
+		}
+	}
+	return checked
+}
+
+// keysAt returns the keys at the last cut up to a moment. A stream also restores the moments between two cuts without changes.
+func (h *history) keysAt(moment time.Time) map[string]string {
+	cuts := slices.DeleteFunc(slices.Collect(maps.Keys(h.c.moments)), func(cut int64) bool { return cut > moment.UnixMilli() })
+	return h.c.moments[slices.Max(cuts)]
 }
 
 // read restores a backup into an empty cluster.
@@ -169,13 +253,16 @@ func (h *history) restore() {
 		o.At = time.Time{}
 		o.Overwrite = !slices.Equal(note.Options, (&restoring{RestoreOptions: RestoreOptions{Prefix: o.Prefix}}).hash())
 	}
+	if !o.At.IsZero() && len(h.saved) > 0 && h.chance(2) {
+		o.At = h.saved[len(h.saved)-1]
+	}
 	var result *Restored
 	if !h.disturbed(0, func() (err error) { result, err = Restore(h.t.Context(), h.c, h.to, o); return err }) {
 		return
 	}
 	h.restores++
 	have := h.c.values()
-	for key, value := range below(h.c.moments[result.Moment.UnixMilli()], "a/") {
+	for key, value := range below(h.keysAt(result.Moment), "a/") {
 		require.Contains(h.t, have, key)
 		if o.Overwrite {
 			require.Equal(h.t, value, have[key], key)

@@ -30,6 +30,7 @@ type pruner struct {
 	target target.Target
 	notes  func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
 	own    *writer                              // of the backup that this process has just completed; nil: none
+	keep   Retention                            // zero: every backup keeps its segments
 	strict bool                                 // a backup that must stay is an error
 
 	catalog *catalog
@@ -44,6 +45,7 @@ func Prune(ctx context.Context, c Cluster, t target.Target, o Common, keep Reten
 		return new(Pruned), errors.New("no rule says which backups stay")
 	}
 	p := newPruner(ctx, c, t, o, dryRun)
+	p.keep = keep
 	return &p.result, p.run(ctx, keep.doomed)
 }
 
@@ -85,7 +87,7 @@ func DeleteUnfinished(ctx context.Context, t target.Target, o Common, dryRun boo
 func (p *pruner) stopBackup(ctx context.Context) (err error) {
 	p.stopped = true
 	if !p.result.DryRun {
-		_, err = newClaim(ctx, p.target, p.catalog.sizes)
+		_, err = newClaim(ctx, p.target, claims, p.catalog.sizes)
 	}
 	return err
 }
@@ -154,8 +156,8 @@ func (p *pruner) plan(ctx context.Context, choose func([]*Info) ([]*Info, error)
 	}
 }
 
-// spareLastCopies removes the backups with the newest tokens and settings from doomed. An operator who names such a backup
-// may delete it.
+// spareLastCopies removes the backups with the newest tokens, settings and stream from doomed. An operator who names such a
+// backup may delete it.
 func (p *pruner) spareLastCopies(doomed []*Info) []*Info {
 	last := lastCopies(p.catalog.backups)
 	return slices.DeleteFunc(doomed, func(info *Info) bool {
@@ -181,7 +183,7 @@ func (p *pruner) spareUsed(doomed []*Info) (free []*Info, err error) {
 	}
 	all := pins(p.catalog.sizes)
 	for _, info := range doomed {
-		switch reason := usedBy(info.Moment.UnixMilli(), notes, all); {
+		switch reason := p.catalog.usedBy(info.Moment.UnixMilli(), notes, all); {
 		case reason == "":
 			free = append(free, info)
 		case p.strict:
@@ -194,8 +196,11 @@ func (p *pruner) spareUsed(doomed []*Info) (free []*Info, err error) {
 }
 
 // usedBy says which restore needs the backup of a moment; empty: none. For the cluster that has answered, its notes decide.
-func usedBy(moment int64, notes *kringv1.BackupNotes, all []pin) string {
-	if slices.ContainsFunc(notes.GetRestores(), func(r *kringv1.RestoreNote) bool { return r.GetMomentUnixMillis() == moment }) {
+func (c *catalog) usedBy(moment int64, notes *kringv1.BackupNotes, all []pin) string {
+	needs := func(r *kringv1.RestoreNote) bool {
+		return c.backupFor(timeOf(r.GetMomentUnixMillis())).UnixMilli() == moment
+	}
+	if slices.ContainsFunc(notes.GetRestores(), needs) {
 		return "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
 	}
 	for _, pin := range all {

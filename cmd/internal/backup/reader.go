@@ -24,6 +24,7 @@ type reader struct {
 	prefix []byte
 	unpack unpacker
 	layers [][]layer // of each partition, oldest first
+	spool  *spool    // the changes after the backup; nil: none
 	blocks *otter.Cache[block, []byte]
 }
 

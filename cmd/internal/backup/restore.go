@@ -19,7 +19,7 @@ import (
 // RestoreOptions are the options of Restore.
 type RestoreOptions struct {
 	Common
-	At        time.Time // use the newest backup up to this time; zero: that of an unfinished restore, or the newest
+	At        time.Time // use the newest moment up to this time; zero: that of an unfinished restore, or the newest
 	Prefix    []byte    // of the keys in the backup
 	ToPrefix  []byte    // replaces Prefix
 	Merge     bool      // the cluster may have keys with ToPrefix
@@ -34,7 +34,7 @@ type RestoreOptions struct {
 	NoKeys   bool    // restore only those
 	Control  Control // needed for Settings and Tokens
 
-	batchKeys int // 0: the constant
+	batchKeys, spoolBytes int // 0: the constants
 }
 
 // Restored says what one run has done, or would do.
@@ -65,7 +65,9 @@ type restoring struct {
 	id       string // of the cluster
 	target   target.Target
 	catalog  *catalog
-	m        *manifest
+	point    point
+	m        *manifest      // of the point's backup
+	spool    *spool         // nil: the point has no segments
 	settings *savedSettings // nil: the backup has none
 	reader   *reader
 	resumes  bool
@@ -79,14 +81,15 @@ type restoring struct {
 func Restore(ctx context.Context, c Cluster, t target.Target, o RestoreOptions) (*Restored, error) {
 	r := &restoring{RestoreOptions: o, cluster: c, target: t}
 	counts, err := r.prepare(ctx)
+	defer r.closeSpool()
 	if err != nil {
 		r.giveUp(ctx)
-		if errors.Is(err, ErrDamaged) {
+		if errors.Is(err, ErrDamaged) && !errors.As(err, new(*interruption)) {
 			err = fmt.Errorf("%w\n'kring backup verify' shows which backups are intact; --at selects one", err)
 		}
 		return nil, fmt.Errorf("%w\nThis run has written no keys", err)
 	}
-	result := &Restored{Moment: r.m.Moment, DryRun: r.DryRun, Target: t.String()}
+	result := &Restored{Moment: r.point.moment, DryRun: r.DryRun, Target: t.String()}
 	if !r.NoKeys {
 		if err := r.load(ctx, counts, result); err != nil {
 			return nil, err
@@ -121,7 +124,7 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 	case err != nil:
 		return nil, err
 	case sum(counts) == 0:
-		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", Stamp(r.m.Moment), withPrefix(r.Prefix))
+		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", Stamp(r.point.moment), withPrefix(r.Prefix))
 	case raise && r.DryRun:
 		r.Say("the restore would first raise the versions of this cluster")
 	case raise:
@@ -133,7 +136,7 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 	return counts, nil
 }
 
-// open chooses the backup, and reads its manifest.
+// open chooses the moment, and reads the manifest of its backup.
 func (r *restoring) open(ctx context.Context) (err error) {
 	near := r.At
 	if near.IsZero() {
@@ -142,8 +145,7 @@ func (r *restoring) open(ctx context.Context) (err error) {
 	if r.catalog, err = readCatalog(ctx, r.target, r.Common, near); err != nil {
 		return err
 	}
-	moment, err := r.catalog.choose(r.At, r.Common)
-	if err != nil {
+	if r.point, err = r.catalog.locate(ctx, r.At, r.Common); err != nil {
 		return err
 	}
 	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
@@ -152,16 +154,16 @@ func (r *restoring) open(ctx context.Context) (err error) {
 	}
 	r.id = notes.GetClusterId()
 	if !r.NoKeys {
-		if moment, err = r.resume(ctx, notes, moment); err != nil {
+		if err := r.resume(ctx, notes); err != nil {
 			return err
 		}
 	}
-	if r.m, err = readManifest(ctx, r.target, manifestName(moment)); err != nil {
+	if r.m, err = readManifest(ctx, r.target, manifestName(r.point.backup)); err != nil {
 		return err
 	}
 	r.first = min(r.first, len(r.m.Partitions))
 	if !r.m.encrypted() && !r.SecretKeys.Empty() {
-		r.Say(fmt.Sprintf("the backup of %s is not encrypted", Stamp(moment)))
+		r.Say(fmt.Sprintf("the backup of %s is not encrypted", Stamp(r.point.moment)))
 	}
 	r.settings, err = r.checkSettings(ctx, r.m)
 	return err
@@ -175,8 +177,11 @@ func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
 	if err := r.m.checkListing(sizes); err != nil {
 		return nil, err
 	}
+	if err := r.readSegments(ctx); err != nil {
+		return nil, err
+	}
 	err = secondLook(func() (err error) {
-		if r.reader, err = newReader(ctx, r.target, r.m, r.Prefix, r.Common); err == nil {
+		if r.reader, err = r.newReader(ctx, r.Prefix); err == nil {
 			counts, err = r.reader.count(ctx, r.Common, r.checkKey)
 		}
 		return err
@@ -187,39 +192,42 @@ func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
 	return counts, err
 }
 
-// resume continues an unfinished restore with the same options, and returns its moment. Otherwise it checks that the
-// range may be written, and returns chosen.
-func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes, chosen time.Time) (time.Time, error) {
+// resume continues an unfinished restore with the same options, at its moment. Otherwise it checks that the range may be
+// written.
+func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes) error {
 	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
 	if err != nil || !occupied { // whatever an earlier run has written is gone
-		return chosen, err
+		return err
 	}
 	for _, n := range notes.GetRestores() {
 		if !bytes.Equal(n.GetToPrefix(), r.ToPrefix) {
 			continue
 		}
 		moment := time.UnixMilli(n.GetMomentUnixMillis())
+		earlier, found, err := r.locateExactly(ctx, moment)
 		var advice string
 		switch {
-		case !listed(r.catalog.sizes, manifestName(moment)):
+		case err != nil:
+			return err
+		case !found:
 			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
 		case !bytes.Equal(n.GetOptions(), r.hash()):
 			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
-		case !r.At.IsZero() && !moment.Equal(chosen):
+		case !r.At.IsZero() && !moment.Equal(r.point.moment):
 			advice = "resume it with --at " + Stamp(moment)
 		}
 		if advice != "" {
-			return chosen, fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s, or run "+
+			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s, or run "+
 				"'kring restore --abandon --to-prefix %q'", Stamp(moment), advice, r.ToPrefix)
 		}
-		r.resumes, r.first = true, int(n.GetDone())
+		r.point, r.resumes, r.first = earlier, true, int(n.GetDone())
 		r.Say(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", Stamp(moment), n.GetDone(), n.GetPartitions()))
-		return moment, nil
+		return nil
 	}
 	if r.Merge {
-		return chosen, nil
+		return nil
 	}
-	return chosen, fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, and "+
+	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, and "+
 		"--to-prefix restores beside them", withPrefix(r.ToPrefix))
 }
 

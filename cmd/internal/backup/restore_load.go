@@ -68,7 +68,7 @@ func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) 
 func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
 	l := &loader{restoring: r, total: sum(counts), restored: make([]bool, len(counts)), result: *result}
 	if r.ExtendTTL {
-		l.age = uint64(max(time.Since(r.m.Moment).Milliseconds(), 0))
+		l.age = uint64(max(time.Since(r.point.moment).Milliseconds(), 0))
 	}
 	return l
 }

@@ -60,7 +60,7 @@ func (r *restoring) giveUp(ctx context.Context) {
 
 func (r *restoring) note(ctx context.Context, done int, finished bool) error {
 	_, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{Forget: finished, Restore: &kringv1.RestoreNote{
-		ToPrefix: r.ToPrefix, Options: r.hash(), MomentUnixMillis: r.m.Moment.UnixMilli(), Done: uint32(done), Partitions: uint32(len(r.m.Partitions)),
+		ToPrefix: r.ToPrefix, Options: r.hash(), MomentUnixMillis: r.point.moment.UnixMilli(), Done: uint32(done), Partitions: uint32(len(r.m.Partitions)),
 	}})
 	return err
 }

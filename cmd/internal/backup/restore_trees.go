@@ -59,7 +59,7 @@ func (l *loader) plant(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	pages, err := newReader(ctx, l.target, l.m, []byte(ownkeys.Pages), l.Common)
+	pages, err := l.newReader(ctx, []byte(ownkeys.Pages))
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (l *loader) plant(ctx context.Context) error {
 
 // readAnchors returns the trees that their anchors confirm, with their marks.
 func (l *loader) readAnchors(ctx context.Context) (map[tree.Name]*sapling, error) {
-	anchors, err := newReader(ctx, l.target, l.m, []byte(ownkeys.Anchors), l.Common)
+	anchors, err := l.newReader(ctx, []byte(ownkeys.Anchors))
 	if err != nil {
 		return nil, err
 	}

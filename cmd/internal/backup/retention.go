@@ -27,12 +27,15 @@ func (r Retention) doomed(backups []*Info) ([]*Info, error) {
 	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return kept[i] }), nil
 }
 
-// lastCopies returns the backups that have the newest tokens and the newest settings, with the name of what they have.
+// lastCopies returns the backups that have the newest tokens, settings and stream, with the name of what they have.
 // A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
 // manifest alone, so damaged data files do not matter.
 func lastCopies(backups []*Info) map[*Info]string {
-	var tokens, settings *Info
+	var tokens, settings, stream *Info
 	for _, info := range backups {
+		if info.m != nil && info.m.Stream != "" {
+			stream = info
+		}
 		if info.m == nil || info.m.Settings == nil {
 			continue
 		}
@@ -42,6 +45,7 @@ func lastCopies(backups []*Info) map[*Info]string {
 		}
 	}
 	last := map[*Info]string{settings: "settings"}
+	last[stream] = "stream"
 	last[tokens] = "tokens"
 	delete(last, nil)
 	return last

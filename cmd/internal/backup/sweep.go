@@ -19,7 +19,10 @@ func (p *pruner) sweep(ctx context.Context, deleted []*Info) error {
 	if err != nil {
 		return err
 	}
-	var refused error
+	refused := p.sweepStream(ctx, deleted)
+	if refused != nil && !errors.Is(refused, target.ErrRefused) {
+		return refused
+	}
 	for _, name := range append(garbage, p.unusedMarkers(garbage)...) {
 		switch err := p.delete(ctx, name); {
 		case errors.Is(err, target.ErrRefused):

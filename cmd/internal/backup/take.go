@@ -27,6 +27,7 @@ type TakeOptions struct {
 	// OnEmpty is called, maybe twice, if the target has no backup. An error ends the run. It may be nil.
 	OnEmpty func(cluster string) error
 
+	stream    *streamBackup // nil: the backup is not of a stream
 	fileBytes int           // 0: the constant
 	round     time.Duration // 0: roundTime
 }
@@ -64,10 +65,14 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 		err = r.addSettings(ctx, w.m)
 	}
 	if err == nil {
+		w.m.Stream = o.stream.folderID()
 		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe backup is not complete. Run the same command again to resume it", err)
+	}
+	if o.stream != nil {
+		o.stream.complete(ctx, w.m)
 	}
 	if all := moments(before.sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > clockSlack {
 		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
@@ -121,9 +126,9 @@ func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
 		r.Say(fmt.Sprintf("old backups stay for now: %v", err))
 	}
 	w := &writer{target: r.target, keys: r.PublicKeys, limit: cmp.Or(r.fileBytes, fileBytes), flushed: time.Now()}
-	w.claim, err = newClaim(ctx, r.target, backups.sizes)
+	w.claim, err = newClaim(ctx, r.target, claims, backups.sizes)
 	if errors.Is(err, target.ErrFull) && deletePartialFiles(ctx, r.target, backups.sizes) == nil {
-		w.claim, err = newClaim(ctx, r.target, backups.sizes)
+		w.claim, err = newClaim(ctx, r.target, claims, backups.sizes)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -190,7 +195,7 @@ func (r *taker) prune(ctx context.Context, finished *writer) error {
 	if r.Keep.KeepsAll() {
 		return nil
 	}
-	p := &pruner{Common: r.Common, target: r.target, notes: r.notes, own: finished}
+	p := &pruner{Common: r.Common, target: r.target, notes: r.notes, own: finished, keep: r.Keep}
 	if finished == nil {
 		p.Say = func(string) {}
 	}

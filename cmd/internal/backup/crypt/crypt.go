@@ -140,6 +140,16 @@ func (k SecretKeys) Decrypt(message []byte) ([]byte, error) {
 // IsEncrypted reports whether data begins like an age message.
 func IsEncrypted(data []byte) bool { return bytes.HasPrefix(data, []byte(header)) }
 
+// NewKeys returns a new pair of keys that exists only in memory.
+func NewKeys() (PublicKeys, SecretKeys, error) {
+	identity, err := age.GenerateX25519Identity()
+	if err != nil {
+		return PublicKeys{}, SecretKeys{}, err
+	}
+	public := PublicKeys{[]age.Recipient{identity.Recipient()}, []string{identity.Recipient().String()}}
+	return public, SecretKeys{[]age.Identity{identity}}, nil
+}
+
 // NewKey returns the content of a file with a new secret key, and its public key.
 func NewKey() (file []byte, public string, err error) {
 	identity, err := age.GenerateX25519Identity()

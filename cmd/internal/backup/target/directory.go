@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"syscall"
 )
@@ -18,8 +19,13 @@ type directory string
 
 func (d directory) String() string { return string(d) }
 
+func (d directory) folder(name string) directory { return directory(filepath.Join(string(d), name)) }
+
 func (d directory) Put(_ context.Context, name string, data []byte) error {
-	err := d.put(name, data)
+	return explainPut(d.folder(path.Dir(name)).put(path.Base(name), data))
+}
+
+func explainPut(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return full(err)
 	}
@@ -123,8 +129,20 @@ func (d directory) List(context.Context) (map[string]int64, error) {
 	return sizes, nil
 }
 
+func (d directory) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
+	return d.folder(folder).List(ctx)
+}
+
+// Delete also removes the file's folder if that is empty then, as S3 does.
 func (d directory) Delete(_ context.Context, name string) error {
-	if err := os.Remove(filepath.Join(string(d), name)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(string(d), name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return refusal(err)
+	}
+	if path.Dir(name) == "." {
+		return nil
+	}
+	// "Not empty" is ErrExist.
+	if err := os.Remove(string(d.folder(path.Dir(name)))); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
 		return refusal(err)
 	}
 	return nil

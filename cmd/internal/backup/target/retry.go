@@ -38,6 +38,10 @@ func (p patient) List(ctx context.Context) (map[string]int64, error) {
 	return within(ctx, p, "list", p.Target.List)
 }
 
+func (p patient) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
+	return within(ctx, p, "list "+folder+" in", func(ctx context.Context) (map[string]int64, error) { return p.Target.ListFolder(ctx, folder) })
+}
+
 func (p patient) Delete(ctx context.Context, name string) error {
 	_, err := within(ctx, p, "delete "+name+" from", func(ctx context.Context) (any, error) { return nil, p.Target.Delete(ctx, name) })
 	return err

@@ -163,6 +163,14 @@ func (b *bucket) List(ctx context.Context) (map[string]int64, error) {
 	return sizes, err
 }
 
+func (b *bucket) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
+	prefix, err := b.key(ctx, folder+"/")
+	if err != nil {
+		return nil, err
+	}
+	return b.list(ctx, prefix)
+}
+
 func (b *bucket) list(ctx context.Context, prefix string) (sizes map[string]int64, _ error) {
 	err := b.call(func(c *minio.Core) error {
 		sizes = make(map[string]int64)

@@ -9,14 +9,16 @@ import (
 	"time"
 )
 
-// Target is a flat set of files. It is safe for concurrent use.
+// Target is a set of files. A name may begin with a folder, such as a/b/. It is safe for concurrent use.
 type Target interface {
 	// Put stores a file durably. Readers see the old file or the whole new one. The caller must not change data again.
 	Put(ctx context.Context, name string, data []byte) error
 	// Get reads at most length bytes from offset on; fewer if the file ends. Without the file, it returns fs.ErrNotExist.
 	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
-	// List returns the size of every file, or UnknownSize.
+	// List returns the size of every file outside of folders, or UnknownSize.
 	List(ctx context.Context) (map[string]int64, error)
+	// ListFolder is List for the files in a folder, such as a/b. Their names are without the folder.
+	ListFolder(ctx context.Context, folder string) (map[string]int64, error)
 	// Delete removes a file if it exists.
 	Delete(ctx context.Context, name string) error
 	// String returns the location. Equivalent spellings of a location give the same text.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target/s3test"
 )
 
 func TestDirectory(t *testing.T) {
@@ -47,7 +49,32 @@ func TestFileOfAnotherUser(t *testing.T) {
 
 // TestFileThatVanishes: the rename fails as it does after another backup has pruned the partial file.
 func TestFileThatVanishes(t *testing.T) {
-	require.ErrorContains(t, directory(t.TempDir()).Put(t.Context(), "missing/f", nil), "another kring backup")
+	require.ErrorContains(t, explainPut(directory(t.TempDir()).put("missing/f", nil)), "another kring backup")
+}
+
+func TestFolders(t *testing.T) {
+	ctx, dir := t.Context(), t.TempDir()
+	for name, value := range s3test.Start(t).Environment(t) {
+		t.Setenv(name, value)
+	}
+	for _, location := range []string{dir, "s3://" + s3test.Bucket + "/prefix"} {
+		d, err := Open(location, Options{Timeout: time.Minute})
+		require.NoError(t, err)
+		for _, name := range []string{"f", "a/b/1", "a/b/2", "a/bc/3"} {
+			require.NoError(t, d.Put(ctx, name, []byte(name)))
+		}
+		require.NoError(t, d.Delete(ctx, "a/b/1"))
+		require.NoError(t, d.Delete(ctx, "a/bc/3"))
+		sizes, err := d.List(ctx)
+		require.NoError(t, err)
+		require.Equal(t, map[string]int64{"f": 1}, sizes)
+		for folder, want := range map[string]map[string]int64{"a/b": {"2": 5}, "a/bc": {}} {
+			sizes, err = d.ListFolder(ctx, folder)
+			require.NoError(t, err)
+			require.Equal(t, want, sizes)
+		}
+	}
+	require.NoDirExists(t, filepath.Join(dir, "a", "bc"))
 }
 
 func TestOneBrokenEntryHidesNoOther(t *testing.T) {

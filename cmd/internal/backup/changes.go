@@ -1,0 +1,85 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/ownkeys"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// ChangesOptions are the options of Changes.
+type ChangesOptions struct {
+	Common
+	Prefix       []byte
+	Exact        bool // Prefix is a whole key
+	Since, Until time.Time
+}
+
+// Change is the last change of a key between two moments of a stream.
+type Change struct {
+	Before  time.Time // the last moment without it
+	Moment  time.Time // the first moment with it
+	Key     []byte    // valid only during the call
+	Deleted bool      // or expired
+}
+
+// Changes calls visit for the changes of some keys between two times, ordered by their moments. It says which parts of that
+// time the stream lacks. It returns the last moment that it has read.
+func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(Change) error) (time.Time, error) {
+	c, err := readCatalog(ctx, t, o.Common, time.Time{})
+	if err != nil {
+		return time.Time{}, err
+	}
+	bases := slices.DeleteFunc(c.streamingBases(), func(i *Info) bool { return i.Moment.After(o.Until) })
+	if len(bases) == 0 {
+		return time.Time{}, fmt.Errorf("%s has %w of 'kring backup --continuous' up to %s", t, ErrNoBackup, Stamp(o.Until))
+	}
+	reached := o.Since
+	for i, base := range bases {
+		if i+1 < len(bases) && !bases[i+1].Moment.After(o.Since) {
+			continue
+		}
+		if base.Moment.After(reached) && !sameCut(base.Moment, reached) {
+			o.Say(fmt.Sprintf("the changes between %s and %s are not in the stream", Stamp(reached), Stamp(base.Moment)))
+		}
+		r := replay{Common: o.Common, catalog: c, base: base.m, from: o.Since.UnixMilli() + 1}
+		r.ends = func(n segmentName) bool { return !n.partial && n.moment >= o.Until.UnixMilli() }
+		r.visit = func(n segmentName, pages []logPage) error { return o.visitPages(n, pages, visit) }
+		if err := r.run(ctx); err != nil {
+			return r.lastGood, err
+		}
+		if reached = latest(r.lastGood, o.Since); i+1 == len(bases) {
+			reached = r.lastGood
+		}
+	}
+	return reached, nil
+}
+
+func (o *ChangesOptions) visitPages(n segmentName, pages []logPage, visit func(Change) error) error {
+	if !timeOf(n.after).Before(o.Until) {
+		return nil
+	}
+	for _, p := range pages {
+		for _, rec := range p.records {
+			if !o.selects(rec.Key) {
+				continue
+			}
+			c := Change{Before: timeOf(n.after), Moment: timeOf(n.moment), Key: rec.Key, Deleted: rec.Kind == kringv1.BackupRecord_KIND_DELETED}
+			if err := visit(c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// selects leaves out the gateways' own keys, unless the prefix asks for them.
+func (o *ChangesOptions) selects(key []byte) bool {
+	own := func(key []byte) bool { return string(key) >= ownkeys.First && string(key) < ownkeys.End }
+	return bytes.HasPrefix(key, o.Prefix) && own(key) == own(o.Prefix) && (!o.Exact || len(key) == len(o.Prefix))
+}

@@ -1,0 +1,122 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// maxPause is the longest time between two moments of one period. It exceeds longestInterval, and the time of a failover.
+const maxPause = 15 * time.Second
+
+// Period is a time in which a stream has saved a moment about every second.
+type Period struct {
+	From    time.Time `json:"from"`
+	To      time.Time `json:"to"`
+	State   string    `json:"state"`             // Complete; otherwise the period should be longer, and To is its last good moment
+	Problem string    `json:"problem,omitempty"` // why it is damaged or unreadable
+}
+
+// Periods returns the periods in a target, in the order in which they were saved. It checks that no segment is missing. With
+// verify, it also reads every segment.
+func Periods(ctx context.Context, t target.Target, o Common, verify bool) ([]Period, error) {
+	all := periods{}
+	if sizes, err := t.List(ctx); err != nil || len(folders(sizes)) == 0 {
+		return all, err
+	}
+	c, err := readCatalog(ctx, t, o, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	bases, p := c.streamingBases(), new(patience)
+	for i, base := range bases {
+		before := len(all)
+		all.begin(base.Moment)
+		problem := base.err
+		if problem == nil {
+			problem = c.follow(ctx, o, base.m, verify, all.add)
+		}
+		if err := p.fatal(ctx, problem); err != nil {
+			return nil, err
+		}
+		if problem != nil {
+			sizes, err := t.List(ctx)
+			if err != nil {
+				return nil, err
+			}
+			if !hasFolder(sizes, base.m.Stream) || !listed(sizes, manifestName(base.Moment)) { // pruned meanwhile
+				all = all[:before]
+				continue
+			}
+			all.end(problem)
+		}
+		o.Progress("reading the stream", int64(i+1), int64(len(bases)))
+	}
+	return all, nil
+}
+
+// streamingBases returns the backups of streams whose segments were not pruned.
+func (c *catalog) streamingBases() (bases []*Info) {
+	marked := make(map[string]bool)
+	for _, f := range folders(c.sizes) {
+		marked[f.id], marked[f.parent] = true, true
+	}
+	for _, info := range c.bases() {
+		if marked[info.m.Stream] {
+			bases = append(bases, info)
+		}
+	}
+	return bases
+}
+
+// follow calls visit for the good segments after a backup, and returns the problem of the next one.
+func (c *catalog) follow(ctx context.Context, o Common, base *manifest, verify bool, visit func(segmentName)) error {
+	if verify {
+		r := replay{Common: o, catalog: c, base: base, sealed: base.encrypted() && o.SecretKeys.Empty()}
+		r.visit = func(n segmentName, _ []logPage) error { visit(n); return nil }
+		return r.run(ctx)
+	}
+	for n, err := range c.segments(ctx, c.path(base)) {
+		if err != nil {
+			return err
+		}
+		visit(n)
+	}
+	return nil
+}
+
+type periods []Period
+
+// begin begins a period at a backup, unless the last one has reached it.
+func (all *periods) begin(moment time.Time) {
+	if n := len(*all); n == 0 || (*all)[n-1].State != Complete || !sameCut((*all)[n-1].To, moment) {
+		*all = append(*all, Period{From: moment, To: moment, State: Complete})
+	}
+}
+
+// sameCut allows for the millisecond by which a backup avoids the name of another one.
+func sameCut(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Millisecond }
+
+func (all *periods) add(n segmentName) {
+	last, moment := &(*all)[len(*all)-1], timeOf(n.moment)
+	last.To = latest(last.To, timeOf(n.after))
+	switch {
+	case n.partial:
+	case moment.Sub(last.To) > maxPause:
+		all.begin(moment)
+	default:
+		last.To = moment
+	}
+}
+
+func (all *periods) end(problem error) {
+	if i := new(interruption); errors.As(problem, &i) {
+		problem = i.cause
+	}
+	var judged Info
+	judged.judge(problem)
+	last := &(*all)[len(*all)-1]
+	last.State, last.Problem = judged.State, judged.Problem
+}

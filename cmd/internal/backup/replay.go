@@ -1,0 +1,132 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// interruption is the reason why a stream cannot be read beyond a moment.
+type interruption struct {
+	cause    error
+	lastGood time.Time
+}
+
+func (e *interruption) Unwrap() error { return e.cause }
+
+func (e *interruption) Error() string {
+	return fmt.Sprintf("%v\nThe last good moment before it is %s: --at selects it", e.cause, Stamp(e.lastGood))
+}
+
+// interrupted adds the last good moment to damage. It returns other errors as they are.
+func interrupted(err error, lastGood time.Time) error {
+	if errors.Is(err, ErrDamaged) {
+		return &interruption{err, lastGood}
+	}
+	return err
+}
+
+func timeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
+
+// replay reads the segments after a backup, in order. It holds Parallel segments in memory.
+type replay struct {
+	Common
+	catalog *catalog
+	base    *manifest
+	sealed  bool                                       // check only what needs no secret key; visit gets no pages
+	from    int64                                      // skip the segments of earlier moments
+	ends    func(n segmentName) bool                   // reports that n is the last one to read; nil: read all
+	visit   func(n segmentName, pages []logPage) error // must not keep the pages
+
+	seqs     map[uint32]uint64 // at which the next page of a partition must begin, if that is known
+	lastGood time.Time
+	waiting  []segmentName
+}
+
+// run returns an interruption if a segment is missing or damaged.
+func (r *replay) run(ctx context.Context) error {
+	r.seqs, r.lastGood = make(map[uint32]uint64), r.base.Moment
+	for id, p := range r.base.Partitions {
+		r.seqs[uint32(id)] = p.Seq
+	}
+	var missing error
+	for n, err := range r.catalog.segments(ctx, r.catalog.path(r.base)) {
+		switch {
+		case err != nil && !errors.Is(err, ErrDamaged):
+			return err
+		case err != nil:
+			missing = err
+			continue
+		case n.moment < r.from:
+			missing = nil
+			r.skip(n)
+			continue
+		}
+		if missing != nil {
+			break
+		}
+		r.waiting = append(r.waiting, n)
+		if r.ends != nil && r.ends(n) {
+			break
+		}
+		if len(r.waiting) < r.Parallel {
+			continue
+		}
+		if err := r.readWaiting(ctx); err != nil {
+			return err
+		}
+	}
+	if err := r.readWaiting(ctx); err != nil {
+		return err
+	}
+	return interrupted(missing, r.lastGood)
+}
+
+func (r *replay) skip(n segmentName) {
+	clear(r.seqs)
+	r.pass(n)
+}
+
+func (r *replay) pass(n segmentName) {
+	if !n.partial {
+		r.lastGood = timeOf(n.moment)
+	}
+}
+
+func (r *replay) readWaiting(ctx context.Context) error {
+	names := r.waiting
+	r.waiting = nil
+	pages, problems := make([][]logPage, len(names)), make([]error, len(names))
+	err := each(ctx, len(names), len(names), func(ctx context.Context, i int) error {
+		pages[i], problems[i] = r.read(ctx, names[i]) // the earlier segments still count
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for i, n := range names {
+		if problems[i] != nil {
+			return interrupted(problems[i], r.lastGood)
+		}
+		for _, p := range pages[i] {
+			if seq, known := r.seqs[p.partition]; known && seq != p.since {
+				return interrupted(damaged(n.String(), "it continues partition %d after entry %d instead of %d", p.partition, p.since, seq), r.lastGood)
+			}
+			r.seqs[p.partition] = p.seq
+		}
+		if err := r.visit(n, pages[i]); err != nil {
+			return err
+		}
+		r.pass(n)
+	}
+	return nil
+}
+
+func (r *replay) read(ctx context.Context, n segmentName) ([]logPage, error) {
+	s, err := readSegment(ctx, r.catalog.target, n, len(r.base.Partitions))
+	if err != nil || r.sealed {
+		return nil, err
+	}
+	return s.pages(r.base.unpacker(r.SecretKeys), len(r.base.Partitions))
+}

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/service"
+)
+
+const backupChangesHelp = `Show when keys were written and deleted, from the stream of 'kring backup --continuous'. A row counts the keys that have
+changed between two saved moments. To undo its changes, give BEFORE to 'kring restore --at'.
+
+Between two moments, only the last change of a key counts. An expiry counts as a delete. No cluster is needed. With
+-o json, each row is one line. The exit code is 3 if no such key has changed.`
+
+const backupChangesExamples = `  kring backup changes s3://backups/kring --prefix users/ --since 2h
+  kring backup changes DIR --key users/7 --since 2026-03-01T04:00`
+
+// changeLayout has fixed widths, because rows are printed while the stream is read.
+const changeLayout = "%-24s  %-24s  %7v  %7v  %s\n"
+
+type backupChangesFlags struct {
+	target                    targetFlags
+	prefix, key, since, until string
+	eachKey                   bool
+	timeout                   time.Duration
+}
+
+func newBackupChanges() *cobra.Command {
+	var f backupChangesFlags
+	cmd := &cobra.Command{
+		Use: "changes TARGET", Short: "Show when keys were written and deleted", Long: backupChangesHelp, Example: backupChangesExamples,
+		Args: arguments(0, 1, "one TARGET"), RunE: f.run,
+	}
+	f.target.register(cmd)
+	f.target.secret.register(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.prefix, "prefix", "", "show only the keys that begin with this")
+	flags.StringVar(&f.key, "key", "", "show only this key")
+	flags.StringVar(&f.since, "since", "1h", "begin at this time or age; see 'kring restore --at'")
+	flags.StringVar(&f.until, "until", "0s", "end at this time or age")
+	flags.BoolVar(&f.eachKey, "each-key", false, "print a row for each key, instead of one for each moment")
+	flags.DurationVar(&f.timeout, "timeout", waitTimeout, "how long to wait for one file")
+	return cmd
+}
+
+// check returns the options that the flags give. All its errors are usage errors.
+func (f *backupChangesFlags) check(cmd *cobra.Command) (o backup.ChangesOptions, err error) {
+	o.Prefix, o.Exact = []byte(f.prefix+f.key), cmd.Flags().Changed("key")
+	if o.Exact && (f.key == "" || f.prefix != "") {
+		return o, exit.Usagef("give either --key with a key, or --prefix")
+	}
+	now := time.Now()
+	if o.Since, err = parseMoment(f.since, now); err != nil {
+		return o, err
+	}
+	if o.Until, err = parseMoment(f.until, now); err != nil {
+		return o, err
+	}
+	if o.Since.IsZero() || !o.Since.Before(o.Until) {
+		return o, exit.Usagef("--since %q must be earlier than --until %q. A time without a zone is UTC", f.since, f.until)
+	}
+	return o, nil
+}
+
+func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
+	o, err := f.check(cmd)
+	if err != nil {
+		return err
+	}
+	t, err := f.target.openExisting(args, f.timeout)
+	if err != nil {
+		return err
+	}
+	ctx, stop := service.UntilSignal(cmd.Context())
+	defer stop()
+	ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
+	defer end()
+	o.Common = common
+	rows := changeRows{w: cmd.OutOrStdout(), json: f.target.format == output.JSON, eachKey: f.eachKey}
+	reached, err := backup.Changes(ctx, t, o, rows.add)
+	switch err = errors.Join(err, rows.flush()); {
+	case errors.Is(err, backup.ErrNoBackup):
+		return exit.With(exit.NotFound, err)
+	case err != nil:
+		return err
+	case rows.printed == 0:
+		return exit.With(exit.NotFound, fmt.Errorf("the stream has no change of these keys after %s, and was read up to %s: --since begins earlier",
+			backup.Stamp(o.Since), backup.Stamp(reached)))
+	case !rows.json:
+		common.Say("to undo the changes of a row, give its BEFORE to 'kring restore --at'")
+	}
+	return nil
+}
+
+// changeRows prints changes, and joins those of one moment.
+type changeRows struct {
+	w             io.Writer
+	json, eachKey bool
+	printed       int
+
+	// The next row.
+	first         backup.Change // with the lowest key
+	puts, deletes int
+}
+
+func (r *changeRows) add(c backup.Change) error {
+	if r.eachKey || !c.Moment.Equal(r.first.Moment) {
+		if err := r.flush(); err != nil {
+			return err
+		}
+	}
+	// The example is a deleted key if there is one.
+	if r.puts+r.deletes == 0 || c.Deleted && !r.first.Deleted || c.Deleted == r.first.Deleted && bytes.Compare(c.Key, r.first.Key) < 0 {
+		r.first = c
+		r.first.Key = bytes.Clone(c.Key)
+	}
+	if c.Deleted {
+		r.deletes++
+	} else {
+		r.puts++
+	}
+	return nil
+}
+
+func (r *changeRows) flush() error {
+	puts, deletes := r.puts, r.deletes
+	if puts+deletes == 0 {
+		return nil
+	}
+	r.puts, r.deletes, r.printed = 0, 0, r.printed+1
+	before, after := backup.Stamp(r.first.Before), backup.Stamp(r.first.Moment)
+	if r.json {
+		row := map[string]any{"before": before, "after": after, "puts": puts, "deletes": deletes}
+		output.Bytes(row, "key", r.first.Key)
+		return json.NewEncoder(r.w).Encode(row)
+	}
+	text := fmt.Sprintf(changeLayout, before, after, puts, deletes, output.Printable(string(r.first.Key)))
+	if more := puts + deletes - 1; more > 0 {
+		text = fmt.Sprintf("%s and %d more\n", text[:len(text)-1], more)
+	}
+	if r.printed == 1 {
+		text = fmt.Sprintf(changeLayout, "BEFORE", "AFTER", "PUTS", "DELETES", "KEYS") + text
+	}
+	_, err := io.WriteString(r.w, text)
+	return err
+}
