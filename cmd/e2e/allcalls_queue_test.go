@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/tree"
@@ -66,20 +67,29 @@ func (r *round) requireJobs(done, pushed string, jobs []string) {
 
 // queueBackups also checks the queue in each backup of a soak.
 type queueBackups struct {
-	*breakage.Backups
-	calls *allCalls
+	backups *breakage.Backups
+	stream  *breakage.Stream // takes turns with backups
+	calls   *allCalls
+	turn    int
 }
 
-func (b queueBackups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
-	values, err := b.Backups.BackUpAndRestore(ctx, prefix)
+type restorer interface {
+	faults.Backups
+	Restore(ctx context.Context, prefix string) (map[string][]*kringv1.BackupRecord, error)
+}
+
+func (b *queueBackups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
+	from, scene := []restorer{b.backups, b.stream}[b.turn], []string{"queue/backups", "queue/stream"}[b.turn]
+	b.turn = 1 - b.turn
+	values, err := from.BackUpAndRestore(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
-	records, err := b.Restore(ctx, queuePrefix)
+	records, err := from.Restore(ctx, queuePrefix)
 	if err != nil {
 		return nil, err
 	}
-	b.calls.play(ctx, "queue/backups", 0, func(r *round) {
+	b.calls.play(ctx, scene, 0, func(r *round) {
 		text := func(name string) string {
 			if all := records[queuePrefix+name]; len(all) > 0 {
 				return string(all[0].GetValue())

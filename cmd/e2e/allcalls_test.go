@@ -201,6 +201,7 @@ func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
 	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
 	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
+	played["cli/stream"] = (*round).cliStream
 	played["operator/nodes"], played["operator/looks"], played["operator/settings"] = nodes, (*round).lookAtCluster, (*round).changeSettings
 	a.run(t.Context(), played, loadTime(t), 200*time.Millisecond, func(finding) bool { return true })
 	a.conclude(t, played, func(finding) bool { return false })

@@ -106,7 +106,10 @@ func TestSoak(t *testing.T) {
 	t.Logf("seed %d", c.Seed)
 	b.beneath(t, &c.Plan)
 	calls := newAllCalls(t, b.fixture)
-	c.Load.Backups = queueBackups{b.backups, calls}
+	stream, err := breakage.NewStream(b.control, t.TempDir(), c.Logger)
+	require.NoError(t, err)
+	defer stream.Close()
+	c.Load.Backups = &queueBackups{backups: b.backups, stream: stream, calls: calls}
 	var calling sync.WaitGroup
 	calling.Go(func() { // it ends early, because the audit needs a cluster at rest
 		calls.run(t.Context(), scenes, duration*9/10, soakRoundEvery, func(finding) bool { return false })
@@ -117,7 +120,22 @@ func TestSoak(t *testing.T) {
 	calls.conclude(t, scenes, func(f finding) bool { return duringFault(reports, f.from, f.to) })
 	conclude(t, "soak", reports)
 	require.Positive(t, calls.rounds["queue/backups"])
+	require.Positive(t, calls.rounds["queue/stream"])
+	requireWholeStream(t, stream)
 	calls.requireNoPages(t)
+}
+
+// requireWholeStream checks that the stream has outlived the faults, and that none of its segments is damaged.
+func requireWholeStream(t *testing.T, stream *breakage.Stream) {
+	t.Helper()
+	_, err := stream.BackUpAndRestore(t.Context(), bankPrefix)
+	require.NoError(t, err)
+	periods, err := stream.Verify(t.Context())
+	require.NoError(t, err)
+	require.NotEmpty(t, periods)
+	for _, p := range periods {
+		require.Empty(t, p.Problem)
+	}
 }
 
 // soakRoundEvery leaves most of the machine to the soak's own load.

@@ -59,6 +59,7 @@ func TestFigures(t *testing.T) {
 		{"BackupLive", figureBackupLive},
 		{"BackupFaults", figureBackupFaults},
 		{"BackupTargets", figureBackupTargets},
+		{"BackupStream", figureBackupStream},
 		{"BackupPeers", figureBackupPeers},
 		{"Ailments", func(t *testing.T) { figureAilments(t, "ailments", 3) }},
 		{"FiveAiling", func(t *testing.T) { figureAilments(t, "ailments-five", 5) }},

@@ -13,7 +13,7 @@ import (
 
 // Backups implements faults.Backups with the code of `kring backup` and `kring restore`.
 type Backups struct {
-	cluster backup.Cluster
+	cluster backup.StreamCluster
 	target  target.Target
 }
 
@@ -39,6 +39,10 @@ func (b *Backups) BackUpAndRestore(ctx context.Context, prefix string) (map[stri
 	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{Common: quiet(backupParallel), Keep: backup.Retention{Last: 1}}); err != nil {
 		return nil, err
 	}
+	return b.values(ctx, prefix)
+}
+
+func (b *Backups) values(ctx context.Context, prefix string) (map[string]string, error) {
 	records, err := b.Restore(ctx, prefix)
 	values := make(map[string]string, len(records))
 	for key := range records {
