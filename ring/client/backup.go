@@ -143,11 +143,12 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 }
 
 // momentOf returns the moment of a cut, given the times at which the nodes have ended their holds. That is the first of
-// them: until then all nodes held, and afterwards one may have acknowledged a write. A time that no hold can explain is
-// of a wrong clock.
+// them: until then all nodes held, and afterwards one may have acknowledged a write. A time that is further from the median
+// than any hold lasts is of a wrong clock.
 func momentOf(times []int64) int64 {
-	last := slices.Max(times)
-	return slices.Min(slices.DeleteFunc(times, func(t int64) bool { return t < last-longestHold.Milliseconds() }))
+	slices.Sort(times)
+	first, _ := slices.BinarySearch(times, times[len(times)/2]-longestHold.Milliseconds())
+	return times[first]
 }
 
 func (b Backups) checkCluster(id string) error {
