@@ -22,7 +22,7 @@ changed between two saved moments. To undo its changes, give BEFORE to 'kring re
 Between two moments, only the last change of a key counts. An expiry counts as a delete. No cluster is needed. With
 -o json, each row is one line. The exit code is 3 if no such key has changed.`
 
-const backupChangesExamples = `  kring backup changes s3://backups/kring --prefix users/ --since 2h
+const backupChangesExamples = `  kring backup changes s3://backups/kring --prefix users/ --deletes --since 2h
   kring backup changes DIR --key users/7 --since 2026-03-01T04:00`
 
 // changeLayout has fixed widths, because rows are printed while the stream is read.
@@ -31,7 +31,7 @@ const changeLayout = "%-24s  %-24s  %7v  %7v  %s\n"
 type backupChangesFlags struct {
 	target                    targetFlags
 	prefix, key, since, until string
-	eachKey                   bool
+	deletes, eachKey          bool
 	timeout                   time.Duration
 }
 
@@ -48,6 +48,7 @@ func newBackupChanges() *cobra.Command {
 	flags.StringVar(&f.key, "key", "", "show only this key")
 	flags.StringVar(&f.since, "since", "1h", "begin at this time or age; see 'kring restore --at'")
 	flags.StringVar(&f.until, "until", "0s", "end at this time or age")
+	flags.BoolVar(&f.deletes, "deletes", false, "show only deletes and expiries")
 	flags.BoolVar(&f.eachKey, "each-key", false, "print a row for each key, instead of one for each moment")
 	flags.DurationVar(&f.timeout, "timeout", waitTimeout, "how long to wait for one file")
 	return cmd
@@ -55,7 +56,7 @@ func newBackupChanges() *cobra.Command {
 
 // check returns the options that the flags give. All its errors are usage errors.
 func (f *backupChangesFlags) check(cmd *cobra.Command) (o backup.ChangesOptions, err error) {
-	o.Prefix, o.Exact = []byte(f.prefix+f.key), cmd.Flags().Changed("key")
+	o.Prefix, o.Exact, o.Deletes = []byte(f.prefix+f.key), cmd.Flags().Changed("key"), f.deletes
 	if o.Exact && (f.key == "" || f.prefix != "") {
 		return o, exit.Usagef("give either --key with a key, or --prefix")
 	}
@@ -94,7 +95,7 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 	case err != nil:
 		return err
 	case rows.printed == 0:
-		return exit.With(exit.NotFound, fmt.Errorf("the stream has no change of these keys after %s, and was read up to %s: --since begins earlier",
+		return exit.With(exit.NotFound, fmt.Errorf("the stream has no such change after %s, and was read up to %s: --since begins earlier",
 			backup.Stamp(o.Since), backup.Stamp(reached)))
 	case !rows.json:
 		common.Say("to undo the changes of a row, give its BEFORE to 'kring restore --at'")

@@ -17,6 +17,7 @@ type ChangesOptions struct {
 	Common
 	Prefix       []byte
 	Exact        bool // Prefix is a whole key
+	Deletes      bool // omit the writes
 	Since, Until time.Time
 }
 
@@ -66,10 +67,10 @@ func (o *ChangesOptions) visitPages(n segmentName, pages []logPage, visit func(C
 	}
 	for _, p := range pages {
 		for _, rec := range p.records {
-			if !o.selects(rec.Key) {
+			c := Change{Before: timeOf(n.after), Moment: timeOf(n.moment), Key: rec.Key, Deleted: rec.Kind == kringv1.BackupRecord_KIND_DELETED}
+			if !o.selects(rec.Key) || o.Deletes && !c.Deleted {
 				continue
 			}
-			c := Change{Before: timeOf(n.after), Moment: timeOf(n.moment), Key: rec.Key, Deleted: rec.Kind == kringv1.BackupRecord_KIND_DELETED}
 			if err := visit(c); err != nil {
 				return err
 			}
