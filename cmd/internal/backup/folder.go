@@ -99,6 +99,9 @@ func (c *catalog) segments(ctx context.Context, path []stretch) iter.Seq2[segmen
 				yield(segmentName{}, err)
 				return
 			}
+			if len(names) == 0 && !liveFolders(c.sizes)[s.folder] { // pruning has kept the backup without its segments
+				return
+			}
 			next := 1
 			missing := func() error { return damaged(folderPath(s.folder), "segment %d is missing", next) }
 			for _, n := range names {
@@ -125,6 +128,12 @@ func (c *catalog) listFolder(ctx context.Context, s stretch) (names []segmentNam
 	return names, err
 }
 
-func hasFolder(sizes map[string]int64, id string) bool {
-	return slices.ContainsFunc(folders(sizes), func(f folder) bool { return f.id == id || f.parent == id })
+// liveFolders returns the folders of a listing that pruning has not deleted. If a stream was killed just after the backup that
+// begins a period, the folder of that backup has no marker and no segments. Only its successor names it then.
+func liveFolders(sizes map[string]int64) map[string]bool {
+	live := make(map[string]bool)
+	for _, f := range folders(sizes) {
+		live[f.id], live[f.parent] = true, live[f.parent] || f.after == 0
+	}
+	return live
 }

@@ -3,6 +3,8 @@ package backup
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
@@ -30,45 +32,51 @@ func Periods(ctx context.Context, t target.Target, o Common, verify bool) ([]Per
 	if err != nil {
 		return nil, err
 	}
-	bases, p := c.streamingBases(), new(patience)
-	for i, base := range bases {
-		before := len(all)
-		all.begin(base.Moment)
-		problem := base.err
-		if problem == nil {
-			problem = c.follow(ctx, o, base.m, verify, all.add)
+	bases, parallel := c.streamingBases(), o.Parallel
+	if verify { // it reads the segments of one backup in parallel
+		parallel = 1
+	}
+	parts, p := make([]periods, len(bases)), new(patience)
+	var done atomic.Int64
+	err = each(ctx, parallel, len(bases), func(ctx context.Context, i int) (err error) {
+		parts[i], err = c.periodsAfter(ctx, o, bases[i], verify, p)
+		o.Progress("reading the stream", done.Add(1), int64(len(bases)))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, next := range slices.Concat(parts...) {
+		if n := len(all) - 1; n >= 0 && all[n].State == Complete && sameCut(all[n].To, next.From) {
+			next.From, all = all[n].From, all[:n]
 		}
-		if err := p.fatal(ctx, problem); err != nil {
-			return nil, err
-		}
-		if problem != nil {
-			sizes, err := t.List(ctx)
-			if err != nil {
-				return nil, err
-			}
-			if !hasFolder(sizes, base.m.Stream) || !listed(sizes, manifestName(base.Moment)) { // pruned meanwhile
-				all = all[:before]
-				continue
-			}
-			all.end(problem)
-		}
-		o.Progress("reading the stream", int64(i+1), int64(len(bases)))
+		all = append(all, next)
 	}
 	return all, nil
 }
 
+// periodsAfter returns the periods from a backup up to the next one of its stream.
+func (c *catalog) periodsAfter(ctx context.Context, o Common, base *Info, verify bool, p *patience) (all periods, _ error) {
+	all.begin(base.Moment)
+	problem := base.err
+	if problem == nil {
+		problem = c.follow(ctx, o, base.m, verify, all.add)
+	}
+	if err := p.fatal(ctx, problem); err != nil || problem == nil {
+		return all, err
+	}
+	sizes, err := c.target.List(ctx)
+	if err != nil || !liveFolders(sizes)[base.m.Stream] || !listed(sizes, manifestName(base.Moment)) { // pruned meanwhile
+		return nil, err
+	}
+	all.end(problem)
+	return all, nil
+}
+
 // streamingBases returns the backups of streams whose segments were not pruned.
-func (c *catalog) streamingBases() (bases []*Info) {
-	marked := make(map[string]bool)
-	for _, f := range folders(c.sizes) {
-		marked[f.id], marked[f.parent] = true, true
-	}
-	for _, info := range c.bases() {
-		if marked[info.m.Stream] {
-			bases = append(bases, info)
-		}
-	}
-	return bases
+func (c *catalog) streamingBases() []*Info {
+	live := liveFolders(c.sizes)
+	return slices.DeleteFunc(c.bases(), func(i *Info) bool { return !live[i.m.Stream] })
 }
 
 // follow calls visit for the good segments after a backup, and returns the problem of the next one.
@@ -89,11 +97,8 @@ func (c *catalog) follow(ctx context.Context, o Common, base *manifest, verify b
 
 type periods []Period
 
-// begin begins a period at a backup, unless the last one has reached it.
 func (all *periods) begin(moment time.Time) {
-	if n := len(*all); n == 0 || (*all)[n-1].State != Complete || !sameCut((*all)[n-1].To, moment) {
-		*all = append(*all, Period{From: moment, To: moment, State: Complete})
-	}
+	*all = append(*all, Period{From: moment, To: moment, State: Complete})
 }
 
 // sameCut allows for the millisecond by which a backup avoids the name of another one.

@@ -115,6 +115,9 @@ func openStream(ctx context.Context, c StreamCluster, t target.Target, o StreamO
 	if s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes); err != nil {
 		return nil, err
 	}
+	if _, backups, err = look(ctx, c, t, &o.TakeOptions); err != nil { // the earlier stream may have begun a folder before the claim
+		return nil, err
+	}
 	return s, s.endPeriod(s.resume(ctx, backups))
 }
 
@@ -243,6 +246,9 @@ func (b *streamBackup) Positions(ctx context.Context, exact bool) (*kringv1.Back
 	if err == nil {
 		s.failure = s.tip.beginFolder(b.period, s.target, b.folder)
 	}
+	if s.failure == nil { // a stream that claims the target after this check sees the folder, and continues it
+		s.failure = s.claim.check(b.period)
+	}
 	return at, s.failure
 }
 
@@ -264,6 +270,7 @@ func (b *streamBackup) complete(ctx context.Context, m *manifest) {
 	if s.tip == nil {
 		s.tip = newTip(m, noFolder)
 		s.failure = s.tip.beginFolder(ctx, s.target, b.folder)
+		s.Say(fmt.Sprintf("a period begins at %s: the stream now saves the changes of every second", Stamp(m.Moment)))
 		s.OnBegin(s.id)
 	}
 }

@@ -100,6 +100,7 @@ func (s *streamer) write(ctx context.Context, moment int64, partial bool) error 
 		return nil
 	}
 	t.checked = moment
+	next := newFolderID() // sorts before the folder of a stream that takes over after the check; see catalog.path
 	if err := s.claim.check(ctx); err != nil {
 		return err
 	}
@@ -109,7 +110,7 @@ func (s *streamer) write(ctx context.Context, moment int64, partial bool) error 
 	case err != nil || t.count < folderSegments:
 		return err
 	}
-	return t.beginFolder(ctx, s.target, newFolderID())
+	return t.beginFolder(ctx, s.target, next)
 }
 
 // cut is a cut while the stream reads the logs up to it.

@@ -37,6 +37,8 @@ func startStream(t *testing.T, change ...func(*StreamOptions)) *streamed {
 	s.c.churn(100)
 	s.restart(change...)
 	require.NoError(t, s.takeBackup(t.Context()))
+	require.Contains(t, s.said[0], "a period begins")
+	s.said = nil
 	return s
 }
 
@@ -551,4 +553,42 @@ func TestMemoryOfRestore(t *testing.T) {
 		peaks = append(peaks, into.peak)
 	}
 	require.Less(t, peaks[2], peaks[1]*3/2)
+}
+
+// TestDailyBackupBeforePeriod: the marker of the period still names the folder of that backup, whose segments are pruned.
+func TestDailyBackupBeforePeriod(t *testing.T) {
+	s := startStream(t)
+	daily, pruned := s.base.Moment, s.seconds(2)
+	s.c.millis += 24 * 3600_000
+	require.NoError(t, s.takeBackup(t.Context()))
+	moments := s.seconds(2)
+	_, err := Prune(t.Context(), s.c, s.to, quiet, Retention{Daily: 2}, false)
+	require.NoError(t, err)
+	require.Equal(t, []Period{{From: s.base.Moment, To: moments[1], State: Complete}}, s.periods(true))
+	result, _, err := s.restore(pruned[1])
+	require.NoError(t, err)
+	require.Equal(t, daily, result.Moment)
+}
+
+// TestReplacedStreamTakesNoBackup: restores would begin at that backup, and miss the segments of the new stream.
+func TestReplacedStreamTakesNoBackup(t *testing.T) {
+	s := startStream(t)
+	s.seconds(2)
+	old := *s
+	s.restart()
+	require.ErrorIs(t, old.takeBackup(t.Context()), ErrSuperseded)
+	s.requireMoments(s.seconds(2))
+}
+
+// TestBackupWhileStreamOpens: the old stream takes a backup after the new one has listed the target, and before its claim.
+func TestBackupWhileStreamOpens(t *testing.T) {
+	s := startStream(t)
+	s.seconds(2)
+	old := *s
+	s.to.reading = func(string) error {
+		s.to.reading = nil
+		return old.takeBackup(t.Context())
+	}
+	s.restart()
+	s.requireMoments(s.seconds(2))
 }
