@@ -128,7 +128,7 @@ func (r *restoring) readSegments(ctx context.Context) (err error) {
 	if last != r.point.last {
 		return interrupted(damaged(r.point.last.String(), "it is missing"), reading.lastGood)
 	}
-	return r.spool.flush()
+	return nil
 }
 
 // newReader returns a reader of the keys with a prefix at the moment of the restore.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -20,8 +21,8 @@ const (
 	spoolFanIn     = 8 // files of one level that are merged into one of the next level
 )
 
-// spool sorts the changes of any number of segments by partition and key, and keeps the last one of each key. It uses
-// temporary files, so its memory does not depend on that number. After flush, it is safe for concurrent reads.
+// spool sorts the changes of any number of segments by partition and key, and keeps the last one of each key. Beyond a limit,
+// it uses temporary files, so its memory does not depend on that number. After the last add, it is safe for concurrent reads.
 type spool struct {
 	limit  int // spoolBytes
 	keys   crypt.PublicKeys
@@ -81,9 +82,6 @@ func (s *spool) add(partition uint32, rec *record) error {
 
 // flush moves the changes from memory into a file.
 func (s *spool) flush() error {
-	if s.bytes == 0 {
-		return nil
-	}
 	err := s.addFile(0, func(partition int, add func(key, encoded []byte) error) error {
 		changes := s.pending[partition]
 		for _, key := range slices.Sorted(maps.Keys(changes)) {
@@ -171,7 +169,15 @@ func (f *spoolFile) addPage(partition int, p page, data []byte, keys crypt.Publi
 
 // changes returns the last change of each key with a prefix in a partition.
 func (s *spool) changes(partition int, prefix []byte) cursor {
-	return s.changesIn(s.files, partition, prefix)
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.pending[partition])), func(key string) bool { return !strings.HasPrefix(key, string(prefix)) })
+	return overlaid(s.changesIn(s.files, partition, prefix), func() (*record, error) {
+		if len(keys) == 0 {
+			return nil, nil
+		}
+		rec, encoded := new(record), s.pending[partition][keys[0]]
+		keys = keys[1:]
+		return rec, rec.UnmarshalVT(encoded)
+	})
 }
 
 func (s *spool) changesIn(files []*spoolFile, partition int, prefix []byte) cursor {

@@ -216,6 +216,11 @@ func (s *streamer) backupDue() bool {
 func (s *streamer) takeBackup(ctx context.Context) error {
 	o, began := s.TakeOptions, time.Now()
 	o.stream = &streamBackup{StreamCluster: s.cluster, streamer: s, period: ctx}
+	s.mu.Lock()
+	if s.tip != nil { // no operator waits for this backup
+		o.Progress = func(string, int64, int64) {}
+	}
+	s.mu.Unlock()
 	taken, err := Take(ctx, o.stream, s.target, o)
 	if taken != nil {
 		s.OnTaken(taken, time.Since(began))

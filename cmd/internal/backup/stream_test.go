@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -123,7 +124,9 @@ func TestStreamRestoresEverySecond(t *testing.T) {
 	last := moments[len(moments)-1]
 	require.Equal(t, []Period{{From: first, To: last, State: Complete}}, s.periods(true))
 	s.requireMoments(slices.Concat(moments[:3], moments[len(moments)-9:]))
-	s.requireMoments(moments[20:21], func(o *RestoreOptions) { o.spoolBytes = 1 }) // with merges of temporary files
+	s.requireMoments(moments[20:21], func(o *RestoreOptions) { o.spoolBytes = 1 })    // with merges of temporary files
+	s.requireMoments(moments[20:24], func(o *RestoreOptions) { o.spoolBytes = 1000 }) // with the rest in memory
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))                         // as in the container image
 
 	for at, want := range map[time.Time]time.Time{{}: last, moments[5].Add(999 * time.Millisecond): moments[5], last.Add(time.Hour): last} {
 		result, keys, err := s.restore(at, func(o *RestoreOptions) { o.Prefix, o.ToPrefix = []byte("b/"), []byte("b/") })
