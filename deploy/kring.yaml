@@ -5,7 +5,7 @@ insecure: true
 log-format: json
 join: [10.0.0.1:7102, 10.0.0.2:7102, 10.0.0.3:7102] # gossip addresses of the coordinators
 
-# For commands such as `kring backup` and `kring restore`, with --config, and for kring-backup.timer:
+# For commands such as `kring backup` and `kring restore`, with --config, and for kring-backup.timer or kring-backup-stream:
 addr: [http://10.0.0.1:8080, http://10.0.0.2:8080]
 backup-target: /var/lib/kring-backup # mount another machine's disk here, or write s3://BUCKET/PREFIX
 

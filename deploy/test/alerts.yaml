@@ -146,6 +146,20 @@ tests:
           - {labels: '{alertname="KringCoordinatorsWithoutLeader", namespace="prod", job="kv"}', value: 1}
           - {labels: '{alertname="KringBackupOld", namespace="prod", job="kv"}', value: 1}
           - {labels: '{alertname="KringGatewayWithoutCoordinators", namespace="prod", job="kv"}', value: 1}
+  - name: only a stream that has run and stopped raises an alert
+    interval: 1m
+    input_series:
+      - {series: 'kring_coordinator_backup_stream_timestamp_seconds{namespace="prod", job="kv", instance="c1"}', values: 0+60x5 300+0x25}
+      - {series: 'kring_coordinator_concerns{namespace="prod", job="kv", instance="c1", kind="stream_stopped", severity="warning"}', values: 0+0x5 1+0x25}
+      - {series: 'kring_coordinator_backup_stream_timestamp_seconds{namespace="prod", job="running", instance="c1"}', values: 0+60x30}
+      - {series: 'kring_coordinator_backup_stream_timestamp_seconds{namespace="prod", job="running", instance="behind"}', values: 1+0x30}
+      - {series: 'kring_coordinator_backup_stream_timestamp_seconds{namespace="prod", job="without", instance="c1"}', values: 0+0x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 6m, exp_samples: []}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="KringBackupStreamStopped", namespace="prod", job="kv"}', value: 1}
   - name: a lock of over 10 s raises one alert for the partition that it waits for
     interval: 2m
     input_series:

@@ -87,6 +87,7 @@ ingress:
 backup:
   enabled: false
   schedule: "7 * * * *"
+  continuous: false # save the changes of every second: a Deployment replaces the CronJob, and takes a backup every hour
   target: "" # s3://BUCKET/PREFIX
   args: [--keep=48] # see kring backup --help
   # Every key of this Secret becomes a variable: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_ENDPOINT_URL, KRING_ENCRYPT_TO.

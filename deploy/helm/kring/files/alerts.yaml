@@ -97,7 +97,7 @@ groups:
           summary: "The cluster has the problem {{ $labels.kind }}: kring status names the remedy"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/monitoring.md#problems-and-warnings
       - alert: KringWarning
-        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="warning", kind!~"level|overload"}) > 0'
+        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="warning", kind!~"level|overload|stream_stopped"}) > 0'
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -217,6 +217,14 @@ groups:
         annotations:
           summary: "The keys have no complete backup of the last 26 hours"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#schedule
+      # The nodes keep 10 minutes of log by default. A stream that resumes within that time loses no change.
+      - alert: KringBackupStreamStopped
+        expr: 'time() - (max by (cluster, namespace, job) (kring_coordinator_backup_stream_timestamp_seconds) > 0) > 60'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The continuous backup has saved nothing for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#when-the-stream-stops
       - alert: KringRestoreUnfinished
         expr: 'max by (cluster, namespace, job) (kring_coordinator_restore_idle_seconds) > 300'
         for: 1m

@@ -12,6 +12,26 @@
 # To encrypt, add KRING_ENCRYPT_TO=age1... to the secret. With --admin instead of --read '', backups also have the tokens.
 # In a trusted network, write http://kring below, and leave out KRING_CA, ca.pem and the token.
 {{- end }}
+{{- if $backup.continuous }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "kring.metadata" $job | nindent 2 }}
+spec:
+  replicas: 1 # a second stream would stop the first
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      {{- include "kring.selector" $job | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "kring.labels" $job | nindent 8 }}
+    spec:
+      {{- include "kring.pod" . | nindent 6 }}
+      {{- with include "kring.machines" .Values.coordinator | trim }}{{ . | nindent 6 }}{{ end }}
+      {{- include "kring.backupPod" . | nindent 6 }}
+{{- else }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -28,41 +48,47 @@ spec:
             {{- include "kring.labels" $job | nindent 12 }}
         spec:
           {{- include "kring.jobPod" . | nindent 10 }}
-          automountServiceAccountToken: false
-          containers:
-            - name: kring
-              {{- include "kring.container" . | nindent 14 }}
-              args: {{ prepend $backup.args "backup" | toJson }}
-              {{- with $backup.secretName }}
-              envFrom: [{secretRef: {name: {{ . | quote }}}}]
-              {{- end }}
-              env:
-                {{- if .Values.manifests }}
-                - {name: KRING_ADDR, value: "https://kring"}
-                - {name: KRING_CA, value: /authorities/ca.pem}
-                {{- else }}
-                {{- include "kring.clientEnv" . | nindent 16 }}
-                - {name: KRING_BACKUP_TARGET, value: {{ $backup.target | quote }}}
-                {{- end }}
-                {{- if $backup.authorities }}
-                - {name: SSL_CERT_FILE, value: /authorities/s3.pem}
-                {{- end }}
-              resources:
-                {{- toYaml $backup.resources | nindent 16 }}
-          {{- if or $backup.authorities .Values.security.enabled }}
-              volumeMounts:
-                {{- if $backup.authorities }}
-                - {name: authorities, mountPath: /authorities, readOnly: true}
-                {{- end }}
-                {{- if .Values.security.enabled }}
-                - {name: client, mountPath: /client, readOnly: true}
-                {{- end }}
-          volumes:
-            {{- with $backup.authorities }}
-            - {name: authorities, configMap: {name: {{ . | quote }}}}
-            {{- end }}
-            {{- if .Values.security.enabled }}
-            {{- include "kring.clientVolume" . | nindent 12 }}
-            {{- end }}
-          {{- end }}
+          {{- include "kring.backupPod" . | nindent 10 }}
 {{- end }}
+{{- end }}
+
+{{- define "kring.backupPod" -}}
+{{- $backup := .Values.backup -}}
+automountServiceAccountToken: false
+containers:
+  - name: kring
+    {{- include "kring.container" . | nindent 4 }}
+    args: {{ concat (ternary (list "backup" "--continuous") (list "backup") $backup.continuous) $backup.args | toJson }}
+    {{- with $backup.secretName }}
+    envFrom: [{secretRef: {name: {{ . | quote }}}}]
+    {{- end }}
+    env:
+      {{- if .Values.manifests }}
+      - {name: KRING_ADDR, value: "https://kring"}
+      - {name: KRING_CA, value: /authorities/ca.pem}
+      {{- else }}
+      {{- include "kring.clientEnv" . | nindent 6 }}
+      - {name: KRING_BACKUP_TARGET, value: {{ $backup.target | quote }}}
+      {{- end }}
+      {{- if $backup.authorities }}
+      - {name: SSL_CERT_FILE, value: /authorities/s3.pem}
+      {{- end }}
+    resources:
+      {{- toYaml $backup.resources | nindent 6 }}
+{{- if or $backup.authorities .Values.security.enabled }}
+    volumeMounts:
+      {{- if $backup.authorities }}
+      - {name: authorities, mountPath: /authorities, readOnly: true}
+      {{- end }}
+      {{- if .Values.security.enabled }}
+      - {name: client, mountPath: /client, readOnly: true}
+      {{- end }}
+volumes:
+  {{- with $backup.authorities }}
+  - {name: authorities, configMap: {name: {{ . | quote }}}}
+  {{- end }}
+  {{- if .Values.security.enabled }}
+  {{- include "kring.clientVolume" . | nindent 2 }}
+  {{- end }}
+{{- end }}
+{{- end -}}
