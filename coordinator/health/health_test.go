@@ -114,6 +114,11 @@ func TestEveryKindOfConcern(t *testing.T) {
 			c.Gateways[0].Concerns = []*kringv1.Concern{concern.New(k, "mend it", "has trouble")}
 		}
 	}
+	streamed := func(ago time.Duration) func(*cluster) {
+		return func(c *cluster) {
+			c.State.Backups = &kringv1.BackupNotes{StreamUnixMillis: c.Now.Add(-ago).UnixMilli()}
+		}
+	}
 	causes := map[concern.Kind][]func(*cluster){
 		concern.DiskFull: {func(c *cluster) { // set aside, so that no partition stops
 			m := *c.State.Table.Member("n2")
@@ -139,6 +144,7 @@ func TestEveryKindOfConcern(t *testing.T) {
 		concern.NotServing:         {func(c *cluster) { c.down(n2, n3) }},
 		concern.Clash:              {func(c *cluster) { c.Clashes = []*kringv1.GetClusterResponse_Clash{{Member: "node n1"}} }},
 		concern.Level:              {func(c *cluster) { c.Level.Now = 4 }},
+		concern.StreamStopped:      {streamed(maxStreamLag + time.Second)},
 		concern.GatewayPath:        {reports(concern.GatewayPath)},
 		concern.Detour:             {reports(concern.Detour)},
 		concern.CertificateInvalid: {reports(concern.CertificateInvalid)},
@@ -166,6 +172,8 @@ func TestEveryKindOfConcern(t *testing.T) {
 	}
 
 	c := healthy()
+	streamed(maxStreamLag)(c)
+	require.Empty(t, find(c), "a stream may pause for a failover")
 	c.Nodes["n2"] = Node{Unreachable: []ring.NodeID{"n3"}}
 	c.down(n3)
 	require.Empty(t, find(c), "a node that is down is no broken path")

@@ -18,7 +18,9 @@ func TestBackupNotes(t *testing.T) {
 	}
 	for _, c := range [][2]int64{{500, 500}, {400, 500}, {9000, 1000}} {
 		require.NoError(t, note(&kringv1.NoteBackupRequest{BackupUnixMillis: c[0]}))
+		require.NoError(t, note(&kringv1.NoteBackupRequest{StreamUnixMillis: c[0]}))
 		require.Equal(t, c[1], s.State.Backups.GetNewestUnixMillis())
+		require.Equal(t, c[1], s.State.Backups.GetStreamUnixMillis())
 	}
 	for i := range byte(128) {
 		require.NoError(t, note(&kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{ToPrefix: []byte{i / 2}}}))
@@ -27,6 +29,9 @@ func TestBackupNotes(t *testing.T) {
 	require.NoError(t, note(&kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{ToPrefix: []byte{3}}, Forget: true}))
 	s.ThroughSnapshot()
 	require.Len(t, s.State.Clone().Backups.GetRestores(), 63)
+	require.EqualValues(t, 1000, s.State.Backups.GetStreamUnixMillis())
+	require.NoError(t, note(&kringv1.NoteBackupRequest{ForgetStream: true}))
+	require.Zero(t, s.State.Backups.GetStreamUnixMillis())
 }
 
 func TestRaiseVersions(t *testing.T) {

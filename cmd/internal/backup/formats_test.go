@@ -43,6 +43,35 @@ func TestEveryFormatRestores(t *testing.T) {
 	}
 }
 
+// TestStreamContinuesEveryFormat begins a stream in a directory with older backups. Those must still restore.
+func TestStreamContinuesEveryFormat(t *testing.T) {
+	ctx, o := t.Context(), streaming()
+	o.PublicKeys, o.SecretKeys = testKeys(t)
+	for format := 1; format <= newestFormat; format++ {
+		dir := t.TempDir()
+		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", fmt.Sprint("format", format)))))
+		to, err := target.Open(dir, target.Options{Timeout: time.Minute})
+		require.NoError(t, err)
+		infos, err := List(ctx, to, quiet)
+		require.NoError(t, err)
+		c := newModel(infos[1].Cluster, 2, 1)
+		c.millis = infos[1].Moment.UnixMilli()
+		s, err := openStream(ctx, c, to, o)
+		require.NoError(t, err)
+		require.NoError(t, s.takeBackup(ctx))
+		c.churn(20)
+		_, err = s.step(ctx, false)
+		require.NoError(t, err)
+		for at, want := range map[time.Time]map[string]string{{}: c.values(), infos[1].Moment: {"changed": "new", "added": "later", "typed": "\xfe"}} {
+			into, r := newModel(c.id, 1, 1), restoringAll()
+			r.Common, r.At = o.Common, at
+			_, err = Restore(ctx, into, to, r)
+			require.NoError(t, err)
+			require.Equal(t, want, into.values())
+		}
+	}
+}
+
 func TestNewerFormatIsRefused(t *testing.T) {
 	c, to := backedUp(t)
 	to.files[manifestName(time.UnixMilli(c.millis+1))] = fmt.Appendf(nil, `{"format":%d}`, newestFormat+1)

@@ -31,6 +31,9 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 		{503, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{ToPrefix: []byte("shop/")}}},
 		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{}, Forget: true}},
 		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{BackupUnixMillis: 1}},
+		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{StreamUnixMillis: 1}},
+		{403, api.BackupNotesPath, &kringv1.NoteBackupRequest{ForgetStream: true}},
+		{403, api.BackupLogsPath, &kringv1.ReadLogsRequest{}},
 		{403, api.BackupTokensPath, &kringv1.ListTokensRequest{}},
 		{403, api.RestoreTokenPath, &kringv1.PutTokenRequest{}},
 	} {
