@@ -1,18 +1,24 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target/s3test"
+	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // The addresses of the secure cluster in the docs.
@@ -96,6 +102,54 @@ func (w *walk) startCluster() (destroy func()) {
 	return destroy
 }
 
+// stream runs the documented stream until it has saved a moment after do.
+func (w *walk) stream(do func()) {
+	t, commands := w.t, blocks(w.t, "docs/backup.md", "sh")
+	i := slices.IndexFunc(commands, func(c string) bool { return strings.Contains(c, "--continuous") })
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", "exec "+commands[i])
+	cmd.Dir, cmd.Env = w.dir, w.env
+	require.NoError(t, cmd.Start())
+	awaitMoment := func() {
+		now := time.Now()
+		await.Until(t, "the stream has saved a moment", func() bool {
+			periods := periodsIn(w.run("kring backup list s3://backups/kring -o json"))
+			return len(periods) > 0 && periods[len(periods)-1].To.After(now)
+		})
+	}
+	awaitMoment()
+	do()
+	awaitMoment()
+	require.NoError(t, cmd.Process.Signal(os.Interrupt))
+	require.NoError(t, cmd.Wait())
+}
+
+// undoDelete follows the story of the wrong delete, while a client counts in another key. The stream does not run during the
+// delete, because a cut in its middle would add a row to the output.
+func (w *walk) undoDelete(examples []string) {
+	t, env, visits := w.t, w.env, 0
+	counting, stop := context.WithCancel(t.Context())
+	var client sync.WaitGroup
+	defer client.Wait()
+	defer stop()
+	client.Go(func() {
+		for ; backoff.Pause(counting, 200*time.Millisecond); visits++ {
+			cmd := exec.Command("bash", "-c", "kring incr visits")
+			cmd.Dir, cmd.Env = w.dir, env
+			assert.NoError(t, cmd.Run())
+		}
+	})
+	w.stream(func() { w.run("kring put users/1001 confidential") }) // only a segment has it
+	w.follow(examples[0])
+	w.stream(func() {
+		w.run("kring put users/1 newer")
+		w.follow(examples[1])
+		w.follow(examples[2])
+	})
+	stop()
+	client.Wait()
+	require.Equal(t, fmt.Sprint("newer", "confidential", visits), w.run("kring get users/1; kring get users/1001; kring get visits"))
+}
+
 // TestDocumentedWalks runs every example with output in docs/backup.md, word for word. Only addresses and moments differ.
 func TestDocumentedWalks(t *testing.T) {
 	skipIfShort(t)
@@ -108,7 +162,7 @@ func TestDocumentedWalks(t *testing.T) {
 		w.env = append(w.env, name+"="+value)
 	}
 	examples := blocks(t, "docs/backup.md", "console")
-	require.Len(t, examples, 5)
+	require.Len(t, examples, 6)
 
 	destroy := w.startCluster()
 	w.follow("$ export KRING_ADDR=https://10.0.0.1:8443 KRING_CA=prod/ca.pem\n" +
@@ -119,16 +173,13 @@ func TestDocumentedWalks(t *testing.T) {
 		kring put shop/greeting hello
 		for i in $(seq 1000); do echo "{\"key\":\"users/$i\",\"value\":\"confidential\"}"; done | kring import -`)
 	w.follow(examples[0])
-	w.follow(examples[1])
-	w.run("kring put users/1 newer")
-	w.follow(examples[2])
-	require.Equal(t, "newer", w.run("kring get users/1"))
+	w.undoDelete(examples[1:4])
 	w.run("kring coordinator backup s3://backups/kring --encrypt-to backup.pub --coordinator 10.0.0.1:7100")
 	destroy()
 
 	w.startCluster()
-	w.follow(examples[3])
 	w.follow(examples[4])
+	w.follow(examples[5])
 	require.Contains(t, w.run("kring rebalance limits"), "20.0 MiB/s")
 	require.Contains(t, w.run("kring coordinator restore s3://backups/kring --decrypt-with backup.key --id c9 --data c9"), "tokens: root, shop")
 	for key, data := range bucket.Objects() {
