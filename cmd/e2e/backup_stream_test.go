@@ -41,6 +41,7 @@ type streamRun struct {
 	redis     *redis.Client
 	target    string
 	flags     []string    // of the stream
+	token     string      // of the stream
 	server    *os.Process // of S3; nil: the target is a directory
 	log       string      // the file with the messages of the stream
 	stream    *exec.Cmd
@@ -74,6 +75,7 @@ func TestStream(t *testing.T) {
 	require.NoError(t, err)
 	t.Logf("the stream said:\n%s\n%s", messages, s.ok(t, "backup", "verify", s.target))
 	require.NotContains(t, string(messages), "the period has ended")
+	require.NotContains(t, string(messages), "with tokens", "the stream needs no administrator")
 
 	var ages []time.Duration
 	for i := range restores {
@@ -88,6 +90,10 @@ func TestStream(t *testing.T) {
 	slices.Sort(ages)
 	t.Logf("%d restores of %s are exact. Their moments lie before --at by %s (median) and %s (most)", restores, rounded(ended.Sub(began)),
 		ages[len(ages)/2], ages[len(ages)-1])
+	if duration > 0 { // the warning takes 30 s
+		await.Until(t, "the status warns", func() bool { return strings.Contains(s.ok(t, "status"), "has saved nothing since") })
+		t.Log(s.ok(t, "status"))
+	}
 	s.ok(t, "backup", "--abandon-stream")
 	require.NotContains(t, s.ok(t, "status"), "saved up to")
 }
@@ -116,9 +122,8 @@ func startStreamRun(t *testing.T, variant string, every time.Duration) *streamRu
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, "s3", "bucket"), 0o700))
 		s.server, _ = serveProgram(t, server, "rclone", "serve", "s3", filepath.Join(dir, "s3"), "--addr", server, "--auth-key", "operator,secret")
 		s.env = append(s.env, "AWS_ENDPOINT_URL=http://"+server, "AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=secret", "KRING_DECRYPT_WITH="+key)
-		reader := filepath.Join(dir, "token")
-		require.NoError(t, os.WriteFile(reader, []byte(s.ok(t, "token", "create", "backup", "--read", "")), 0o600))
-		s.target, s.flags = "s3://bucket/kring", append(s.flags, "--token-file", reader, "--encrypt-to", strings.TrimSpace(s.ok(t, "backup", "keygen", key)))
+		s.token = strings.TrimSpace(s.ok(t, "token", "create", "backup", "--read", ""))
+		s.target, s.flags = "s3://bucket/kring", append(s.flags, "--encrypt-to", strings.TrimSpace(s.ok(t, "backup", "keygen", key)))
 	}
 	s.ok(t, "rebalance", "limits", "--guard", "off")
 	return s
@@ -130,7 +135,7 @@ func (s *streamRun) startStream(t *testing.T) {
 	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	require.NoError(t, err)
 	s.stream = exec.CommandContext(t.Context(), kring, append([]string{"backup", s.target, "--continuous"}, s.flags...)...)
-	s.stream.Env, s.stream.Stdout, s.stream.Stderr = s.env, log, log
+	s.stream.Env, s.stream.Stdout, s.stream.Stderr = append(slices.Clone(s.env), "KRING_TOKEN="+s.token), log, log
 	require.NoError(t, s.stream.Start())
 	require.NoError(t, log.Close())
 }

@@ -54,7 +54,8 @@ func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(
 		if err := r.run(ctx); err != nil {
 			return r.lastGood, err
 		}
-		if reached = latest(r.lastGood, o.Since); i+1 == len(bases) {
+		reached = latest(r.lastGood, o.Since)
+		if i+1 == len(bases) {
 			reached = r.lastGood
 		}
 	}

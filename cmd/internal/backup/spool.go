@@ -141,7 +141,8 @@ func (s *spool) addFile(level int, fill func(partition int, add func(key, encode
 				p.First, data = key, data[:0]
 			}
 			data = protowire.AppendBytes(protowire.AppendTag(data, 1, protowire.BytesType), encoded)
-			if p.Last, p.Records = key, p.Records+1; len(data) >= spoolPageBytes {
+			p.Last, p.Records = key, p.Records+1
+			if len(data) >= spoolPageBytes {
 				p, err = page{}, f.addPage(partition, p, data, s.keys)
 			}
 			return err

@@ -181,7 +181,8 @@ func (s *streamer) cutLoop(ctx context.Context) error {
 // backupLoop returns the error of a backup that should begin a period. It repeats other backups.
 func (s *streamer) backupLoop(ctx context.Context) error {
 	for wait := time.Duration(0); backoff.Pause(ctx, wait); {
-		if wait = cutEvery; !s.backupDue() {
+		wait = cutEvery
+		if !s.backupDue() {
 			continue
 		}
 		err := s.takeBackup(ctx)
@@ -244,7 +245,8 @@ func (b *streamBackup) Positions(ctx context.Context, exact bool) (*kringv1.Back
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if b.folder = newFolderID(); s.tip == nil {
+	b.folder = newFolderID()
+	if s.tip == nil {
 		return s.cluster.Positions(ctx, true)
 	}
 	at, err := s.step(b.period, true)

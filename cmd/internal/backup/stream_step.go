@@ -27,7 +27,8 @@ const (
 // nothing before a period has begun. s.mu must be held.
 func (s *streamer) step(ctx context.Context, force bool) (at *kringv1.BackupPositions, _ error) {
 	for reached := s.tip == nil; !reached && s.failure == nil; {
-		if at, s.failure = s.cluster.Cut(ctx); s.failure == nil {
+		at, s.failure = s.cluster.Cut(ctx)
+		if s.failure == nil {
 			reached, s.failure = s.save(ctx, at, force)
 		}
 	}

@@ -144,7 +144,8 @@ func TestCutOffStream(t *testing.T) {
 		s.c.churn(40)
 		s.to.arm(calls)
 		_, err := s.step(t.Context(), false)
-		if s.to.armed = false; err == nil {
+		s.to.armed = false
+		if err == nil {
 			require.Greater(t, calls, 2, "the cut has several segments")
 			return
 		}
@@ -233,7 +234,8 @@ func TestDisksSetBackAfterCut(t *testing.T) {
 	old, calls := s.c.snapshot(), 0
 	s.c.churn(20)
 	s.c.between = func() {
-		if calls++; calls == 2 {
+		calls++
+		if calls == 2 {
 			s.c.setBack(old)
 			s.c.churn(200)
 		}
@@ -545,7 +547,8 @@ func TestMemoryOfRestore(t *testing.T) {
 			if phase != "reading the stream" {
 				return
 			}
-			if segments++; segments%200 == 0 {
+			segments++
+			if segments%200 == 0 {
 				into.measure()
 			}
 		}
