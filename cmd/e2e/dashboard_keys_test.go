@@ -114,3 +114,32 @@ func (d *dashboard) testPagesOfElements(t *testing.T) {
 	require.NotNil(t, k.Expires)
 	require.Equal(t, value, *k.Value)
 }
+
+// testNamesAndDrafts has keys whose names look alike. It opens one by its address, and leaves it with unsaved text.
+func (d *dashboard) testNamesAndDrafts(t *testing.T) {
+	for _, key := range []string{"mode", "mode\n", "mode ", "mode  x", "mode x", "mode\u00a0x", "mode\u0301", "mode\u200b"} {
+		d.dev.ok(t, "put", key, "one")
+	}
+	d.Eval(`location.hash = '#/keys?key=mode'`, nil)
+	d.UntilText(".keys tr.more", "one")
+	var shown []string
+	d.Eval("[...document.querySelectorAll('.keys tbody th')].map(h => h.innerText)", &shown)
+	require.Equal(t, []string{
+		"mode", `"mode\n"`, `"mode "`, `"mode \u{20}x"`, "mode x", `"mode\u{a0}x"`, `"mode\u{301}"`, `"mode\u{200b}"`,
+	}, shown)
+
+	const mayLeave = "dispatchEvent(new Event('beforeunload', { cancelable: true }))"
+	d.Click("Change")
+	d.Until(mayLeave)
+	d.fill("#draft", "two")
+	d.Click("mode x")
+	d.Until("location.hash === '#/keys?key=mode%20x' && !document.querySelector('#draft')")
+	d.fill("#prefix", "none")
+	d.UntilText("#panel", "There are none.")
+	d.Until("!" + mayLeave)
+	require.Empty(t, d.Audit())
+	d.Click("Continue with mode")
+	d.submit("Save")
+	require.Equal(t, "two", strings.TrimSpace(d.dev.ok(t, "get", "mode")))
+	d.Until(mayLeave)
+}

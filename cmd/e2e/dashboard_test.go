@@ -122,6 +122,7 @@ func (d *dashboard) testKeys(t *testing.T) {
 	d.testManageKey(t)
 	d.testUnchangedParts(t)
 	d.testPagesOfElements(t)
+	d.testNamesAndDrafts(t)
 	d.Keys(browser.Escape)
 	d.Click("Nodes")
 	d.UntilText("#panel", "Fullest node")

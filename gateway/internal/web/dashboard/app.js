@@ -8,7 +8,7 @@ import { fill, h } from './dom.js'
 import { call, now, silence, stale, start, state, unlock } from './feed.js'
 import { hour } from './hour.js'
 import { freeName, joinForm } from './join.js'
-import { keys } from './keys.js'
+import { keys, route as routeKeys } from './keys.js'
 import { answer, spoken } from './lookup.js'
 import { members } from './members.js'
 import { figures, nodes } from './nodes.js'
@@ -229,7 +229,11 @@ const kept = { get theme() { try { return localStorage.kringTheme } catch { retu
 if (kept.theme === 'dark' || kept.theme === 'light') root.dataset.theme = kept.theme
 element('theme').addEventListener('click', () => { root.dataset.theme = kept.theme = isDark() ? 'light' : 'dark' })
 
-const route = () => { const tab = location.hash.slice(2); set({ tab: tab in views ? tab : 'nodes', form: null }) }
+function route() {
+  const [, tab = '', query] = /^#\/(\w*)\??(.*)/.exec(location.hash) ?? []
+  if (tab === 'keys') routeKeys(new URLSearchParams(query))
+  set({ tab: Object.hasOwn(views, tab) ? tab : 'nodes', form: null })
+}
 addEventListener('hashchange', route)
 route()
 setInterval(() => { if (!document.hidden && silence() > 1500) paint() }, 500) // ages grow while nothing comes

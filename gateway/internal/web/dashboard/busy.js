@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { call } from './feed.js'
 import { button, dot } from './parts.js'
-import { short } from './text.js'
+import { nameOf, short } from './text.js'
 
 const EVERY = 5000 // ms
 const MOST = 5
@@ -30,7 +30,7 @@ export function busy({ changed, point }) {
   /** @param {Api['BusyPartition']} b */
   const rate = b => h('span', { class: 'muted' }, [b.reads_per_second > 0 && `${short(b.reads_per_second)} reads/s`, b.writes_per_second > 0 && `${short(b.writes_per_second)} writes/s`].filter(Boolean).join(', '), ` on ${b.node}`)
   /** @param {Api['BusyKey']} k */
-  const name = k => (k.key ? button(k.key, () => point(k.key), { class: 'name', title: k.key }) : h('span', {}, `base64 ${k.key_base64}`))
+  const name = k => (k.key ? button(nameOf(k), () => point(k.key), { class: 'name', title: nameOf(k) }) : h('span', {}, nameOf(k)))
   const rows = [
     ...known.keys.slice(0, MOST).map(k => h('li', { key: `k ${k.key ?? ''} ${k.key_base64 ?? ''}` }, dot(k.node), name(k), rate(k))),
     ...known.partitions.slice(0, MOST).map(p => h('li', { key: `p ${p.partition} ${p.node}` }, dot(p.node), h('span', {}, `Partition ${p.partition}`), rate(p))),

@@ -29,6 +29,12 @@ export const newDraft = base => ({
     ...Object.entries(base.meta_base64 ?? {}).map(([name, base64]) => ({ name, text: '', base64, stored: name }))],
 })
 
+// hasWork reports whether a form has a value or attributes that the viewer has typed and not saved.
+export function hasWork(form) {
+  const typed = ({ text, type, attributes }) => JSON.stringify([text, type, attributes])
+  return Boolean(form?.attributes) && typed(form) !== typed(form.base ? newDraft(form.base) : newKey(''))
+}
+
 // attributesOf returns the content type and the attributes of a draft, as fields of a line.
 /** @param {Draft} draft @returns {Api['BatchLine']} */
 function attributesOf({ type, attributes }) {

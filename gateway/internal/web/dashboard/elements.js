@@ -2,7 +2,7 @@
 
 import { h } from './dom.js'
 import { button } from './parts.js'
-import { bytes, count, hex, number } from './text.js'
+import { bytes, count, hex, number, visible } from './text.js'
 
 export const ROWS = 20
 export const kinds = {
@@ -14,11 +14,11 @@ export const kinds = {
 }
 
 /** @param {Api['Text']} t */
-const text = t => [t.base64 ? [h('i', {}, 'hex '), hex(t.base64, Infinity)] : t.text, t.omitted ? h('i', {}, ` … and ${bytes(t.omitted)}`) : null]
+const text = (t, isName = false) => [t.base64 ? [h('i', {}, 'hex '), hex(t.base64, Infinity)] : isName ? visible(t.text ?? '') : t.text, t.omitted ? h('i', {}, ` … and ${bytes(t.omitted)}`) : null]
 
 /** @param {Api['Element']} entry */
 function streamCells({ texts: [id, ...fields], omitted }) {
-  const pairs = fields.map((name, i) => i % 2 === 0 && h('div', {}, h('b', {}, text(name)), ' ', text(fields[i + 1])))
+  const pairs = fields.map((name, i) => i % 2 === 0 && h('div', {}, h('b', {}, text(name, true)), ' ', text(fields[i + 1])))
   return [text(id), [pairs, omitted ? h('i', {}, `and ${count(omitted / 2, 'more field')}`) : null]]
 }
 
@@ -27,7 +27,7 @@ function streamCells({ texts: [id, ...fields], omitted }) {
 /** @param {Api['Elements']} page @param {number} from @param {number[]} trail */
 export function elements({ type, total, elements: rows }, from, trail, move) {
   const to = from + rows.length, last = Math.max(0, total - ROWS)
-  const cells = e => (type === 'stream' ? streamCells(e) : e.texts.map(text))
+  const cells = e => (type === 'stream' ? streamCells(e) : e.texts.map((t, i) => text(t, i === 0 && type !== 'list')))
   const jump = e => { if (e.target.value) move(Math.max(0, Math.min(Math.floor(e.target.value), total - 1)), []) }
   return h('div', { key: 'elements', class: `elements ${type}` },
     rows.length > 0 && h('div', { key: `rows ${from}`, class: 'rows', tabindex: 0, role: 'group', 'aria-label': 'Elements' }, h('table', {},

@@ -22,12 +22,12 @@ const LARGE = 100_000 // bytes: a larger value is not loaded into the page
  * @property {any} form
  */
 
-/** @param {Api['Key']} k */
-export const nameOf = k => k.key ?? `base64 ${k.key_base64}`
-/** @param {Api['Key']} k */
+/** @typedef {{key?: string, key_base64?: string}} Name */
+
+/** @param {Name} k */
 export const idOf = k => (k.key === undefined ? `bytes ${k.key_base64}` : `text ${k.key}`) // a text key may look like the name of another one
-/** @param {Api['Key']} k */
-const parameter = (name, k) => (k.key === undefined ? `${name}_base64=${k.key_base64}` : `${name}=${encodeURIComponent(k.key)}`)
+/** @param {Name} k */
+export const parameter = (name, k) => (k.key === undefined ? `${name}_base64=${k.key_base64}` : `${name}=${encodeURIComponent(k.key)}`)
 
 /** @returns {Open} */
 export const opened = key => ({ key, content: null, from: 0, trail: [], asked: 0, loading: false, error: '', form: null })

@@ -1,11 +1,11 @@
 // The Keys view: keys in byte order, by how they begin. One of them can be open. A watch keeps the list current.
 
 import { h } from './dom.js'
-import { createForm, newKey } from './edit.js'
+import { createForm, hasWork, newKey } from './edit.js'
 import { call, state, watch } from './feed.js'
-import { details, idOf, load, nameOf, opened } from './key.js'
+import { details, idOf, load, opened, parameter } from './key.js'
 import { button, focusOn, literal } from './parts.js'
-import { bytes, count } from './text.js'
+import { bytes, count, nameOf } from './text.js'
 
 const PAGE = 50
 const MOST = 10_000   // keys in one answer
@@ -15,6 +15,19 @@ const WATCH_LEVEL = 4 // of the cluster
 
 /** @type {{prefix: string, keys: Api['Key'][]?, next: string, error: string, open: import('./key.js').Open?, creating: import('./edit.js').Draft?}} */
 const list = { prefix: '', keys: null, next: '', error: '', open: null, creating: null }
+
+/** @type {Map<string, import('./key.js').Open>} */
+const unsaved = new Map() // the keys that were closed with typed text, by idOf
+
+// setOpen is the only way to open or close a key, so no typed text is lost.
+/** @param {Api['Key']?} [k] */
+function setOpen(k) {
+  if (list.open && hasWork(list.open.form)) unsaved.set(idOf(list.open.key), list.open)
+  list.open = k ? unsaved.get(idOf(k)) ?? opened(k) : null
+  if (k) unsaved.delete(idOf(k))
+}
+
+addEventListener('beforeunload', e => { if (unsaved.size || hasWork(list.open?.form) || hasWork(list.creating)) e.preventDefault() })
 
 let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are dropped
 
@@ -43,8 +56,8 @@ function withOpenKey(keys) {
   if (!open) return keys
   const isOpen = k => idOf(k) === idOf(open.key), found = keys.find(isOpen)
   if (found) open.key = found
-  else if (open.form) keys.splice(list.keys?.findIndex(isOpen) ?? 0, 0, open.key)
-  else list.open = null
+  else if (open.form) keys.splice(Math.max(0, list.keys?.findIndex(isOpen) ?? 0), 0, open.key)
+  else setOpen(null)
   if (open.error) open.asked = 0
   return keys
 }
@@ -81,29 +94,51 @@ async function follow(changed) {
   following = false
 }
 
-// created opens a new key. If the list does not reach it, the key becomes the prefix.
-async function created(key, { changed, point }) {
-  const find = () => list.keys?.find(k => k.key === key)
-  list.creating = null
-  await refresh(changed)
+// reveal opens a key by its name. If the list does not reach it, the beginning of the name becomes the prefix.
+let revealing = 0
+/** @param {import('./key.js').Name} name */
+async function reveal(name, { changed, point }) {
+  const find = () => list.keys?.find(k => idOf(k) === idOf(name))
+  revealing++
+  setOpen(null)
+  if (list.keys) await refresh(changed)
   if (!find()) {
-    Object.assign(list, { prefix: key, open: null })
+    list.prefix = name.key ?? textAtStart(name.key_base64)
     await first(changed)
   }
-  const k = find()
-  list.open = k ? opened(k) : null
-  point(key)
+  setOpen(find() ?? unsaved.get(idOf(name))?.key)
+  if (!list.open) list.error ||= `The key ${nameOf(name)} is not among these keys.`
+  else if (list.keys) list.keys = withOpenKey(list.keys)
+  revealing--
+  point(list.open?.key.key ?? '')
   focusOn('tr.open button')
+}
+
+function textAtStart(encoded) {
+  try { return /^[ -~]*/.exec(atob(encoded.replaceAll('-', '+').replaceAll('_', '/')))?.[0] ?? '' } catch { return '' } // the address was mistyped
+}
+
+// route follows the address of this view, which may name a key.
+let shownAt = '', named = null
+/** @param {URLSearchParams} query */
+export function route(query) {
+  const name = { key: query.get('key') ?? undefined, key_base64: query.get('key_base64') ?? undefined }
+  shownAt = location.hash
+  named = name.key || name.key_base64 ? name : null
 }
 
 // keys shows the list. changed is called when an answer has come, and point with the key that is open, or with ''.
 export function keys({ changed, point }) {
+  if (named) reveal(named, { changed, point })
+  named = null
   if (!list.keys && !newest) first(changed)
   if (list.keys && !following && !document.hidden) follow(changed)
   const { open, creating } = list
   if (open) load(open, list.prefix, changed)
+  const address = '#/keys' + (open ? `?${parameter('key', open.key)}` : '')
+  if (!revealing && shownAt === location.hash && location.hash !== address) history.replaceState(null, '', shownAt = address)
   const toggle = k => {
-    list.open = list.open && idOf(list.open.key) === idOf(k) ? null : opened(k)
+    setOpen(list.open && idOf(list.open.key) === idOf(k) ? null : k)
     point(list.open?.key.key ?? '')
   }
   /** @param {Api['Key']} k */
@@ -114,7 +149,8 @@ export function keys({ changed, point }) {
     isOpen && h('tr', { key: `value ${id}`, class: 'more' }, h('td', { colspan: 2 }, details(open, changed, () => refresh(changed))))]
   }
   const type = e => {
-    Object.assign(list, { prefix: e.target.value, open: null, next: '' })
+    setOpen(null)
+    Object.assign(list, { prefix: e.target.value, next: '' })
     clearTimeout(timer)
     timer = setTimeout(() => first(changed), 150)
   }
@@ -123,7 +159,9 @@ export function keys({ changed, point }) {
     h('header', {}, h('label', { for: 'prefix' }, 'Keys that begin with'),
       h('input', { id: 'prefix', type: 'search', maxlength: 4096, value: list.prefix, oninput: type, ...literal }),
       button('Reload', () => first(changed)), button('New key', () => create(newKey(list.prefix)), { id: 'create', class: 'main', disabled: Boolean(creating) })),
-    creating && createForm(creating, { changed, close: () => create(null), done: () => created(creating.name, { changed, point }) }),
+    creating && createForm(creating, { changed, close: () => create(null), done: () => { list.creating = null; reveal({ key: creating.name }, { changed, point }) } }),
+    unsaved.size > 0 && h('p', { key: 'unsaved', class: 'actions' }, h('b', {}, 'Not saved:'),
+      [...unsaved.values()].map(({ key }) => button(nameOf(key), () => reveal(key, { changed, point }), { class: 'name', 'aria-label': `Continue with ${nameOf(key)}` }))),
     list.error && h('p', { key: 'error', class: 'error', role: 'alert' }, list.error),
     !list.keys ? h('p', { class: 'muted' }, 'Reading…') : !list.keys.length ? !list.error && h('p', { class: 'muted' }, 'There are none.')
       : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {}, list.keys.map(row))),

@@ -35,3 +35,15 @@ export function span(millis) {
   const s = Math.max(0, Math.round(millis / 1000)), m = Math.floor(s / 60), h = Math.floor(m / 60)
   return h >= 48 ? `${Math.floor(h / 24)} days` : h ? `${h} h ${m % 60} min` : m >= 10 ? `${m} min` : m ? `${m} min ${s % 60} s` : `${s} s`
 }
+
+// visible returns a name such that different names look different. If a name has a character that cannot be seen, or one that
+// looks like another, it gets quotes and escapes.
+export function visible(name) {
+  const unseen = name === name.normalize() ? /[\p{C}\p{Z}\p{DI}]/gu : /[^!-~]/gu
+  const escape = (c, at, all) => (c === ' ' && all[at - 1] !== ' ' ? c : `\\u{${c.codePointAt(0).toString(16)}}`)
+  const plain = name.replace(unseen, escape) === name && !/^$|^[" ]|^base64 | $/.test(name)
+  return plain ? name : JSON.stringify(name).replace(unseen, escape)
+}
+
+/** @param {{key?: string, key_base64?: string}} k */
+export const nameOf = k => (k.key === undefined ? `base64 ${k.key_base64}` : visible(k.key))
