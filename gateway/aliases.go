@@ -28,6 +28,8 @@ type (
 	BackupCalls = core.BackupCalls
 	// BusyNodes is optional. It asks the nodes for their busiest partitions and keys.
 	BusyNodes = core.BusyNodes
+	// NoteBusy leaves the rates of a gateway's clients with a node.
+	NoteBusy = core.NoteBusy
 	// CheckedNodes is optional. It starts and follows the nodes' background check.
 	CheckedNodes = core.CheckedNodes
 	// Detours is optional. It lists the nodes that the client does not reach directly.

@@ -92,6 +92,11 @@ type Config struct {
 	// TrustedProxies are the addresses of proxies, such as "10.0.0.7" or "10.0.0.0/8". Behind them, X-Forwarded-For says which
 	// host has sent a request. The gateway ignores that header from any other address.
 	TrustedProxies []string
+	// AuditWrites has the prefixes below which the gateway logs each write of a client.
+	AuditWrites []string
+	// NoteBusy is client.Client.NoteBusy. Set it if the nodes know the client as a gateway's, by its certificate or by
+	// guard.AsGateway. Nodes do not count the keys of such a client.
+	NoteBusy NoteBusy
 	// MaxWaitingConnections is how many connections may wait besides MaxConnections. Above it, those of the client with
 	// the most get 503. 0: the default.
 	MaxWaitingConnections int
@@ -167,6 +172,7 @@ func (c *Config) forCore() core.Config {
 	return core.Config{
 		ID: c.ID, AdvertiseAddress: c.AdvertiseAddress, Version: c.Version, Client: c.Client, Secure: c.Secure,
 		Heartbeat: c.Heartbeat, HeartbeatEvery: c.HeartbeatEvery, Concerns: c.Concerns, AskAccess: c.AskAccess,
+		AuditWrites: c.AuditWrites, NoteBusy: c.NoteBusy,
 		Logger: c.Logger, Registry: c.Registry,
 		Limits: core.Limits{
 			MaxValueBytes: c.MaxValueBytes, MaxBodyBytes: c.MaxBodyBytes, MaxAnswerBytes: c.MaxAnswerBytes,

@@ -8,8 +8,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestBusyOverTheNetwork sends many requests for one key, and a few for others. The node that leads the key must name
-// it. Of 3,000 requests, about 47 are in the sample, so the key stands out with certainty.
+// TestBusyOverTheNetwork sends many requests for one key. The node that leads the key must name it.
 func TestBusyOverTheNetwork(t *testing.T) {
 	c := newCluster(t, 3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 	cl := c.client()
@@ -25,6 +24,7 @@ func TestBusyOverTheNetwork(t *testing.T) {
 		for _, k := range n.Busy.GetKeys() {
 			require.Equal(t, "hot", string(k.GetKey()))
 			require.Positive(t, k.GetReadsPerSecond())
+			require.Equal(t, "127.0.0.1", string(n.Busy.GetClients()[0].GetKey()))
 			found = n.Node
 		}
 	}

@@ -36,6 +36,8 @@ type Config struct {
 	// Cores returns how many cores the process can keep busy, such as 0.25 in a container. The node reports its CPU use as a
 	// share of that. nil: GOMAXPROCS.
 	Cores func() float64
+	// AuditWrites has the prefixes below which the node logs each write of a Go client. Gateways log those of their clients.
+	AuditWrites []string
 
 	Lease          time.Duration // default 1 s
 	Drift          float64       // default 0.2

@@ -85,7 +85,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		req.TableVersion, req.PartitionsAhead = t.Version, uint32(n.engine.ahead(t))
 	}
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
-	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now())...)
+	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.report(req)
 	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
 	n.repairer.report(req, stats)

@@ -197,6 +197,9 @@ func (n *Node) gauges() []prometheus.Collector {
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "kring_node_overload_refused_total", Help: "Writes refused because the node could not have answered them in time.",
 		}, func() float64 { return float64(n.overload.refused.Load()) }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "kring_node_audit_dropped_total", Help: "Lines of --audit-writes that were dropped, because the log was too slow.",
+		}, n.traffic.Audit.Dropped),
 		gauge("kring_node_in_flight_requests", "Requests in progress.", func() float64 { return float64(n.inFlight.Load()) }),
 		gauge("kring_node_in_flight_bytes", "Keys and values of requests in progress.", func() float64 { return float64(n.inFlightBytes.Load()) }),
 		gauge("kring_node_partitions_primary", "Partitions of which this node is the open primary.", func() float64 {

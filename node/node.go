@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -38,17 +39,19 @@ type Node struct {
 	coordinators *client.Coordinators
 	dialRelayed  func(ctx context.Context, address string) (net.Conn, error) // tests put their own network here
 
-	inFlight      atomic.Int64
-	inFlightBytes atomic.Int64
-	overload      overload
-	warmers       atomic.Int64  // goroutines of warm.go
-	reads, writes atomic.Uint64 // passed to the protocol since the start
-	failures      atomic.Uint64 // requests that failed because of this node, since the start
-	waits         waits
-	directWaits   waits // of Go clients, since the last heartbeat
-	busy          busy
-	delays        delayReports
-	fullPeers     fullPeers
+	inFlight       atomic.Int64
+	inFlightBytes  atomic.Int64
+	overload       overload
+	warmers        atomic.Int64  // goroutines of warm.go
+	reads, writes  atomic.Uint64 // passed to the protocol since the start
+	failures       atomic.Uint64 // requests that failed because of this node, since the start
+	waits          waits
+	directWaits    waits             // of Go clients, since the last heartbeat
+	traffic        *traffic.Observer // of Go clients
+	partitionMeter traffic.Meter
+	busyNotes      busyNotes
+	delays         delayReports
+	fullPeers      fullPeers
 
 	cluster    atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
 	minVersion uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
@@ -121,7 +124,7 @@ func New(cfg Config) (*Node, error) {
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
 		closing: make(chan struct{}), parting: make(chan struct{}), dialRelayed: dialTCP,
 	}
-	n.pins.log, n.delays.cores = n.log, cfg.Cores
+	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
 	n.checker, n.repairer, n.surveyor = newChecker(n), newRepairer(n), newSurveyor(n)
 	var err error
@@ -254,6 +257,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.endLinks(func(*link) bool { return true })
 	n.transfers.Wait()
 	n.pins.end()
+	n.traffic.Audit.Flush()
 	n.metrics.unregister()
 	return errors.Join(err, n.coordinators.Close())
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -43,6 +44,9 @@ func (o *overload) check(s *session, req *kringv1.Request, at replica.Time, onSt
 	return kverr.Retry(kverr.Busy, min(wait, longestBacklog)/2, "this node is overloaded: nothing was written; send fewer requests")
 }
 
-func (o *overload) concerns(now time.Time) []*kringv1.Concern {
-	return concern.OfOverload(o.report.Read(now, o.refused.Load()))
+func (o *overload) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
+	if refused := o.report.Read(now, o.refused.Load()); refused > 0 {
+		return concern.OfOverloadBy(refused, meter.BusiestClient(now))
+	}
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -24,7 +25,7 @@ func TestOverloadRefusesWhatWouldBeLate(t *testing.T) {
 		return n.overload.check(&session{node: n}, &kringv1.Request{Op: op, TimeoutMillis: timeoutMillis}, replica.Time(100*time.Millisecond), onStream)
 	}
 	now := time.Now()
-	assert.Empty(t, n.overload.concerns(now))
+	assert.Empty(t, n.overload.concerns(now, new(traffic.Meter)))
 	assert.Nil(t, check(kringv1.Op_OP_PUT, 1000, 1000, 500), "there is time")
 	assert.Nil(t, check(kringv1.Op_OP_GET, 1000, 3000, 1500), "a read")
 	assert.Nil(t, check(kringv1.Op_OP_PUT, 1000, 3000, 10), "a modest stream")
@@ -33,5 +34,9 @@ func TestOverloadRefusesWhatWouldBeLate(t *testing.T) {
 	require.NotNil(t, refusal)
 	assert.Equal(t, kverr.Busy, refusal.Code)
 	assert.Equal(t, longestBacklog/2, refusal.RetryAfter)
-	assert.Len(t, n.overload.concerns(now.Add(time.Second)), 1)
+	var meter traffic.Meter
+	meter.Count(&traffic.Request{Token: "shop"}, true, 0, 100, now)
+	concerns := n.overload.concerns(now.Add(time.Second), &meter)
+	assert.Len(t, concerns, 1)
+	assert.Contains(t, concerns[0].String(), "its busiest client is token shop")
 }

@@ -19,6 +19,7 @@ import (
 // request is one request until it is answered. It is also the protocol's token for it.
 type request struct {
 	sink     sink
+	asked    *kringv1.Request // nil after the answer, so that an unsent answer keeps no frame in memory
 	response kringv1.Response // a read's value waits here until the protocol allows the answer
 	bytes    int              // that the node counts as in flight
 	counted  bool             // the node counts this request as in flight

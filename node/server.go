@@ -44,14 +44,14 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 	if err := n.checkCluster(ctx); err != nil {
 		return nil, err
 	}
-	one := &single{node: n, done: make(chan struct{})}
-	s := &session{node: n, caller: callerOf(ctx)}
-	r := &request{sink: one, mutation: new(mutation)}
+	s := &session{node: n, caller: callerOf(ctx), ofGateway: guard.FromGateway(ctx), address: guard.AddressOf(ctx)}
+	one := &single{session: s, done: make(chan struct{})}
+	r := &request{sink: one, asked: req, mutation: new(mutation)}
 	r.response.Id = req.Id
 	at := n.cfg.Clock()
 	if refusal := s.admit(r, req, n.partitionCount(), at); refusal != nil {
-		n.discharge(r)
 		fillRefusal(&r.response, refusal)
+		one.respond(r)
 		return &r.response, nil
 	}
 	var work frameWork
@@ -67,12 +67,14 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 
 // single is the sink of one unary call.
 type single struct {
-	node *Node
-	done chan struct{}
+	session *session
+	done    chan struct{}
 }
 
 func (s *single) respond(r *request) {
-	s.node.discharge(r)
+	s.session.node.discharge(r)
+	r.size = r.response.SizeVT()
+	s.session.observe(r)
 	close(s.done)
 }
 

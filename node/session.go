@@ -7,7 +7,6 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -27,7 +26,8 @@ type session struct {
 	stream grpc.ServerStream
 	wake   chan struct{} // capacity 1
 
-	ofGateway bool // a gateway reports the latency of its clients itself
+	ofGateway bool   // a gateway observes its clients itself
+	address   string // of the client
 
 	inFlight atomic.Int64 // requests received whose answers are not sent yet, including refused ones
 
@@ -45,8 +45,7 @@ type session struct {
 	batch []*request
 	work  frameWork // used only by the receiving goroutine
 
-	cold      bool // its reads wait for the disk (warm.go); used only by the receiving goroutine
-	unsampled int  // requests until the next one in the sample of busy; used only by the receiving goroutine
+	cold bool // its reads wait for the disk (warm.go); used only by the receiving goroutine
 }
 
 const (
@@ -58,8 +57,8 @@ const (
 )
 
 func newSession(n *Node, stream grpc.ServerStream) *session {
-	s := &session{node: n, caller: callerOf(stream.Context()), stream: stream, wake: make(chan struct{}, 1), unsampled: nextSample()}
-	s.sent.L, s.ofGateway = &s.mu, guard.FromGateway(stream.Context())
+	s := &session{node: n, caller: callerOf(stream.Context()), stream: stream, wake: make(chan struct{}, 1)}
+	s.sent.L, s.ofGateway, s.address = &s.mu, guard.FromGateway(stream.Context()), guard.AddressOf(stream.Context())
 	return s
 }
 
@@ -151,7 +150,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 		if isMutation(req.Op) {
 			r.mutation, mutated = &mutated[0], mutated[1:]
 		}
-		r.sink, r.response.Id = s, req.Id
+		r.sink, r.asked, r.response.Id = s, req, req.Id
 		if refusal := s.admit(r, req, partitions, at); refusal != nil {
 			fillRefusal(&r.response, refusal)
 			s.respond(r)
@@ -162,11 +161,6 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 			if !s.ofGateway {
 				r.direct = int32(len(requests))
 			}
-		}
-		s.unsampled--
-		if s.unsampled <= 0 {
-			s.unsampled = nextSample()
-			n.busy.count(req, partitions, time.Now())
 		}
 		n.prepare(b, r, req, at)
 		unsent += len(r.response.Value)
@@ -204,6 +198,7 @@ func (s *session) respond(r *request) {
 	s.node.measure(r)
 	s.node.discharge(r)
 	r.size = r.response.SizeVT()
+	s.observe(r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {

@@ -38,3 +38,28 @@ func TestVirtualHeartbeatsCountOnlyRequestsOfGoClients(t *testing.T) {
 		require.EqualValues(t, 10, measured(v.client()))
 	})
 }
+
+func TestWaits(t *testing.T) {
+	for _, micros := range []uint64{0, 1, 7, 8, 15, 16, 17, 999, 1000, 123_456, 60_000_000} {
+		above := waitAbove(waitBar(micros))
+		require.Greater(t, above, micros)
+		require.LessOrEqual(t, float64(above), float64(micros)*1.126+1, micros)
+	}
+	require.Equal(t, waitBars-1, waitBar(1<<62))
+
+	var w waits
+	var window waitWindow
+	now := time.Unix(1000, 0)
+	p50, p99 := window.quantiles(&w, now)
+	require.Zero(t, p50+p99)
+	for i := range 100 {
+		w.count(time.Duration(i+1)*time.Millisecond, 1)
+	}
+	p50, p99 = window.quantiles(&w, now.Add(time.Second))
+	require.InEpsilon(t, 50_000, p50, 0.13)
+	require.InEpsilon(t, 99_000, p99, 0.13)
+	for i := range waitSamples {
+		p50, p99 = window.quantiles(&w, now.Add(time.Duration(i+2)*time.Second))
+	}
+	require.Zero(t, p50+p99, "old requests no longer count")
+}

@@ -14,7 +14,7 @@ package ring
 //	6  nodes run transactions over any keys
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
-//	   and serve continuous backups; gateways send keyspace notifications
+//	   and serve continuous backups; gateways send keyspace notifications, and count their clients
 const NewestLevel = 8
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -72,3 +72,6 @@ const FrozenLevel = 8
 
 // StreamLevel is the cluster level from which nodes serve continuous backups, and coordinators note their progress.
 const StreamLevel = 8
+
+// BusyLevel is the cluster level from which gateways, and no longer nodes, count the keys of the gateways' clients.
+const BusyLevel = 8

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
 )
@@ -295,6 +296,14 @@ func TestDevProcesses(t *testing.T) {
 	}
 	_, code = d.kring(t, nil, "wait", "--healthy", "--timeout", "200ms")
 	require.Equal(t, exit.Failed, code, "a node is away")
+	topology, err := local.LoadTopology(data)
+	require.NoError(t, err)
+	n2, _ := topology.Member("n2")
+	squatter, err := net.Listen("tcp", n2.Listen)
+	require.NoError(t, err)
+	_, code = d.kring(t, nil, "dev", "start", "n2", "--data", data)
+	require.Equal(t, exit.Failed, code, "n2 exits, because its port is taken")
+	require.NoError(t, squatter.Close())
 	d.ok(t, "dev", "start", "n2", "--data", data)
 	d.ok(t, "wait", "--healthy")
 	require.Equal(t, "hello", d.ok(t, "get", "greeting"))

@@ -1,10 +1,10 @@
 package main
 
 import (
-	"fmt"
 	"io"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,13 +12,17 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-const busyHelp = `List the keys and partitions that get much more requests than others. Nodes count a sample of the requests of the last
-seconds, so the rates are estimates. On a cluster with tokens, only administrators may see keys.`
+const busyHelp = `Show who and what causes the load: the requests and bytes a second of each client and each prefix, and of the keys and
+partitions that get many more requests than others.
+
+A client is a token, or else a host. A prefix ends at the first or second / or : of a key. REST, Redis's port and Go clients all
+count, and so do refused requests. The rates are estimates for the last 5 to 10 seconds. On a cluster with tokens, only
+administrators may see them.`
 
 func newBusy() *cobra.Command {
 	return look[api.Busy]{
-		use: "busy", short: "List the busiest keys and partitions", long: busyHelp,
-		example:   "  kring busy\n  kring busy -o json | jq -r '.keys[].key'",
+		use: "busy", short: "List the busiest clients, prefixes and keys", long: busyHelp,
+		example:   "  kring busy\n  kring busy -o json | jq -r '.clients[0].client'",
 		arguments: arguments(0, 0, "no arguments"),
 		request:   func(*cobra.Command, []string) (string, url.Values, error) { return api.BusyPath, nil, nil },
 		table:     printBusy,
@@ -26,29 +30,50 @@ func newBusy() *cobra.Command {
 }
 
 func printBusy(w io.Writer, v *api.Busy) error {
+	var text strings.Builder
 	for _, s := range v.Silent {
-		if _, err := fmt.Fprintln(w, output.Escape("not known for "+s.Node+": "+s.Error)); err != nil {
-			return err
-		}
+		text.WriteString(output.Escape("not known for "+s.Node+": "+s.Error) + "\n")
 	}
-	if len(v.Keys)+len(v.Partitions) == 0 {
-		_, err := fmt.Fprintln(w, "No key or partition stands out.")
-		return err
+	row := func(r api.Rates, cells ...string) []string {
+		return append(cells, output.Rate(r.ReadsPerSecond), output.Rate(r.WritesPerSecond), output.Size(uint64(r.BytesPerSecond)))
 	}
-	row := func(what string, p *api.BusyPartition) []string {
-		return []string{what, strconv.FormatUint(uint64(p.Partition), 10), p.Node, output.Rate(p.ReadsPerSecond), output.Rate(p.WritesPerSecond)}
+	place := func(what string, p *api.BusyPartition) []string {
+		return row(p.Rates(), what, strconv.FormatUint(uint64(p.Partition), 10), p.Node)
 	}
-	var rows [][]string
+	var clients, prefixes, keys [][]string
+	for _, c := range v.Clients {
+		clients = append(clients, row(c.Rates, c.Client))
+	}
+	for _, p := range v.Prefixes {
+		prefixes = append(prefixes, row(p.Rates, busyName(p.Prefix, p.PrefixBase64)))
+	}
 	for i := range v.Keys {
-		k := &v.Keys[i]
-		name := k.Key
-		if k.KeyBase64 != "" {
-			name = "base64 " + k.KeyBase64
-		}
-		rows = append(rows, row(name, &k.BusyPartition))
+		keys = append(keys, place(busyName(v.Keys[i].Key, v.Keys[i].KeyBase64), &v.Keys[i].BusyPartition))
 	}
 	for i := range v.Partitions {
-		rows = append(rows, row("(all keys)", &v.Partitions[i]))
+		keys = append(keys, place("(all keys)", &v.Partitions[i]))
 	}
-	return output.Rows(w, []string{"KEY", "PARTITION", "NODE", "READS/S", "WRITES/S"}, rows)
+	for _, table := range []struct {
+		header []string
+		rows   [][]string
+	}{{[]string{"CLIENT"}, clients}, {[]string{"PREFIX"}, prefixes}, {[]string{"KEY", "PARTITION", "NODE"}, keys}} {
+		if len(table.rows) > 0 {
+			if err := output.Rows(&text, append(table.header, "READS/S", "WRITES/S", "BYTES/S"), table.rows); err != nil {
+				return err
+			}
+			text.WriteString("\n")
+		}
+	}
+	if len(keys) == 0 {
+		text.WriteString("No key or partition stands out.\n\n")
+	}
+	_, err := io.WriteString(w, strings.TrimSuffix(text.String(), "\n"))
+	return err
+}
+
+func busyName(text, encoded string) string {
+	if encoded != "" {
+		return "base64 " + encoded
+	}
+	return text
 }

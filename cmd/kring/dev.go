@@ -62,6 +62,7 @@ type devFlags struct {
 	gateway                       member.HTTP  // only the settings of requestFlags
 	redis                         member.Redis // of the first gateway
 	log                           logFlags
+	audit                         auditFlag
 }
 
 func newDev() *cobra.Command {
@@ -86,6 +87,7 @@ func newDev() *cobra.Command {
 	f.BoolVar(&flags.demo, "demo", false, "start with sample traffic, and with --processes")
 	requestFlags(f, &flags.gateway)
 	redisFlags(f, &flags.redis)
+	flags.audit.register(f)
 	flags.log.register(cmd, "error")
 	cmd.AddCommand(newDevAdd(), newDevOrder(local.OrderKill, "killed", "Kill a member as a crash would", devKillHelp),
 		newDevOrder(local.OrderStart, "started", "Start a member that was killed", devStartHelp),
@@ -231,6 +233,7 @@ func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topolog
 		resources.TuneGC(0)
 		return local.InProcess{
 			Logger: logger, Version: versionName(), Settings: processOf(cmd).Settings, MemoryBytes: resources.Memory(), Gateways: gateways,
+			AuditWrites: flags.audit.prefixes(),
 		}
 	}
 	binary, err := os.Executable()
@@ -242,6 +245,9 @@ func devRunner(cmd *cobra.Command, flags *devFlags, dir string, t *local.Topolog
 		Adapt: func(m local.Member, c *local.Command) {
 			if m.Role == local.Gateway {
 				c.Args = append(c.Args, requestArgs(&gateways)...)
+			}
+			if m.Role != local.Coordinator {
+				c.Args = append(c.Args, flags.audit.args()...)
 			}
 		},
 	}

@@ -29,10 +29,20 @@ func (d *dev) Kill(id string) error { return d.cluster.Kill(id) }
 // Slow makes a node slow, or ends that.
 func (d *dev) Slow(id string, on bool) error { return d.cluster.Slow(id, on) }
 
-// Start starts a member again.
+// Start starts a member again, and waits some seconds for it. It returns an error if the member exits meanwhile.
 func (d *dev) Start(id string) error {
 	if err := d.cluster.Start(id); err != nil {
 		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), addWithin)
+	defer cancel()
+	m, _ := d.cluster.Topology().Member(id)
+	h, waited := d.cluster.Handle(id), make(chan error, 1)
+	go func() { waited <- local.AwaitReady(ctx, m.Endpoint()+"/readyz") }()
+	select {
+	case <-h.Done():
+		return h.Err()
+	case <-waited: // a member that is not ready may only wait for others
 	}
 	d.printf("%s is started.\n", id)
 	return nil
@@ -209,7 +219,7 @@ The command acts on the cluster that you started in this folder. Name any other 
 
 const (
 	devKillHelp  = `Kill a member of a running kring dev, as a crash would: with --processes its process gets SIGKILL.` + devWhich
-	devStartHelp = `Start a member that was killed, with its data.` + devWhich
+	devStartHelp = `Start a member that was killed, with its data. The command waits up to 8 s until the member is ready, and fails if it exits.` + devWhich
 	devHealHelp  = `Let a node that was made slow run normally again. If it is sidelined, it returns after about 15 s.` + devWhich
 	devSlowHelp  = `Make a node of a running kring dev slow. With --processes, it runs 20 ms of each 100 ms, as under a CPU limit. In one
 process, each sync of its disk takes 100 ms, which shows only while there are writes.

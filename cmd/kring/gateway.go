@@ -49,6 +49,7 @@ func newGateway() *cobra.Command {
 	}
 	flags.register(cmd, gatewayGossip)
 	http.register(cmd, gatewayHTTP)
+	flags.audit.register(cmd.Flags())
 	// The flag is not named --metrics, because a settings file may set that for all members of a machine.
 	cmd.Flags().StringVar(&metrics, "metrics-listen", "", "IP:PORT that also serves /metrics, without a token, as --metrics of a node does; empty: none")
 	flags.pprofFlag(cmd.Flags(), "--http and --https")

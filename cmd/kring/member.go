@@ -45,6 +45,7 @@ type memberFlags struct {
 	acceptInsecure, pprof                bool
 	stopWait                             time.Duration
 	log                                  logFlags
+	audit                                auditFlag // coordinators do not register it
 }
 
 func (f *memberFlags) register(cmd *cobra.Command, gossip string) {
@@ -108,7 +109,7 @@ func (f *memberFlags) common(cmd *cobra.Command, role identity.Role, kept func()
 	return member.Common{
 		Security: security, ID: f.id, ClusterName: f.cluster, Gossip: f.gossip, AdvertiseGossip: f.advertiseGossip, Join: f.join,
 		Insecure: f.insecure, Profiles: f.pprof, MemoryBytes: resources.Memory(), Logger: logger.With("member", f.id), Process: processOf(cmd),
-		StopWait: f.stopWait,
+		StopWait: f.stopWait, AuditWrites: f.audit.prefixes(),
 	}, nil
 }
 

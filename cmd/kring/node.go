@@ -80,6 +80,7 @@ func newNode() *cobra.Command {
 	}
 	flags.register(cmd, nodeGossip)
 	http.register(cmd, "")
+	flags.audit.register(cmd.Flags())
 	f := cmd.Flags()
 	f.StringVar(&config.Data, "data", "", "directory for the data")
 	settings.DataDirectory(f, "data", datadir.Node)

@@ -75,6 +75,7 @@ var rules = map[string]rule{
 	kringv1.DataService_Scan_FullMethodName:        {Node | Gateway, KeyToken},
 	kringv1.DataService_CountCopies_FullMethodName: {Node | Gateway | Admin, AdminToken},
 	kringv1.DataService_GetBusy_FullMethodName:     {Gateway | Admin, AdminToken}, // it names keys
+	kringv1.DataService_NoteBusy_FullMethodName:    {Node | Gateway, NoToken},
 
 	kringv1.CheckService_StartCheck_FullMethodName: {Gateway | Admin, AdminToken},
 	kringv1.CheckService_GetCheck_FullMethodName:   {Gateway | Admin, AdminToken}, // it may name a damaged key

@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"sync"
+	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -12,14 +14,14 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// NodeBusy contains the partitions and keys of one node with the most requests.
+// NodeBusy contains what causes the most load at one node.
 type NodeBusy struct {
 	Node ring.NodeID
 	Busy *kringv1.GetBusyResponse // nil if there is an error
 	Err  error                    // the node did not answer, or its release does not report this (UpgradeFirst)
 }
 
-// Busy asks every member that is up for its busiest partitions and keys, at most limit of each. The result has one entry
+// Busy asks every member that is up for what causes the most load, at most limit rows of each kind. The result has one entry
 // for each of these members, in the order of the partition map.
 func (c *Client) Busy(ctx context.Context, limit int) []NodeBusy {
 	t := c.Table()
@@ -56,4 +58,30 @@ func (c *Client) busy(ctx context.Context, m *ring.Member, req *kringv1.GetBusyR
 		return nil, kverr.FromGRPC(err)
 	}
 	return resp, nil
+}
+
+// NoteBusy leaves the rates of a gateway with one node, where Busy finds them. Only gateways call it. If a node fails, it tries
+// the next ones.
+func (c *Client) NoteBusy(ctx context.Context, req *kringv1.NoteBusyRequest) error {
+	const tries, patience = 3, 500 * time.Millisecond
+	var up []*ring.Member
+	for t, i := c.Table(), 0; i < len(t.Members); i++ {
+		if t.Members[i].State != ring.MemberDown {
+			up = append(up, &t.Members[i])
+		}
+	}
+	var err error = kverr.New(kverr.Unavailable, "no node is up")
+	for try := 0; try < min(tries, len(up)) && err != nil; try++ {
+		n, kerr := c.pool.node(up[(xxhash.Sum64String(req.GetGateway())+uint64(try))%uint64(len(up))])
+		if kerr != nil {
+			err = kerr
+			continue
+		}
+		call, cancel := context.WithTimeout(ctx, patience)
+		if _, err = n.client.NoteBusy(call, req); err != nil {
+			err = kverr.FromGRPC(err)
+		}
+		cancel()
+	}
+	return err
 }

@@ -24,6 +24,7 @@ type InProcess struct {
 	Settings    map[string]string // of this process, see diagnosis.Process
 	MemoryBytes int64             // memory that all members together may use; 0: unknown
 	Gateways    member.HTTP       // settings of all gateways; the topology has their addresses
+	AuditWrites []string          // of all gateways and nodes
 }
 
 // Start opens the member and runs it.
@@ -49,6 +50,7 @@ func (r InProcess) open(t *Topology, spec Member, disk vfs.FS) (*member.Member, 
 	common := member.Common{
 		ID: spec.ID, ClusterName: Name, Gossip: spec.Gossip, Join: t.Join(), Logger: r.Logger.With("member", spec.ID),
 		MemoryBytes: r.MemoryBytes / int64(len(t.Members)), Process: diagnosis.Process{Version: r.Version, Settings: r.Settings},
+		AuditWrites: r.AuditWrites,
 	}
 	if path := t.Identity(spec.Role); path != "" {
 		file, err := identity.Open(path, identity.Role(spec.Role), Name, common.Logger)

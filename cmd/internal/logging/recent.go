@@ -3,6 +3,8 @@ package logging
 import (
 	"bytes"
 	"sync"
+
+	"github.com/kringdb/kring/internal/traffic"
 )
 
 // recentBytes is how much of its log a process keeps in memory.
@@ -22,6 +24,9 @@ type tail struct {
 }
 
 func (t *tail) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(traffic.AuditMessage)) { // such lines name keys, and would replace all others
+		return len(line), nil
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lines, t.size = append(t.lines, bytes.Clone(line)), t.size+len(line)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -99,7 +100,7 @@ func (m *Member) serveHTTP(
 		return nil, err
 	}
 	config.Registry, config.Client, config.Heartbeat, config.Control = registry, b, coordinators.Heartbeat, coordinators
-	config.AskAccess = askAccess(c.Security.DialOptions(identity.Node))
+	config.AskAccess, config.NoteBusy, config.AuditWrites = askAccess(c.Security.DialOptions(identity.Node)), b.noteBusy, c.AuditWrites
 	config.Secure = c.Security.File != nil && !c.Security.SendPlain
 	if file := c.Security.File; file != nil {
 		config.Identity = func() *api.Identity {
@@ -184,6 +185,12 @@ type backend struct {
 	gateway.Opening
 	coordinators *client.Coordinators
 	gossip       *gossip.Gossip
+	client       atomic.Pointer[client.Client] // nil until it is open
+}
+
+// noteBusy is called only once there is a partition map, so the client is open.
+func (b *backend) noteBusy(ctx context.Context, req *kringv1.NoteBusyRequest) error {
+	return b.client.Load().NoteBusy(ctx, req)
 }
 
 // Cluster asks a coordinator for the state of the cluster, even before the cluster has formed.
@@ -210,6 +217,7 @@ func (b *backend) run(ctx context.Context, config client.Config) error {
 			return nil, errors.Join(err, c.Close())
 		}
 		opened = c
+		b.client.Store(c)
 		return c, nil
 	})
 	if ctx.Err() != nil && opened == nil {

@@ -45,6 +45,7 @@ type Common struct {
 	Profiles        bool          // other machines may read Go's profiles
 	Insecure        bool          // listeners may be reachable from other machines without encryption
 	StopWait        time.Duration // nodes and coordinators: how long AwaitSpare waits at most; 0: it returns at once
+	AuditWrites     []string      // gateways and nodes: see gateway.Config
 	Security        identity.Security
 	Process         diagnosis.Process
 	Logger          *slog.Logger

@@ -117,7 +117,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()
-	config.Logger, config.Registry = n.config.Logger, n.registry
+	config.Logger, config.Registry, config.AuditWrites = n.config.Logger, n.registry, n.config.AuditWrites
 	config.Services = n.config.source(n.registry).Register
 	sizeNode(&config, n.config.MemoryBytes)
 	made, err := node.New(config)

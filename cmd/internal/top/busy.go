@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	busyPause = 5 * time.Second // at least, between two requests: for each, the gateway asks all nodes
-	busyShown = 5               // keys, and partitions
+	busyPause   = 5 * time.Second // at least, between two requests: for each, the gateway asks all nodes
+	busyShown   = 5               // keys, and partitions
+	busySenders = 3               // clients, and prefixes
 )
 
 // askBusy repeats the request for busy keys. If the token may not see them, it stops, because gateways log refusals.
@@ -35,49 +36,65 @@ func (w *Watcher) askBusy(ctx context.Context, first *sync.WaitGroup) {
 	}
 }
 
-// busiest returns the busiest keys, then the busiest partitions that have none of these keys. A partition has no Key.
+// busyRow is a client, a prefix, a key or a partition.
+type busyRow struct {
+	kind, name string
+	place      *api.BusyPartition // nil for a client or a prefix
+	api.Rates
+}
+
+// busiest returns the busiest clients, prefixes and keys, and then the busiest partitions that have none of these keys.
 // After a failed request it returns nothing, because old rates would mislead.
-func busiest(s *Snapshot) []api.BusyKey {
+func busiest(s *Snapshot) (all []busyRow) {
 	v := s.Busy.Value
 	if v == nil || s.Busy.Error != "" {
 		return nil
 	}
-	var all []api.BusyKey
+	for _, c := range v.Clients[:min(len(v.Clients), busySenders)] {
+		all = append(all, busyRow{"client", clean(c.Client), nil, c.Rates})
+	}
+	for _, p := range v.Prefixes[:min(len(v.Prefixes), busySenders)] {
+		all = append(all, busyRow{"prefix", busyName(p.Prefix, p.PrefixBase64), nil, p.Rates})
+	}
 	listed := map[uint32]bool{}
 	for _, k := range v.Keys[:min(len(v.Keys), busyShown)] {
-		all, listed[k.Partition] = append(all, k), true
+		all, listed[k.Partition] = append(all, busyRow{"key", busyName(k.Key, k.KeyBase64), &k.BusyPartition, k.Rates()}), true
 	}
 	for _, p := range v.Partitions[:min(len(v.Partitions), busyShown)] {
 		if !listed[p.Partition] {
-			all = append(all, api.BusyKey{BusyPartition: p})
+			all = append(all, busyRow{"key", "(all keys)", &p, p.Rates()})
 		}
 	}
 	return all
 }
 
-func busyName(b *api.BusyKey) string {
-	switch {
-	case b.KeyBase64 != "":
-		return "base64 " + clean(b.KeyBase64)
-	case b.Key == "":
-		return "(all keys)"
+func busyName(text, encoded string) string {
+	if encoded != "" {
+		return "base64 " + clean(encoded)
 	}
-	return clean(b.Key)
+	return clean(text)
 }
 
-// busySection is shown only while a key or a partition stands out.
+// busySection is shown only while there are requests.
 func busySection(s *Snapshot, o *Options) (section, bool) {
-	key, partition := &column{title: "BUSY", most: o.Width / 2}, &column{title: "PARTITION", right: true}
-	node := &column{title: "NODE", most: o.Width / 5}
+	kind, name, partition := &column{title: "BUSY"}, &column{title: "NAME", most: o.Width / 3}, &column{title: "PARTITION", right: true}
+	node, bytes := &column{title: "NODE", most: o.Width / 5}, &column{title: "BYTES/S", right: true}
 	reads, writes := &column{title: "READS/S", right: true}, &column{title: "WRITES/S", right: true}
 	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
 	for _, b := range busiest(s) {
-		add(key, strong, busyName(&b))
-		add(partition, normal, strconv.FormatUint(uint64(b.Partition), 10))
-		add(node, normal, clean(b.Node))
+		number, at := "", ""
+		if b.place != nil {
+			number, at = strconv.FormatUint(uint64(b.place.Partition), 10), clean(b.place.Node)
+		}
+		add(kind, normal, b.kind)
+		add(name, strong, b.name)
+		add(partition, normal, number)
+		add(node, normal, at)
 		add(reads, normal, output.Rate(b.ReadsPerSecond))
 		add(writes, normal, output.Rate(b.WritesPerSecond))
+		add(bytes, normal, output.Size(uint64(b.BytesPerSecond)))
 	}
-	head, rows := table(o.Width, []*column{key, partition, node, reads, writes}, []*column{key, node, reads, writes}, []*column{key, reads, writes})
+	head, rows := table(o.Width, []*column{kind, name, partition, node, reads, writes, bytes}, []*column{kind, name, reads, writes, bytes},
+		[]*column{kind, name, reads, writes})
 	return section{head: head, rows: rows, least: 1, turns: 1}, len(rows) > 0
 }

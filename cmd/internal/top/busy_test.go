@@ -15,7 +15,8 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-var busyAnswer = `{"keys":[
+var busyAnswer = `{"clients":[{"client":"token shop","reads_per_second":4100,"writes_per_second":860,"bytes_per_second":5000000}],
+	"prefixes":[{"prefix":"users/","reads_per_second":4100,"bytes_per_second":4200000}],"keys":[
 	{"key":"users/42","partition":3,"node":"n1","reads_per_second":4100},
 	{"key":"\u001b[2J` + strings.Repeat("long/", 20) + `","partition":700,"node":"n2","writes_per_second":800},
 	{"key_base64":"AP8","partition":0,"node":"n1","writes_per_second":60}],
@@ -47,7 +48,7 @@ func TestBusyKeysNeedAnAdministrator(t *testing.T) {
 	admin := with("root")
 	running.Go(func() { admin.Run(t.Context()) })
 	<-admin.Ready()
-	require.Len(t, busiest(admin.Snapshot()), 4)
+	require.Len(t, busiest(admin.Snapshot()), 6)
 
 	reader := with("reader")
 	first.Add(1)

@@ -83,8 +83,12 @@ func Plain(s *Snapshot, after uint64) string {
 		}
 	}
 	for _, b := range busiest(s) {
-		add("busy partition %d node %s reads/s %s writes/s %s %s", b.Partition, clean(b.Node), output.Rate(b.ReadsPerSecond),
-			output.Rate(b.WritesPerSecond), busyName(&b))
+		reads, writes := output.Rate(b.ReadsPerSecond), output.Rate(b.WritesPerSecond)
+		if b.place == nil {
+			add("busy %s reads/s %s writes/s %s bytes/s %.0f %s", b.kind, reads, writes, b.BytesPerSecond, b.name)
+		} else {
+			add("busy partition %d node %s reads/s %s writes/s %s %s", b.place.Partition, clean(b.place.Node), reads, writes, b.name)
+		}
 	}
 	for i := range s.Events {
 		if e := &s.Events[i]; e.ID > after {

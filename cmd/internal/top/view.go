@@ -138,7 +138,7 @@ var helpText = []string{
 	"COPIES  in sync, and after + those that catch up; │ marks the node's share",
 	"LEADS   partitions of which the node is the primary",
 	"P99     latency on the node; FREE is space on its disk",
-	"BUSY    keys and partitions with far more requests than others (admins only)",
+	"BUSY    clients, prefixes and keys with the most load (admins only)",
 	"balance the fullest node, relative to its share, over the mean: 1.00 is even",
 	"guard   what copies may use now of their limit of bytes a second: it shrinks",
 	"        while clients' p99 is above the time that is named",

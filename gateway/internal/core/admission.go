@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/concern"
@@ -100,12 +101,15 @@ func (a *Admission) Refuses(writes bool, c admission.Caller) bool {
 	return a.gate(writes).Refuses(c) || a.requests.Refuses(c)
 }
 
-func (a *Admission) concerns(now time.Time) []*kringv1.Concern {
+func (a *Admission) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
 	var refused uint64
 	for _, stats := range a.stats {
 		refused += stats().Refused
 	}
-	return concern.OfOverload(a.report.Read(now, refused))
+	if perSecond := a.report.Read(now, refused); perSecond > 0 {
+		return concern.OfOverloadBy(perSecond, meter.BusiestClient(now))
+	}
+	return nil
 }
 
 var (

@@ -2,8 +2,8 @@
 // redis serves Redis's protocol.
 //
 // Limits hold for the gateway as a whole, whichever doors its clients use. So the doors check rights with a Caller, count
-// memory in the same Budgets, take connections from the same Slots, and report latency to Observe. They reach the cluster
-// through Client. Run starts and stops them.
+// memory in the same Budgets, take connections from the same Slots, and report latency to Observe and requests to
+// Traffic. They reach the cluster through Client. Run starts and stops them.
 package core
 
 import (
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -31,6 +32,8 @@ type Config struct {
 	HeartbeatEvery   time.Duration
 	Concerns         concern.Source
 	AskAccess        AskAccess
+	NoteBusy         NoteBusy
+	AuditWrites      []string
 	Secure           bool
 	Logger           *slog.Logger
 	Registry         *prometheus.Registry
@@ -69,6 +72,7 @@ type Core struct {
 	Log      *slog.Logger
 	Registry *prometheus.Registry
 
+	Traffic     *traffic.Observer
 	Admission   *Admission
 	Requests    *Budget // in flight, at most Limits.MaxInFlight
 	Bodies      *Budget // bytes of requests in memory, at most Limits.MaxBodyBytes
@@ -107,6 +111,7 @@ func New(config Config) (*Core, error) {
 		config: config, latencies: newLatencies(now), ending: make(chan struct{}), learned: make(chan struct{}),
 		refusals: rate.Sometimes{Interval: time.Second}, reads: semaphore.NewWeighted(config.MaxAnswerBytes),
 	}
+	c.Traffic = traffic.NewObserver(c.Log, config.AuditWrites)
 	c.Admission = newAdmission(c)
 	if err := c.register(); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)

@@ -55,7 +55,7 @@ func (c *Core) beatOnce(ctx context.Context) bool {
 		Id: c.config.ID, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Address: c.config.AdvertiseAddress,
 		UnixNanos: now.UnixNano(), Load: &kringv1.Load{InFlight: uint32(max(c.Requests.Used(), 0))},
 		Latency: c.latencies.take(now), NewestLevel: ring.NewestLevel,
-		Concerns: slices.Concat(c.config.Concerns.Get(), detourConcerns(c.Client.Detours()), c.Admission.concerns(now)),
+		Concerns: slices.Concat(c.config.Concerns.Get(), detourConcerns(c.Client.Detours()), c.Admission.concerns(now, &c.Traffic.Meter)),
 	}
 	if table := c.Client.Table(); table != nil {
 		request.ClusterId, request.TableVersion = table.Settings.ClusterID, table.Version

@@ -52,6 +52,9 @@ func (c *Core) Run(ctx context.Context, ports ...Port) error {
 	if c.config.Heartbeat != nil {
 		running.Go(func() { c.beat(beating) })
 	}
+	if c.config.NoteBusy != nil {
+		running.Go(func() { c.shareRates(beating) })
+	}
 
 	delay := c.Limits.ShutdownDelay
 	select {
@@ -70,6 +73,7 @@ func (c *Core) Run(ctx context.Context, ports ...Port) error {
 	close(c.ending)
 	c.shutDown(lasting, ports)
 	running.Wait()
+	c.Traffic.Audit.Flush()
 	return errors.Join(results...)
 }
 

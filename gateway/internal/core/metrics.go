@@ -22,6 +22,9 @@ func (c *Core) register() error {
 	var errs []error
 	for _, collector := range []prometheus.Collector{
 		c.Panics, c.Anonymous, c.heartbeats, c.Admission, newStatsCollector(c.Client),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "kring_gateway_audit_dropped_total", Help: "Lines of --audit-writes that were dropped, because the log was too slow.",
+		}, c.Traffic.Audit.Dropped),
 		// These names are released. Despite "http", they count all doors.
 		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.Requests),
 		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.Bodies),

@@ -125,6 +125,7 @@ func (c *conn) dispatch(r *request) {
 	case c.closing:
 	case refusal.Failed():
 		c.refused(call.verb)
+		c.observeRefusal(&call, refusal)
 		c.enqueueAnswer(refusal)
 	case c.multi != nil && call.traits&immediate == 0:
 		c.enqueueAnswer(c.queue(call, r))
@@ -136,6 +137,9 @@ func (c *conn) dispatch(r *request) {
 		began := time.Now()
 		t := c.newTask(call) // may read a script from the cluster
 		c.noteAnswer(t.answer, time.Since(began))
+		if len(t.steps) == 0 {
+			c.observeRefusal(&call, t.answer)
+		}
 		if s := t.single(); s != nil && s.spec.Blocks {
 			c.runBlocking(t, r.bytes)
 		} else {
@@ -160,6 +164,7 @@ func (c *conn) runLocal(call *call) {
 	if answer := call.local(c, call); answer.Kind != answered.Kind {
 		c.noteAnswer(answer, time.Since(began))
 		c.stats.end(call.verb, answer, time.Since(began))
+		c.observeLocal(call, answer)
 		c.enqueueAnswer(answer)
 	}
 }

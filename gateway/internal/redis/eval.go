@@ -48,6 +48,7 @@ func (s *step) declareKeys() resp.Value {
 // evaluate runs a script. After an ordinary error, its earlier writes stay, as in Redis. After a limit, none does.
 func (at *attempt) evaluate(t *task, s *step) (resp.Value, error) {
 	h := &scriptHost{at: at, task: t, step: s, db: s.db}
+	s.wrote = nil
 	keys, args := s.scriptArguments()
 	deadline, _ := at.ctx.Deadline()
 	answer, err := s.script.Run(h, keys, args, deadline)
@@ -129,6 +130,7 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 	case err != nil:
 		return answerOf(err), nil
 	}
+	h.noteWrites(verb.name, uses)
 	result, err := h.at.apply(operation{verb.spec, args, h.db, rights, uses}, nil)
 	return result.Answer, err
 }

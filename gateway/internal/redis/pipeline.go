@@ -176,6 +176,7 @@ func (c *conn) finish(t *task, took time.Duration) {
 	}
 	t.countReceivers()
 	c.runAfterExec(t)
+	c.observeTask(t)
 	held := t.held
 	t.held = 0
 	c.answer(t.answer, took)

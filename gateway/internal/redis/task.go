@@ -39,6 +39,7 @@ type step struct {
 	db     database
 	uses   []use
 	script *script.Script
+	wrote  map[scriptWrite]bool // by the last run of the script
 	// fixed is the answer of a step without a verb: a command of a MULTI that failed its checks, or runs after it.
 	fixed resp.Value
 }

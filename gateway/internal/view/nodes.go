@@ -2,53 +2,13 @@ package view
 
 import (
 	"cmp"
-	"encoding/base64"
-	"math"
 	"net/url"
-	"slices"
-	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
-
-func Busy(answers []client.NodeBusy, listed int) api.Busy {
-	v := api.Busy{Partitions: []api.BusyPartition{}, Keys: []api.BusyKey{}, Silent: []api.Silent{}}
-	for _, a := range answers {
-		if a.Err != nil {
-			v.Silent = append(v.Silent, api.Silent{Node: string(a.Node), Error: a.Err.Error()})
-			continue
-		}
-		for _, p := range a.Busy.GetPartitions() {
-			v.Partitions = append(v.Partitions, viewBusyPartition(a.Node, p))
-		}
-		for _, k := range a.Busy.GetKeys() {
-			key := api.BusyKey{BusyPartition: viewBusyPartition(a.Node, k)}
-			if utf8.Valid(k.GetKey()) {
-				key.Key = string(k.GetKey())
-			} else {
-				key.KeyBase64 = base64.RawURLEncoding.EncodeToString(k.GetKey())
-			}
-			v.Keys = append(v.Keys, key)
-		}
-	}
-	slices.SortStableFunc(v.Partitions, busier)
-	slices.SortStableFunc(v.Keys, func(a, b api.BusyKey) int { return busier(a.BusyPartition, b.BusyPartition) })
-	v.Partitions, v.Keys = v.Partitions[:min(len(v.Partitions), listed)], v.Keys[:min(len(v.Keys), listed)]
-	return v
-}
-
-func busier(a, b api.BusyPartition) int {
-	return cmp.Compare(b.ReadsPerSecond+b.WritesPerSecond, a.ReadsPerSecond+a.WritesPerSecond)
-}
-
-func viewBusyPartition(node ring.NodeID, b *kringv1.GetBusyResponse_Busy) api.BusyPartition {
-	return api.BusyPartition{
-		Partition: b.GetPartition(), Node: string(node), ReadsPerSecond: math.Round(b.GetReadsPerSecond()), WritesPerSecond: math.Round(b.GetWritesPerSecond()),
-	}
-}
 
 func Check(table *ring.Table, answers []client.NodeCheck) api.Check {
 	v := api.Check{Nodes: []api.NodeCheck{}, Silent: []api.Silent{}}

@@ -45,6 +45,7 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 		if !srv.core.Admission.Refuses(h.method != http.MethodGet, admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}) {
 			return n, nil
 		}
+		c.observeRefusal(&h)
 		c.place.idleLooks.Store(0)
 		if now := time.Now(); now.Sub(renewed) > time.Second {
 			renewed, err = now, c.SetDeadline(now.Add(srv.config.IdleTimeout))
@@ -101,10 +102,10 @@ func (srv *Server) appendOverloaded(b []byte, method string) []byte {
 
 // plainHead is the request line and header of a plain request for a key.
 type plainHead struct {
-	method       string
-	token        []byte
-	forwarded    []string
-	length, body int // in bytes
+	method        string
+	target, token []byte
+	forwarded     []string
+	length, body  int // in bytes
 }
 
 // notPlain has the fields that change where a request ends, or what its answer must contain.
@@ -113,7 +114,7 @@ var notPlain = []string{"Transfer-Encoding", "Expect", "Upgrade", "Origin", "Req
 // parsePlainHead parses the beginning of b. If net/http might understand it differently, ok is false.
 func parsePlainHead(b []byte) (h plainHead, ok bool) {
 	line, rest, _ := bytes.Cut(b, crlf)
-	if h.method, ok = plainMethod(line); !ok {
+	if h.method, h.target, ok = plainMethod(line); !ok {
 		return h, false
 	}
 	sized := false
@@ -148,16 +149,16 @@ func parsePlainHead(b []byte) (h plainHead, ok bool) {
 
 var crlf = []byte("\r\n")
 
-func plainMethod(line []byte) (method string, ok bool) {
+func plainMethod(line []byte) (method string, target []byte, ok bool) {
 	name, target, _ := bytes.Cut(line, []byte(" "))
 	target, ok = bytes.CutSuffix(target, []byte(" HTTP/1.1"))
 	if !ok || !bytes.HasPrefix(target, []byte(keyPrefix)) || bytes.IndexByte(target, '\n') >= 0 || bytes.Contains(target, []byte("wait=")) {
-		return "", false
+		return "", nil, false
 	}
 	for _, method := range [...]string{http.MethodPut, http.MethodGet, http.MethodPost, http.MethodDelete, http.MethodPatch} {
 		if string(name) == method {
-			return method, true
+			return method, target, true
 		}
 	}
-	return "", false
+	return "", nil, false
 }

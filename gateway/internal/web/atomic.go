@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -56,6 +57,13 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 	lines, ops, err := srv.parseTransaction(srv.core.Caller(tokenOf(r)), body)
 	if err != nil {
 		return err
+	}
+	x.writes, x.uses = ops[0].Kind != client.OpGet, func() []traffic.Use {
+		uses := make([]traffic.Use, len(ops))
+		for i := range ops {
+			uses[i] = useOf(ops[i].Kind, ops[i].Key)
+		}
+		return uses
 	}
 	var options []client.Option
 	if id := r.Header.Get("Idempotency-Key"); id != "" {

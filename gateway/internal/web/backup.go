@@ -151,6 +151,9 @@ func backupRoute[T any, Request interface {
 		if err := may(h, req); err != nil {
 			return err
 		}
+		if restore, ok := any(req).(*kringv1.RestoreKeysRequest); ok {
+			x.noteRestore(restore)
+		}
 		ctx, cancel, err := srv.backupContext(r)
 		if err != nil {
 			return err

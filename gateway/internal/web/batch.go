@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -63,8 +64,9 @@ type batch struct {
 type batchAnswer struct {
 	text   []byte
 	failed bool
-	outage bool  // see isOutage
-	held   int64 // counted in Core.Answers
+	code   kringv1.ErrorCode // of a failed line
+	outage bool              // see isOutage
+	held   int64             // counted in Core.Answers
 }
 
 // postBatch serves POST of /v1/batch.
@@ -108,6 +110,7 @@ func (srv *Server) postBatch(x *exchange, r *http.Request) error {
 		return err
 	}
 	defer held.Leave()
+	x.inLines = true
 	return b.serve(r)
 }
 
@@ -205,7 +208,8 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 }
 
 // runInTurn waits for the turn of a line, and runs it.
-func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) batchAnswer {
+func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) (answer batchAnswer) {
+	defer b.observe(op, &answer)
 	r := admission.Request{Caller: b.turns, Cost: admission.Cost(1, len(op.value))}
 	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
 	if err != nil {
@@ -232,6 +236,7 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 	if err := mayRunNext(b.caller, op); err != nil {
 		return failedLine(number, kverr.As(err), false)
 	}
+	op.allowed = true
 	kv := b.server.core.Client
 	answer := api.BatchAnswer{Line: number}
 	var result client.Result
@@ -290,7 +295,7 @@ func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
 	default:
 		answer.Error = e.Error()
 	}
-	return batchAnswer{text: encodeLine(&answer), failed: true, outage: isOutage(e.Code)}
+	return batchAnswer{text: encodeLine(&answer), failed: true, code: e.Code, outage: isOutage(e.Code)}
 }
 
 func encodeLine(v any) []byte {

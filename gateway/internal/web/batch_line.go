@@ -77,6 +77,7 @@ type lineOp struct {
 	delta   int64
 	ttl     time.Duration // of a touch
 	options []client.Option
+	allowed bool // the sender's rights have been checked
 }
 
 var opKinds = map[string]client.OpKind{

@@ -125,7 +125,7 @@ func (srv *Server) readBodyUpTo(
 	if err := b.setDeadline(time.Time{}); err != nil {
 		return nil, release, err
 	}
-	x.body = bodyDone
+	x.body, x.received = bodyDone, int64(len(body))
 	return body, release, nil
 }
 

@@ -5,15 +5,13 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 )
 
-const (
-	busyListed  = 20 // partitions, and keys, in an answer
-	busyTimeout = 2 * time.Second
-)
+const busyTimeout = 2 * time.Second
 
-// getBusy lists the busiest partitions and keys. Keys may be confidential, so only administrators may call it.
+// getBusy lists what causes the most load. Keys may be confidential, so only administrators may call it.
 func (srv *Server) getBusy(x *exchange, r *http.Request) error {
 	q, err := parseQuery(r.URL.RawQuery, "timeout")
 	if err != nil {
@@ -26,14 +24,15 @@ func (srv *Server) getBusy(x *exchange, r *http.Request) error {
 	if timeout == 0 {
 		timeout = busyTimeout
 	}
-	if table := srv.core.Client.Table(); table == nil || !table.Formed() {
+	table := srv.core.Client.Table()
+	if table == nil || !table.Formed() {
 		return srv.core.Client.NoTable()
 	}
 	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
 	defer cancel()
-	answers, err := srv.core.Client.Busy(ctx, busyListed)
+	answers, err := srv.core.Client.Busy(ctx, core.BusyRows)
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Busy(answers, busyListed))
+	return x.sendJSON(view.Busy(table, answers, core.BusyRows))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/traffic"
 )
 
 // exchange is one request and its answer. Handlers get it as their http.ResponseWriter. Exchanges are pooled, so
@@ -37,6 +38,13 @@ type exchange struct {
 	ticket    admission.Ticket // of a gate
 	answer    admission.Ticket // of Core.Answers
 	streams   bool             // an event stream: its duration is not measured
+
+	// For observe.
+	received int64                // bytes of the body
+	outcome  string               // the code of the problem
+	uses     func() []traffic.Use // nil: the URL names the key
+	writes   bool                 // the handler has checked the right to write, and begins
+	inLines  bool                 // each line of the body is a request
 
 	text   []byte
 	fields []field

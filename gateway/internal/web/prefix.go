@@ -46,6 +46,7 @@ func (srv *Server) deleteKeys(x *exchange, r *http.Request) error {
 	if err := x.noBody(r); err != nil {
 		return err
 	}
+	x.writes = true
 	x.streams = true // its duration depends on the number of keys, and is no latency
 	ctx := r.Context()
 	if timeout > 0 || !l.stream {

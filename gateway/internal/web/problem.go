@@ -102,7 +102,7 @@ func (x *exchange) fail(r *http.Request, err error) {
 		return
 	}
 	p.Type = problemTypes + p.Code
-	p.RequestID = x.id()
+	p.RequestID, x.outcome = x.id(), p.Code
 	x.writeProblem(&p)
 }
 

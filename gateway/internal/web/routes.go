@@ -194,6 +194,7 @@ func (srv *Server) finish(x *exchange) {
 		took = -1
 	}
 	srv.metrics.count(x.request.Method, x.status, took, x.written)
+	x.observe(problem != nil)
 	if problem == nil {
 		x.dropRest()
 	}

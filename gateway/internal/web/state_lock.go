@@ -55,6 +55,7 @@ func (x *exchange) sendHolder(l *stateLock) {
 	header := x.Header()
 	header["Content-Type"], header["Cache-Control"] = valuesJSON, valuesNoCache
 	x.appendLength(uint64(len(l.Value.Value)))
+	x.outcome = "locked"
 	x.WriteHeader(http.StatusLocked)
 	x.send(l.Value.Value)
 }

@@ -311,8 +311,19 @@ func (t *twin) CountCopies(context.Context, ...ring.PartitionID) []client.NodeCo
 	return out
 }
 
-// Busy reports a hot key on n1, and that n3 is of an older release.
+// Busy reports a hot key on n1, two gateways of which g1 has changed its node, and that n3 is of an older release.
 func (t *twin) Busy(context.Context, int) []client.NodeBusy {
+	gateway := func(id string, age uint32, rate float64) *kringv1.GetBusyResponse_Gateway {
+		rows := func(names ...string) (all []*kringv1.GetBusyResponse_Busy) {
+			for _, name := range names {
+				all = append(all, &kringv1.GetBusyResponse_Busy{Key: []byte(name), WritesPerSecond: rate, BytesPerSecond: 100 * rate})
+			}
+			return all
+		}
+		return &kringv1.GetBusyResponse_Gateway{Id: id, AgeMillis: age, Busy: &kringv1.GetBusyResponse{
+			Clients: rows("token shop"), Prefixes: rows("carts:", ".redis/pages/a/"), Keys: rows("jobs", ".redis/pages/a/1"),
+		}}
+	}
 	return []client.NodeBusy{
 		{Node: "n1", Busy: &kringv1.GetBusyResponse{
 			Partitions: []*kringv1.GetBusyResponse_Busy{{Partition: 3, ReadsPerSecond: 4210.4, WritesPerSecond: 120}},
@@ -320,7 +331,9 @@ func (t *twin) Busy(context.Context, int) []client.NodeBusy {
 				{Partition: 3, Key: []byte("users/42"), ReadsPerSecond: 4100}, {Partition: 0, Key: []byte{0, 255}, WritesPerSecond: 60},
 			},
 		}},
-		{Node: "n2", Busy: &kringv1.GetBusyResponse{Keys: []*kringv1.GetBusyResponse_Busy{{Partition: 1, Key: []byte("jobs"), WritesPerSecond: 800}}}},
+		{Node: "n2", Busy: &kringv1.GetBusyResponse{Keys: []*kringv1.GetBusyResponse_Busy{{Partition: 1, Key: []byte("jobs"), WritesPerSecond: 300}}}},
+		{Node: "n4", Busy: &kringv1.GetBusyResponse{Gateways: []*kringv1.GetBusyResponse_Gateway{gateway("g1", 2500, 9000), gateway("g2", 10, 100)}}},
+		{Node: "n5", Busy: &kringv1.GetBusyResponse{Gateways: []*kringv1.GetBusyResponse_Gateway{gateway("g1", 500, 400)}}},
 		{Node: "n3", Err: kverr.New(kverr.UpgradeFirst, "the release of node n3 does not report busy partitions and keys")},
 	}
 }

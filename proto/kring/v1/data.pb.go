@@ -1067,7 +1067,7 @@ func (x *ScanResponse) GetApplied() []uint64 {
 
 type GetBusyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // partitions, and keys, at most; 0: as many as the node knows
+	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // rows of each kind, at most; 0: as many as the node knows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1109,12 +1109,15 @@ func (x *GetBusyRequest) GetLimit() uint32 {
 	return 0
 }
 
-// GetBusyResponse contains only partitions and keys that stand out. Without hot keys, it is empty. The rates are
-// estimates from a sample.
+// GetBusyResponse contains only the partitions and keys that stand out. The rates are estimates from a sample. From cluster
+// level 8 on, a node counts the requests of gateways only for its partitions.
 type GetBusyResponse struct {
-	state         protoimpl.MessageState  `protogen:"open.v1"`
-	Partitions    []*GetBusyResponse_Busy `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"` // the busiest first
-	Keys          []*GetBusyResponse_Busy `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`             // likewise
+	state         protoimpl.MessageState     `protogen:"open.v1"`
+	Partitions    []*GetBusyResponse_Busy    `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"` // the busiest first
+	Keys          []*GetBusyResponse_Busy    `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`             // likewise
+	Clients       []*GetBusyResponse_Busy    `protobuf:"bytes,3,rep,name=clients,proto3" json:"clients,omitempty"`       // likewise
+	Prefixes      []*GetBusyResponse_Busy    `protobuf:"bytes,4,rep,name=prefixes,proto3" json:"prefixes,omitempty"`     // likewise
+	Gateways      []*GetBusyResponse_Gateway `protobuf:"bytes,5,rep,name=gateways,proto3" json:"gateways,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1163,6 +1166,115 @@ func (x *GetBusyResponse) GetKeys() []*GetBusyResponse_Busy {
 	return nil
 }
 
+func (x *GetBusyResponse) GetClients() []*GetBusyResponse_Busy {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *GetBusyResponse) GetPrefixes() []*GetBusyResponse_Busy {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+func (x *GetBusyResponse) GetGateways() []*GetBusyResponse_Gateway {
+	if x != nil {
+		return x.Gateways
+	}
+	return nil
+}
+
+type NoteBusyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gateway       string                 `protobuf:"bytes,1,opt,name=gateway,proto3" json:"gateway,omitempty"`
+	Busy          *GetBusyResponse       `protobuf:"bytes,2,opt,name=busy,proto3" json:"busy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteBusyRequest) Reset() {
+	*x = NoteBusyRequest{}
+	mi := &file_kring_v1_data_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteBusyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteBusyRequest) ProtoMessage() {}
+
+func (x *NoteBusyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_data_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteBusyRequest.ProtoReflect.Descriptor instead.
+func (*NoteBusyRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_data_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *NoteBusyRequest) GetGateway() string {
+	if x != nil {
+		return x.Gateway
+	}
+	return ""
+}
+
+func (x *NoteBusyRequest) GetBusy() *GetBusyResponse {
+	if x != nil {
+		return x.Busy
+	}
+	return nil
+}
+
+type NoteBusyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteBusyResponse) Reset() {
+	*x = NoteBusyResponse{}
+	mi := &file_kring_v1_data_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteBusyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteBusyResponse) ProtoMessage() {}
+
+func (x *NoteBusyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_data_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteBusyResponse.ProtoReflect.Descriptor instead.
+func (*NoteBusyResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_data_proto_rawDescGZIP(), []int{13}
+}
+
 type Request_Part struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Op            Op                     `protobuf:"varint,1,opt,name=op,proto3,enum=kring.v1.Op" json:"op,omitempty"` // get, put or delete; unspecified: only the condition counts
@@ -1178,7 +1290,7 @@ type Request_Part struct {
 
 func (x *Request_Part) Reset() {
 	*x = Request_Part{}
-	mi := &file_kring_v1_data_proto_msgTypes[12]
+	mi := &file_kring_v1_data_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1302,7 @@ func (x *Request_Part) String() string {
 func (*Request_Part) ProtoMessage() {}
 
 func (x *Request_Part) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[12]
+	mi := &file_kring_v1_data_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1384,7 @@ type Response_State struct {
 
 func (x *Response_State) Reset() {
 	*x = Response_State{}
-	mi := &file_kring_v1_data_proto_msgTypes[14]
+	mi := &file_kring_v1_data_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1396,7 @@ func (x *Response_State) String() string {
 func (*Response_State) ProtoMessage() {}
 
 func (x *Response_State) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[14]
+	mi := &file_kring_v1_data_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1491,7 @@ type CountCopiesResponse_Copy struct {
 
 func (x *CountCopiesResponse_Copy) Reset() {
 	*x = CountCopiesResponse_Copy{}
-	mi := &file_kring_v1_data_proto_msgTypes[15]
+	mi := &file_kring_v1_data_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1503,7 @@ func (x *CountCopiesResponse_Copy) String() string {
 func (*CountCopiesResponse_Copy) ProtoMessage() {}
 
 func (x *CountCopiesResponse_Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[15]
+	mi := &file_kring_v1_data_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1585,7 @@ type ScanRequest_Partition struct {
 
 func (x *ScanRequest_Partition) Reset() {
 	*x = ScanRequest_Partition{}
-	mi := &file_kring_v1_data_proto_msgTypes[16]
+	mi := &file_kring_v1_data_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1597,7 @@ func (x *ScanRequest_Partition) String() string {
 func (*ScanRequest_Partition) ProtoMessage() {}
 
 func (x *ScanRequest_Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[16]
+	mi := &file_kring_v1_data_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1640,7 @@ type ScanResponse_Item struct {
 
 func (x *ScanResponse_Item) Reset() {
 	*x = ScanResponse_Item{}
-	mi := &file_kring_v1_data_proto_msgTypes[17]
+	mi := &file_kring_v1_data_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1652,7 @@ func (x *ScanResponse_Item) String() string {
 func (*ScanResponse_Item) ProtoMessage() {}
 
 func (x *ScanResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[17]
+	mi := &file_kring_v1_data_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1713,7 @@ type ScanResponse_Refusal struct {
 
 func (x *ScanResponse_Refusal) Reset() {
 	*x = ScanResponse_Refusal{}
-	mi := &file_kring_v1_data_proto_msgTypes[18]
+	mi := &file_kring_v1_data_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1725,7 @@ func (x *ScanResponse_Refusal) String() string {
 func (*ScanResponse_Refusal) ProtoMessage() {}
 
 func (x *ScanResponse_Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[18]
+	mi := &file_kring_v1_data_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,16 +1758,17 @@ func (x *ScanResponse_Refusal) GetAnswer() *Response {
 type GetBusyResponse_Busy struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Key             []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // in keys
+	Key             []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the key, client or prefix
 	ReadsPerSecond  float64                `protobuf:"fixed64,3,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	WritesPerSecond float64                `protobuf:"fixed64,4,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
+	BytesPerSecond  float64                `protobuf:"fixed64,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of requests and answers
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetBusyResponse_Busy) Reset() {
 	*x = GetBusyResponse_Busy{}
-	mi := &file_kring_v1_data_proto_msgTypes[19]
+	mi := &file_kring_v1_data_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1780,7 @@ func (x *GetBusyResponse_Busy) String() string {
 func (*GetBusyResponse_Busy) ProtoMessage() {}
 
 func (x *GetBusyResponse_Busy) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[19]
+	mi := &file_kring_v1_data_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,6 +1822,73 @@ func (x *GetBusyResponse_Busy) GetWritesPerSecond() float64 {
 		return x.WritesPerSecond
 	}
 	return 0
+}
+
+func (x *GetBusyResponse_Busy) GetBytesPerSecond() float64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+type GetBusyResponse_Gateway struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	AgeMillis     uint32                 `protobuf:"varint,2,opt,name=age_millis,json=ageMillis,proto3" json:"age_millis,omitempty"`
+	Busy          *GetBusyResponse       `protobuf:"bytes,3,opt,name=busy,proto3" json:"busy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBusyResponse_Gateway) Reset() {
+	*x = GetBusyResponse_Gateway{}
+	mi := &file_kring_v1_data_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBusyResponse_Gateway) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBusyResponse_Gateway) ProtoMessage() {}
+
+func (x *GetBusyResponse_Gateway) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_data_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBusyResponse_Gateway.ProtoReflect.Descriptor instead.
+func (*GetBusyResponse_Gateway) Descriptor() ([]byte, []int) {
+	return file_kring_v1_data_proto_rawDescGZIP(), []int{11, 1}
+}
+
+func (x *GetBusyResponse_Gateway) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *GetBusyResponse_Gateway) GetAgeMillis() uint32 {
+	if x != nil {
+		return x.AgeMillis
+	}
+	return 0
+}
+
+func (x *GetBusyResponse_Gateway) GetBusy() *GetBusyResponse {
+	if x != nil {
+		return x.Busy
+	}
+	return nil
 }
 
 var File_kring_v1_data_proto protoreflect.FileDescriptor
@@ -1872,17 +2052,30 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12*\n" +
 	"\x06answer\x18\x02 \x01(\v2\x12.kring.v1.ResponseR\x06answer\"&\n" +
 	"\x0eGetBusyRequest\x12\x14\n" +
-	"\x05limit\x18\x01 \x01(\rR\x05limit\"\x94\x02\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xdc\x04\n" +
 	"\x0fGetBusyResponse\x12>\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1e.kring.v1.GetBusyResponse.BusyR\n" +
 	"partitions\x122\n" +
-	"\x04keys\x18\x02 \x03(\v2\x1e.kring.v1.GetBusyResponse.BusyR\x04keys\x1a\x8c\x01\n" +
+	"\x04keys\x18\x02 \x03(\v2\x1e.kring.v1.GetBusyResponse.BusyR\x04keys\x128\n" +
+	"\aclients\x18\x03 \x03(\v2\x1e.kring.v1.GetBusyResponse.BusyR\aclients\x12:\n" +
+	"\bprefixes\x18\x04 \x03(\v2\x1e.kring.v1.GetBusyResponse.BusyR\bprefixes\x12=\n" +
+	"\bgateways\x18\x05 \x03(\v2!.kring.v1.GetBusyResponse.GatewayR\bgateways\x1a\xb6\x01\n" +
 	"\x04Busy\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12(\n" +
 	"\x10reads_per_second\x18\x03 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
-	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond*}\n" +
+	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond\x12(\n" +
+	"\x10bytes_per_second\x18\x05 \x01(\x01R\x0ebytesPerSecond\x1ag\n" +
+	"\aGateway\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"age_millis\x18\x02 \x01(\rR\tageMillis\x12-\n" +
+	"\x04busy\x18\x03 \x01(\v2\x19.kring.v1.GetBusyResponseR\x04busy\"Z\n" +
+	"\x0fNoteBusyRequest\x12\x18\n" +
+	"\agateway\x18\x01 \x01(\tR\agateway\x12-\n" +
+	"\x04busy\x18\x02 \x01(\v2\x19.kring.v1.GetBusyResponseR\x04busy\"\x12\n" +
+	"\x10NoteBusyResponse*}\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -1893,13 +2086,14 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tOP_DELETE\x10\x04\x12\x10\n" +
 	"\fOP_INCREMENT\x10\x05\x12\x0f\n" +
 	"\vOP_TRANSACT\x10\x06\x12\f\n" +
-	"\bOP_TOUCH\x10\a2\xbf\x02\n" +
+	"\bOP_TOUCH\x10\a2\x82\x03\n" +
 	"\vDataService\x12<\n" +
 	"\x05Batch\x12\x16.kring.v1.BatchRequest\x1a\x17.kring.v1.BatchResponse(\x010\x01\x12/\n" +
 	"\x06Single\x12\x11.kring.v1.Request\x1a\x12.kring.v1.Response\x12J\n" +
 	"\vCountCopies\x12\x1c.kring.v1.CountCopiesRequest\x1a\x1d.kring.v1.CountCopiesResponse\x125\n" +
 	"\x04Scan\x12\x15.kring.v1.ScanRequest\x1a\x16.kring.v1.ScanResponse\x12>\n" +
-	"\aGetBusy\x12\x18.kring.v1.GetBusyRequest\x1a\x19.kring.v1.GetBusyResponseB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
+	"\aGetBusy\x12\x18.kring.v1.GetBusyRequest\x1a\x19.kring.v1.GetBusyResponse\x12A\n" +
+	"\bNoteBusy\x12\x19.kring.v1.NoteBusyRequest\x1a\x1a.kring.v1.NoteBusyResponseB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
 var (
 	file_kring_v1_data_proto_rawDescOnce sync.Once
@@ -1914,7 +2108,7 @@ func file_kring_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_kring_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_kring_v1_data_proto_goTypes = []any{
 	(Op)(0),                          // 0: kring.v1.Op
 	(*BatchRequest)(nil),             // 1: kring.v1.BatchRequest
@@ -1929,16 +2123,19 @@ var file_kring_v1_data_proto_goTypes = []any{
 	(*ScanResponse)(nil),             // 10: kring.v1.ScanResponse
 	(*GetBusyRequest)(nil),           // 11: kring.v1.GetBusyRequest
 	(*GetBusyResponse)(nil),          // 12: kring.v1.GetBusyResponse
-	(*Request_Part)(nil),             // 13: kring.v1.Request.Part
-	nil,                              // 14: kring.v1.Attributes.MetadataEntry
-	(*Response_State)(nil),           // 15: kring.v1.Response.State
-	(*CountCopiesResponse_Copy)(nil), // 16: kring.v1.CountCopiesResponse.Copy
-	(*ScanRequest_Partition)(nil),    // 17: kring.v1.ScanRequest.Partition
-	(*ScanResponse_Item)(nil),        // 18: kring.v1.ScanResponse.Item
-	(*ScanResponse_Refusal)(nil),     // 19: kring.v1.ScanResponse.Refusal
-	(*GetBusyResponse_Busy)(nil),     // 20: kring.v1.GetBusyResponse.Busy
-	(ErrorCode)(0),                   // 21: kring.v1.ErrorCode
-	(*Partition)(nil),                // 22: kring.v1.Partition
+	(*NoteBusyRequest)(nil),          // 13: kring.v1.NoteBusyRequest
+	(*NoteBusyResponse)(nil),         // 14: kring.v1.NoteBusyResponse
+	(*Request_Part)(nil),             // 15: kring.v1.Request.Part
+	nil,                              // 16: kring.v1.Attributes.MetadataEntry
+	(*Response_State)(nil),           // 17: kring.v1.Response.State
+	(*CountCopiesResponse_Copy)(nil), // 18: kring.v1.CountCopiesResponse.Copy
+	(*ScanRequest_Partition)(nil),    // 19: kring.v1.ScanRequest.Partition
+	(*ScanResponse_Item)(nil),        // 20: kring.v1.ScanResponse.Item
+	(*ScanResponse_Refusal)(nil),     // 21: kring.v1.ScanResponse.Refusal
+	(*GetBusyResponse_Busy)(nil),     // 22: kring.v1.GetBusyResponse.Busy
+	(*GetBusyResponse_Gateway)(nil),  // 23: kring.v1.GetBusyResponse.Gateway
+	(ErrorCode)(0),                   // 24: kring.v1.ErrorCode
+	(*Partition)(nil),                // 25: kring.v1.Partition
 }
 var file_kring_v1_data_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.BatchRequest.requests:type_name -> kring.v1.Request
@@ -1946,39 +2143,46 @@ var file_kring_v1_data_proto_depIdxs = []int32{
 	0,  // 2: kring.v1.Request.op:type_name -> kring.v1.Op
 	4,  // 3: kring.v1.Request.attributes:type_name -> kring.v1.Attributes
 	5,  // 4: kring.v1.Request.condition:type_name -> kring.v1.Condition
-	13, // 5: kring.v1.Request.parts:type_name -> kring.v1.Request.Part
-	14, // 6: kring.v1.Attributes.metadata:type_name -> kring.v1.Attributes.MetadataEntry
-	21, // 7: kring.v1.Response.code:type_name -> kring.v1.ErrorCode
+	15, // 5: kring.v1.Request.parts:type_name -> kring.v1.Request.Part
+	16, // 6: kring.v1.Attributes.metadata:type_name -> kring.v1.Attributes.MetadataEntry
+	24, // 7: kring.v1.Response.code:type_name -> kring.v1.ErrorCode
 	4,  // 8: kring.v1.Response.attributes:type_name -> kring.v1.Attributes
-	22, // 9: kring.v1.Response.configuration:type_name -> kring.v1.Partition
-	15, // 10: kring.v1.Response.states:type_name -> kring.v1.Response.State
-	16, // 11: kring.v1.CountCopiesResponse.copies:type_name -> kring.v1.CountCopiesResponse.Copy
-	17, // 12: kring.v1.ScanRequest.partitions:type_name -> kring.v1.ScanRequest.Partition
-	18, // 13: kring.v1.ScanResponse.items:type_name -> kring.v1.ScanResponse.Item
-	19, // 14: kring.v1.ScanResponse.refused:type_name -> kring.v1.ScanResponse.Refusal
-	20, // 15: kring.v1.GetBusyResponse.partitions:type_name -> kring.v1.GetBusyResponse.Busy
-	20, // 16: kring.v1.GetBusyResponse.keys:type_name -> kring.v1.GetBusyResponse.Busy
-	0,  // 17: kring.v1.Request.Part.op:type_name -> kring.v1.Op
-	4,  // 18: kring.v1.Request.Part.attributes:type_name -> kring.v1.Attributes
-	5,  // 19: kring.v1.Request.Part.condition:type_name -> kring.v1.Condition
-	4,  // 20: kring.v1.Response.State.attributes:type_name -> kring.v1.Attributes
-	4,  // 21: kring.v1.ScanResponse.Item.attributes:type_name -> kring.v1.Attributes
-	6,  // 22: kring.v1.ScanResponse.Refusal.answer:type_name -> kring.v1.Response
-	1,  // 23: kring.v1.DataService.Batch:input_type -> kring.v1.BatchRequest
-	3,  // 24: kring.v1.DataService.Single:input_type -> kring.v1.Request
-	7,  // 25: kring.v1.DataService.CountCopies:input_type -> kring.v1.CountCopiesRequest
-	9,  // 26: kring.v1.DataService.Scan:input_type -> kring.v1.ScanRequest
-	11, // 27: kring.v1.DataService.GetBusy:input_type -> kring.v1.GetBusyRequest
-	2,  // 28: kring.v1.DataService.Batch:output_type -> kring.v1.BatchResponse
-	6,  // 29: kring.v1.DataService.Single:output_type -> kring.v1.Response
-	8,  // 30: kring.v1.DataService.CountCopies:output_type -> kring.v1.CountCopiesResponse
-	10, // 31: kring.v1.DataService.Scan:output_type -> kring.v1.ScanResponse
-	12, // 32: kring.v1.DataService.GetBusy:output_type -> kring.v1.GetBusyResponse
-	28, // [28:33] is the sub-list for method output_type
-	23, // [23:28] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	25, // 9: kring.v1.Response.configuration:type_name -> kring.v1.Partition
+	17, // 10: kring.v1.Response.states:type_name -> kring.v1.Response.State
+	18, // 11: kring.v1.CountCopiesResponse.copies:type_name -> kring.v1.CountCopiesResponse.Copy
+	19, // 12: kring.v1.ScanRequest.partitions:type_name -> kring.v1.ScanRequest.Partition
+	20, // 13: kring.v1.ScanResponse.items:type_name -> kring.v1.ScanResponse.Item
+	21, // 14: kring.v1.ScanResponse.refused:type_name -> kring.v1.ScanResponse.Refusal
+	22, // 15: kring.v1.GetBusyResponse.partitions:type_name -> kring.v1.GetBusyResponse.Busy
+	22, // 16: kring.v1.GetBusyResponse.keys:type_name -> kring.v1.GetBusyResponse.Busy
+	22, // 17: kring.v1.GetBusyResponse.clients:type_name -> kring.v1.GetBusyResponse.Busy
+	22, // 18: kring.v1.GetBusyResponse.prefixes:type_name -> kring.v1.GetBusyResponse.Busy
+	23, // 19: kring.v1.GetBusyResponse.gateways:type_name -> kring.v1.GetBusyResponse.Gateway
+	12, // 20: kring.v1.NoteBusyRequest.busy:type_name -> kring.v1.GetBusyResponse
+	0,  // 21: kring.v1.Request.Part.op:type_name -> kring.v1.Op
+	4,  // 22: kring.v1.Request.Part.attributes:type_name -> kring.v1.Attributes
+	5,  // 23: kring.v1.Request.Part.condition:type_name -> kring.v1.Condition
+	4,  // 24: kring.v1.Response.State.attributes:type_name -> kring.v1.Attributes
+	4,  // 25: kring.v1.ScanResponse.Item.attributes:type_name -> kring.v1.Attributes
+	6,  // 26: kring.v1.ScanResponse.Refusal.answer:type_name -> kring.v1.Response
+	12, // 27: kring.v1.GetBusyResponse.Gateway.busy:type_name -> kring.v1.GetBusyResponse
+	1,  // 28: kring.v1.DataService.Batch:input_type -> kring.v1.BatchRequest
+	3,  // 29: kring.v1.DataService.Single:input_type -> kring.v1.Request
+	7,  // 30: kring.v1.DataService.CountCopies:input_type -> kring.v1.CountCopiesRequest
+	9,  // 31: kring.v1.DataService.Scan:input_type -> kring.v1.ScanRequest
+	11, // 32: kring.v1.DataService.GetBusy:input_type -> kring.v1.GetBusyRequest
+	13, // 33: kring.v1.DataService.NoteBusy:input_type -> kring.v1.NoteBusyRequest
+	2,  // 34: kring.v1.DataService.Batch:output_type -> kring.v1.BatchResponse
+	6,  // 35: kring.v1.DataService.Single:output_type -> kring.v1.Response
+	8,  // 36: kring.v1.DataService.CountCopies:output_type -> kring.v1.CountCopiesResponse
+	10, // 37: kring.v1.DataService.Scan:output_type -> kring.v1.ScanResponse
+	12, // 38: kring.v1.DataService.GetBusy:output_type -> kring.v1.GetBusyResponse
+	14, // 39: kring.v1.DataService.NoteBusy:output_type -> kring.v1.NoteBusyResponse
+	34, // [34:40] is the sub-list for method output_type
+	28, // [28:34] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_data_proto_init() }
@@ -1994,7 +2198,7 @@ func file_kring_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_data_proto_rawDesc), len(file_kring_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

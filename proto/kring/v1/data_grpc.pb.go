@@ -24,6 +24,7 @@ const (
 	DataService_CountCopies_FullMethodName = "/kring.v1.DataService/CountCopies"
 	DataService_Scan_FullMethodName        = "/kring.v1.DataService/Scan"
 	DataService_GetBusy_FullMethodName     = "/kring.v1.DataService/GetBusy"
+	DataService_NoteBusy_FullMethodName    = "/kring.v1.DataService/NoteBusy"
 )
 
 // DataServiceClient is the client API for DataService service.
@@ -44,9 +45,11 @@ type DataServiceClient interface {
 	// Scan lists keys of partitions of which this node is the primary, in byte order. If it may not answer for one of
 	// them, it returns only the refusals.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
-	// GetBusy returns the partitions and keys of this node with the most requests. Nodes of older releases return
-	// UNIMPLEMENTED.
+	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy. Nodes of older
+	// releases return UNIMPLEMENTED.
 	GetBusy(ctx context.Context, in *GetBusyRequest, opts ...grpc.CallOption) (*GetBusyResponse, error)
+	// NoteBusy leaves the rates of a gateway's clients with this node for some seconds; from cluster level 8 on.
+	NoteBusy(ctx context.Context, in *NoteBusyRequest, opts ...grpc.CallOption) (*NoteBusyResponse, error)
 }
 
 type dataServiceClient struct {
@@ -110,6 +113,16 @@ func (c *dataServiceClient) GetBusy(ctx context.Context, in *GetBusyRequest, opt
 	return out, nil
 }
 
+func (c *dataServiceClient) NoteBusy(ctx context.Context, in *NoteBusyRequest, opts ...grpc.CallOption) (*NoteBusyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NoteBusyResponse)
+	err := c.cc.Invoke(ctx, DataService_NoteBusy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServiceServer is the server API for DataService service.
 // All implementations must embed UnimplementedDataServiceServer
 // for forward compatibility.
@@ -128,9 +141,11 @@ type DataServiceServer interface {
 	// Scan lists keys of partitions of which this node is the primary, in byte order. If it may not answer for one of
 	// them, it returns only the refusals.
 	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
-	// GetBusy returns the partitions and keys of this node with the most requests. Nodes of older releases return
-	// UNIMPLEMENTED.
+	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy. Nodes of older
+	// releases return UNIMPLEMENTED.
 	GetBusy(context.Context, *GetBusyRequest) (*GetBusyResponse, error)
+	// NoteBusy leaves the rates of a gateway's clients with this node for some seconds; from cluster level 8 on.
+	NoteBusy(context.Context, *NoteBusyRequest) (*NoteBusyResponse, error)
 	mustEmbedUnimplementedDataServiceServer()
 }
 
@@ -155,6 +170,9 @@ func (UnimplementedDataServiceServer) Scan(context.Context, *ScanRequest) (*Scan
 }
 func (UnimplementedDataServiceServer) GetBusy(context.Context, *GetBusyRequest) (*GetBusyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetBusy not implemented")
+}
+func (UnimplementedDataServiceServer) NoteBusy(context.Context, *NoteBusyRequest) (*NoteBusyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method NoteBusy not implemented")
 }
 func (UnimplementedDataServiceServer) mustEmbedUnimplementedDataServiceServer() {}
 func (UnimplementedDataServiceServer) testEmbeddedByValue()                     {}
@@ -256,6 +274,24 @@ func _DataService_GetBusy_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DataService_NoteBusy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NoteBusyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServiceServer).NoteBusy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataService_NoteBusy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServiceServer).NoteBusy(ctx, req.(*NoteBusyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // DataService_ServiceDesc is the grpc.ServiceDesc for DataService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -278,6 +314,10 @@ var DataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetBusy",
 			Handler:    _DataService_GetBusy_Handler,
+		},
+		{
+			MethodName: "NoteBusy",
+			Handler:    _DataService_NoteBusy_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

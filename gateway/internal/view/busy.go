@@ -1,0 +1,101 @@
+package view
+
+import (
+	"encoding/base64"
+	"maps"
+	"math"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/internal/tree"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// Busy adds up the rates of all nodes and gateways, and returns at most listed rows of each kind. The table must be formed.
+func Busy(table *ring.Table, answers []client.NodeBusy, listed int) api.Busy {
+	v := api.Busy{
+		Clients: []api.BusyClient{}, Prefixes: []api.BusyPrefix{}, Partitions: []api.BusyPartition{}, Keys: []api.BusyKey{}, Silent: []api.Silent{},
+	}
+	var members []*kringv1.GetBusyResponse
+	var partitions []*traffic.Row
+	counter, gateways := map[*traffic.Row]ring.NodeID{}, map[string]*kringv1.GetBusyResponse_Gateway{}
+	for _, a := range answers {
+		if a.Err != nil {
+			v.Silent = append(v.Silent, api.Silent{Node: string(a.Node), Error: a.Err.Error()})
+			continue
+		}
+		members = append(members, a.Busy)
+		for _, p := range a.Busy.GetPartitions() {
+			partitions, counter[p] = append(partitions, p), a.Node
+		}
+		for _, g := range a.Busy.GetGateways() { // a gateway that has changed its node is known at two
+			if known := gateways[g.GetId()]; known == nil || g.GetAgeMillis() < known.GetAgeMillis() {
+				gateways[g.GetId()] = g
+			}
+		}
+	}
+	for _, g := range gateways {
+		members = append(members, g.GetBusy())
+	}
+	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetClients, listed) {
+		v.Clients = append(v.Clients, api.BusyClient{Client: string(r.GetKey()), Rates: ratesOf(r)})
+	}
+	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetPrefixes, listed) {
+		p := api.BusyPrefix{Rates: ratesOf(r)}
+		p.Prefix, p.PrefixBase64 = textOrBase64(r.GetKey())
+		v.Prefixes = append(v.Prefixes, p)
+	}
+	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetKeys, listed) {
+		r.Partition = uint32(ring.PartitionOf(r.GetKey(), uint32(len(table.Partitions))))
+		k := api.BusyKey{BusyPartition: busyPartition(table.Partitions[r.GetPartition()].Primary.Node, r)}
+		k.Key, k.KeyBase64 = textOrBase64(r.GetKey())
+		v.Keys = append(v.Keys, k)
+	}
+	for _, r := range traffic.Busiest(partitions, listed) {
+		v.Partitions = append(v.Partitions, busyPartition(counter[r], r))
+	}
+	return v
+}
+
+// sumOf adds up the rows with the same name, and returns the busiest. It leaves out the pages of collections.
+func sumOf(members []*kringv1.GetBusyResponse, rows func(*kringv1.GetBusyResponse) []*traffic.Row, listed int) []*traffic.Row {
+	sums := map[string]*traffic.Row{}
+	for _, m := range members {
+		for _, r := range rows(m) {
+			if tree.HiddenPrefixOf(r.GetKey()) != "" {
+				continue
+			}
+			s := sums[string(r.GetKey())]
+			sums[string(r.GetKey())] = &traffic.Row{
+				Key: r.GetKey(), ReadsPerSecond: s.GetReadsPerSecond() + r.GetReadsPerSecond(),
+				WritesPerSecond: s.GetWritesPerSecond() + r.GetWritesPerSecond(), BytesPerSecond: s.GetBytesPerSecond() + r.GetBytesPerSecond(),
+			}
+		}
+	}
+	return traffic.Busiest(slices.Collect(maps.Values(sums)), listed)
+}
+
+func textOrBase64(name []byte) (text, encoded string) {
+	if utf8.Valid(name) {
+		return string(name), ""
+	}
+	return "", base64.RawURLEncoding.EncodeToString(name)
+}
+
+func ratesOf(r *traffic.Row) api.Rates {
+	return api.Rates{
+		ReadsPerSecond: math.Round(r.GetReadsPerSecond()), WritesPerSecond: math.Round(r.GetWritesPerSecond()), BytesPerSecond: math.Round(r.GetBytesPerSecond()),
+	}
+}
+
+func busyPartition(node ring.NodeID, r *traffic.Row) api.BusyPartition {
+	rates := ratesOf(r)
+	return api.BusyPartition{
+		Partition: r.GetPartition(), Node: string(node),
+		ReadsPerSecond: rates.ReadsPerSecond, WritesPerSecond: rates.WritesPerSecond, BytesPerSecond: rates.BytesPerSecond,
+	}
+}

@@ -1,0 +1,138 @@
+package traffic
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/ring/access"
+)
+
+// AuditMessage is the message of the audit's lines.
+const AuditMessage = "a client has sent a write"
+
+const (
+	// auditBytes bounds the lines that wait for the log. It holds those of the largest transaction of a REST client.
+	auditBytes = 8 << 20
+	lineBytes  = 160 // of a waiting line without its key
+	// auditLinger is how long a member that stops waits for the log.
+	auditLinger = time.Second
+)
+
+// Audit logs the writes below some prefixes. A request never waits for the log: if too many lines wait, the audit drops and
+// counts further ones.
+type Audit struct {
+	log      *slog.Logger
+	prefixes []string
+	dropped  atomic.Uint64
+
+	mu      sync.Mutex
+	waiting []line
+	bytes   int           // of the waiting lines, and of those that are being logged
+	missed  int           // dropped lines that the log does not tell of yet
+	done    chan struct{} // closed when the goroutine that logs has ended; nil: none runs
+}
+
+type line struct {
+	at                                time.Time
+	by, from, operation, key, outcome string
+	prefix                            bool
+}
+
+// On reports whether any prefix is audited.
+func (a *Audit) On() bool { return len(a.prefixes) > 0 }
+
+// Covers reports whether writes of key are audited.
+func (a *Audit) Covers(key string) bool {
+	return slices.ContainsFunc(a.prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
+}
+
+// Dropped returns the number of lines that have found the queue full.
+func (a *Audit) Dropped() float64 { return float64(a.dropped.Load()) }
+
+func (a *Audit) add(r *Request) {
+	for _, u := range r.Uses {
+		if r.Unchecked || !u.Writes || u.Operation == "" {
+			continue
+		}
+		key := string(u.Key)
+		if a.Covers(key) || u.Prefix && slices.ContainsFunc(a.prefixes, func(p string) bool { return strings.HasPrefix(p, key) }) {
+			a.queue(line{time.Now(), cmp.Or(r.Token, access.Anonymous), r.Address, u.Operation, key, r.Outcome, u.Prefix})
+		}
+	}
+}
+
+func (a *Audit) queue(l line) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.bytes+len(l.key)+lineBytes > auditBytes {
+		a.missed++
+		a.dropped.Add(1)
+		return
+	}
+	a.waiting, a.bytes = append(a.waiting, l), a.bytes+len(l.key)+lineBytes
+	if a.done == nil {
+		a.done = make(chan struct{})
+		go a.drain()
+	}
+}
+
+// drain logs lines until none waits.
+func (a *Audit) drain() {
+	for logged := 0; ; {
+		a.mu.Lock()
+		lines, missed := a.waiting, a.missed
+		a.waiting, a.missed, a.bytes, logged = nil, 0, a.bytes-logged, 0
+		if len(lines)+missed == 0 {
+			close(a.done)
+			a.done = nil
+			a.mu.Unlock()
+			return
+		}
+		a.mu.Unlock()
+		for i := range lines {
+			a.write(&lines[i])
+			logged += len(lines[i].key) + lineBytes
+		}
+		if missed > 0 {
+			a.log.Error("audit lines were dropped, because the log is too slow", "audit", true, "lines", missed)
+		}
+	}
+}
+
+// write logs a line whatever the log's level is, because the operator has asked for it.
+func (a *Audit) write(l *line) {
+	name, key := "key", l.key
+	if l.prefix {
+		name = "prefix"
+	}
+	if !utf8.ValidString(key) { // JSON would replace the bytes
+		name, key = name+"_base64", base64.RawURLEncoding.EncodeToString([]byte(key))
+	}
+	record := slog.NewRecord(l.at, slog.LevelInfo, AuditMessage, 0)
+	record.Add("audit", true, "by", l.by, "from", l.from, "operation", l.operation, name, key, "outcome", l.outcome)
+	if a.log.Handler().Handle(context.Background(), record) != nil {
+		a.dropped.Add(1)
+	}
+}
+
+// Flush waits until the waiting lines are logged, but not for a log that is blocked.
+func (a *Audit) Flush() {
+	a.mu.Lock()
+	done := a.done
+	a.mu.Unlock()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-time.After(auditLinger):
+	}
+}

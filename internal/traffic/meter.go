@@ -1,0 +1,208 @@
+package traffic
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+const (
+	// window is how long the meter fills one set of sketches. Rates are those of the last two windows, so they follow a change
+	// within 10 s.
+	window = 5 * time.Second
+	// windowSamples is about how many requests of a window are counted. A name with 1% of the load then has 25 samples or more.
+	windowSamples = 2500
+	// alwaysBytes is the size from which each request is counted. Few requests are so large, and one of them may change a rate.
+	alwaysBytes = 64 << 10
+	sampleKeys  = 16 // of one request, so that a large transaction does not hold the lock for long
+
+	leastShare = 0.01 // of all load, below which a name does not stand out
+	leastHot   = 10   // requests a second, below which no single key or partition matters
+	leastRate  = 0.5  // requests a second; views round to whole numbers
+)
+
+// The kinds of names. A prefix ends with the first or the second separator of a key.
+const (
+	clients = iota
+	firstPrefixes
+	secondPrefixes
+	keys
+	partitions
+	kinds
+)
+
+// Meter estimates which clients, prefixes, keys and partitions cause the most load. It counts all requests while they are few,
+// and otherwise a random sample. Its memory is constant. The zero Meter is ready.
+type Meter struct {
+	skips atomic.Uint32 // requests that are not counted for each one that is
+
+	mu              sync.Mutex
+	earlier, recent period
+}
+
+// period has the counts of one window.
+type period struct {
+	began    time.Time // zero: it has not been
+	samples  int       // since skips was last set
+	requests float64   // small ones, estimated
+	load     [kinds]float64
+	sketches [kinds]sketch
+}
+
+func (p *period) add(kind int, name []byte, a amount) {
+	p.load[kind] += a.load()
+	p.sketches[kind].add(name, a)
+}
+
+// Sample decides whether a request of this size is counted. It returns for how many requests that one stands; 0: it is not counted.
+func (m *Meter) Sample(bytes int) (weight float64) {
+	skips := m.skips.Load()
+	switch {
+	case skips == 0 || bytes >= alwaysBytes:
+		return 1
+	case rand.Uint32N(skips+1) != 0:
+		return 0
+	}
+	return float64(skips + 1)
+}
+
+// Count adds a request with the weight that Sample has returned. The request counts once for its client, and once for all its
+// prefixes together. It counts once for each of its keys.
+func (m *Meter) Count(r *Request, writes bool, bytes int, weight float64, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := m.take(bytes, weight, now)
+	p.add(clients, []byte(r.Client()), amountOf(writes, weight, weight*float64(bytes)))
+	uses := r.Uses
+	for len(uses) > 0 && uses[len(uses)-1].Uncounted {
+		uses = uses[:len(uses)-1]
+	}
+	if len(uses) == 0 {
+		return
+	}
+	n, first := min(len(uses), sampleKeys), rand.IntN(len(uses))
+	share := weight / float64(n)
+	for i := range n {
+		u := &uses[(first+i*len(uses)/n)%len(uses)]
+		for depth, prefix := range prefixesOf(u.Key) {
+			if prefix != nil {
+				p.add(firstPrefixes+depth, prefix, amountOf(u.Writes, share, share*float64(bytes)))
+			}
+		}
+		if !u.Prefix {
+			p.add(keys, u.Key, amountOf(u.Writes, share*float64(len(uses)), share*float64(bytes)))
+		}
+	}
+}
+
+// CountPartition is Count for a meter of partitions.
+func (m *Meter) CountPartition(partition uint32, writes bool, bytes int, weight float64, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.take(bytes, weight, now).add(partitions, binary.BigEndian.AppendUint32(nil, partition), amountOf(writes, weight, weight*float64(bytes)))
+}
+
+// take returns the period for a sample. If a flood begins within a window, take halves the share of the counted requests.
+func (m *Meter) take(bytes int, weight float64, now time.Time) *period {
+	m.advance(now)
+	p := &m.recent
+	if p.began.IsZero() {
+		p.began = now
+	}
+	if bytes < alwaysBytes {
+		p.requests += weight
+		if p.samples++; p.samples >= 2*windowSamples {
+			p.samples = windowSamples
+			m.skips.Store(2*m.skips.Load() + 1)
+		}
+	}
+	return p
+}
+
+// advance begins a new window if the recent one is over.
+func (m *Meter) advance(now time.Time) {
+	switch age := now.Sub(m.recent.began); {
+	case m.recent.began.IsZero() || age < window:
+		return
+	case age < 2*window && m.recent.load != [kinds]float64{}:
+		m.earlier, m.recent = m.recent, period{began: m.recent.began.Add(window)}
+	default:
+		m.earlier, m.recent = period{}, period{}
+	}
+	m.skips.Store(uint32(m.earlier.requests / windowSamples))
+}
+
+// redisPrefix begins the keys of Redis's numbered databases, such as ".redis/3/user:42". Their prefixes begin behind the number.
+const redisPrefix = ".redis/"
+
+// prefixesOf returns a key up to its first and its second separator; nil: it has none.
+func prefixesOf(key []byte) (prefixes [2][]byte) {
+	at := 0
+	if rest, ok := bytes.CutPrefix(key, []byte(redisPrefix)); ok {
+		at = len(redisPrefix) + bytes.IndexByte(rest, '/') + 1
+	}
+	for i := range prefixes {
+		n := bytes.IndexAny(key[at:], "/:")
+		if n < 0 {
+			break
+		}
+		at += n + 1
+		prefixes[i] = key[:at]
+	}
+	return prefixes
+}
+
+// Report returns the busiest names, at most limit of each kind. It has all clients and first prefixes. Of the other kinds, it has
+// only the names that stand out.
+func (m *Meter) Report(limit int, now time.Time) *kringv1.GetBusyResponse {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(now)
+	out := &kringv1.GetBusyResponse{
+		Clients:    Busiest(m.rows(clients, leastRate, 0, now), limit),
+		Prefixes:   Busiest(append(m.rows(firstPrefixes, leastRate, 0, now), m.rows(secondPrefixes, leastHot, leastShare, now)...), limit),
+		Keys:       Busiest(m.rows(keys, leastHot, leastShare, now), limit),
+		Partitions: Busiest(m.rows(partitions, leastHot, leastShare, now), limit),
+	}
+	for _, p := range out.Partitions {
+		p.Partition, p.Key = binary.BigEndian.Uint32(p.Key), nil
+	}
+	return out
+}
+
+// rows returns the rates of the names that have at least this load a second, and this share of the load.
+func (m *Meter) rows(kind int, rate, share float64, now time.Time) (rows []*Row) {
+	seconds := max(now.Sub(m.recent.began), time.Second).Seconds()
+	if !m.earlier.began.IsZero() {
+		seconds = now.Sub(m.earlier.began).Seconds()
+	}
+	sums, all := map[string]amount{}, 0.0
+	for _, p := range []*period{&m.earlier, &m.recent} {
+		all += max(p.load[kind], p.load[clients])
+		for _, e := range p.sketches[kind].entries {
+			sums[e.name] = sums[e.name].plus(e.amount)
+		}
+	}
+	for name, a := range sums {
+		if a.load() >= max(rate*seconds, share*all) {
+			rows = append(rows, &Row{Key: []byte(name), ReadsPerSecond: a.reads / seconds, WritesPerSecond: a.writes / seconds, BytesPerSecond: a.bytes / seconds})
+		}
+	}
+	return rows
+}
+
+// BusiestClient returns the client that causes the most load; empty: none is known.
+func (m *Meter) BusiestClient(now time.Time) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(now)
+	for _, r := range Busiest(m.rows(clients, leastRate, 0, now), 1) {
+		return string(r.GetKey())
+	}
+	return ""
+}
