@@ -92,7 +92,8 @@ func (e *frameEncoder) encode(f *replica.Frame, boot uint64) *kringv1.PeerFrame 
 	if b := f.Beacon; b != nil {
 		count := len(b.Entries)
 		out.Beacon = &kringv1.Beacon{
-			Number: b.Number, Partitions: make([]uint32, count), Epochs: make([]uint64, count), Committed: make([]uint64, count),
+			Leaving: b.Leaving,
+			Number:  b.Number, Partitions: make([]uint32, count), Epochs: make([]uint64, count), Committed: make([]uint64, count),
 		}
 		for i, e := range b.Entries {
 			out.Beacon.Partitions[i], out.Beacon.Epochs[i], out.Beacon.Committed[i] = uint32(e.Partition), uint64(e.Epoch), e.Committed
@@ -164,7 +165,7 @@ func decodeFrame(in *kringv1.PeerFrame, partitions uint32) (*replica.Frame, erro
 			return nil, fmt.Errorf("node: a beacon with %d partitions, %d epochs and %d commit points",
 				len(b.Partitions), len(b.Epochs), len(b.Committed))
 		}
-		f.Beacon = &replica.Beacon{Number: b.Number, Entries: make([]replica.BeaconEntry, len(b.Partitions))}
+		f.Beacon = &replica.Beacon{Number: b.Number, Leaving: b.Leaving, Entries: make([]replica.BeaconEntry, len(b.Partitions))}
 		for i, partition := range b.Partitions {
 			f.Beacon.Entries[i] = replica.BeaconEntry{
 				Partition: ring.PartitionID(partition), Epoch: ring.Epoch(b.Epochs[i]), Committed: b.Committed[i],

@@ -444,6 +444,7 @@ type Ack struct {
 type Beacon struct {
 	Number  uint64
 	Entries []BeaconEntry
+	Leaving bool // the sender is stopping
 }
 
 // BeaconEntry is one partition of a Beacon.

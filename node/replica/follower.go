@@ -154,6 +154,7 @@ func (c *Core) ackOf(p *partition) Ack {
 // receiveBeacon extends the grants for the partitions on whose epoch and primary both sides agree. It also learns their
 // commit points. No new epoch can come between the check and the extension, because both happen in one Step.
 func (c *Core) receiveBeacon(q *peer, b *Beacon) {
+	q.leaving = b.Leaving
 	reply := &BeaconAck{Number: b.Number}
 	for _, e := range b.Entries {
 		p := c.partitions[e.Partition]

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/ring"
@@ -160,6 +161,10 @@ func (c *Core) toldOf(config *ring.Partition) {
 // leave begins the clean stop of the node; see Leave.
 func (c *Core) leave() {
 	c.leaving = true
+	for _, q := range c.order {
+		q.nextBeacon = c.now
+		c.beaconIfDue(q)
+	}
 	c.leaveNext()
 }
 
@@ -216,7 +221,7 @@ func (c *Core) leaveNext() {
 }
 
 // Left reports whether a leaving node has nothing left to wait for. Then no other replica could take over a partition
-// from it, and no in-sync set could do without it.
+// from it, and no in-sync set could do without it, also not with a standby.
 func (c *Core) Left() bool {
 	if !c.leaving {
 		return false
@@ -229,11 +234,16 @@ func (c *Core) Left() bool {
 					return false
 				}
 			}
-		case p.role == roleFollower && c.mayShrink(p):
+		case p.role == roleFollower && (c.mayShrink(p) || c.awaitsStandby(p)):
 			return false
 		}
 	}
 	return true
+}
+
+// awaitsStandby reports whether p has a standby that can take this node's place in the in-sync set.
+func (c *Core) awaitsStandby(p *partition) bool {
+	return p.config.IsInSync(c.cfg.Self) && len(p.config.InSync) >= c.cfg.MinInSync && slices.ContainsFunc(p.config.Joining, c.standings.StandsBy)
 }
 
 // idlesAsJoiner reports whether this node is a joiner of p and about to stop. It then answers nothing. Otherwise the

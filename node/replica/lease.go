@@ -137,7 +137,7 @@ func (c *Core) makeBeacon(q *peer) *Beacon {
 	q.beaconDue = false
 	q.beaconNumber++
 	q.delays.beacon.start(c.now)
-	b := &Beacon{Number: q.beaconNumber}
+	b := &Beacon{Number: q.beaconNumber, Leaving: c.leaving}
 	for _, p := range c.all {
 		if m := p.member(q); m != nil && m.knows {
 			b.Entries = append(b.Entries, BeaconEntry{p.id, p.config.Epoch, p.committed})

@@ -21,6 +21,7 @@ type peer struct {
 	given     int         // partitions handed to it by this node
 	standing  ring.Member // see Standings
 	sidelined bool        // standing.Aside()
+	leaving   bool        // by its last beacon
 	delays    peerDelays
 	backlog   backlog
 

@@ -14,7 +14,7 @@ import (
 //   - A sidelined primary hands its partitions over.
 //   - A primary moves a sidelined follower from the in-sync set to the joiners, if the partition can spare it. The joiner still
 //     gets every entry, and no commit waits for it.
-//   - If the partition loses another replica, the primary adds the joiner again. That needs no new advice.
+//   - If the partition loses another replica, or is about to, the primary adds the joiner again. That needs no new advice.
 //
 // So nodes may disagree about which nodes are sidelined, and any of them may be wrong.
 
@@ -77,7 +77,8 @@ func (c *Core) advise(q *peer) {
 	}
 }
 
-// canSpare reports whether config has enough in-sync replicas without the one on aside, and without the members that are unable.
+// canSpare reports whether config has enough in-sync replicas without the one on aside, and without the members that are
+// unable or stopping.
 func (c *Core) canSpare(p *partition, config *ring.Partition, aside *ring.Member, unable func(*member) bool) bool {
 	var others spare.Others
 	if aside != &c.own {
@@ -85,7 +86,7 @@ func (c *Core) canSpare(p *partition, config *ring.Partition, aside *ring.Member
 	}
 	for i := range p.members {
 		if m := &p.members[i]; aside != &m.peer.standing {
-			others.Add(&m.peer.standing, config.IsInSync(m.peer.replica), !unable(m))
+			others.Add(&m.peer.standing, config.IsInSync(m.peer.replica), !unable(m) && !m.peer.leaving)
 		}
 	}
 	return others.Spare(aside, c.cfg.Replicas, c.cfg.MinInSync)

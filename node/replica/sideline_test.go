@@ -72,6 +72,24 @@ func TestSidelinedFollowerReplacesAFailedOne(t *testing.T) {
 	require.Equal(t, []ring.Replica{r.nodes[0].replica, r.nodes[1].replica}, r.accept(0).Desired.InSync, "it steps aside again")
 }
 
+func TestStandbyReplacesANodeBeforeItStops(t *testing.T) {
+	r := threeOpen(t)
+	n1, n2, n3 := r.nodes[0], r.nodes[1], r.nodes[2]
+	for _, n := range r.nodes {
+		n.core.Step(r.now, &Standings{Members: []ring.Member{{Node: "n3", Store: n3.replica.Store, Sidelined: true}}})
+	}
+	r.pass(2 * tickEvery)
+	r.accept(0)
+	n2.core.Step(r.now, &Leave{})
+	require.False(t, n2.core.Left(), "the partition would have to wait until it notices the silence")
+	r.pass(2 * tickEvery)
+	require.Equal(t, "n3 has caught up", r.accept(0).Reason)
+	r.pass(2 * tickEvery)
+	require.Empty(t, n1.changes, "n3 stays in the set")
+	require.Equal(t, []ring.Replica{n1.replica, n3.replica}, r.accept(1).Desired.InSync)
+	require.True(t, n2.core.Left())
+}
+
 func TestSidelinedFollowerBoundsItsMemory(t *testing.T) {
 	r := threeOpen(t)
 	n3 := r.nodes[2]

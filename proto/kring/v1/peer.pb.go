@@ -643,6 +643,7 @@ type Beacon struct {
 	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Epochs        []uint64               `protobuf:"varint,3,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
 	Committed     []uint64               `protobuf:"varint,4,rep,packed,name=committed,proto3" json:"committed,omitempty"`
+	Leaving       bool                   `protobuf:"varint,5,opt,name=leaving,proto3" json:"leaving,omitempty"` // the sender is stopping; older releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +704,13 @@ func (x *Beacon) GetCommitted() []uint64 {
 		return x.Committed
 	}
 	return nil
+}
+
+func (x *Beacon) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
 }
 
 // BeaconAck grants a lease for every partition that the beacon listed, except for those in exceptions.
@@ -1131,14 +1139,15 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\tend_epoch\x18\n" +
 	" \x01(\x04R\bendEpoch\x12\x17\n" +
 	"\aend_seq\x18\v \x01(\x04R\x06endSeq\x12#\n" +
-	"\rend_committed\x18\f \x01(\x04R\fendCommitted\"v\n" +
+	"\rend_committed\x18\f \x01(\x04R\fendCommitted\"\x90\x01\n" +
 	"\x06Beacon\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x16\n" +
 	"\x06epochs\x18\x03 \x03(\x04R\x06epochs\x12\x1c\n" +
-	"\tcommitted\x18\x04 \x03(\x04R\tcommitted\"{\n" +
+	"\tcommitted\x18\x04 \x03(\x04R\tcommitted\x12\x18\n" +
+	"\aleaving\x18\x05 \x01(\bR\aleaving\"{\n" +
 	"\tBeaconAck\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12\x1e\n" +
