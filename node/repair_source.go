@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,9 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/internal/repair"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -70,19 +67,15 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 	}
 	open := slices.DeleteFunc(slices.Clone(p.InSync), func(r ring.Replica) bool { return r == self || !t.Holds(r) })
 	var failures []error
-	for i, first := 0, len(members); i < len(members); i++ {
-		m, ask := members[i], s.valueFrom
-		if i >= first {
-			ask = s.valueFromOldRelease
-		}
-		switch value, err := ask(ctx, m, v); {
+	for _, m := range members {
+		switch value, err := s.valueFrom(ctx, m, v); {
 		case err == nil && v.Matches(value):
 			return value, nil
 		case err == nil || kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Corrupt:
 			open = slices.DeleteFunc(open, func(r ring.Replica) bool { return r == m.Replica() })
 		case !p.IsInSync(m.Replica()):
-		case isOldRelease(err) && i < first:
-			members = append(members, m) // it comes last, because that may cost a handover
+		case isOldRelease(err):
+			failures = append(failures, fmt.Errorf("%s runs a release that serves no repairs: upgrade it", m.Node))
 		default:
 			failures = append(failures, fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err)))
 		}
@@ -105,57 +98,6 @@ func (s *repairSource) valueFrom(ctx context.Context, m *ring.Member, v repair.V
 		return err
 	})
 	return value, err
-}
-
-// valueFromOldRelease reads a value as a backup would, which only a primary serves. If this node is the primary, it hands
-// the partition over to m first.
-func (s *repairSource) valueFromOldRelease(ctx context.Context, m *ring.Member, v repair.Value) (value []byte, err error) {
-	n := s.node
-	if p := n.table.Load().Partition(v.Partition); p.Primary == n.self() {
-		n.engine.step(&replica.Release{Partition: p.ID, Epoch: p.Epoch, To: m.Replica()})
-	} else if p.Primary != m.Replica() {
-		return nil, errors.New("it runs an older release, and is not the primary")
-	}
-	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
-		// A page has no versions, but omits the values up to a given one. Versions only rise. So if the first page has the
-		// value and the second omits it, the first had the right version.
-		with, err := s.firstRecord(ctx, conn, v, v.Version-1)
-		if err != nil {
-			return err
-		}
-		without, err := s.firstRecord(ctx, conn, v, v.Version)
-		if err != nil {
-			return err
-		}
-		if unchanged := kringv1.BackupRecord_KIND_UNCHANGED; with.GetKind() == unchanged || without.GetKind() != unchanged {
-			return errOtherVersion
-		}
-		value = with.GetValue()
-		return nil
-	})
-	return value, err
-}
-
-// firstRecord reads the record of v's key from a page for a backup. It waits for the called node to become the primary.
-func (s *repairSource) firstRecord(ctx context.Context, conn *grpc.ClientConn, v repair.Value, since uint64) (*kringv1.BackupRecord, error) {
-	req := &kringv1.ReadPageRequest{ClusterId: s.node.clusterID(), Partition: uint32(v.Partition), From: v.Key, Since: since}
-	for {
-		resp, err := kringv1.NewBackupServiceClient(conn).ReadPage(ctx, req)
-		if (resp.GetPostponed() || err != nil && kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Unavailable) && backoff.Pause(ctx, repairApart) {
-			continue
-		}
-		var page kringv1.BackupRecords
-		if err == nil {
-			err = page.UnmarshalVT(resp.GetRecords())
-		}
-		if err != nil {
-			return nil, err
-		}
-		if len(page.GetRecords()) == 0 || !bytes.Equal(page.GetRecords()[0].GetKey(), v.Key) {
-			return nil, errOtherVersion
-		}
-		return page.GetRecords()[0], nil
-	}
 }
 
 // Range takes the page from the first in-sync replica that can read its beginning.
