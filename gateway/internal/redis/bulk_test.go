@@ -129,7 +129,7 @@ func TestRemovalOfScatteredElementsStagesPages(t *testing.T) {
 	const members = 12_000
 	d, p := scatteredSet(t, members)
 	sweep := func() {
-		_, err := d.sweeper.sweep(t.Context(), "")
+		_, err := d.sweeper.Sweep(t.Context(), "")
 		require.NoError(t, err)
 	}
 	leased := func() (marks []client.Item) {

@@ -26,7 +26,7 @@ func (s *Server) direct(ctx context.Context, tasks []*task) (done bool, err erro
 	if first.name == "del" || first.name == "unlink" {
 		result, err := s.Client.Delete(ctx, key, client.WantExisted())
 		tasks[0].answer = resp.Flag(result.Existed)
-		s.sweeper.replaced(first.uses[0].key, "")
+		s.sweeper.Replaced(first.uses[0].key, "")
 		return true, err
 	}
 	if ttl, ok := first.spec.PlainTTL(first.args); ok {

@@ -12,7 +12,7 @@
 //   - turns.go lets one round at a time write a key. The jobs that wait for any common key form a round, which rounds.go runs.
 //   - attempt.go runs a round's tasks in memory, on the keys as it has read them. commit.go then writes all changes in one
 //     request, on the condition that no key that was read has changed. After a conflict, the tasks run again.
-//   - fetch.go reads the keys of an attempt, and pages.go the pages of large collections. sweeper.go deletes unused pages.
+//   - fetch.go reads the keys of an attempt, and pages.go the pages of large collections. Package sweep deletes unused pages.
 //   - bulk.go gives a task with thousands of keys or pages more time, and keeps its absent keys out of the transaction.
 //   - direct.go skips the attempt where one call of the client does the same.
 //   - blocking.go makes a command that has found nothing a waiter (waiters.go). A later attempt runs it again (serve.go).

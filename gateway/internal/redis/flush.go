@@ -35,7 +35,7 @@ func (c *conn) flushKeys(call *call) resp.Value {
 			"start the gateway with --redis-flush", strings.ToUpper(call.name))
 	}
 	deleted, err := c.flushDatabases(targets)
-	c.sweeper.suspectAll()
+	c.sweeper.SuspectAll()
 	c.Log.Info("a Redis client has flushed keys", "command", call.name, "prefix", string(targets[0]), "keys", deleted, "token", c.caller.Name())
 	switch {
 	case err == nil:

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"container/list"
+	"context"
 	"maps"
 	"strings"
 	"sync"
@@ -124,4 +125,18 @@ func (c *pageCache) lastWritten(page string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.written[string(ring.HashedPart([]byte(page)))]
+}
+
+// age calls tick regularly, until ctx ends.
+func (c *pageCache) age(ctx context.Context, every time.Duration) {
+	ticker := time.NewTicker(every)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			c.tick()
+		case <-ctx.Done():
+			return
+		}
+	}
 }

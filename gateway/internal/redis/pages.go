@@ -226,13 +226,13 @@ func (at *attempt) afterCommit(f *flushed) {
 		at.pages.noteWritten(f.writes)
 	}
 	for _, name := range f.garbage {
-		at.sweeper.suspect(name)
+		at.sweeper.Suspect(name)
 	}
 	for key, s := range at.slots {
 		if t := s.entry.Tree(); s.changed && t != nil {
-			at.sweeper.replaced(key, t.Name)
+			at.sweeper.Replaced(key, t.Name)
 		} else if s.changed && !s.entry.Paged() {
-			at.sweeper.replaced(key, "")
+			at.sweeper.Replaced(key, "")
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/sweep"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
@@ -56,7 +57,7 @@ type Server struct {
 	broker         *broker
 	waiters        waiters
 	pages          pageCache
-	sweeper        sweeper
+	sweeper        *sweep.Sweeper
 	hot            recent[string]           // keys whose attempts have conflicted
 	silent         recent[ring.PartitionID] // partitions whose reads have timed out
 
@@ -79,7 +80,7 @@ type Server struct {
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
-	config.sweepEvery, config.pageBytes = cmp.Or(config.sweepEvery, sweepEvery), cmp.Or(config.pageBytes, tree.PageBytes)
+	config.sweepEvery, config.pageBytes = cmp.Or(config.sweepEvery, sweep.Every), cmp.Or(config.pageBytes, tree.PageBytes)
 	s := &Server{
 		Core: c, config: config, turns: turns{queues: map[string][]*round{}, timeout: config.commandTimeout}, stopped: make(chan struct{}),
 		pages: pageCache{maxBytes: min(int(c.Answers.Limit())/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
@@ -90,7 +91,7 @@ func New(c *core.Core, config Config) *Server {
 	s.broker, s.cursors, s.publisher.server = newBroker(s), newCursors(s), s
 	s.census.server, s.metrics, s.stats = s, newMetrics(s), newStats()
 	s.waiters.server, s.waiters.keys = s, map[string]*awaited{}
-	s.sweeper = sweeper{server: s, suspects: make(chan tree.Name, maxSuspects), flushed: make(chan struct{}, 1), trees: map[string]tree.Name{}}
+	s.sweeper = sweep.New(c.Client, s.metrics.swept.Add)
 	return s
 }
 
@@ -100,7 +101,10 @@ func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
 	if !s.stopping.Load() {
-		s.sweeping.Do(func() { s.background.Go(func() { s.sweeper.run(s.ctx) }) })
+		s.sweeping.Do(func() {
+			s.background.Go(func() { s.sweeper.Run(s.ctx, s.config.sweepEvery, s.Log) })
+			s.background.Go(func() { s.pages.age(s.ctx, cmp.Or(s.config.tickEvery, tickEvery)) })
+		})
 	}
 	s.mu.Unlock()
 	for !s.stopping.Load() {

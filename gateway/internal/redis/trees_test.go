@@ -77,7 +77,7 @@ func TestSweeperSparesATreeThatIsRenamedOrRestored(t *testing.T) {
 	name := tree.NewName("later")
 	d.store.set(t, name.AnchorKey(), string(tree.Anchor{Stamp: 1, Until: time.Now().Add(time.Hour).UnixMilli(), Key: "later"}.Encode()))
 	before := d.store.ofTrees()
-	_, err := d.sweeper.sweep(t.Context(), "")
+	_, err := d.sweeper.Sweep(t.Context(), "")
 	require.NoError(t, err)
 	require.Equal(t, before, d.store.ofTrees())
 	p.expect("lindex moved 50 => $element 50")
