@@ -44,7 +44,7 @@ var scenes = map[string]func(*round){
 var leftOut = map[string]string{
 	"POST /v1/backup/": "kring backup makes these calls", "POST /v1/restore/": "kring restore makes these calls",
 	"Client.Backups": "the gateways call it for kring backup", "Client.Close": "it ends the run",
-	"Client.NoteBusy": "the gateways call it for kring busy",
+	"Client.NoteBusy":          "the gateways call it for kring busy",
 	"POST /v1/cluster/recover": "a healthy cluster has nothing to recover", "Client.RecoverPartitions": "likewise",
 	"kring recover salvage": "likewise",
 	"FLUSHALL":              "it would delete the keys of all scenes",

@@ -36,7 +36,9 @@ func TestWhoIsDoingThis(t *testing.T) {
 	port := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	d, token := startSecure(t, "--processes", "--nodes", "2", "--gateways", "2", "--redis", port, "--redis-flush", "--audit-writes", "users/*")
 	a := &applications{root: d.with(token)}
-	create := func(name string) string { return strings.TrimSpace(a.root.ok(t, "token", "create", name, "--write", "")) }
+	create := func(name string) string {
+		return strings.TrimSpace(a.root.ok(t, "token", "create", name, "--write", ""))
+	}
 	a.web, a.worker = d.with(create("web")), redis.NewClient(&redis.Options{Addr: port, Password: create("worker")})
 	defer a.worker.Close()
 	for _, set := range exported.FindAllStringSubmatch(d.text.String(), -1) {

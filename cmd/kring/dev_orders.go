@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,11 +42,15 @@ func (d *dev) Start(id string) error {
 	go func() { waited <- local.AwaitReady(ctx, m.Endpoint()+"/readyz") }()
 	select {
 	case <-h.Done():
-		return h.Err()
-	case <-waited: // a member that is not ready may only wait for others
+		return cmp.Or(h.Err(), fmt.Errorf("%s has exited", id))
+	case err := <-waited:
+		if err != nil { // it may only wait for other members
+			d.printf("%s is started, but not ready yet.\n", id)
+		} else {
+			d.printf("%s is started.\n", id)
+		}
+		return nil
 	}
-	d.printf("%s is started.\n", id)
-	return nil
 }
 
 // Add starts one more node, and waits some seconds for its join. If the cluster is still starting, Add waits for it first, but not for a cluster that stays
