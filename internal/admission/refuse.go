@@ -107,7 +107,8 @@ func (q *queues) tick() {
 			c.flood = flood{}
 		}
 		if n := c.waiters.Len(); all {
-			if c.grows--; n > c.longest && c.stand == 0 {
+			c.grows--
+			if n > c.longest && c.stand == 0 {
 				c.grows, c.longest = 3, n
 			}
 			c.pace, c.turns = (3*c.pace+float64(c.turns)/float64(sinceSweep))/4, 0

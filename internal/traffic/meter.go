@@ -116,7 +116,8 @@ func (m *Meter) take(bytes int, weight float64, now time.Time) *period {
 	}
 	if bytes < alwaysBytes {
 		p.requests += weight
-		if p.samples++; p.samples >= 2*windowSamples {
+		p.samples++
+		if p.samples >= 2*windowSamples {
 			p.samples = windowSamples
 			m.skips.Store(2*m.skips.Load() + 1)
 		}
