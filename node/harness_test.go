@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -129,18 +130,18 @@ func (c *cluster) crashAll() {
 	}
 }
 
-func (c *cluster) client() *client.Client {
-	cl := c.openClient()
+func (c *cluster) client(options ...grpc.DialOption) *client.Client {
+	cl := c.openClient(options...)
 	c.t.Cleanup(func() { require.NoError(c.t, cl.Close()) })
 	return cl
 }
 
-func (c *cluster) openClient() *client.Client {
+func (c *cluster) openClient(options ...grpc.DialOption) *client.Client {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cl, err := client.Open(ctx, client.Config{
 		Timeout: time.Minute, Seeds: client.StaticSeeds(c.coordinator.address), Logger: slog.New(slog.DiscardHandler),
-		DialOptions: append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, c.via.dialOptions(clientHost)...),
+		DialOptions: slices.Concat([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, c.via.dialOptions(clientHost), options),
 	})
 	require.NoError(c.t, err)
 	return cl

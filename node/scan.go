@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -82,14 +83,30 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if failure != nil {
 		return nil, kverr.ToGRPC(failure)
 	}
-	if len(refused) > 0 {
+	if len(refused) > 0 && (!req.GetPartial() || req.GetCount() || len(refused) == len(partitions)) {
 		return &kringv1.ScanResponse{Refused: refused}, nil
 	}
 	resp := scanResponse(&found, req.GetValues())
+	n.leaveOut(resp, refused)
 	if req.GetWantCommitted() {
 		resp.Committed = committed
 	}
 	return resp, nil
+}
+
+// leaveOut removes the keys of refused partitions from an answer. While a node hands over many partitions, it refuses some at any
+// time. Without the keys of the others, no listing would proceed until the last handover has ended.
+func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanResponse_Refusal) {
+	if len(refused) == 0 {
+		return
+	}
+	count := n.partitionCount()
+	gone := make([]bool, count)
+	for _, r := range refused {
+		gone[r.GetPartition()] = true
+	}
+	resp.Refused, resp.Partial = refused, true
+	resp.Items = slices.DeleteFunc(resp.Items, func(item *kringv1.ScanResponse_Item) bool { return gone[ring.PartitionOf(item.GetKey(), count)] })
 }
 
 // positions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
@@ -164,8 +181,8 @@ func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
 }
 
 // mayAnswer asks the protocol whether this node may answer for each partition from data that was read at a time or
-// later. If a lease has expired, the answer waits until the other replicas have confirmed the epoch. If no
-// partition is refused, committed has the commit point of each.
+// later. If a lease has expired, the answer waits until the other replicas have confirmed the epoch. committed has
+// the commit point of each partition that is not refused.
 func (n *Node) mayAnswer(
 	ctx context.Context, req *kringv1.ScanRequest, at replica.Time,
 ) (refused []*kringv1.ScanResponse_Refusal, committed []uint64, err error) {

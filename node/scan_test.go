@@ -10,8 +10,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/await"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -154,4 +156,31 @@ func TestListingsBesideTransactions(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"listed/a"}, keys)
 	}
+}
+
+// While a node hands over many partitions, it refuses one of them at any time.
+func TestListingProceedsBesideRefusedPartitions(t *testing.T) {
+	c := &cluster{t: t, via: loopback{}}
+	c.startAll(3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2, Level: ring.NewestLevel})
+	writer := c.client()
+	var all []string
+	for i := range 100 {
+		all = append(all, fmt.Sprintf("k/%03d", i))
+		_, err := writer.Put(t.Context(), []byte(all[i]), nil)
+		require.NoError(t, err)
+	}
+	refuseOne := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if scan, ok := req.(*kringv1.ScanRequest); ok && len(scan.Partitions) > 1 {
+			wrong := &kringv1.ScanRequest_Partition{Id: scan.Partitions[0].Id, Epoch: scan.Partitions[0].Epoch + 100}
+			scan.Partitions, scan.Limit, scan.TimeoutMillis = append([]*kringv1.ScanRequest_Partition{wrong}, scan.Partitions[1:]...), 3, 20
+		}
+		return call(ctx, method, req, reply, cc, opts...)
+	}
+	cl := c.client(grpc.WithChainUnaryInterceptor(refuseOne))
+	got, err := list(t.Context(), cl, client.Range{})
+	require.NoError(t, err)
+	require.Equal(t, all, got)
+	deleted, err := cl.DeletePrefix(t.Context(), []byte("k/"), nil)
+	require.NoError(t, err)
+	require.EqualValues(t, len(all), deleted)
 }

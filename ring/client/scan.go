@@ -133,6 +133,8 @@ type scanPart struct {
 	items []*kringv1.ScanResponse_Item
 	more  bool
 	err   *kverr.Error
+	// refused has the partitions for which err holds, if the items of the others are valid; nil: err holds for all.
+	refused map[uint32]bool
 }
 
 // readAhead makes sources read their next keys while the present ones are merged. The caller must call stop.
@@ -308,26 +310,20 @@ func (s *scan) place() (failure *kverr.Error) {
 	return failure
 }
 
-// read asks all hungry sources at the same time. The partitions of a source that fails become loose.
+// read asks all hungry sources at the same time. The partitions that fail become loose.
 func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	hungry := s.hungry()
-	errs := make([]*kverr.Error, len(hungry))
+	parts := make([]scanPart, len(hungry))
 	var reads sync.WaitGroup
 	for i, src := range hungry {
-		reads.Go(func() { errs[i] = s.ask(ctx, src) })
+		reads.Go(func() { parts[i] = s.ask(ctx, src) })
 	}
 	reads.Wait()
 	for i, src := range hungry {
-		if errs[i] == nil {
-			continue
-		}
-		for _, p := range src.partitions {
-			s.loose = append(s.loose, ring.PartitionID(p.GetId()))
-		}
-		src.partitions, src.done = nil, true
+		s.take(src, &parts[i])
 		// A final error counts more than one that a retry can mend.
-		if failure == nil || kverr.Retryable(failure.Code) {
-			failure = errs[i]
+		if err := parts[i].err; err != nil && (failure == nil || kverr.Retryable(failure.Code)) {
+			failure = err
 		}
 	}
 	s.sources = withoutEnded(s.sources)
@@ -345,35 +341,46 @@ func withoutEnded(sources []*scanSource) []*scanSource {
 	return keep
 }
 
-// ask reads the next keys of one source. On success, the source has keys or is done.
-func (s *scan) ask(ctx context.Context, src *scanSource) *kverr.Error {
-	var part scanPart
-	if src.next != nil {
-		select {
-		case part = <-src.next:
-		case <-ctx.Done():
-			part.err = contextError(ctx)
-		}
-		src.next = nil
-	} else {
+// ask reads the next keys of one source.
+func (s *scan) ask(ctx context.Context, src *scanSource) scanPart {
+	next := src.next
+	src.next = nil
+	if next == nil {
 		from, to := s.after(s.last)
-		part = s.request(ctx, src, from, to)
+		return s.request(ctx, *src, from, to)
 	}
+	select {
+	case part := <-next:
+		return part
+	case <-ctx.Done():
+		return scanPart{err: contextError(ctx)}
+	}
+}
+
+// take gives a source its next keys, and takes away the partitions that have failed.
+func (s *scan) take(src *scanSource, part *scanPart) {
 	if part.err != nil {
-		return part.err
+		var kept []*kringv1.ScanRequest_Partition
+		for _, p := range src.partitions {
+			if part.refused == nil || part.refused[p.GetId()] {
+				s.loose = append(s.loose, ring.PartitionID(p.GetId()))
+			} else {
+				kept = append(kept, p)
+			}
+		}
+		src.partitions = kept
 	}
 	src.items, src.done = part.items, !part.more
 	if s.ahead != nil && part.more && len(part.items) > 0 {
 		from, to := s.after(part.items[len(part.items)-1].GetKey())
-		next := make(chan scanPart, 1)
+		next, asked := make(chan scanPart, 1), *src
 		src.next = next
-		s.reads.Go(func() { next <- s.request(s.ahead, src, from, to) })
+		s.reads.Go(func() { next <- s.request(s.ahead, asked, from, to) })
 	}
-	return nil
 }
 
 // request asks a source's node for keys from from up to to.
-func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) scanPart {
+func (s *scan) request(ctx context.Context, src scanSource, from, to []byte) scanPart {
 	// A node that hangs must leave time to ask the one that takes over.
 	patience := s.client.cfg.Timeout / 2
 	if deadline, ok := ctx.Deadline(); s.counts && ok {
@@ -384,7 +391,7 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 	req := &kringv1.ScanRequest{
 		Partitions: src.partitions, From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: s.limit, Count: s.counts,
 		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
-		Frozen: s.frozen, Keys: s.keys,
+		Frozen: s.frozen, Keys: s.keys, Partial: true,
 	}
 	resp, err := src.node.client.Scan(ctx, req)
 	if err != nil {
@@ -393,21 +400,27 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 		}
 		return scanPart{err: nodeError(err)}
 	}
+	part := scanPart{items: resp.GetItems(), more: resp.GetMore()}
 	if refused := resp.GetRefused(); len(refused) > 0 {
+		a := refused[0].GetAnswer()
+		part.err = &kverr.Error{Code: a.GetCode(), Message: a.GetMessage(), RetryAfter: time.Duration(a.GetRetryAfterMillis()) * time.Millisecond}
+		part.refused = map[uint32]bool{}
 		for _, r := range refused {
 			s.client.overlay(r.GetAnswer().GetConfiguration())
+			part.refused[r.GetPartition()] = true
 		}
-		a := refused[0].GetAnswer()
-		return scanPart{err: &kverr.Error{
-			Code: a.GetCode(), Message: a.GetMessage(), RetryAfter: time.Duration(a.GetRetryAfterMillis()) * time.Millisecond,
-		}}
+		if !resp.GetPartial() {
+			return scanPart{err: part.err}
+		}
 	}
 	if s.began != nil {
 		if len(resp.GetCommitted()) != len(src.partitions) {
 			return scanPart{err: kverr.Newf(kverr.BadRequest, "node %s runs an older build, which cannot delete a prefix: upgrade it", src.node.id)}
 		}
 		for i, p := range src.partitions {
-			s.began[p.GetId()] = min(s.began[p.GetId()], resp.GetCommitted()[i])
+			if !part.refused[p.GetId()] {
+				s.began[p.GetId()] = min(s.began[p.GetId()], resp.GetCommitted()[i])
+			}
 		}
 	}
 	if s.applied != nil {
@@ -419,5 +432,5 @@ func (s *scan) request(ctx context.Context, src *scanSource, from, to []byte) sc
 		}
 	}
 	s.count.Add(resp.GetCount())
-	return scanPart{items: resp.GetItems(), more: resp.GetMore()}
+	return part
 }

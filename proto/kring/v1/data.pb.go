@@ -847,8 +847,10 @@ type ScanRequest struct {
 	// A random number that names a frozen state of the only partition; 0: none. Without keys, the request freezes the present state and
 	// returns nothing. With keys, it returns those of the range from that state. If the node no longer has the state, it fails with
 	// PRECONDITION_FAILED. From cluster level 8 on.
-	Frozen        uint64   `protobuf:"fixed64,13,opt,name=frozen,proto3" json:"frozen,omitempty"`
-	Keys          [][]byte `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`
+	Frozen uint64   `protobuf:"fixed64,13,opt,name=frozen,proto3" json:"frozen,omitempty"`
+	Keys   [][]byte `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`
+	// If some partitions are refused, return the keys of the others. Not with count or positions. Older releases ignore it.
+	Partial       bool `protobuf:"varint,15,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -981,14 +983,22 @@ func (x *ScanRequest) GetKeys() [][]byte {
 	return nil
 }
 
+func (x *ScanRequest) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 type ScanResponse struct {
 	state         protoimpl.MessageState  `protogen:"open.v1"`
 	Items         []*ScanResponse_Item    `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	More          bool                    `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`                  // there are keys after the last item
 	Count         uint64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`                // with ScanRequest.count
-	Refused       []*ScanResponse_Refusal `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`             // if not empty, nothing else is set
+	Refused       []*ScanResponse_Refusal `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`             // if not empty, nothing else is set, unless partial is
 	Committed     []uint64                `protobuf:"varint,5,rep,packed,name=committed,proto3" json:"committed,omitempty"` // the commit point of each of ScanRequest.partitions, in their order
 	Applied       []uint64                `protobuf:"varint,6,rep,packed,name=applied,proto3" json:"applied,omitempty"`     // with ScanRequest.positions: the seq of the last applied entry of each partition
+	Partial       bool                    `protobuf:"varint,7,opt,name=partial,proto3" json:"partial,omitempty"`            // the other fields are valid for the partitions that are not refused; items may be empty despite more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1063,6 +1073,13 @@ func (x *ScanResponse) GetApplied() []uint64 {
 		return x.Applied
 	}
 	return nil
+}
+
+func (x *ScanResponse) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 type GetBusyRequest struct {
@@ -2009,7 +2026,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xd7\x03\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xf1\x03\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2028,17 +2045,19 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x0ewant_committed\x18\v \x01(\bR\rwantCommitted\x12\x1c\n" +
 	"\tpositions\x18\f \x01(\bR\tpositions\x12\x16\n" +
 	"\x06frozen\x18\r \x01(\x06R\x06frozen\x12\x12\n" +
-	"\x04keys\x18\x0e \x03(\fR\x04keys\x1a1\n" +
+	"\x04keys\x18\x0e \x03(\fR\x04keys\x12\x18\n" +
+	"\apartial\x18\x0f \x01(\bR\apartial\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xd4\x03\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xee\x03\n" +
 	"\fScanResponse\x121\n" +
 	"\x05items\x18\x01 \x03(\v2\x1b.kring.v1.ScanResponse.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x128\n" +
 	"\arefused\x18\x04 \x03(\v2\x1e.kring.v1.ScanResponse.RefusalR\arefused\x12\x1c\n" +
 	"\tcommitted\x18\x05 \x03(\x04R\tcommitted\x12\x18\n" +
-	"\aapplied\x18\x06 \x03(\x04R\aapplied\x1a\x9f\x01\n" +
+	"\aapplied\x18\x06 \x03(\x04R\aapplied\x12\x18\n" +
+	"\apartial\x18\a \x01(\bR\apartial\x1a\x9f\x01\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1f\n" +

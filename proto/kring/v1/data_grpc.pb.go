@@ -43,7 +43,7 @@ type DataServiceClient interface {
 	// slow.
 	CountCopies(ctx context.Context, in *CountCopiesRequest, opts ...grpc.CallOption) (*CountCopiesResponse, error)
 	// Scan lists keys of partitions of which this node is the primary, in byte order. If it may not answer for one of
-	// them, it returns only the refusals.
+	// them, it returns only the refusals, unless ScanRequest.partial is set.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
 	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy. Nodes of older
 	// releases return UNIMPLEMENTED.
@@ -139,7 +139,7 @@ type DataServiceServer interface {
 	// slow.
 	CountCopies(context.Context, *CountCopiesRequest) (*CountCopiesResponse, error)
 	// Scan lists keys of partitions of which this node is the primary, in byte order. If it may not answer for one of
-	// them, it returns only the refusals.
+	// them, it returns only the refusals, unless ScanRequest.partial is set.
 	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
 	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy. Nodes of older
 	// releases return UNIMPLEMENTED.
