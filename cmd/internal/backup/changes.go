@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -80,8 +81,10 @@ func (o *ChangesOptions) visitPages(n segmentName, pages []logPage, visit func(C
 	return nil
 }
 
-// selects leaves out the gateways' own keys, unless the prefix asks for them.
+// selects leaves out the gateways' own keys, unless the prefix asks for them. It never selects a page of a large collection:
+// each change of a page also changes the collection's key.
 func (o *ChangesOptions) selects(key []byte) bool {
 	own := func(key []byte) bool { return string(key) >= ownkeys.First && string(key) < ownkeys.End }
-	return bytes.HasPrefix(key, o.Prefix) && own(key) == own(o.Prefix) && (!o.Exact || len(key) == len(o.Prefix))
+	return bytes.HasPrefix(key, o.Prefix) && own(key) == own(o.Prefix) && tree.HiddenPrefixOf(key) == "" &&
+		(!o.Exact || len(key) == len(o.Prefix))
 }

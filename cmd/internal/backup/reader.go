@@ -2,12 +2,12 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"github.com/maypok86/otter/v2"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // Small pages of neighbouring partitions lie side by side. They are read in blocks, which saves most requests to S3.
@@ -111,22 +111,19 @@ func (r *reader) read(ctx context.Context, p *page) ([]record, error) {
 	return p.decode(b[within:within+p.Bytes], r.unpack)
 }
 
-// errUncounted is the result of a check for a key that count must leave out.
-var errUncounted = errors.New("the key does not count")
-
-// count reads and checks all keys. It returns their number in each partition.
+// count reads and checks all keys. It returns their number in each partition. A large collection is one key: its pages and
+// its anchor do not count.
 func (r *reader) count(ctx context.Context, o Common, check func(*record) error) ([]int64, error) {
 	counts := make([]int64, len(r.layers))
 	var done atomic.Int64
 	return counts, each(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {
 		n := int64(0)
 		err := r.walk(ctx, i, func(rec *record) error {
-			err := check(rec)
-			if errors.Is(err, errUncounted) {
+			if tree.HiddenPrefixOf(rec.Key) != "" {
 				return nil
 			}
 			n++
-			return err
+			return check(rec)
 		})
 		counts[i] = n
 		o.Progress("checking the backup", done.Add(1), int64(len(counts)))

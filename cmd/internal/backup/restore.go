@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
-	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -239,9 +238,6 @@ func withPrefix(prefix []byte) string {
 }
 
 func (r *restoring) checkKey(rec *record) error {
-	if tree.HiddenPrefixOf(rec.Key) != "" {
-		return errUncounted
-	}
 	if n := len(rec.Key) - len(r.Prefix) + len(r.ToPrefix); n < 1 || n > ring.MaxKeyBytes {
 		return fmt.Errorf("with --to-prefix, the key %.100q would have %d bytes: 1 to %d are possible", rec.Key, n, ring.MaxKeyBytes)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -409,6 +410,33 @@ func TestChanges(t *testing.T) {
 	_, keys, err := s.restore(quiet)
 	require.NoError(t, err)
 	require.Contains(t, keys, "user/1")
+}
+
+// TestPagesAreNoKeys: a large collection is one key in every count and list.
+func TestPagesAreNoKeys(t *testing.T) {
+	s := startStream(t)
+	since, want, name := s.base.Moment, int64(len(s.c.values())+1), tree.NewName("big")
+	for _, key := range []string{"big", name.AnchorKey(), name.PageKey(1), name.PageKey(2), name.MarkKey(1)} {
+		s.c.put(key, "")
+	}
+	require.NoError(t, s.takeBackup(t.Context()))
+
+	infos, err := Verify(t.Context(), s.to, quiet)
+	require.NoError(t, err)
+	require.Equal(t, want, *infos[1].Keys)
+	result, _, err := s.restore(time.Time{}, func(o *RestoreOptions) { o.DryRun = true })
+	require.NoError(t, err)
+	require.Equal(t, want, result.Written)
+	for prefix, want := range map[string][]string{"": {"big"}, ".redis/p": nil} {
+		var keys []string
+		o := ChangesOptions{Common: quiet, Prefix: []byte(prefix), Since: since, Until: s.base.Moment}
+		_, err = Changes(t.Context(), s.to, o, func(c Change) error {
+			keys = append(keys, string(c.Key))
+			return nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, want, keys)
+	}
 }
 
 // counted counts the requests to a target.
