@@ -78,9 +78,10 @@ type restorer interface {
 	Restore(ctx context.Context, prefix string) (map[string][]*kringv1.BackupRecord, error)
 }
 
+// BackUpAndRestore gives the first turn to the stream, so that it takes cuts from the first fault on. A turn lasts until it
+// succeeds. So the audit's last call completes one turn of each.
 func (b *queueBackups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
-	from, scene := []restorer{b.backups, b.stream}[b.turn], []string{"queue/backups", "queue/stream"}[b.turn]
-	b.turn = 1 - b.turn
+	from, scene := []restorer{b.stream, b.backups}[b.turn], []string{"queue/stream", "queue/backups"}[b.turn]
 	values, err := from.BackUpAndRestore(ctx, prefix)
 	if err != nil {
 		return nil, err
@@ -89,6 +90,7 @@ func (b *queueBackups) BackUpAndRestore(ctx context.Context, prefix string) (map
 	if err != nil {
 		return nil, err
 	}
+	b.turn = 1 - b.turn
 	b.calls.play(ctx, scene, 0, func(r *round) {
 		text := func(name string) string {
 			if all := records[queuePrefix+name]; len(all) > 0 {
