@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -120,6 +121,7 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 	all := &kringv1.BackupPositions{ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions))}
 	var mu sync.Mutex
 	var times []int64
+	own := time.Duration(wallclock.UnixNano(time.Now())).Milliseconds()
 	failure := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 		resp, err := n.GetPositions(ctx, req)
 		mu.Lock()
@@ -138,17 +140,18 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 			return nil, cmp.Or(failure, kverr.Newf(kverr.Unavailable, "partition %d does not serve: see kring status", id))
 		}
 	}
-	all.UnixMillis = momentOf(times)
+	all.UnixMillis = momentOf(own, times)
 	return all, failure
 }
 
-// momentOf returns the moment of a cut, given the times at which the nodes have ended their holds. That is the first of
-// them: until then all nodes held, and afterwards one may have acknowledged a write. A time that is further from the median
-// than any hold lasts is of a wrong clock.
-func momentOf(times []int64) int64 {
-	slices.Sort(times)
-	first, _ := slices.BinarySearch(times, times[len(times)/2]-longestHold.Milliseconds())
-	return times[first]
+// momentOf returns the moment of a cut. own is this process's time while all nodes held. The nodes' times are less exact: they
+// follow heartbeats, and are read when the holds end. So their median counts only if it shows that the own clock is wrong.
+func momentOf(own int64, nodes []int64) int64 {
+	slices.Sort(nodes)
+	if median := nodes[len(nodes)/2]; max(median-own, own-median) > longestHold.Milliseconds() {
+		return median
+	}
+	return own
 }
 
 func (b Backups) checkCluster(id string) error {
