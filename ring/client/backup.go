@@ -26,7 +26,7 @@ const (
 	firstHold, longestHold = 50 * time.Millisecond, time.Second
 	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
 	pauseOfHold = 5
-	// A stream never stops asking. So after a failed hold, it rests this many times as long as writes may have waited.
+	// A stream never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
 	restOfHold = 10
 )
 
@@ -84,7 +84,7 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 		began = time.Now()
 		resp, failure = b.cut(ctx, t, limit, req.GetStream())
 		if failure != nil && req.GetStream() {
-			return kverr.Retry(failure.Code, max(failure.RetryAfter, restOfHold*min(time.Since(began), limit)), failure.Message)
+			return kverr.Retry(failure.Code, max(failure.RetryAfter, restOfHold*min(time.Since(began), pauseBefore(limit))), failure.Message)
 		}
 		return failure
 	})
@@ -94,13 +94,15 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 	return resp, nil
 }
 
+// pauseBefore returns how long transactions may pause before a hold with this limit.
+func pauseBefore(limit time.Duration) time.Duration { return min(pauseOfHold*limit, longestHold) }
+
 // cut makes one attempt to get exact positions. The primaries hold writes for at most limit.
 func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, stream bool) (*kringv1.BackupPositions, *kverr.Error) {
 	hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
 	var refused *kverr.Error
 	if t.Settings.Level >= ring.AnyKeysLevel {
-		pause := min(pauseOfHold*limit, longestHold)
-		refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pause.Milliseconds()), Decisions: true})
+		refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pauseBefore(limit).Milliseconds()), Decisions: true})
 	}
 	if refused == nil {
 		refused = b.hold(ctx, t, hold)

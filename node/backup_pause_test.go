@@ -1,0 +1,45 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// TestVirtualStreamRestsAfterFailedCuts: while one transaction is slow, each attempt of a cut pauses all others in vain.
+func TestVirtualStreamRestsAfterFailedCuts(t *testing.T) {
+	settings := anyKeys
+	settings.Level = ring.StreamLevel
+	withTraps(t, settings, func(t *testing.T, c *trapped) {
+		stopped, resume := c.stopAt(entry.OpResolve)
+		done := c.transfer()
+		<-stopped
+		backups, err := c.cl.Backups()
+		require.NoError(t, err)
+		taken := inBackground(func() error {
+			_, err := backups.Positions(t.Context(), &kringv1.BackupPositionsRequest{Exact: true, Stream: true})
+			return err
+		})
+		const looks, lookEvery = 100, 25 * time.Millisecond
+		paused, e := 0, c.primary(homePartition).node.engine
+		for range looks {
+			c.pass(lookEvery)
+			e.do(func(replica.Time, *replica.Core) {
+				if e.backup.pause != 0 {
+					paused++
+				}
+			})
+		}
+		require.Positive(t, paused)
+		require.LessOrEqual(t, paused, looks/8)
+		resume()
+		require.NoError(t, <-taken)
+		require.NoError(t, <-done)
+	})
+}
