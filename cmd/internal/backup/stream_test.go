@@ -2,7 +2,9 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -443,6 +445,17 @@ func TestPagesAreNoKeys(t *testing.T) {
 type counted struct {
 	*memory
 	listings int
+}
+
+// Get also counts the requests for missing files, which the fuse omits.
+func (c *counted) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	b, err := c.memory.Get(ctx, name, offset, length)
+	if errors.Is(err, fs.ErrNotExist) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.left--
+	}
+	return b, err
 }
 
 func (c *counted) List(ctx context.Context) (map[string]int64, error) {
