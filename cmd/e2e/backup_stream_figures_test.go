@@ -29,7 +29,7 @@ func figureBackupStream(t *testing.T) {
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: o.bases, Connections: 128})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, target.Close()) }()
-	mix, err := bench.NewMix(bench.MixConfig{Workload: "write", Keys: bench.Keys{Prefix: "k", Count: 100_000}, Distribution: bench.Uniform, Sizes: bench.FixedSize(100)})
+	mix, err := bench.NewMix(bench.MixConfig{Workload: "put", Keys: bench.Keys{Prefix: "k", Count: 100_000}, Distribution: bench.Uniform, Sizes: bench.FixedSize(100)})
 	require.NoError(t, err)
 	run := func(pace bench.Pace, length time.Duration) *bench.Result {
 		runner, err := bench.NewRunner(bench.Config{Target: target, Workload: mix, Pace: pace, WarmUp: time.Second, Duration: length})
@@ -53,7 +53,11 @@ func figureBackupStream(t *testing.T) {
 		measure("without", func(context.Context) string { return "-" })
 		began := time.Now()
 		stream, wait := o.begin(t, "backup", dir, "--continuous")
-		await.Until(t, "the stream has caught up", func() bool { return newestMoment(t, dir).After(began.Add(time.Second)) })
+		await.Until(t, "the stream has caught up", func() bool {
+			o.ok(t, "put", "mark", "") // an idle stream writes no segment
+			newest := newestMoment(t, dir)
+			return newest.After(began) && time.Since(newest) < time.Second
+		})
 		measure("stream", func(ctx context.Context) string {
 			var ages []time.Duration
 			for backoff.Pause(ctx, 50*time.Millisecond) {
