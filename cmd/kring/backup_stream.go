@@ -29,7 +29,7 @@ func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
 	defer stop()
 	wait, begun := backoff.Backoff{Base: firstStreamPause, Max: longestStreamPause}, false
 	for {
-		began := time.Now()
+		began, interrupted := time.Now(), false
 		err := f.connected(cmd, args, func(ctx context.Context, _ *cobra.Command, r *backupRun) error {
 			defer r.end()
 			o := backup.StreamOptions{TakeOptions: r.options, Every: f.every}
@@ -42,10 +42,12 @@ func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
 					o.Say(fmt.Sprintf("a backup is complete, and its report is lost: %v", err))
 				}
 			}
-			return backup.Stream(ctx, r.cluster, r.target, o)
+			err := backup.Stream(ctx, r.cluster, r.target, o)
+			interrupted = ctx.Err() != nil // ctx receives the signal too, and may end before signaled
+			return err
 		})
 		switch {
-		case begun && signaled.Err() != nil:
+		case begun && (interrupted || signaled.Err() != nil):
 			return nil
 		case !begun || errors.Is(err, backup.ErrSuperseded):
 			return err
