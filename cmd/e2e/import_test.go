@@ -173,6 +173,8 @@ func TestImportFromRedis(t *testing.T) {
 		{"Unfit", importUnfit},
 		{"Protected", importProtected},
 		{"Rate", importAtRate},
+		{"Refused", importRefused},
+		{"Resumes", importResumesAfterCollection},
 		{"SourceRestarts", importWhileSourceRestarts},
 		{"Cluster", importFromCluster},
 	} {
@@ -222,6 +224,8 @@ func importAllTypes(t *testing.T, i *importing) {
 	}
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 	requireContains(t, i.expect(t, exit.OK, s.url(), "--compare"), "are equal: 332 keys")
+	send(t, i.database(t, 0), "pfadd visitors c d")
+	require.EqualValues(t, 4, i.database(t, 0).PFCount(t.Context(), "visitors").Val())
 }
 
 func importDifferences(t *testing.T, i *importing) {
@@ -315,6 +319,50 @@ func importAtRate(t *testing.T, i *importing) {
 	began := time.Now()
 	i.expect(t, exit.OK, s.url(), "--rate", "1000", "--skip-unfit")
 	require.Greater(t, time.Since(began), time.Second, "1,200 keys and elements, of which the first 100 do not wait")
+	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
+}
+
+// importRefused: the command ends at the refusal, although the reading of the next key would take an hour.
+func importRefused(t *testing.T, i *importing) {
+	s := startSource(t)
+	send(t, s, "set first 1")
+	sendEach(t, redisClient(t, s.address, 2, 1), 3600, func(n int) string { return fmt.Sprint("sadd next m", n) })
+	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusForbidden)
+		_, _ = io.WriteString(w, `{"code":"forbidden","error":"the token may not write"}`) // the command sees it
+	}))
+	defer gateway.Close()
+	cmd, out := i.command(t, gateway.URL, s.url(), "--rate", "1", "--skip-unfit")
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Run() }()
+	await.Until(t, "the command to end", func() bool { return len(ended) > 0 })
+	require.Error(t, <-ended)
+	require.Contains(t, out.String(), "the token may not write")
+}
+
+// importResumesAfterCollection: one answer of SCAN has all keys, so its cursor cannot say which of them are stored.
+func importResumesAfterCollection(t *testing.T, i *importing) {
+	s := startSource(t)
+	sendEach(t, s, 3*3000, func(n int) string { return fmt.Sprintf("rpush %d %0100d", n%3, n) })
+	const beginning = len(`{"key":"0"`)
+	var first []byte
+	_, killed := i.interrupt(t, func(batch []byte) bool {
+		if first == nil {
+			first = batch[:beginning]
+		}
+		if bytes.HasPrefix(batch, first) {
+			return true
+		}
+		await.Until(t, "the progress file", func() bool { return len(i.progressFiles(t)) > 0 })
+		return false
+	}, s.url())
+	require.True(t, killed)
+	out, _ := i.interrupt(t, func(batch []byte) bool {
+		require.False(t, bytes.Contains(batch, first), "the complete list is sent again")
+		return true
+	}, s.url())
+	requireContains(t, out, "continuing after 1 ", "\n2 keys")
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 }
 

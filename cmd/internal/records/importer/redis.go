@@ -38,7 +38,7 @@ func (i *Import) RunRedis(ctx context.Context, source *redis.Source) (err error)
 	}
 	c := &copying{Import: i, source: source, place: place, from: place.Position, meter: i.NewMeter("", 0)}
 	c.left.unfit.Store(place.Unfit)
-	err = inorder.Run(ctx, inorder.Limit{Tasks: requestsAtOnce, Bytes: requestsAtOnce * requestBytes}, c.tasks(ctx), c.deliver, func() error { return nil })
+	err = c.run(ctx)
 	if ctx.Err() != nil {
 		err = exit.ErrInterrupted
 	}
@@ -119,12 +119,28 @@ type request struct {
 	bytes   int
 	keys    uint64
 	parts   bool            // a collection continues in the next request, or from the last one
-	reached *redis.Position // nil: the request ends within a step
+	reached *redis.Position // nil: the position has not advanced
 	unfit   int64           // up to reached
 	err     error
 }
 
 var errStopped = errors.New("a request has failed")
+
+// run copies until the source ends or a request fails. A failure also ends the reading, because the next request may be hours away.
+func (c *copying) run(ctx context.Context) error {
+	reading, stop := context.WithCancel(ctx)
+	defer stop()
+	deliver := func(r *request) error {
+		if r.err != nil {
+			stop()
+			return r.err
+		}
+		c.note(r)
+		return nil
+	}
+	limit := inorder.Limit{Tasks: requestsAtOnce, Bytes: requestsAtOnce * requestBytes}
+	return inorder.Run(ctx, limit, c.tasks(reading), deliver, func() error { return nil })
+}
 
 // tasks reads the source, and yields a task for each request.
 func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
@@ -165,14 +181,11 @@ func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
 	}
 }
 
-func (c *copying) deliver(r *request) error {
-	if r.err != nil {
-		return r.err
-	}
+// note records the progress of a request that is stored.
+func (c *copying) note(r *request) {
 	c.meter.Add(r.keys, int64(r.bytes))
 	if r.reached != nil {
 		c.place.Records, c.place.Position, c.place.Unfit = c.place.Records+r.keys, *r.reached, r.unfit
 		c.place.saveSometimes(c.Notice)
 	}
-	return nil
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -117,7 +119,9 @@ func (s *scan) step(ctx context.Context, names []string) error {
 			err = s.settle(k.name, unfit(records.TooLarge("the string", k.length, s.MaxValue)))
 		case k.kind == stringKind && s.to.Record == nil:
 			s.keys++
-		case k.kind == collection.Stream, k.kind != stringKind && (k.length > s.mostAsked() || k.bytes > stepBytes):
+		case k.kind != stringKind && (k.length > s.mostAsked() || k.bytes > stepBytes):
+			err = s.readOnce(ctx, k)
+		case k.kind == collection.Stream:
 			err = s.settle(k.name, s.readLarge(ctx, k))
 		default:
 			small, bytes = append(small, k), bytes+k.bytes
@@ -130,6 +134,19 @@ func (s *scan) step(ctx context.Context, names []string) error {
 		}
 	}
 	return s.readSmall(ctx, small)
+}
+
+// readOnce reads a large collection, unless an earlier try of this step has completed it.
+func (s *scan) readOnce(ctx context.Context, k key) error {
+	id := xxhash.Sum64String(s.primary.scanID(s.database) + "/" + k.name)
+	if slices.Contains(s.at.Large, id) {
+		return nil
+	}
+	if err := s.readLarge(ctx, k); err != nil {
+		return s.settle(k.name, err)
+	}
+	s.at.Large = append(s.at.Large, id)
+	return s.advance(1)
 }
 
 // errGone says that a key was deleted or has expired during its step.

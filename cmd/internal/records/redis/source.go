@@ -47,8 +47,8 @@ type Source struct {
 type Sink struct {
 	Record func(records.Record) error // nil: the source is only checked, and its strings are not read
 	Omit   func(records.Omission) error
-	// Passed is called after each step, with the number of its keys that fit. A later Read from this position repeats none of the
-	// earlier steps. It may keep the position.
+	// Passed is called after each step and after each large collection, with the number of new keys that fit. A later Read from
+	// this position repeats none of them. Passed may keep the position.
 	Passed func(keys int, at Position) error
 }
 
@@ -56,6 +56,8 @@ type Sink struct {
 type Position struct {
 	Cursors map[string]string `json:"cursors"` // by primary.scanID; "0": the scan is complete
 	Writes  map[string]string `json:"writes"`  // primary.writes at the beginning, by the primary's address
+	// Large has hashes of the large collections that are complete in the current step. One step can have a thousand of them.
+	Large []uint64 `json:"large,omitempty"`
 }
 
 const (
@@ -79,7 +81,7 @@ func local(err error) error {
 // Read passes all keys after a position to a sink. It waits while the source fails. If a server restarts, or if its slots change,
 // Read begins that server's keys again. It reports whether the source may have changed since the first position.
 func (s *Source) Read(ctx context.Context, from Position, to Sink) (changed bool, err error) {
-	r := &reading{Source: s, to: to, at: Position{Cursors: map[string]string{}, Writes: from.Writes}, progressed: true}
+	r := &reading{Source: s, to: to, at: Position{Cursors: map[string]string{}, Writes: from.Writes, Large: slices.Clone(from.Large)}, progressed: true}
 	maps.Copy(r.at.Cursors, from.Cursors)
 	if s.Rate > 0 && s.limiter == nil {
 		s.limiter = rate.NewLimiter(rate.Limit(s.Rate), s.mostAsked())
@@ -177,8 +179,14 @@ func (r *reading) pass(id, cursor string, keys int, omissions []records.Omission
 			return local(err)
 		}
 	}
-	r.at.Cursors[id], r.progressed = cursor, true
-	return local(r.to.Passed(keys, Position{Cursors: maps.Clone(r.at.Cursors), Writes: r.at.Writes}))
+	r.at.Cursors[id], r.at.Large = cursor, nil
+	return r.advance(keys)
+}
+
+// advance gives the sink the new position.
+func (r *reading) advance(keys int) error {
+	r.progressed = true
+	return local(r.to.Passed(keys, Position{Cursors: maps.Clone(r.at.Cursors), Writes: r.at.Writes, Large: slices.Clone(r.at.Large)}))
 }
 
 // checkDefinitions finds functions and search indexes. All primaries of a cluster have the same.
