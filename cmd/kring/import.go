@@ -37,8 +37,8 @@ the keys before it. --skip-unfit stores all that fits. Import always skips keys 
 
 --compare stores nothing: it names each key that differs between the source and the cluster, and then exits with 1.
 
---dry-run stores nothing: it checks the source, and lists all that does not fit. It prints the first records of FILE as they would be stored, with the separator,
-encoding and header that import has found. Other options correct them.
+--dry-run stores nothing: it checks the source, and lists all that does not fit. It prints the first records of FILE as they
+would be stored, with the separator, encoding and header that import has found. Other options correct them.
 --columns with --header renames the columns.
 
 Text is UTF-8 or, with a byte-order mark, UTF-16. For other files, name the --encoding. A value has at most 16 MiB, or
@@ -92,6 +92,9 @@ func newImport() *cobra.Command {
 			f.Notice = f.report.notice
 			if redis.IsURL(args[0]) {
 				return f.runRedis(cmd, args[0])
+			}
+			if f.rate > 0 { // no error, because KRING_RATE may be set for another command
+				f.Notice("--rate applies only to Redis: this import has no limit")
 			}
 			return f.session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
 		},

@@ -50,6 +50,13 @@ func TestImportChecksAnExportFirst(t *testing.T) {
 	}
 }
 
+func TestImportSaysThatAFileHasNoRate(t *testing.T) {
+	s := &fakeStore{cluster: "c1"}
+	code, _, errs := kring("import", write(t, "etcd.json", etcdExport(2, leasedKey)), "--addr", s.start(t), "--rate", "10")
+	require.Equal(t, exit.OK, code, errs)
+	require.Contains(t, errs, "this import has no limit")
+}
+
 func TestImportOfAnExportResumes(t *testing.T) {
 	const all = importer.RequestRecords + 10
 	path := write(t, "etcd.json", etcdExport(all, leasedKey))
