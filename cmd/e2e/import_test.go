@@ -327,18 +327,14 @@ func importRefused(t *testing.T, i *importing) {
 	s := startSource(t)
 	send(t, s, "set first 1")
 	sendEach(t, redisClient(t, s.address, 2, 1), 3600, func(n int) string { return fmt.Sprint("sadd next m", n) })
-	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(http.StatusForbidden)
-		_, _ = io.WriteString(w, `{"code":"forbidden","error":"the token may not write"}`) // the command sees it
-	}))
+	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
 	defer gateway.Close()
 	cmd, out := i.command(t, gateway.URL, s.url(), "--rate", "1", "--skip-unfit")
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Run() }()
 	await.Until(t, "the command to end", func() bool { return len(ended) > 0 })
 	require.Error(t, <-ended)
-	require.Contains(t, out.String(), "the token may not write")
+	require.Contains(t, out.String(), "kring: Forbidden")
 }
 
 // importResumesAfterCollection: one answer of SCAN has all keys, so its cursor cannot say which of them are stored.
