@@ -3,6 +3,7 @@ package e2e
 import (
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"net"
@@ -61,6 +62,36 @@ func (s *source) start(t *testing.T) {
 }
 
 func (s *source) url() string { return "redis://" + s.address }
+
+// relay returns another address of the source. It calls before ahead of all bytes that a client sends there.
+func (s *source) relay(t *testing.T, before func(sent []byte)) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, listener.Close()) })
+	serve := func(client net.Conn) {
+		defer client.Close()
+		server, err := net.Dial("tcp", s.address)
+		if err != nil {
+			return // the client sees it
+		}
+		defer server.Close()
+		go func() { _, _ = io.Copy(client, server) }() // ends with the connections
+		for buffer := make([]byte, 1<<16); err == nil; {
+			var n int
+			if n, err = client.Read(buffer); err == nil {
+				before(buffer[:n])
+				_, err = server.Write(buffer[:n])
+			}
+		}
+	}
+	go func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			go serve(client)
+		}
+	}()
+	return listener.Addr().String()
+}
 
 // send runs commands whose arguments have no spaces.
 func send(t *testing.T, c redis.Cmdable, commands ...string) {

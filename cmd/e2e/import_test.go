@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -175,6 +176,7 @@ func TestImportFromRedis(t *testing.T) {
 		{"Rate", importAtRate},
 		{"Refused", importRefused},
 		{"Resumes", importResumesAfterCollection},
+		{"KeysChange", importWhileKeysChange},
 		{"SourceRestarts", importWhileSourceRestarts},
 		{"Cluster", importFromCluster},
 	} {
@@ -334,7 +336,7 @@ func importRefused(t *testing.T, i *importing) {
 	go func() { ended <- cmd.Run() }()
 	await.Until(t, "the command to end", func() bool { return len(ended) > 0 })
 	require.Error(t, <-ended)
-	require.Contains(t, out.String(), "kring: Forbidden")
+	require.Contains(t, out.String(), "kring: answered 403")
 }
 
 // importResumesAfterCollection: one answer of SCAN has all keys, so its cursor cannot say which of them are stored.
@@ -360,6 +362,25 @@ func importResumesAfterCollection(t *testing.T, i *importing) {
 	}, s.url())
 	requireContains(t, out, "continuing after 1 ", "\n2 keys")
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
+}
+
+// importWhileKeysChange replaces or deletes a key ahead of each command after TYPE, in every try.
+func importWhileKeysChange(t *testing.T, i *importing) {
+	s := startSource(t)
+	const create = "redis.call('del', 'a', 'b') redis.call('hset', 'a', 1, 1) redis.call('hset', 'b', 1, 1) redis.call('xadd', 'c', '*', 1, 1)"
+	changes := map[string][]any{"scan": {"eval", create, 0}, "hlen": {"set", "a", 1}, "hgetall": {"set", "b", 1}, "xinfo": {"del", "c"}}
+	send(t, s, "rpush stays 1")
+	address := s.relay(t, func(sent []byte) {
+		for command, change := range changes {
+			if bytes.Contains(sent, []byte("\n"+command+"\r")) {
+				if err := s.Do(t.Context(), change...).Err(); err != nil && !errors.Is(err, redis.Nil) {
+					t.Error(err)
+				}
+			}
+		}
+	})
+	requireContains(t, i.expect(t, exit.OK, "redis://"+address), "whose type changes", "may have changed")
+	require.Equal(t, []string{"stays"}, slices.Sorted(maps.Keys(contents(t, i.database(t, 0)))))
 }
 
 // importWhileSourceRestarts: a new process has its keys in another order, so the old cursor would skip some.

@@ -174,11 +174,10 @@ func unknown(err error) bool {
 	return refused(err) && strings.Contains(strings.ToLower(err.Error()), "unknown command")
 }
 
-// passing begins the refusals that end without an operator: the server is not ready, a slot has moved, or a client has changed a
-// key between two commands.
+// passing begins the refusals that end without an operator: the server is not ready, a slot has moved, or a client has removed a
+// consumer group between two commands.
 var passing = []string{
-	"LOADING ", "BUSY ", "MASTERDOWN ", "max number of clients", "CLUSTERDOWN ", "TRYAGAIN ", "MOVED ", "ASK ",
-	"WRONGTYPE ", "NOGROUP ", "no such key",
+	"LOADING ", "BUSY ", "MASTERDOWN ", "max number of clients", "CLUSTERDOWN ", "TRYAGAIN ", "MOVED ", "ASK ", "NOGROUP ",
 }
 
 // temporary reports whether another try may succeed.

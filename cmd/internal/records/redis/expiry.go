@@ -64,7 +64,7 @@ func (s *scan) expiringFields(ctx context.Context, keys []key, texts [][]string)
 	expiring := make([]bool, len(keys))
 	for j, i := range asked {
 		ttls, err := commands[j].Int64Slice()
-		if err != nil {
+		if err != nil && !retyped(err) {
 			return nil, err
 		}
 		expiring[i] = slices.ContainsFunc(ttls, func(ttl int64) bool { return ttl >= 0 })

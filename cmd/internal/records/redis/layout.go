@@ -67,7 +67,7 @@ func (s *Source) listPrimaries(ctx context.Context, address string) ([]*primary,
 	if info := parseInfo(text); info["cluster_enabled"] != "1" && info["redis_mode"] != "cluster" && info["server_mode"] != "cluster" {
 		return []*primary{{address: address}}, nil
 	}
-	ranges, err := c.client.ClusterSlots(ctx).Result()
+	ranges, err := c.client.ClusterSlots(ctx).Result() //nolint:staticcheck // its successor needs Redis 7.0
 	if err != nil {
 		return nil, err
 	}

@@ -106,7 +106,7 @@ func (s *scan) step(ctx context.Context, names []string) error {
 	}
 	keys, err := s.types(ctx, names)
 	if err == nil {
-		err = s.sizes(ctx, keys)
+		keys, err = s.sizes(ctx, keys)
 	}
 	if err != nil {
 		return err
@@ -152,6 +152,10 @@ func (s *scan) readOnce(ctx context.Context, k key) error {
 // errGone says that a key was deleted or has expired during its step.
 var errGone = errors.New("the key no longer exists")
 
+// retyped reports whether a client has replaced a key with one of another type during its step. The scan skips such a key, as it
+// may skip any new one. In a busy source, each repetition of the step would meet another one.
+func retyped(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE ") }
+
 // settle notes the outcome of one key. It returns the error if that ends the step.
 func (s *scan) settle(name string, outcome error) error {
 	why, isUnfit := errors.AsType[unfit](outcome)
@@ -160,7 +164,9 @@ func (s *scan) settle(name string, outcome error) error {
 		s.keys++
 	case isUnfit:
 		s.omissions = append(s.omissions, records.Omission{What: keyName(s.database, name), Why: string(why)})
-	case !errors.Is(outcome, errGone):
+	case retyped(outcome):
+		s.sayOnce("skipping keys whose type changes while they are read: stop the writers for an exact copy")
+	case !errors.Is(outcome, errGone) && !redis.HasErrorPrefix(outcome, "no such key"): // XINFO's word for errGone
 		return outcome
 	}
 	return nil
@@ -194,8 +200,8 @@ func (s *scan) types(ctx context.Context, names []string) (keys []key, _ error) 
 	return keys, nil
 }
 
-// sizes sets the lengths and the bytes of keys.
-func (s *scan) sizes(ctx context.Context, keys []key) error {
+// sizes returns the keys with their lengths and bytes.
+func (s *scan) sizes(ctx context.Context, keys []key) (sized []key, _ error) {
 	const assumedElementBytes = 1 << 10 // if the source refuses MEMORY USAGE
 	var commands []*redis.Cmd
 	for _, k := range keys {
@@ -205,23 +211,25 @@ func (s *scan) sizes(ctx context.Context, keys []key) error {
 		}
 	}
 	if err := s.pipeline(ctx, commands...); err != nil {
-		return err
+		return nil, err
 	}
-	for i := range keys {
-		k := &keys[i]
-		var err error
-		if k.length, err = commands[0].Int(); err != nil {
-			return err
-		}
-		k.bytes, commands = k.length, commands[1:]
+	for _, k := range keys {
+		length, err := commands[0].Int()
+		k.length, k.bytes, commands = length, length, commands[1:]
 		if k.kind != stringKind {
-			if k.bytes, err = commands[0].Int(); err != nil {
-				k.bytes = k.length * assumedElementBytes
+			k.bytes = length * assumedElementBytes
+			if bytes, err := commands[0].Int(); err == nil {
+				k.bytes = bytes
 			}
 			commands = commands[1:]
 		}
+		if err == nil {
+			sized = append(sized, k)
+		} else if err := s.settle(k.name, err); err != nil {
+			return nil, err
+		}
 	}
-	return nil
+	return sized, nil
 }
 
 // readSmall reads each key with one command, so it gets a state that the key has had.
@@ -239,12 +247,10 @@ func (s *scan) readSmall(ctx context.Context, keys []key) error {
 	if err != nil {
 		return err
 	}
-	texts := make([][]string, len(keys))
+	texts, errs := make([][]string, len(keys)), make([]error, len(keys))
 	for i, k := range keys {
 		if k.kind != stringKind {
-			if texts[i], err = elementsOf(k.kind, commands[2*i]); err != nil {
-				return err
-			}
+			texts[i], errs[i] = elementsOf(k.kind, commands[2*i])
 		}
 	}
 	expiring, err := s.expiringFields(ctx, keys, texts)
@@ -253,7 +259,7 @@ func (s *scan) readSmall(ctx context.Context, keys []key) error {
 	}
 	for i, k := range keys {
 		expires, err := s.expiry(commands[2*i+1], asked)
-		switch {
+		switch err = cmp.Or(errs[i], err); {
 		case err != nil:
 		case expiring[i]:
 			err = errFieldTTL

@@ -1,7 +1,7 @@
 // Package redis reads a running Redis or Valkey, or all primaries of a Redis Cluster, and turns its keys into records.
 //
 // It sends SCAN and the reading commands of each type, so it needs neither replication nor a particular version. The result is no
-// snapshot: it has each key that existed all the time, in a state of that time.
+// snapshot: it has each key that existed all the time with the same type, in a state of that time.
 package redis
 
 import (
