@@ -26,6 +26,8 @@ type (
 	KeyWatcher = core.KeyWatcher
 	// BackupCalls is optional. It serves backups and restores.
 	BackupCalls = core.BackupCalls
+	// Measurer is optional. It asks the nodes which keys take the space.
+	Measurer = core.Measurer
 	// BusyNodes is optional. It asks the nodes for their busiest partitions and keys.
 	BusyNodes = core.BusyNodes
 	// CheckedNodes is optional. It starts and follows the nodes' background check.

@@ -206,6 +206,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterRecordsServiceServer(server, n)
 	kringv1.RegisterBackupServiceServer(server, backupServer{node: n})
 	kringv1.RegisterRelayServiceServer(server, n)
+	kringv1.RegisterUsageServiceServer(server, &usageServer{node: n})
 	kringv1.RegisterCheckServiceServer(server, checkServer{checker: n.checker})
 
 	var tasks sync.WaitGroup

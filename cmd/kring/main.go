@@ -105,7 +105,7 @@ func newRoot() *cobra.Command {
 		}
 	}
 	add(groupRun, newDev(), newCoordinator(), newNode(), newGateway())
-	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newWatch(), newExport(), newImport(), lab.NewCommand())
+	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newDu(), newWatch(), newExport(), newImport(), lab.NewCommand())
 	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
 		newProbe(), newDebug())
 	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),

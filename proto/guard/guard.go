@@ -110,6 +110,8 @@ var rules = map[string]rule{
 	kringv1.AccessService_RevokeToken_FullMethodName: {Admin, AdminToken},
 	kringv1.AccessService_ListTokens_FullMethodName:  {Admin, AdminToken},
 
+	kringv1.UsageService_GetUsage_FullMethodName: {Node | Gateway, NoToken}, // the gateway names the prefixes that its caller may read
+
 	// Gateways check the tokens of backups and restores. A node may contain a gateway.
 	kringv1.BackupService_HoldWrites_FullMethodName:           {Node | Gateway, NoToken},
 	kringv1.BackupService_GetPositions_FullMethodName:         {Node | Gateway, NoToken},

@@ -265,6 +265,20 @@ func (h *Holder) ReadSome(prefix []byte) error {
 	return kverr.Newf(kverr.Forbidden, "the token %s may read none of these keys", h.Name())
 }
 
+// Readable returns the prefixes of the keys that begin with prefix and that h may read. Each of them begins with prefix. The
+// result is empty if h may read none.
+func (h *Holder) Readable(prefix []byte) (prefixes [][]byte) {
+	if h.Read(prefix) == nil {
+		return [][]byte{prefix}
+	}
+	for _, p := range slices.Concat(h.token.GetRead(), h.token.GetWrite()) {
+		if bytes.HasPrefix(p, prefix) {
+			prefixes = append(prefixes, p)
+		}
+	}
+	return prefixes
+}
+
 // Write returns an error unless h may write key.
 func (h *Holder) Write(key []byte) error {
 	if h == nil || h.token.GetAdmin() || covers(h.token.GetWrite(), key) {

@@ -77,6 +77,11 @@ type BackupCalls interface {
 	Backups() (client.Backups, error)
 }
 
+// Measurer is implemented by a Backend that can also ask the nodes which keys take the space, such as *client.Client.
+type Measurer interface {
+	Usage(ctx context.Context, prefix []byte, within [][]byte, add func(*kringv1.GetUsageResponse)) ([]client.UsageGap, error)
+}
+
 // BusyNodes is implemented by a Backend that can also ask the nodes for their busiest partitions and keys, such as
 // *client.Client.
 type BusyNodes interface {

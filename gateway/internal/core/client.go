@@ -6,6 +6,7 @@ import (
 	"iter"
 	"time"
 
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -20,6 +21,7 @@ type Client struct {
 	PrefixDeleter
 	KeyWatcher
 	BackupCalls
+	Measurer
 
 	// Each of these is nil if the Backend lacks it.
 	busy    BusyNodes
@@ -38,6 +40,7 @@ func newClient(b Backend) *Client {
 		PrefixDeleter: optional[PrefixDeleter](b, lacking{}),
 		KeyWatcher:    optional[KeyWatcher](b, lacking{}),
 		BackupCalls:   optional[BackupCalls](b, lacking{}),
+		Measurer:      optional[Measurer](b, lacking{}),
 		busy:          optional[BusyNodes](b, nil),
 		checked:       optional[CheckedNodes](b, nil),
 		detours:       optional[Detours](b, nil),
@@ -152,6 +155,10 @@ func (lacking) DeletePrefix(context.Context, []byte, func(uint64) error) (uint64
 
 func (lacking) WatchBatches(context.Context, client.Range, client.WatchOptions) iter.Seq2[[]*client.Change, error] {
 	return failing[[]*client.Change](cannot("watch keys"))
+}
+
+func (lacking) Usage(context.Context, []byte, [][]byte, func(*kringv1.GetUsageResponse)) ([]client.UsageGap, error) {
+	return nil, cannot("measure keys")
 }
 
 func (lacking) WatchStats() client.WatchStats { return client.WatchStats{} }

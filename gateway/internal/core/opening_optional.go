@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -24,6 +25,15 @@ func (o *Opening) CountKeys(ctx context.Context, r client.Range) (uint64, error)
 		return 0, err
 	}
 	return b.CountKeys(ctx, r)
+}
+
+// Usage implements Measurer.
+func (o *Opening) Usage(ctx context.Context, prefix []byte, within [][]byte, add func(*kringv1.GetUsageResponse)) ([]client.UsageGap, error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return b.Usage(ctx, prefix, within, add)
 }
 
 // Atomic implements Transactor.

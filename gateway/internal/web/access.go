@@ -29,7 +29,7 @@ func needOf(method, path string) need {
 	switch {
 	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboardPath)):
 		return needsNothing
-	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, judgedByBody(path),
+	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, judgedByBody(path),
 		strings.HasPrefix(path, keyPrefix), strings.HasPrefix(path, keyBase64Prefix):
 		return needsKeys
 	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, tokensPath), !reads:
@@ -88,7 +88,7 @@ func allow(h *access.Holder, needed need, r *http.Request) error {
 	case needed == needsAdmin:
 		return h.Admin()
 	case needed != needsKeys || r.URL.Path == api.KeysPath || r.URL.Path == api.BatchPath || r.URL.Path == api.WatchKeysPath,
-		r.URL.Path == api.ElementsPath, judgedByBody(r.URL.Path):
+		r.URL.Path == api.ElementsPath, r.URL.Path == api.UsagePath, judgedByBody(r.URL.Path):
 		return nil
 	}
 	key, err := keyFromPath(r.URL)

@@ -49,6 +49,7 @@ func (srv *Server) getIndex(x *exchange, r *http.Request) error {
 			"POST /v1/batch",
 			"GET, HEAD, POST /v1/watch?prefix={first part of the keys}",
 			"GET, HEAD /v1/elements?key={key of a Redis collection}",
+			"GET, HEAD /v1/usage?prefix={first part of the keys}",
 			"GET, HEAD /v1/cluster",
 			"GET, HEAD /v1/cluster/members",
 			"GET, HEAD /v1/cluster/ring",

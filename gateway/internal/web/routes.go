@@ -32,6 +32,7 @@ func (srv *Server) routes() *chi.Mux {
 	get(api.KeysPath, srv.handle(srv.listKeys))
 	mux.Delete(api.KeysPath, srv.handle(srv.deleteKeys))
 	get(api.ElementsPath, srv.handle(srv.getElements))
+	get(api.UsagePath, srv.handle(srv.getUsage))
 	get(api.WatchKeysPath, srv.handle(srv.watchKeys))
 	mux.Post(api.WatchKeysPath, srv.handle(srv.watchKeys))
 	mux.Post(api.BatchPath, srv.handle(srv.postBatch))

@@ -1,0 +1,103 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	usageParts, maxUsageParts = 20, 1000                // in an answer
+	usageTimeout              = 4500 * time.Millisecond // so that the answer arrives within 5 s
+	usageHolds                = 8 << 20                 // bytes that a request counts for in Config.MaxAnswerBytes
+)
+
+// getUsage shows which keys take the space. It takes no turn of the admission, because the nodes limit this work themselves,
+// and its seconds would look like overload.
+func (srv *Server) getUsage(x *exchange, r *http.Request) error {
+	q, err := parseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "limit", "timeout")
+	if err != nil {
+		return err
+	}
+	prefix, _, err := keyParameter(&q, "prefix")
+	if err != nil {
+		return err
+	}
+	limit, err := numberWithin(&q, "limit", 1, maxUsageParts, usageParts)
+	if err != nil {
+		return err
+	}
+	timeout, err := srv.timeoutOf(r, &q)
+	if err != nil {
+		return err
+	}
+	h, err := srv.holder(r)
+	if err != nil {
+		return err
+	}
+	within := h.Readable(prefix)
+	if len(within) == 0 {
+		return kverr.Newf(kverr.Forbidden, "the token %s may read no key with this prefix", h.Name())
+	}
+	if table := srv.core.Client.Table(); table == nil || !table.Formed() {
+		return srv.core.Client.NoTable()
+	}
+	if err := x.awaitAnswer(usageHolds); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(timeout, usageTimeout))
+	defer cancel()
+	found, gaps, err := srv.keys.Usage(ctx, prefix, within)
+	if err != nil {
+		return err
+	}
+	v := viewUsage(prefix, found, gaps, limit)
+	v.Limited = h.Read(prefix) != nil
+	return x.sendJSON(v)
+}
+
+func viewUsage(prefix []byte, found *kringv1.GetUsageResponse, gaps []client.UsageGap, limit int) *api.Usage {
+	total := api.Amount{Keys: found.GetKeys(), Bytes: found.GetBytes(), Estimate: found.GetEstimate()}
+	v := &api.Usage{
+		Total: total, KeysRead: found.GetKeysRead(), Other: total, Parts: []api.UsagePart{}, Largest: []api.LargeKey{}, Missing: []api.UsageGap{},
+	}
+	v.Other.Estimate = found.GetRough()
+	for i, row := range found.GetParts() {
+		if i >= limit {
+			v.Other.Estimate = v.Other.Estimate || row.GetEstimate()
+			continue
+		}
+		p := api.UsagePart{
+			Direct: len(row.GetName()) == 0,
+			Amount: api.Amount{Keys: row.GetKeys(), Bytes: row.GetBytes(), Estimate: row.GetEstimate() || found.GetRough()},
+		}
+		p.Prefix, p.PrefixBase64 = textOrBase64(slices.Concat(prefix, row.GetName()))
+		v.Parts = append(v.Parts, p)
+		v.Other.Keys -= min(v.Other.Keys, p.Keys) // estimates are rounded
+		v.Other.Bytes -= min(v.Other.Bytes, p.Bytes)
+	}
+	for _, row := range found.GetLargest() {
+		k := api.LargeKey{Bytes: row.GetBytes()}
+		k.Key, k.KeyBase64 = textOrBase64(row.GetName())
+		v.Largest = append(v.Largest, k)
+	}
+	for _, gap := range gaps {
+		v.Missing = append(v.Missing, api.UsageGap{Node: string(gap.Node), Partitions: gap.Partitions, Error: kverr.As(gap.Err).Message})
+	}
+	return v
+}
+
+func textOrBase64(name []byte) (text, encoded string) {
+	if utf8.Valid(name) {
+		return string(name), ""
+	}
+	return "", encodeBase64(name)
+}

@@ -1,0 +1,217 @@
+package usage
+
+import (
+	"bytes"
+	"cmp"
+	"math/rand/v2"
+
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// Work is counted in keys that are read in order.
+const (
+	// firstKeys of each part are read in every partition. With 256 partitions, a part of some thousand keys is exact.
+	firstKeys = 32
+	// firstPassWork bounds the first pass, to about a tenth of a second of CPU time. With 85 partitions on a node, that is
+	// enough for about 50 large parts. The further parts of a partition become one mixed rest.
+	firstPassWork = 1 << 18
+	// seekWork is the work of a seek, or of reading one value.
+	seekWork = 32
+	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
+	turnWork = 1024
+	// maxDistant bounds the memory for distant collections, in bytes of their names.
+	maxDistant = 64 << 10
+)
+
+// Source is the data of a node.
+type Source interface {
+	// Sizes calls visit for the keys from from up to to, in order, until it returns false. visit does not keep the key.
+	Sizes(p ring.PartitionID, from, to []byte, visit func(key []byte, valueBytes int) bool) error
+	// DiskBytes estimates the space that those keys take on disk. It may be 0 for keys that were written recently.
+	DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error)
+	// Value returns the value of a key and its content type. Both are empty if the key is absent.
+	Value(p ring.PartitionID, key []byte) (value, contentType string, err error)
+	// Pause lets other work pass. It returns false if the time is over.
+	Pause() bool
+}
+
+// measurement is one call of Measure.
+type measurement struct {
+	source     Source
+	partitions uint32 // of the cluster
+	keys       spans  // that count
+	tally      *Tally
+
+	work, pausedAt int
+	over           bool // the time is over
+
+	rests        map[class][]*rest
+	distant      []*kringv1.DistantCollection
+	distantBytes int
+}
+
+// Measure answers a request, whose prefixes must be valid. partitions is the number of partitions of the cluster.
+func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, random *rand.Rand) (*kringv1.GetUsageResponse, error) {
+	within := req.GetWithin()
+	if len(within) == 0 {
+		within = [][]byte{req.GetPrefix()}
+	}
+	m := &measurement{
+		source: source, partitions: partitions, keys: userSpans(within), tally: NewTally(req.GetPrefix()), rests: map[class][]*rest{},
+	}
+	left := req.GetPartitions()
+	for ; len(left) > 0 && m.continues(); left = left[1:] {
+		if err := m.survey(ring.PartitionID(left[0]), max((firstPassWork-m.work)/len(left), 4*seekWork)); err != nil {
+			return nil, err
+		}
+	}
+	if err := m.sample(m.stratify(random)); err != nil {
+		return nil, err
+	}
+	r := m.tally.Result()
+	r.Skipped, r.Distant = left, m.distant
+	shorten(r, cmp.Or(int(req.GetMaxBytes()), tallyBytes))
+	return r, nil
+}
+
+// continues pauses if that is due, and reports whether time is left.
+func (m *measurement) continues() bool {
+	if !m.over && m.work-m.pausedAt >= turnWork {
+		m.over, m.pausedAt = !m.source.Pause(), m.work
+	}
+	return !m.over
+}
+
+// read calls visit for the keys of s, until it returns false. next is the key for which it has, or empty.
+func (m *measurement) read(p ring.PartitionID, s spans, visit func(key []byte, size uint64) bool) (next string, err error) {
+	for i := 0; i < len(s) && next == "" && err == nil; i++ {
+		m.work += seekWork
+		err = m.source.Sizes(p, []byte(s[i].from), []byte(s[i].to), func(key []byte, valueBytes int) bool {
+			if !visit(key, uint64(len(key)+valueBytes)) {
+				next = string(key)
+				return false
+			}
+			m.work++
+			return true
+		})
+	}
+	return next, err
+}
+
+func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err error) {
+	for _, one := range s {
+		m.work += seekWork
+		size, err := m.source.DiskBytes(p, []byte(one.from), []byte(one.to))
+		if err != nil {
+			return 0, err
+		}
+		sum += size
+	}
+	return sum, nil
+}
+
+// survey is the first pass over one partition. It does about the given work, and leaves rests for the second pass.
+func (m *measurement) survey(p ring.PartitionID, work int) error {
+	if err := m.noteAnchors(p); err != nil {
+		return err
+	}
+	var name []byte // of the part of the last key
+	var first amount
+	for from, limit := "", m.work+work; ; {
+		if m.work >= limit || !m.continues() {
+			return m.leave(class{kind: mixed}, &rest{partition: p, begin: from, span: span{from, endOfKeys}})
+		}
+		large, turnEnd := false, min(limit, m.work+turnWork)
+		next, err := m.read(p, m.keys.within(span{from, endOfKeys}), func(key []byte, size uint64) bool {
+			if part := m.tally.partOf(key); !bytes.Equal(part, name) {
+				name, first = append(name[:0], part...), amount{}
+			}
+			// Keys without a further part lie between the parts, so they cannot be skipped.
+			if large = len(name) > 0 && first.keys == firstKeys; large || m.work >= turnEnd {
+				return false
+			}
+			first.add(amount{1, size})
+			m.tally.count(key, size)
+			return true
+		})
+		if err != nil || next == "" {
+			return err
+		}
+		if from = next; !large {
+			continue
+		}
+		whole := spanOf(string(m.tally.prefix) + string(name))
+		if err := m.leave(class{onePart, string(name)}, &rest{partition: p, begin: whole.from, span: span{next, whole.to}, first: first}); err != nil {
+			return err
+		}
+		from = whole.to
+	}
+}
+
+// leave keeps a rest of keys for the second pass.
+func (m *measurement) leave(c class, r *rest) (err error) {
+	r.diskBytes, err = m.diskBytes(r.partition, m.keys.within(r.span))
+	m.rests[c] = append(m.rests[c], r)
+	return err
+}
+
+// noteAnchors keeps the anchors of a partition for the second pass. Their size is that of their pages, so that a partition
+// with a huge collection stands out.
+func (m *measurement) noteAnchors(p ring.PartitionID) error {
+	all := spanOf(ownkeys.Anchors)
+	first, err := m.read(p, spans{all}, func([]byte, uint64) bool { return false })
+	if err != nil || first == "" {
+		return err
+	}
+	r := &rest{partition: p, begin: all.from, span: all}
+	r.diskBytes, err = m.diskBytes(p, spans{spanOf(ownkeys.Pages)})
+	m.rests[class{kind: anchors}] = append(m.rests[class{kind: anchors}], r)
+	return err
+}
+
+// readAnchors counts the pages of the collections of some anchors of r, and calls counted for each. next is the first anchor
+// that it has not read, or empty.
+func (m *measurement) readAnchors(r *rest, counted func(key []byte, a amount)) (next string, err error) {
+	var stored []string
+	next, err = m.read(r.partition, spans{r.span}, func(key []byte, _ uint64) bool {
+		if len(stored) == turnWork/(2*seekWork) { // each takes two values
+			return false
+		}
+		stored = append(stored, string(key))
+		return true
+	})
+	for i := 0; i < len(stored) && err == nil; i++ {
+		if name, number, ok := tree.ParseKey(stored[i]); ok && number == 0 { // the others mark garbage
+			err = m.countPages(r.partition, name, counted)
+		}
+	}
+	return next, err
+}
+
+func (m *measurement) countPages(p ring.PartitionID, name tree.Name, counted func(key []byte, a amount)) (err error) {
+	m.work += 2 * seekWork
+	key := tree.UserKey([]byte(name.AnchorKey()), func(anchor string) (value string) {
+		value, _, err = m.source.Value(p, []byte(anchor))
+		return value
+	})
+	if err != nil || key == nil || !m.keys.has(string(key)) {
+		return err
+	}
+	if ring.PartitionOf(key, m.partitions) != p { // RENAME leaves the pages where they are
+		if m.distantBytes += len(key) + len(name); m.distantBytes > maxDistant {
+			m.tally.Doubt()
+		} else {
+			m.distant = append(m.distant, &kringv1.DistantCollection{Key: key, Tree: []byte(name)})
+		}
+		return nil
+	}
+	head, contentType, err := m.source.Value(p, key)
+	if paged, owned := tree.PagedBytes(head); err == nil && tree.IsHead(contentType) && owned == name {
+		m.tally.AddPages(key, uint64(len(head)), paged)
+		counted(key, amount{0, paged})
+	}
+	return err
+}

@@ -1,0 +1,190 @@
+package usage
+
+import (
+	"cmp"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// This file has the second pass, which reads a sample of the rests and extrapolates it.
+
+// A rest is a stratum of its own if it is more than oddFactor times as large on disk as the median of its class. Overwritten
+// values alone make sizes differ by up to that factor. Below oddBytes, the sizes are too coarse: Pebble counts whole blocks.
+const (
+	oddFactor = 2
+	oddBytes  = 32 << 10
+)
+
+// class says what a rest contains. The rests of one class are alike, unless keys have hash tags.
+type class struct {
+	kind kind
+	name string // of the part, for onePart
+}
+
+type kind uint8
+
+const (
+	anchors kind = iota // of collections
+	mixed               // keys of any parts
+	onePart
+)
+
+// rest is a range of keys in one partition that the first pass has skipped.
+type rest struct {
+	partition ring.PartitionID
+	span             // not read yet
+	diskBytes uint64 // at the start
+	begin     string // the keys from here up to span.from were read
+	first     amount // those of them that the first pass has read
+}
+
+// stratum is a set of rests that are alike. It reads them one after the other.
+type stratum struct {
+	class
+	rests     []*rest // in random order
+	diskBytes uint64  // of all rests
+	done      int     // rests that are read
+	complete  amount  // in those
+	partial   amount  // in the next one
+	parts     *Tally  // of all that was read; nil for one part, and for one rest
+}
+
+// stratify returns the strata, the largest first.
+func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
+	add := func(c class, rests ...*rest) {
+		s := &stratum{class: c, rests: rests}
+		for _, r := range rests {
+			s.diskBytes += r.diskBytes
+		}
+		if c.kind != onePart && len(rests) > 1 {
+			s.parts = NewTally(m.tally.prefix)
+		}
+		strata = append(strata, s)
+	}
+	inOrder := func(a, b class) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name)) }
+	for _, c := range slices.SortedFunc(maps.Keys(m.rests), inOrder) {
+		rests := m.rests[c]
+		slices.SortStableFunc(rests, func(a, b *rest) int { return cmp.Compare(a.diskBytes, b.diskBytes) })
+		usual := max(oddFactor*rests[(len(rests)-1)/2].diskBytes, oddBytes)
+		for ; rests[len(rests)-1].diskBytes > usual; rests = rests[:len(rests)-1] {
+			add(c, rests[len(rests)-1])
+		}
+		random.Shuffle(len(rests), func(i, j int) { rests[i], rests[j] = rests[j], rests[i] })
+		add(c, rests...)
+	}
+	slices.SortStableFunc(strata, func(a, b *stratum) int { return cmp.Compare(b.diskBytes, a.diskBytes) })
+	return strata
+}
+
+// sample lets the strata read in turns, so that all get a sample of the same size. When the time is over, they extrapolate.
+func (m *measurement) sample(strata []*stratum) error {
+	for len(strata) > 0 && !m.over {
+		for _, s := range strata {
+			for end := m.work + turnWork; m.work < end && s.done < len(s.rests) && m.continues(); {
+				if err := m.readNext(s, end); err != nil {
+					return err
+				}
+			}
+		}
+		strata = slices.DeleteFunc(strata, func(s *stratum) bool { return s.done == len(s.rests) })
+	}
+	for _, s := range strata {
+		unread, err := m.unread(s)
+		if err != nil {
+			return err
+		}
+		m.extrapolate(s, unread)
+	}
+	return nil
+}
+
+// readNext reads in the current rest of s, until the rest ends or the work reaches end.
+func (m *measurement) readNext(s *stratum, end int) (err error) {
+	r := s.rests[s.done]
+	counted := func(key []byte, a amount) {
+		s.partial.add(a)
+		if s.parts == nil {
+			return
+		}
+		if p := s.parts.add(s.parts.partOf(key), a); p.lastRest <= s.done {
+			p.rests, p.lastRest = p.rests+1, s.done+1
+		}
+	}
+	var next string
+	if s.kind == anchors {
+		next, err = m.readAnchors(r, counted)
+	} else {
+		next, err = m.read(r.partition, m.keys.within(r.span), func(key []byte, size uint64) bool {
+			if m.work >= end {
+				return false
+			}
+			m.tally.count(key, size)
+			counted(key, amount{1, size})
+			return true
+		})
+	}
+	if r.from = next; next == "" {
+		s.complete.add(s.partial)
+		s.done, s.partial = s.done+1, amount{}
+	}
+	return err
+}
+
+func (a amount) times(factor float64) amount {
+	return amount{uint64(float64(a.keys)*factor + 0.5), uint64(float64(a.bytes)*factor + 0.5)}
+}
+
+// unread estimates what s has not read. Complete rests are the better measure, because sizes on disk include overwritten and
+// deleted keys, and lack recent ones.
+func (m *measurement) unread(s *stratum) (amount, error) {
+	if s.done > 0 {
+		a := s.complete.times(float64(len(s.rests)-s.done) / float64(s.done))
+		return amount{a.keys - min(a.keys, s.partial.keys), a.bytes - min(a.bytes, s.partial.bytes)}, nil
+	}
+	r, keys := s.rests[0], m.keys
+	if s.kind == anchors {
+		keys = spans{{r.begin, r.to}}
+	}
+	before, err := m.diskBytes(r.partition, keys.within(span{r.begin, r.from}))
+	if err != nil {
+		return amount{}, err
+	}
+	after, err := m.diskBytes(r.partition, keys.within(r.span))
+	if err != nil {
+		return amount{}, err
+	}
+	read := r.first
+	read.add(s.partial)
+	var a amount
+	if before > 0 {
+		a = read.times(float64(after) / float64(before))
+	}
+	whole := a
+	whole.add(s.partial)
+	a.add(whole.times(float64(len(s.rests) - 1)))
+	return a, nil
+}
+
+// extrapolate adds what s has not read to the tally.
+func (m *measurement) extrapolate(s *stratum, unread amount) {
+	m.tally.estimate = true
+	if s.kind == onePart {
+		m.tally.add([]byte(s.name), unread).estimate = true
+		return
+	}
+	m.tally.Doubt()
+	m.tally.total.add(unread)
+	if s.parts == nil || s.parts.total.bytes == 0 {
+		return
+	}
+	// A part that only one rest has is probably in no other partition, as with user:1: or {order-7}:. It gets no share.
+	keys, bytes := float64(unread.keys)/float64(max(s.parts.total.keys, 1)), float64(unread.bytes)/float64(s.parts.total.bytes)
+	for name, p := range s.parts.parts {
+		if p.rests > 1 || name == "" {
+			m.tally.part([]byte(name)).add(amount{p.times(keys).keys, p.times(bytes).bytes})
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package store
+
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/ring"
+)
+
+// Sizer is a Store that can tell the sizes of keys without reading value files. New and NewMemory return Sizers.
+type Sizer interface {
+	// Sizes calls visit for the applied keys from from up to to, in byte order, until it returns false. visit must not block,
+	// and must not keep the key.
+	Sizes(p ring.PartitionID, from, to []byte, visit func(key []byte, valueBytes int) bool) error
+	// DiskBytes estimates the space that those keys take in Pebble's tables. It includes overwritten and deleted keys, and lacks
+	// value files and what was applied since the last flush.
+	DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error)
+}
+
+func (d *disk) Sizes(p ring.PartitionID, from, to []byte, visit func(key []byte, valueBytes int) bool) error {
+	if err := d.enter(); err != nil {
+		return err
+	}
+	defer d.open.RUnlock()
+	d.staged.flushing.Lock()
+	err := d.flushPartition(p)
+	d.staged.flushing.Unlock()
+	if err != nil {
+		return err
+	}
+	if err := d.readSizes(d.dataSpan(p, from, to), visit); err != nil {
+		return d.distrust(fmt.Errorf("partition %d: %w", p, err))
+	}
+	return nil
+}
+
+func (d *disk) dataSpan(p ring.PartitionID, from, to []byte) span {
+	generation := d.generation(p)
+	return span{appendDataKey(nil, p, generation, from), appendDataKey(nil, p, generation, to)}
+}
+
+func (d *disk) readSizes(s span, visit func(key []byte, valueBytes int) bool) (err error) {
+	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
+	if err != nil {
+		return dataError(err)
+	}
+	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	var f found
+	for valid := iter.First(); valid; valid = iter.Next() {
+		record, err := iter.ValueAndErr()
+		if err != nil {
+			return dataError(err)
+		}
+		if err := f.decode(iter.Key(), record); err != nil {
+			return err
+		}
+		if !visit(iter.Key()[dataKeyPrefixBytes:], f.length) {
+			break
+		}
+	}
+	return dataError(iter.Error())
+}
+
+func (d *disk) DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error) {
+	if err := d.enter(); err != nil {
+		return 0, err
+	}
+	defer d.open.RUnlock()
+	s := d.dataSpan(p, from, to)
+	bytes, err := d.db.EstimateDiskUsage(s.from, s.to)
+	if err != nil {
+		return 0, d.distrust(fmt.Errorf("partition %d: %w", p, dataError(err)))
+	}
+	return bytes, nil
+}
