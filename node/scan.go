@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -152,7 +153,8 @@ func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
 		k := &found.Keys[i]
 		item := &items[i]
 		item.Key, item.Version, item.ValueBytes = k.Key, k.Version, uint64(k.Size)
-		if k.Attributes.ExpiresMillis != 0 || values {
+		// The gateway looks up the size of a collection, because its head is only a small part of it.
+		if k.Attributes.ExpiresMillis != 0 || values || tree.IsHead(k.Attributes.ContentType) {
 			item.Attributes = fromAttributes(&k.Attributes)
 		}
 		if values {

@@ -58,14 +58,15 @@ func (s *usageServer) measure(ctx context.Context, req *kringv1.GetUsageRequest)
 	if s.calls.Add(1) > maxUsageCalls {
 		return nil, kverr.Retry(kverr.Busy, time.Second, "this node already measures its keys for other callers: try again")
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(req.GetMillis())*time.Millisecond)
+	allowed := time.Duration(req.GetMillis()) * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, allowed)
 	defer cancel()
 	var lacking []uint32
 	req.Partitions, lacking = n.inSyncAmong(req.GetPartitions())
 
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	source := &usageSource{Sizer: sizer, ctx: ctx, server: s, began: time.Now()}
+	source := &usageSource{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, began: time.Now()}
 	resp, err := usage.Measure(source, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
 		failure := &kringv1.Response{}
@@ -109,9 +110,10 @@ func (n *Node) inSyncAmong(ids []uint32) (inSync, others []uint32) {
 // usageSource is the usage.Source of one call.
 type usageSource struct {
 	store.Sizer
-	ctx    context.Context
-	server *usageServer
-	began  time.Time // of the turn
+	ctx     context.Context
+	server  *usageServer
+	allowed time.Duration // for the call
+	began   time.Time     // of the turn
 }
 
 func (s *usageSource) Value(p ring.PartitionID, key []byte) (value, contentType string, err error) {
@@ -119,12 +121,16 @@ func (s *usageSource) Value(p ring.PartitionID, key []byte) (value, contentType 
 	return string(v.Value), v.Attributes.ContentType, err
 }
 
-func (s *usageSource) Pause() bool {
+func (s *usageSource) Pause() (used float64) {
 	if worked := time.Since(s.began); worked >= usageTurn {
 		backoff.Pause(s.ctx, usagePause*worked)
 		s.server.turn.Unlock()
 		s.server.turn.Lock() // a call that has waited for a millisecond goes first
 		s.began = time.Now()
 	}
-	return s.ctx.Err() == nil && !s.server.node.draining.Load()
+	if s.ctx.Err() != nil || s.server.node.draining.Load() {
+		return 1
+	}
+	end, _ := s.ctx.Deadline()
+	return 1 - float64(time.Until(end))/float64(s.allowed)
 }

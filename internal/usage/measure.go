@@ -13,11 +13,13 @@ import (
 
 // Work is counted in keys that are read in order.
 const (
-	// firstKeys of each part are read in every partition. With 256 partitions, a part of some thousand keys is exact.
+	// firstKeys of each part are read in every partition. With 1,024 partitions, a part of 15,000 keys needs no more.
 	firstKeys = 32
-	// firstPassWork bounds the first pass, to about a tenth of a second of CPU time. With 85 partitions on a node, that is
-	// enough for about 50 large parts. The further parts of a partition become one mixed rest.
-	firstPassWork = 1 << 18
+	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
+	// enough for 15 large parts. The further parts of a partition become one mixed rest.
+	firstPassWork = 1 << 19
+	// After this share of the time, the first pass reads no further keys. So a slow node still has time for a sample.
+	firstPassTime = 0.5
 	// seekWork is the work of a seek, or of reading one value.
 	seekWork = 32
 	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
@@ -34,8 +36,8 @@ type Source interface {
 	DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error)
 	// Value returns the value of a key and its content type. Both are empty if the key is absent.
 	Value(p ring.PartitionID, key []byte) (value, contentType string, err error)
-	// Pause lets other work pass. It returns false if the time is over.
-	Pause() bool
+	// Pause lets other work pass. It returns the share of the time that is used. From 1 on, the time is over.
+	Pause() (used float64)
 }
 
 // measurement is one call of Measure.
@@ -46,7 +48,7 @@ type measurement struct {
 	tally      *Tally
 
 	work, pausedAt int
-	over           bool // the time is over
+	used           float64 // share of the time
 
 	rests        map[class][]*rest
 	distant      []*kringv1.DistantCollection
@@ -64,7 +66,7 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 	}
 	left := req.GetPartitions()
 	for ; len(left) > 0 && m.continues(); left = left[1:] {
-		if err := m.survey(ring.PartitionID(left[0]), max((firstPassWork-m.work)/len(left), 4*seekWork)); err != nil {
+		if err := m.survey(ring.PartitionID(left[0]), (firstPassWork-m.work)/len(left)); err != nil {
 			return nil, err
 		}
 	}
@@ -79,10 +81,10 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 
 // continues pauses if that is due, and reports whether time is left.
 func (m *measurement) continues() bool {
-	if !m.over && m.work-m.pausedAt >= turnWork {
-		m.over, m.pausedAt = !m.source.Pause(), m.work
+	if m.used < 1 && m.work-m.pausedAt >= turnWork {
+		m.used, m.pausedAt = m.source.Pause(), m.work
 	}
-	return !m.over
+	return m.used < 1
 }
 
 // read calls visit for the keys of s, until it returns false. next is the key for which it has, or empty.
@@ -118,6 +120,9 @@ func (m *measurement) survey(p ring.PartitionID, work int) error {
 	if err := m.noteAnchors(p); err != nil {
 		return err
 	}
+	if m.used >= firstPassTime || work <= seekWork {
+		return m.leave(class{kind: whole}, &rest{partition: p, span: span{"", endOfKeys}})
+	}
 	var name []byte // of the part of the last key
 	var first amount
 	for from, limit := "", m.work+work; ; {
@@ -143,11 +148,11 @@ func (m *measurement) survey(p ring.PartitionID, work int) error {
 		if from = next; !large {
 			continue
 		}
-		whole := spanOf(string(m.tally.prefix) + string(name))
-		if err := m.leave(class{onePart, string(name)}, &rest{partition: p, begin: whole.from, span: span{next, whole.to}, first: first}); err != nil {
+		all := spanOf(string(m.tally.prefix) + string(name))
+		if err := m.leave(class{onePart, string(name)}, &rest{partition: p, begin: all.from, span: span{next, all.to}, first: first}); err != nil {
 			return err
 		}
-		from = whole.to
+		from = all.to
 	}
 }
 

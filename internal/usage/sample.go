@@ -29,6 +29,7 @@ type kind uint8
 const (
 	anchors kind = iota // of collections
 	mixed               // keys of any parts
+	whole               // all keys of a partition
 	onePart
 )
 
@@ -81,7 +82,7 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 
 // sample lets the strata read in turns, so that all get a sample of the same size. When the time is over, they extrapolate.
 func (m *measurement) sample(strata []*stratum) error {
-	for len(strata) > 0 && !m.over {
+	for len(strata) > 0 && m.used < 1 {
 		for _, s := range strata {
 			for end := m.work + turnWork; m.work < end && s.done < len(s.rests) && m.continues(); {
 				if err := m.readNext(s, end); err != nil {
@@ -162,9 +163,9 @@ func (m *measurement) unread(s *stratum) (amount, error) {
 	if before > 0 {
 		a = read.times(float64(after) / float64(before))
 	}
-	whole := a
-	whole.add(s.partial)
-	a.add(whole.times(float64(len(s.rests) - 1)))
+	one := a
+	one.add(s.partial)
+	a.add(one.times(float64(len(s.rests) - 1)))
 	return a, nil
 }
 

@@ -39,7 +39,7 @@ type Item struct {
 	Version    uint64
 	Size       uint64     // length of the value
 	Value      []byte     // only with Range.Values
-	Attributes Attributes // without Range.Values, only Expires is set
+	Attributes Attributes // without Range.Values, only Expires is certain to be set
 }
 
 // scanKeys is how many keys a node is asked for at a time, if the range has no lower limit.

@@ -274,7 +274,8 @@ func TestPagesAreHiddenAndSpared(t *testing.T) {
 	require.Equal(t, visible, list(client.Range{}))
 	require.Equal(t, visible[:5], list(client.Range{Limit: 5}))
 	require.Equal(t, []string{".redis/scripts/s", ".redis/p"}, list(client.Range{Start: []byte(".redis/2"), End: []byte(ownkeys.Anchors + "~"), Reverse: true}))
-	require.NotEmpty(t, list(client.Range{Prefix: []byte(ownkeys.Pages)}))
+	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.Pages)}))
+	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.Anchors + "{")}))
 
 	deleted, err := m.Store.DeletePrefix(t.Context(), []byte("."), nil)
 	require.NoError(t, err)

@@ -21,16 +21,19 @@ func hides(prefix []byte) bool {
 	})
 }
 
+// isPage reports whether a stored key, or every key with this prefix, is a page, an anchor or a mark.
+func isPage(key []byte) bool { return len(key) > 0 && tree.UserKey(key, nil) == nil }
+
 // after returns the first key after all that begin with a hidden prefix.
 func after(hidden string) []byte { return []byte(strings.TrimSuffix(hidden, "/") + "0") }
 
 // visible is client.Scan without pages and anchors. It skips them only once it meets one.
 func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
-	if !hides(r.Prefix) {
+	if !hides(r.Prefix) && !isPage(r.Prefix) {
 		return s.core.Client.Scan(ctx, r)
 	}
 	return func(yield func(client.Item, error) bool) {
-		for again := true; again && (len(r.End) == 0 || bytes.Compare(r.Start, r.End) < 0); {
+		for again := !isPage(r.Prefix); again && (len(r.End) == 0 || bytes.Compare(r.Start, r.End) < 0); {
 			again = false
 			for item, err := range s.core.Client.Scan(ctx, r) {
 				if hidden := tree.HiddenPrefixOf(item.Key); hidden != "" {
@@ -68,11 +71,14 @@ func (s Store) shown(ctx context.Context, item *client.Item) (client.Item, error
 	return itemOf(item.Key, &v), err
 }
 
-// Scan is client.Scan.
+// Scan is client.Scan. Without values, a collection has its size with its pages.
 func (s Store) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	if !r.Values {
+		return s.sized(ctx, s.visible(ctx, r))
+	}
 	return func(yield func(client.Item, error) bool) {
 		for item, err := range s.visible(ctx, r) {
-			if err == nil && r.Values && tree.IsHead(item.Attributes.ContentType) {
+			if err == nil && tree.IsHead(item.Attributes.ContentType) {
 				item, err = s.shown(ctx, &item)
 			}
 			if kverr.CodeOf(err) != kverr.NotFound && (!yield(item, err) || err != nil) {
@@ -87,9 +93,12 @@ var errStop = errors.New("the caller has left the loop")
 
 // Export is Scan, but has several items for a tree without a flat form: its parts.
 func (s Store) Export(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	if !r.Values {
+		return s.Scan(ctx, r)
+	}
 	return func(yield func(client.Item, error) bool) {
 		for item, err := range s.visible(ctx, r) {
-			if err != nil || !r.Values || !tree.IsHead(item.Attributes.ContentType) {
+			if err != nil || !tree.IsHead(item.Attributes.ContentType) {
 				if !yield(item, err) {
 					return
 				}
@@ -160,6 +169,9 @@ func (s Store) pack(ctx context.Context, key []byte, v *client.Value, packer *tr
 
 // CountKeys is client.CountKeys.
 func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err error) {
+	if isPage(r.Prefix) {
+		return 0, nil
+	}
 	for _, hidden := range tree.Hidden {
 		if !hides(r.Prefix) || string(r.Start) >= string(after(hidden)) || len(r.End) > 0 && string(r.End) <= hidden {
 			continue

@@ -20,7 +20,7 @@ func (s Store) RestoreKeys(ctx context.Context, b client.Backups, req *kringv1.R
 		case req.GetDryRun():
 		case tree.IsPart(contentType) && len(req.GetRecords()) == 1:
 			return s.restorePart(ctx, b, req)
-		case tree.IsPart(contentType), tree.HiddenPrefixOf(r.GetKey()) != "":
+		case tree.IsPart(contentType), isPage(r.GetKey()):
 			return nil, errRawTree
 		case tree.IsHead(contentType):
 			if head, _ := tree.ParseHead(string(r.GetValue())); head.Name != "" {

@@ -2,6 +2,7 @@ package collections
 
 import (
 	"context"
+	"iter"
 	"sync"
 
 	"github.com/kringdb/kring/internal/tree"
@@ -13,6 +14,8 @@ import (
 
 const (
 	headsAtOnce = 32 // are read at a time
+	// sizedAtOnce keys of a listing wait at most for the sizes of the collections among them.
+	sizedAtOnce = 256
 	// maxDistant bounds the heads that one call of Usage reads. They take about a fifth of a second.
 	maxDistant = 4096
 )
@@ -43,6 +46,51 @@ func (s Store) Usage(ctx context.Context, prefix []byte, within [][]byte) (*krin
 		}
 	}
 	return tally.Result(), gaps, nil
+}
+
+// sized adds the pages to the size of each collection in a listing without values.
+func (s Store) sized(ctx context.Context, items iter.Seq2[client.Item, error]) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		var waiting []client.Item // begins with a collection
+		for item, err := range items {
+			switch {
+			case err == nil && (len(waiting) > 0 || tree.IsHead(item.Attributes.ContentType)):
+				if waiting = append(waiting, item); len(waiting) == sizedAtOnce {
+					if !s.yieldSized(ctx, waiting, yield) {
+						return
+					}
+					waiting = waiting[:0]
+				}
+			case len(waiting) > 0 && !s.yieldSized(ctx, waiting, yield), !yield(item, err), err != nil:
+				return
+			}
+		}
+		s.yieldSized(ctx, waiting, yield)
+	}
+}
+
+// yieldSized reports whether the listing continues.
+func (s Store) yieldSized(ctx context.Context, items []client.Item, yield func(client.Item, error) bool) bool {
+	var keys [][]byte
+	for i := range items {
+		if tree.IsHead(items[i].Attributes.ContentType) {
+			keys = append(keys, items[i].Key)
+		}
+	}
+	heads := s.heads(ctx, keys)
+	for _, item := range items {
+		if tree.IsHead(item.Attributes.ContentType) {
+			if err := heads[0].err; err != nil {
+				yield(client.Item{}, err)
+				return false
+			}
+			item.Size, heads = item.Size+heads[0].pagedBytes, heads[1:]
+		}
+		if !yield(item, nil) {
+			return false
+		}
+	}
+	return true
 }
 
 // measuredHead is the size of a collection. If its key holds no tree, all fields are zero.

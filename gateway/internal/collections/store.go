@@ -1,7 +1,7 @@
 // Package collections shows the trees of Redis's port to REST as the keys that users know.
 //
-// A tree that fits into one value appears in the flat form of a small collection. The keys of pages and anchors appear only
-// in a listing of their own prefix. Exports and restores move a tree as parts.
+// A tree that fits into one value appears in the flat form of a small collection. The keys of pages and anchors appear in
+// no listing, count or watch. Exports and restores move a tree as parts.
 package collections
 
 import (

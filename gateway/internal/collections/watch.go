@@ -15,14 +15,14 @@ import (
 // WatchBatches is client.WatchBatches. Only the present pages of a tree can be read. So if a tree has changed again, a watch with
 // values reports its newest state at once, and skips the changes up to that.
 func (s Store) WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error] {
-	hiding := hides(r.Prefix)
+	hiding := hides(r.Prefix) || isPage(r.Prefix)
 	if !hiding && !r.Values {
 		return s.core.Client.WatchBatches(ctx, r, o)
 	}
 	return func(yield func([]*client.Change, error) bool) {
 		var ahead map[string]uint64 // the versions that were reported early
 		differs := func(c *client.Change) bool {
-			return hiding && tree.HiddenPrefixOf(c.Key) != "" || r.Values && tree.IsHead(c.Attributes.ContentType)
+			return hiding && isPage(c.Key) || r.Values && tree.IsHead(c.Attributes.ContentType)
 		}
 		for batch, err := range s.core.Client.WatchBatches(ctx, r, o) {
 			if err == nil && (len(ahead) > 0 || slices.ContainsFunc(batch, differs)) {

@@ -96,6 +96,8 @@ func TestAccessByRoute(t *testing.T) {
 			keys = []string{"?prefix=shop/", "?key=shop/1", "?key=shop", ""}
 		case route == "/v1/elements":
 			keys = []string{"?key=shop/1", "?key_base64=b3RoZXI"}
+		case route == "/v1/usage":
+			keys = []string{"?prefix=shop/", "?prefix=other", ""}
 		case route == "/v1/kv":
 			keys = []string{"?prefix=shop/", "?prefix=sho", ""}
 		}

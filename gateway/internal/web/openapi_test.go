@@ -182,7 +182,7 @@ func TestOpenAPISchemas(t *testing.T) {
 	seen := map[*openapi3.Schema]bool{}
 	for _, v := range []any{
 		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{}, api.Change{},
-		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Check{}, api.Events{},
+		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Usage{}, api.Check{}, api.Events{},
 		api.Offline{}, api.Overrides{}, api.Overridden{}, api.Tokens{}, api.TokenRequest{},
 		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{}, api.Primaries{}, api.PrimariesRequest{}, api.Elements{},
 	} {

@@ -18,10 +18,11 @@ import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
 import { changing, compare, lacksCopies, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
+import { route as routeUsage, usage } from './usage.js'
 
 const element = id => /** @type {HTMLElement} */ (document.getElementById(id))
 const input = id => /** @type {HTMLInputElement} */ (element(id))
-const views = { nodes: 'Nodes', activity: 'Activity', keys: 'Keys' }
+const views = { nodes: 'Nodes', activity: 'Activity', keys: 'Keys', space: 'Space' }
 /** @type {{tab: string, node: string, partition: number, point: {node?: string, partition?: number, modulo?: boolean}?, key: string, modulo: boolean, form: any, all: boolean, error: string}} */
 const view = { tab: 'nodes', node: '', partition: -1, point: null, key: '', modulo: false, form: null, all: false, error: '' }
 
@@ -162,6 +163,7 @@ function panel() {
   if (form) return [joinForm(form, { close: closeForm, change: changeForm }), operations(false, controls)]
   if (tab === 'activity') return [hour(), operations(true, controls), busy({ changed: paint, point: lookUp }), events()]
   if (tab === 'keys') return keys({ changed: paint, point: lookUp })
+  if (tab === 'space') return usage({ changed: paint })
   // In kring dev, the buttons of the nodes act at once. So no card may appear above them, and move them under the pointer.
   const running = operations(false, controls), [above, below] = state.cluster?.dev ? [null, running] : [running, null]
   return [figures(), above,
@@ -232,6 +234,7 @@ element('theme').addEventListener('click', () => { root.dataset.theme = kept.the
 function route() {
   const [, tab = '', query] = /^#\/(\w*)\??(.*)/.exec(location.hash) ?? []
   if (tab === 'keys') routeKeys(new URLSearchParams(query))
+  if (tab === 'space') routeUsage(new URLSearchParams(query))
   set({ tab: Object.hasOwn(views, tab) ? tab : 'nodes', form: null })
 }
 addEventListener('hashchange', route)
