@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -44,21 +43,21 @@ func (c *Client) Usage(ctx context.Context, prefix []byte, within [][]byte, add 
 		ctx, cancel = context.WithTimeout(ctx, c.cfg.Timeout)
 		defer cancel()
 	}
-	u := &usageCall{client: c, table: c.Table(), prefix: prefix, within: within, add: add, gaps: map[ring.NodeID]UsageGap{}}
-	byPrimary, missing, all := map[ring.NodeID][]uint32{}, 0, len(u.table.Partitions)
-	for i := range u.table.Partitions {
-		p := &u.table.Partitions[i]
-		byPrimary[p.Primary.Node] = append(byPrimary[p.Primary.Node], uint32(p.ID))
+	u := &usageCall{
+		client: c, table: c.Table(), prefix: prefix, within: within,
+		waiting: map[ring.NodeID][]uint32{}, failures: map[ring.NodeID]error{}, gaps: map[ring.NodeID]int{},
 	}
-	for primary, ids := range byPrimary {
-		u.asking.Go(func() { u.ask(ctx, []ring.NodeID{primary}, ids, nil) })
+	u.asked = make([][]ring.NodeID, len(u.table.Partitions))
+	for id := range u.table.Partitions {
+		u.assign(uint32(id))
 	}
-	u.asking.Wait()
+	u.run(ctx, add)
 	var gaps []UsageGap
+	missing := 0
 	for _, primary := range slices.Sorted(maps.Keys(u.gaps)) {
-		gaps, missing = append(gaps, u.gaps[primary]), missing+u.gaps[primary].Partitions
+		gaps, missing = append(gaps, UsageGap{primary, u.gaps[primary], u.failures[primary]}), missing+u.gaps[primary]
 	}
-	if missing == all && all > 0 {
+	if missing > 0 && missing == len(u.table.Partitions) {
 		return nil, gaps[0].Err
 	}
 	return gaps, nil
@@ -70,50 +69,69 @@ type usageCall struct {
 	table  *ring.Table
 	prefix []byte
 	within [][]byte
-	asking sync.WaitGroup
 
-	mu   sync.Mutex
-	add  func(*kringv1.GetUsageResponse)
-	gaps map[ring.NodeID]UsageGap
+	asked    [][]ring.NodeID          // by partition: the replicas to which it was assigned
+	waiting  map[ring.NodeID][]uint32 // partitions for the next request to each node
+	failures map[ring.NodeID]error    // the first one of each node
+	gaps     map[ring.NodeID]int      // partitions that have no replica left, by primary
 }
 
-// ask lets the last node of asked count partitions, and passes those that it does not count to further replicas. The first
-// node of asked is their primary, and failure is its error.
-func (u *usageCall) ask(ctx context.Context, asked []ring.NodeID, ids []uint32, failure error) {
-	node := asked[len(asked)-1]
-	resp, err := u.request(ctx, node, ids)
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if err == nil {
-		u.add(resp)
-		ids = slices.DeleteFunc(ids, func(id uint32) bool { return !slices.Contains(resp.GetSkipped(), id) })
-		err = kverr.Newf(kverr.Unavailable, "node %s is slow, or its partitions have just moved: try again", node)
-	}
-	if failure == nil {
-		failure = err
-	}
-	next := map[ring.NodeID][]uint32{}
-	for _, id := range ids {
-		inSync := u.table.Partitions[id].InSync
-		others := slices.DeleteFunc(slices.Clone(inSync), func(r ring.Replica) bool { return slices.Contains(asked, r.Node) })
-		if len(others) == 0 {
-			u.gaps[asked[0]] = UsageGap{Node: asked[0], Partitions: u.gaps[asked[0]].Partitions + 1, Err: failure}
-			continue
+// assign gives a partition to the next replica that is up: first to its primary.
+func (u *usageCall) assign(id uint32) {
+	p := &u.table.Partitions[id]
+	for i := -1; i < len(p.InSync); i++ {
+		node := p.Primary.Node
+		if i >= 0 {
+			node = p.InSync[(int(id)+i)%len(p.InSync)].Node
 		}
-		other := others[int(id)%len(others)].Node
-		next[other] = append(next[other], id)
+		if m := u.table.Member(node); m == nil || m.State == ring.MemberDown {
+			u.failures[node] = kverr.Newf(kverr.Unavailable, "node %s is down", node)
+		} else if !slices.Contains(u.asked[id], node) {
+			u.asked[id], u.waiting[node] = append(u.asked[id], node), append(u.waiting[node], id)
+			return
+		}
 	}
-	for other, ids := range next {
-		u.asking.Go(func() { u.ask(ctx, append(slices.Clone(asked), other), ids, failure) })
+	u.gaps[p.Primary.Node]++
+}
+
+// run sends requests until no partition waits. Each node has one request at a time, because nodes limit these calls.
+func (u *usageCall) run(ctx context.Context, add func(*kringv1.GetUsageResponse)) {
+	type answer struct {
+		node ring.NodeID
+		resp *kringv1.GetUsageResponse
+		err  error
+	}
+	answers, running := make(chan answer), map[ring.NodeID][]uint32{}
+	for len(u.waiting)+len(running) > 0 {
+		for node, ids := range u.waiting {
+			if running[node] == nil {
+				running[node] = ids
+				delete(u.waiting, node)
+				go func() {
+					resp, err := u.request(ctx, node, ids)
+					answers <- answer{node, resp, err}
+				}()
+			}
+		}
+		a := <-answers
+		left := running[a.node]
+		delete(running, a.node)
+		if a.err == nil {
+			add(a.resp)
+			left = slices.DeleteFunc(left, func(id uint32) bool { return !slices.Contains(a.resp.GetSkipped(), id) })
+			a.err = kverr.Newf(kverr.Unavailable, "node %s is slow, or its partitions have just moved: try again", a.node)
+		}
+		if len(left) > 0 && u.failures[a.node] == nil {
+			u.failures[a.node] = a.err
+		}
+		for _, id := range left {
+			u.assign(id)
+		}
 	}
 }
 
 func (u *usageCall) request(ctx context.Context, id ring.NodeID, partitions []uint32) (*kringv1.GetUsageResponse, error) {
-	m := u.table.Member(id)
-	if m == nil || m.State == ring.MemberDown {
-		return nil, kverr.Newf(kverr.Unavailable, "node %s is down", id)
-	}
-	n, kerr := u.client.pool.node(m)
+	n, kerr := u.client.pool.node(u.table.Member(id))
 	if kerr != nil {
 		return nil, kerr
 	}

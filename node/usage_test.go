@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kringdb/kring/internal/usage"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// TestUsageAsksOtherReplicas lets nodes hang, or answer as an older release does.
+func TestUsageAsksOtherReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var faults sync.Map // by node: "old" or "hangs"
+		c := VIRTUAL
+		cl, bytes := c.client(), 0
+		for i := range 100 {
+			key, value := fmt.Appendf(nil, "k/%d/%d", i%2, i), make([]byte, 100*i) // the larger ones are in value files
+			_, err := cl.Put(t.Context(), key, value)
+			require.NoError(t, err)
+			bytes += len(key) + len(value)
+		}
+		measure := func(n1, n2, n3 string) (*kringv1.GetUsageResponse, []client.UsageGap, error) {
+			for i, fault := range []string{n1, n2, n3} {
+				faults.Store(c.members[i].id, fault)
+			}
+			tally, began := usage.NewTally([]byte("k/")), time.Now()
+			gaps, err := cl.Usage(t.Context(), []byte("k/"), nil, tally.Merge)
+			require.LessOrEqual(t, time.Since(began), client.DefaultTimeout)
+			return tally.Result(), gaps, err
+		}
+		for _, f := range [][3]string{{}, {"hangs"}, {"old"}} {
+			r, gaps, err := measure(f[0], f[1], f[2])
+			require.NoError(t, err, f)
+			require.Empty(t, gaps, f)
+			require.Equal(t, []any{uint64(100), uint64(bytes), false, 2}, []any{r.Keys, r.Bytes, r.Estimate, len(r.Parts)}, f)
+			require.Equal(t, "k/1/99", string(r.Largest[0].Name))
+		}
+		r, gaps, err := measure("old", "hangs", "")
+		require.NoError(t, err)
+		require.Less(t, r.Keys, uint64(100))
+		require.Len(t, gaps, 2)
+		require.ErrorContains(t, gaps[0].Err, "n1 cannot measure keys: upgrade it")
+		require.ErrorContains(t, gaps[1].Err, "n2 did not answer in time")
+		_, _, err = measure("old", "old", "old")
+		require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
+	})
+}
+
+func withUsageFaults(faults *sync.Map) func(*Config) {
+	return func(cfg *Config) {
+		id := cfg.ID
+		cfg.ServerOptions = append(cfg.ServerOptions, grpc.ChainUnaryInterceptor(
+			func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+				switch fault, _ := faults.Load(id); {
+				case info.FullMethod != kringv1.UsageService_GetUsage_FullMethodName:
+				case fault == "old":
+					return nil, status.Error(codes.Unimplemented, "unknown service")
+				case fault == "hangs":
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return handler(ctx, req)
+			}))
+	}
+}
+
+func TestUsageRefusesBadRequests(t *testing.T) {
+	for _, req := range []*kringv1.GetUsageRequest{
+		{}, {Partitions: []uint32{4}}, {Partitions: []uint32{1, 2, 1}},
+		{Partitions: []uint32{1}, Prefix: []byte("ab"), Within: [][]byte{[]byte("a")}},
+	} {
+		require.Equal(t, kverr.BadRequest, kverr.CodeOf(checkUsageRequest(req, 4)), req)
+	}
+}
