@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,9 +21,11 @@ import (
 
 // TestUsageAsksOtherReplicas lets nodes hang, or answer as an older release does.
 func TestUsageAsksOtherReplicas(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		var faults sync.Map // by node: "old" or "hangs"
-		c := VIRTUAL
+		c := unstartedVirtual(t)
+		c.configure = withUsageFaults(&faults)
+		c.startAll(3, ring.Settings{Partitions: 12, Replicas: 2, MinInSync: 2})
 		cl, bytes := c.client(), 0
 		for i := range 100 {
 			key, value := fmt.Appendf(nil, "k/%d/%d", i%2, i), make([]byte, 100*i) // the larger ones are in value files

@@ -63,6 +63,12 @@ func TestSecureDev(t *testing.T) {
 
 	watched, _ := shop.kring(t, nil, "watch", "shop/", "--initial", "-n", "1")
 	require.Contains(t, watched, "shop/1")
+	root.ok(t, "put", "secret/1", "a")
+	require.Contains(t, root.ok(t, "du"), "secret/1")
+	require.Regexp(t, `(?s)^SIZE.*\n7 B +100% +1 +shop/\n7 B +100% +1 +\(total\).*Only keys that your token may read`, shop.ok(t, "du"))
+	require.NotContains(t, shop.ok(t, "du", "s"), "secret")
+	_, code = shop.kring(t, nil, "du", "secret/")
+	require.Equal(t, exit.Failed, code, "outside of its prefix")
 	testBackupRights(t, root, shop)
 
 	testGoClient(t, d, strings.TrimSpace(created), func() { root.ok(t, "token", "revoke", "shop") })

@@ -131,7 +131,7 @@ func printUsage(w io.Writer, v *api.Usage) error {
 func usageNotes(v *api.Usage) (notes string) {
 	switch {
 	case v.KeysRead < v.Total.Keys:
-		notes = fmt.Sprintf("~ marks an estimate. The nodes have read %s of the keys, so a large key may be missing. With a longer --timeout, they read more.\n",
+		notes = fmt.Sprintf("~ marks an estimate. The nodes have read %s of the keys, so a large key may be missing. A longer --timeout reads more.\n",
 			output.FinePercent(float64(v.KeysRead)/float64(v.Total.Keys)))
 	case v.Total.Estimate:
 		notes = "~ marks an estimate. The nodes could not read all keys and collections.\n"

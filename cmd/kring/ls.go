@@ -20,8 +20,8 @@ import (
 const lsHelp = `List keys in byte order, one on each line: those that begin with PREFIX, or all. Each key appears once, also while
 nodes join, leave or fail. Keys that change during the listing may be missing.
 
--l adds the version, the size of the value in bytes, and when the key expires. -o json prints a JSON object for each
-key, with key_base64 for a key that is not text.`
+-l adds the version, the size of the value or collection in bytes, and when the key expires. -o json prints a JSON
+object for each key, with key_base64 for a key that is not text.`
 
 // lsFlags are the flags of ls.
 type lsFlags struct {
