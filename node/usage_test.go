@@ -37,9 +37,11 @@ func TestUsageAsksOtherReplicas(t *testing.T) {
 			for i, fault := range []string{n1, n2, n3} {
 				faults.Store(c.members[i].id, fault)
 			}
-			tally, began := usage.NewTally([]byte("k/")), time.Now()
-			gaps, err := cl.Usage(t.Context(), []byte("k/"), nil, tally.Merge)
-			require.LessOrEqual(t, time.Since(began), client.DefaultTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			tally := usage.NewTally([]byte("k/"))
+			gaps, err := cl.Usage(ctx, []byte("k/"), nil, tally.Merge)
+			require.NoError(t, ctx.Err(), "time is left for the answer")
 			return tally.Result(), gaps, err
 		}
 		for _, f := range [][3]string{{}, {"hangs"}, {"old"}} {
