@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -64,7 +65,9 @@ func (f *duFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, p
 	}
 	var v api.Usage
 	err := c.JSON(ctx, api.UsagePath, query, &v)
-	if err != nil {
+	if p, ok := errors.AsType[*rest.Problem](err); ok && p.Code == "no_route" {
+		return errors.New("the gateway runs an older release, which cannot measure keys: upgrade the cluster")
+	} else if err != nil {
 		return err
 	}
 	if f.format == output.JSON {

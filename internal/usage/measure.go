@@ -18,8 +18,9 @@ const (
 	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
 	// enough for 15 large parts. The further parts of a partition become one mixed rest.
 	firstPassWork = 1 << 19
-	// After this share of the time, the first pass reads no further keys. So a slow node still has time for a sample.
-	firstPassTime = 0.5
+	// A slow node shortens the first pass, so that it still has time for a sample. After keysTime of its time, it only asks for
+	// the sizes of the further partitions. After sizesTime, it leaves them to the sample unseen.
+	keysTime, sizesTime = 0.4, 0.6
 	// seekWork is the work of a seek, or of reading one value.
 	seekWork = 32
 	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
@@ -51,6 +52,7 @@ type measurement struct {
 	used           float64 // share of the time
 
 	rests        map[class][]*rest
+	classes      []class // the keys of rests, in the order of their creation
 	distant      []*kringv1.DistantCollection
 	distantBytes int
 }
@@ -90,7 +92,6 @@ func (m *measurement) continues() bool {
 // read calls visit for the keys of s, until it returns false. next is the key for which it has, or empty.
 func (m *measurement) read(p ring.PartitionID, s spans, visit func(key []byte, size uint64) bool) (next string, err error) {
 	for i := 0; i < len(s) && next == "" && err == nil; i++ {
-		m.work += seekWork
 		err = m.source.Sizes(p, []byte(s[i].from), []byte(s[i].to), func(key []byte, valueBytes int) bool {
 			if !visit(key, uint64(len(key)+valueBytes)) {
 				next = string(key)
@@ -99,6 +100,7 @@ func (m *measurement) read(p ring.PartitionID, s spans, visit func(key []byte, s
 			m.work++
 			return true
 		})
+		m.work += seekWork // afterwards, so that a turn with any work left reads a key
 	}
 	return next, err
 }
@@ -117,10 +119,15 @@ func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err er
 
 // survey is the first pass over one partition. It does about the given work, and leaves rests for the second pass.
 func (m *measurement) survey(p ring.PartitionID, work int) error {
+	if m.used >= sizesTime {
+		m.keep(class{kind: whole, unseen: true}, &rest{partition: p, span: span{"", endOfKeys}})
+		m.keep(class{kind: anchors, unseen: true}, &rest{partition: p, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
+		return nil
+	}
 	if err := m.noteAnchors(p); err != nil {
 		return err
 	}
-	if m.used >= firstPassTime || work <= seekWork {
+	if m.used >= keysTime || work <= seekWork {
 		return m.leave(class{kind: whole}, &rest{partition: p, span: span{"", endOfKeys}})
 	}
 	var name []byte // of the part of the last key
@@ -149,17 +156,25 @@ func (m *measurement) survey(p ring.PartitionID, work int) error {
 			continue
 		}
 		all := spanOf(string(m.tally.prefix) + string(name))
-		if err := m.leave(class{onePart, string(name)}, &rest{partition: p, begin: all.from, span: span{next, all.to}, first: first}); err != nil {
+		if err := m.leave(class{kind: onePart, name: string(name)}, &rest{partition: p, begin: all.from, span: span{next, all.to}, first: first}); err != nil {
 			return err
 		}
 		from = all.to
 	}
 }
 
-// leave keeps a rest of keys for the second pass.
+// keep keeps a rest for the second pass.
+func (m *measurement) keep(c class, r *rest) {
+	if m.rests[c] == nil {
+		m.classes = append(m.classes, c)
+	}
+	m.rests[c] = append(m.rests[c], r)
+}
+
+// leave keeps a rest of keys, with its size on disk.
 func (m *measurement) leave(c class, r *rest) (err error) {
 	r.diskBytes, err = m.diskBytes(r.partition, m.keys.within(r.span))
-	m.rests[c] = append(m.rests[c], r)
+	m.keep(c, r)
 	return err
 }
 
@@ -173,7 +188,7 @@ func (m *measurement) noteAnchors(p ring.PartitionID) error {
 	}
 	r := &rest{partition: p, begin: all.from, span: all}
 	r.diskBytes, err = m.diskBytes(p, spans{spanOf(ownkeys.Pages)})
-	m.rests[class{kind: anchors}] = append(m.rests[class{kind: anchors}], r)
+	m.keep(class{kind: anchors}, r)
 	return err
 }
 

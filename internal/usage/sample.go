@@ -2,7 +2,6 @@ package usage
 
 import (
 	"cmp"
-	"maps"
 	"math/rand/v2"
 	"slices"
 
@@ -18,10 +17,14 @@ const (
 	oddBytes  = 32 << 10
 )
 
+// wholeTurns is about the work of one partition in a cluster of ten million keys, in turns.
+const wholeTurns = 10
+
 // class says what a rest contains. The rests of one class are alike, unless keys have hash tags.
 type class struct {
-	kind kind
-	name string // of the part, for onePart
+	kind   kind
+	name   string // of the part, for onePart
+	unseen bool   // the sizes on disk are not known
 }
 
 type kind uint8
@@ -65,8 +68,7 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 		}
 		strata = append(strata, s)
 	}
-	inOrder := func(a, b class) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name)) }
-	for _, c := range slices.SortedFunc(maps.Keys(m.rests), inOrder) {
+	for _, c := range m.classes {
 		rests := m.rests[c]
 		slices.SortStableFunc(rests, func(a, b *rest) int { return cmp.Compare(a.diskBytes, b.diskBytes) })
 		usual := max(oddFactor*rests[(len(rests)-1)/2].diskBytes, oddBytes)
@@ -82,12 +84,10 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 
 // sample lets the strata read in turns, so that all get a sample of the same size. When the time is over, they extrapolate.
 func (m *measurement) sample(strata []*stratum) error {
-	for len(strata) > 0 && m.used < 1 {
+	for first := true; len(strata) > 0 && (first || m.used < 1); first = false {
 		for _, s := range strata {
-			for end := m.work + turnWork; m.work < end && s.done < len(s.rests) && m.continues(); {
-				if err := m.readNext(s, end); err != nil {
-					return err
-				}
+			if err := m.takeTurn(s, first); err != nil {
+				return err
 			}
 		}
 		strata = slices.DeleteFunc(strata, func(s *stratum) bool { return s.done == len(s.rests) })
@@ -98,6 +98,21 @@ func (m *measurement) sample(strata []*stratum) error {
 			return err
 		}
 		m.extrapolate(s, unread)
+	}
+	return nil
+}
+
+// takeTurn lets a stratum read. The first pass has read nothing of whole partitions, so a stratum of those gets longer turns.
+// It takes its first turn even if the time is over.
+func (m *measurement) takeTurn(s *stratum, first bool) error {
+	end, must := m.work+turnWork, false
+	if s.kind == whole && len(s.rests) > 1 {
+		end, must = m.work+wholeTurns*turnWork, first
+	}
+	for m.work < end && s.done < len(s.rests) && (m.continues() || must) {
+		if err := m.readNext(s, min(end, m.work+turnWork)); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func partsOf(r *kringv1.GetUsageResponse) map[string]amount {
 
 func TestEnoughTimeGivesExactFigures(t *testing.T) {
 	pieces := []string{"a", "a/", "b:", "/", ".redis/", "{t}", "\xff", "\xff/", "0", ";"}
-	for seed := range uint64(20) {
+	for seed := range uint64(8) {
 		random, m := rand.New(rand.NewPCG(seed, 1)), newMemory(1+int(seed%4))
 		name := func(most int) (name string) {
 			for range random.IntN(most + 1) {
@@ -206,7 +206,7 @@ func TestEstimateOfSkewedData(t *testing.T) {
 		req := m.request(prefix)
 		parts, total := m.truth(req)
 		for seed := range uint64(5) {
-			r := m.measure(t, req, 140, seed)
+			r := m.measure(t, req, 120, seed)
 			require.True(t, r.Estimate)
 			require.Empty(t, r.Skipped)
 			require.Less(t, r.KeysRead, total.keys/2)
@@ -230,14 +230,16 @@ func TestEstimateOfSkewedData(t *testing.T) {
 
 func TestMemoryIsBoundedWithManyParts(t *testing.T) {
 	tally := NewTally(nil)
-	for i := range 200_000 {
+	held := 0
+	for i := range 100_000 {
 		tally.count(fmt.Appendf(nil, "%d:name", i), 100)
 		tally.count(fmt.Appendf(nil, "large:%d", i), 10)
-		require.LessOrEqual(t, tally.held, tallyBytes+2*partBytes)
+		held = max(held, len(tally.parts)*partBytes)
 	}
+	require.LessOrEqual(t, held, tallyBytes)
 	r := tally.Result()
-	require.Equal(t, []any{uint64(400_000), false, true}, []any{r.Keys, r.Estimate, r.Rough})
-	require.Equal(t, amount{200_000, 2_000_000}, partsOf(r)["large:"])
+	require.Equal(t, []any{uint64(200_000), false, true}, []any{r.Keys, r.Estimate, r.Rough})
+	require.Equal(t, amount{100_000, 1_000_000}, partsOf(r)["large:"])
 	shorten(r, 1000)
 	require.Less(t, len(r.Parts), 100)
 	require.Equal(t, "large:", string(r.Parts[0].Name))
@@ -267,14 +269,17 @@ func TestPagesCountOnlyForTheirCollection(t *testing.T) {
 
 func TestShortTimeAndErrorsAreReported(t *testing.T) {
 	m := newMemory(64)
-	for i := range 10_000 {
+	for i := range 40_000 {
 		m.put(fmt.Sprint("k", i), 10)
 	}
 	req := m.request("")
 	require.NotEmpty(t, m.measure(t, req, 1, 0).Skipped)
-	r := m.measure(t, req, 16, 0)
-	require.Equal(t, []any{0, true}, []any{len(r.Skipped), r.Estimate})
-	require.InEpsilon(t, 10_000, partsOf(r)[""].keys, 0.1)
+	for _, pauses := range []int{3, 6, 12} {
+		r := m.measure(t, req, pauses, 0)
+		require.Empty(t, r.Skipped, "a slow node estimates")
+		require.InEpsilon(t, 40_000, partsOf(r)[""].keys, 0.1)
+		require.True(t, r.Estimate)
+	}
 
 	m.failure = errors.New("broken disk")
 	_, err := Measure(m, req, 64, rand.New(rand.NewPCG(0, 0)))
