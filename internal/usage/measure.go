@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
@@ -21,6 +22,9 @@ const (
 	// A slow node shortens the first pass, so that it still has time for a sample. After keysTime of its time, it only asks for
 	// the sizes of the further partitions. After sizesTime, it leaves them to the sample unseen.
 	keysTime, sizesTime = 0.4, 0.6
+	// Until oddTime, up to oddSurveys rests that stand out get oddWork more. That passes the ordinary keys of a partition in a
+	// cluster of 30 million keys.
+	oddTime, oddSurveys, oddWork = 0.7, 8, 32 << 10
 	// seekWork is the work of a seek, or of reading one value.
 	seekWork = 32
 	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
@@ -71,6 +75,9 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 		if err := m.survey(ring.PartitionID(left[0]), (firstPassWork-m.work)/len(left)); err != nil {
 			return nil, err
 		}
+	}
+	if err := m.surveyOdd(); err != nil {
+		return nil, err
 	}
 	if err := m.sample(m.stratify(random)); err != nil {
 		return nil, err
@@ -130,9 +137,33 @@ func (m *measurement) survey(p ring.PartitionID, work int) error {
 	if m.used >= keysTime || work <= seekWork {
 		return m.leave(class{kind: whole}, &rest{partition: p, span: span{"", endOfKeys}})
 	}
+	return m.readFirstKeys(p, "", work)
+}
+
+// surveyOdd continues the first pass in the largest mixed rests that stand out. Each probably has a large part with a hash tag
+// behind many small parts, and no other partition can predict that part.
+func (m *measurement) surveyOdd() error {
+	for _, c := range []class{{kind: mixed}, {kind: whole}} {
+		odd := oddAmong(m.rests[c])
+		odd = slices.Clone(odd[max(len(odd)-oddSurveys, 0):])
+		for _, r := range slices.Backward(odd) {
+			if m.used >= oddTime {
+				return nil
+			}
+			m.rests[c] = slices.DeleteFunc(m.rests[c], func(other *rest) bool { return other == r })
+			if err := m.readFirstKeys(r.partition, r.from, oddWork); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// readFirstKeys reads the first keys of each part from a key on, and leaves the others as rests.
+func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) error {
 	var name []byte // of the part of the last key
 	var first amount
-	for from, limit := "", m.work+work; ; {
+	for limit := m.work + work; ; {
 		if m.work >= limit || !m.continues() {
 			return m.leave(class{kind: mixed}, &rest{partition: p, begin: from, span: span{from, endOfKeys}})
 		}

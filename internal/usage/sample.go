@@ -53,7 +53,21 @@ type stratum struct {
 	done      int     // rests that are read
 	complete  amount  // in those
 	partial   amount  // in the next one
+	direct    amount  // of all that was read: the keys without a further part
 	parts     *Tally  // of all that was read; nil for one part, and for one rest
+}
+
+// oddAmong sorts the rests of a class by their size, and returns the last ones if they stand out.
+func oddAmong(rests []*rest) []*rest {
+	if len(rests) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(rests, func(a, b *rest) int { return cmp.Compare(a.diskBytes, b.diskBytes) })
+	usual, first := max(oddFactor*rests[(len(rests)-1)/2].diskBytes, oddBytes), len(rests)
+	for rests[first-1].diskBytes > usual {
+		first--
+	}
+	return rests[first:]
 }
 
 // stratify returns the strata, the largest first.
@@ -70,11 +84,11 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 	}
 	for _, c := range m.classes {
 		rests := m.rests[c]
-		slices.SortStableFunc(rests, func(a, b *rest) int { return cmp.Compare(a.diskBytes, b.diskBytes) })
-		usual := max(oddFactor*rests[(len(rests)-1)/2].diskBytes, oddBytes)
-		for ; rests[len(rests)-1].diskBytes > usual; rests = rests[:len(rests)-1] {
-			add(c, rests[len(rests)-1])
+		odd := oddAmong(rests)
+		for _, r := range odd {
+			add(c, r)
 		}
+		rests = rests[:len(rests)-len(odd)]
 		random.Shuffle(len(rests), func(i, j int) { rests[i], rests[j] = rests[j], rests[i] })
 		add(c, rests...)
 	}
@@ -122,11 +136,15 @@ func (m *measurement) readNext(s *stratum, end int) (err error) {
 	r := s.rests[s.done]
 	counted := func(key []byte, a amount) {
 		s.partial.add(a)
-		if s.parts == nil {
+		if s.kind == onePart {
 			return
 		}
-		if p := s.parts.add(s.parts.partOf(key), a); p.lastRest <= s.done {
-			p.rests, p.lastRest = p.rests+1, s.done+1
+		if name := m.tally.partOf(key); len(name) == 0 {
+			s.direct.add(a)
+		} else if s.parts != nil {
+			if p := s.parts.add(name, a); p.lastRest <= s.done {
+				p.rests, p.lastRest = p.rests+1, s.done+1
+			}
 		}
 	}
 	var next string
@@ -193,14 +211,21 @@ func (m *measurement) extrapolate(s *stratum, unread amount) {
 	}
 	m.tally.Doubt()
 	m.tally.total.add(unread)
-	if s.parts == nil || s.parts.total.bytes == 0 {
+	read := s.complete
+	read.add(s.partial)
+	share := func(name string, a amount) {
+		keys, bytes := a.times(float64(unread.keys)/float64(max(read.keys, 1))), a.times(float64(unread.bytes)/float64(max(read.bytes, 1)))
+		m.tally.part([]byte(name)).add(amount{keys.keys, bytes.bytes})
+	}
+	if s.direct.bytes > 0 {
+		share("", s.direct)
+	}
+	if s.parts == nil {
 		return
 	}
-	// A part that only one rest has is probably in no other partition, as with user:1: or {order-7}:. It gets no share.
-	keys, bytes := float64(unread.keys)/float64(max(s.parts.total.keys, 1)), float64(unread.bytes)/float64(s.parts.total.bytes)
 	for name, p := range s.parts.parts {
-		if p.rests > 1 || name == "" {
-			m.tally.part([]byte(name)).add(amount{p.times(keys).keys, p.times(bytes).bytes})
+		if p.rests > 1 { // a part that only one rest has is probably in no other partition, as with user:1: or {order-7}:
+			share(name, p.amount)
 		}
 	}
 }

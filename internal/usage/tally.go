@@ -165,7 +165,8 @@ func (t *Tally) Result() *kringv1.GetUsageResponse {
 		return cmp.Compare(a.name, b.name)
 	}
 	for _, p := range slices.SortedFunc(maps.Values(t.parts), larger) {
-		r.Parts = append(r.Parts, &kringv1.UsageRow{Name: []byte(p.name), Keys: p.keys, Bytes: p.bytes, Estimate: p.estimate})
+		keys := max(p.keys, 1) // the sample may have missed the key of a collection
+		r.Parts = append(r.Parts, &kringv1.UsageRow{Name: []byte(p.name), Keys: keys, Bytes: p.bytes, Estimate: p.estimate})
 	}
 	return r
 }

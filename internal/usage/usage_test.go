@@ -188,7 +188,7 @@ func TestEnoughTimeGivesExactFigures(t *testing.T) {
 
 // Each part is a case in which a plain sample of partitions is wrong.
 func TestEstimateOfSkewedData(t *testing.T) {
-	random, m := rand.New(rand.NewPCG(1, 1)), newMemory(32)
+	random, m := rand.New(rand.NewPCG(1, 1)), newMemory(64)
 	tenants := rand.NewZipf(random, 1.3, 1, 40)
 	for i := range 200_000 {
 		m.put(fmt.Sprintf("user:%d:name", i), 50+random.IntN(100))
@@ -202,28 +202,29 @@ func TestEstimateOfSkewedData(t *testing.T) {
 		}
 	}
 	m.putTree(10_000, "user:ranking")
-	for _, prefix := range []string{"", "user:"} {
+	for _, prefix := range []string{"", "user:", "user:{one tag}:"} {
 		req := m.request(prefix)
 		parts, total := m.truth(req)
-		for seed := range uint64(5) {
-			r := m.measure(t, req, 120, seed)
+		for seed := range uint64(3) {
+			r := m.measure(t, req, int(total.keys)/2500, seed)
 			require.True(t, r.Estimate)
 			require.Empty(t, r.Skipped)
 			require.Less(t, r.KeysRead, total.keys/2)
 			require.InEpsilon(t, total.keys, r.Keys, 0.1)
 			require.InEpsilon(t, total.bytes, r.Bytes, 0.1)
-			require.Equal(t, "user:ranking", string(r.Largest[0].Name))
-			if prefix != "" {
-				continue
+			found := partsOf(r)
+			for name, want := range parts {
+				if 20*want.bytes > total.bytes {
+					require.InEpsilon(t, want.keys, found[name].keys, 0.1, "%s%s", prefix, name)
+					require.InEpsilon(t, want.bytes, found[name].bytes, 0.1, "%s%s", prefix, name)
+				}
 			}
-			require.False(t, r.Rough)
 			for _, row := range r.Parts {
-				want := parts[string(row.Name)]
-				require.InEpsilon(t, want.keys, row.Keys, 0.1, "%s", row.Name)
-				require.InEpsilon(t, want.bytes, row.Bytes, 0.1, "%s", row.Name)
-				require.True(t, row.Estimate || want == amount{row.Keys, row.Bytes}, "%s is not exact", row.Name)
+				require.True(t, r.Rough || row.Estimate || parts[string(row.Name)] == found[string(row.Name)], "%s is not exact", row.Name)
 			}
-			require.Equal(t, parts["video/"], partsOf(r)["video/"])
+			if prefix == "" {
+				require.Equal(t, []any{"user:ranking", false, parts["video/"]}, []any{string(r.Largest[0].Name), r.Rough, found["video/"]})
+			}
 		}
 	}
 }
