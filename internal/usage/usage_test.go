@@ -215,7 +215,7 @@ func TestEstimateOfSkewedData(t *testing.T) {
 			found := partsOf(r)
 			for name, want := range parts {
 				if 20*want.bytes > total.bytes {
-					require.InEpsilon(t, want.keys, found[name].keys, 0.1, "%s%s", prefix, name)
+					require.InDelta(t, want.keys, found[name].keys, max(0.1*float64(want.keys), 3), "%s%s", prefix, name) // a sample scales a single key, too
 					require.InEpsilon(t, want.bytes, found[name].bytes, 0.1, "%s%s", prefix, name)
 				}
 			}
