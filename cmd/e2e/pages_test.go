@@ -48,7 +48,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 		require.ElementsMatch(t, keys, c.Keys(ctx, "*").Val())
 		scanned, _ := c.Scan(ctx, 0, "*", 1000).Val()
 		require.ElementsMatch(t, keys, scanned)
-		require.Contains(t, keys, c.RandomKey(ctx).Val())
+		require.Contains(t, c.Info(ctx, "keyspace").Val(), "db0:keys=3,")
 	})
 	t.Run("listings", func(t *testing.T) {
 		require.Equal(t, keys, strings.Fields(run("ls")))
@@ -105,9 +105,10 @@ func TestPagesAreNoKeys(t *testing.T) {
 	})
 	t.Run("copies of the data", func(t *testing.T) {
 		target, exported := t.TempDir(), run("export")
-		require.Regexp(t, `\b3 keys`, run("backup", target))
+		run("backup", target)
 		require.Regexp(t, `\b3 keys`, run("backup", "verify", target))
-		require.Regexp(t, `\b3 keys`, run("restore", target, "--overwrite"))
+		require.Contains(t, run("restore", target, "--dry-run", "--overwrite"), "keys to write: 3, of which 3 exist")
+		require.Contains(t, run("restore", target, "--overwrite"), "keys written: 3\n")
 		require.Regexp(t, `\b2 keys`, run("del", "--prefix", "app/"))
 		out, code := d.kring(t, []byte(exported), "import", "-")
 		require.Equal(t, exit.OK, code)
