@@ -139,6 +139,8 @@ func (r *round) lookWithGo() {
 	_, err = r.client.Coordinators().GetRebalance(r.ctx)
 	r.ok(err)
 	r.ok(r.client.Busy(r.ctx, 3)[0].Err)
+	_, err = r.client.Usage(r.ctx, []byte(r.prefix), nil, func(*kringv1.GetUsageResponse) {})
+	r.ok(err)
 	r.ok(r.client.Check(r.ctx, false)[0].Err)
 	r.ok(r.client.CountCopies(r.ctx, ring.PartitionID(0))[0].Err)
 	r.equal(0, len(r.client.Detours()))

@@ -183,7 +183,8 @@ func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) e
 		if err != nil || next == "" {
 			return err
 		}
-		if from = next; !large {
+		from = next
+		if !large {
 			continue
 		}
 		all := spanOf(string(m.tally.prefix) + string(name))
@@ -252,7 +253,8 @@ func (m *measurement) countPages(p ring.PartitionID, name tree.Name, counted fun
 		return err
 	}
 	if ring.PartitionOf(key, m.partitions) != p { // RENAME leaves the pages where they are
-		if m.distantBytes += len(key) + len(name); m.distantBytes > maxDistant {
+		m.distantBytes += len(key) + len(name)
+		if m.distantBytes > maxDistant {
 			m.tally.Doubt()
 		} else {
 			m.distant = append(m.distant, &kringv1.DistantCollection{Key: key, Tree: []byte(name)})

@@ -160,7 +160,8 @@ func (m *measurement) readNext(s *stratum, end int) (err error) {
 			return true
 		})
 	}
-	if r.from = next; next == "" {
+	r.from = next
+	if next == "" {
 		s.complete.add(s.partial)
 		s.done, s.partial = s.done+1, amount{}
 	}

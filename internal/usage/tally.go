@@ -92,7 +92,8 @@ func (t *Tally) part(name []byte) *part {
 	if t.recent != nil && t.recent.name == string(name) {
 		return t.recent
 	}
-	if t.recent = t.parts[string(name)]; t.recent != nil {
+	t.recent = t.parts[string(name)]
+	if t.recent != nil {
 		return t.recent
 	}
 	for t.held > tallyBytes {
@@ -175,7 +176,8 @@ func (t *Tally) Result() *kringv1.GetUsageResponse {
 func shorten(r *kringv1.GetUsageResponse, maxBytes int) {
 	const rowBytes = 16 // at least what the encoding adds to most names
 	for i, row := range r.Parts {
-		if maxBytes -= len(row.Name) + rowBytes; maxBytes < 0 {
+		maxBytes -= len(row.Name) + rowBytes
+		if maxBytes < 0 {
 			r.Parts, r.Rough = r.Parts[:i], true
 			return
 		}

@@ -109,7 +109,8 @@ func (s Store) heads(ctx context.Context, keys [][]byte) []measuredHead {
 			for i := first; i < len(keys); i += headsAtOnce {
 				h := &heads[i]
 				v, err := s.core.Client.Get(ctx, keys[i])
-				if h.err = ignoring(kverr.NotFound, err); err == nil && tree.IsHead(v.Attributes.ContentType) {
+				h.err = ignoring(kverr.NotFound, err)
+				if err == nil && tree.IsHead(v.Attributes.ContentType) {
 					h.bytes = uint64(len(v.Value))
 					h.pagedBytes, h.name = tree.PagedBytes(string(v.Value))
 				}
