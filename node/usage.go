@@ -20,9 +20,11 @@ import (
 const (
 	// maxUsageCalls run at a time. Each holds up to 20 MB, and all share the time of one.
 	maxUsageCalls = 4
-	// After each turn of work, the calls pause usagePause times as long. So they take a quarter of one core at most. On a
-	// node that is short of CPU time, a turn takes longer, and so does the pause.
+	// After each turn of work, the calls pause usagePause times as long. So they take a quarter of one core at most.
 	usagePause = 3
+	// A turn that needs a longer pause has mostly waited for the CPU or the disk. Tripling that time left a busy node too
+	// little for a sample.
+	longestUsagePause = 10 * time.Millisecond
 	// usageTurn is the work between two pauses. A shorter pause would last longer than it should, because timers are coarse.
 	usageTurn = 500 * time.Microsecond
 )
@@ -123,7 +125,7 @@ func (s *usageSource) Value(p ring.PartitionID, key []byte) (value, contentType 
 
 func (s *usageSource) Pause() (used float64) {
 	if worked := time.Since(s.began); worked >= usageTurn {
-		backoff.Pause(s.ctx, usagePause*worked)
+		backoff.Pause(s.ctx, min(usagePause*worked, longestUsagePause))
 		s.server.turn.Unlock()
 		s.server.turn.Lock() // a call that has waited for a millisecond goes first
 		s.began = time.Now()

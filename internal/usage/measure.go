@@ -19,12 +19,14 @@ const (
 	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
 	// enough for 15 large parts. The further parts of a partition become one mixed rest.
 	firstPassWork = 1 << 19
-	// A slow node shortens the first pass, so that it still has time for a sample. After keysTime of its time, it only asks for
-	// the sizes of the further partitions. After sizesTime, it leaves them to the sample unseen.
-	keysTime, sizesTime = 0.4, 0.6
+	// A slow node must keep time for the second pass. So it asks for the sizes of partitions only for sizesTime of its time, and
+	// begins the first pass in further partitions only until keysTime.
+	sizesTime, keysTime = 0.25, 0.55
 	// Until oddTime, up to oddSurveys rests that stand out get oddWork more. That passes the ordinary keys of a partition in a
 	// cluster of 30 million keys.
 	oddTime, oddSurveys, oddWork = 0.7, 8, 32 << 10
+	// leastWork is for each partition of a node that has thousands. It is enough for two large parts.
+	leastWork = 256
 	// seekWork is the work of a seek, or of reading one value.
 	seekWork = 32
 	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
@@ -55,6 +57,10 @@ type measurement struct {
 	work, pausedAt int
 	used           float64 // share of the time
 
+	odd       map[ring.PartitionID]bool // partitions that stand out by their size
+	usualSeen int                       // other partitions that the first pass has reached
+	usual     amount                    // of those
+
 	rests        map[class][]*rest
 	classes      []class // the keys of rests, in the order of their creation
 	distant      []*kringv1.DistantCollection
@@ -69,21 +75,24 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 	}
 	m := &measurement{
 		source: source, partitions: partitions, keys: userSpans(within), tally: NewTally(req.GetPrefix()), rests: map[class][]*rest{},
+		odd: map[ring.PartitionID]bool{},
 	}
-	left := req.GetPartitions()
-	for ; len(left) > 0 && m.continues(); left = left[1:] {
-		if err := m.survey(ring.PartitionID(left[0]), (firstPassWork-m.work)/len(left)); err != nil {
-			return nil, err
-		}
+	unseen, err := m.survey(req.GetPartitions(), random)
+	if err == nil {
+		err = m.surveyOdd()
 	}
-	if err := m.surveyOdd(); err != nil {
+	if err == nil {
+		err = m.sample(m.stratify(random))
+	}
+	if err != nil {
 		return nil, err
 	}
-	if err := m.sample(m.stratify(random)); err != nil {
-		return nil, err
+	if m.usualSeen == 0 && len(unseen) > 0 { // nothing predicts them
+		return &kringv1.GetUsageResponse{Skipped: req.GetPartitions()}, nil
 	}
+	m.predict(len(unseen))
 	r := m.tally.Result()
-	r.Skipped, r.Distant = left, m.distant
+	r.Distant = m.distant
 	shorten(r, cmp.Or(int(req.GetMaxBytes()), tallyBytes))
 	return r, nil
 }
@@ -124,36 +133,85 @@ func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err er
 	return sum, nil
 }
 
-// survey is the first pass over one partition. It does about the given work, and leaves rests for the second pass.
-func (m *measurement) survey(p ring.PartitionID, work int) error {
-	if m.used >= sizesTime {
-		m.keep(class{kind: whole, unseen: true}, &rest{partition: p, span: span{"", endOfKeys}})
-		m.keep(class{kind: anchors, unseen: true}, &rest{partition: p, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
-		return nil
+// survey is the first pass. It begins with the partitions that stand out by their size, and takes the others in random order.
+// It returns those for which it had no time.
+func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen []*rest, err error) {
+	var sized []*rest
+	for _, i := range random.Perm(len(ids)) {
+		r := &rest{partition: ring.PartitionID(ids[i])}
+		if !m.continues() || m.used >= sizesTime {
+			m.keep(class{kind: anchors, unseen: true}, &rest{partition: r.partition, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
+			unseen = append(unseen, r)
+			continue
+		}
+		if err := m.noteAnchors(r.partition); err != nil {
+			return nil, err
+		}
+		if r.diskBytes, err = m.diskBytes(r.partition, m.keys); err != nil {
+			return nil, err
+		}
+		sized = append(sized, r)
 	}
-	if err := m.noteAnchors(p); err != nil {
-		return err
+	odd := oddAmong(sized)
+	slices.Reverse(odd)
+	for _, r := range odd {
+		m.odd[r.partition] = true
 	}
-	if m.used >= keysTime || work <= seekWork {
-		return m.leave(class{kind: whole}, &rest{partition: p, span: span{"", endOfKeys}})
+	unseen = append(unseen, sized[:len(sized)-len(odd)]...)
+	random.Shuffle(len(unseen), func(i, j int) { unseen[i], unseen[j] = unseen[j], unseen[i] })
+	limit := m.work + firstPassWork
+	for unseen = slices.Concat(odd, unseen); len(unseen) > 0 && m.continues() && (m.used < keysTime || m.usualSeen < 2); unseen = unseen[1:] {
+		p := unseen[0].partition
+		if err := m.readFirstKeys(p, "", max((limit-m.work)/len(unseen), leastWork)); err != nil {
+			return nil, err
+		}
+		if !m.odd[p] {
+			m.usualSeen++
+		}
 	}
-	return m.readFirstKeys(p, "", work)
+	return unseen, nil
+}
+
+// count adds a key that was read in a partition.
+func (m *measurement) count(p ring.PartitionID, key []byte, size uint64) {
+	found := m.tally.count(key, size)
+	if found.usual.keys > 0 && found.partition != p {
+		found.spread = true
+	}
+	found.partition = p
+	if !m.odd[p] {
+		m.usual.add(amount{1, size})
+		found.usual.add(amount{1, size})
+	}
+}
+
+// predict adds the partitions that the first pass has not reached, by the usual ones that it has.
+func (m *measurement) predict(unseen int) {
+	if unseen == 0 {
+		return
+	}
+	m.tally.Doubt()
+	factor := float64(unseen) / float64(m.usualSeen)
+	m.tally.total.add(m.usual.times(factor))
+	for name, p := range m.tally.parts {
+		if p.spread || name == "" {
+			p.add(p.usual.times(factor))
+		}
+	}
 }
 
 // surveyOdd continues the first pass in the largest mixed rests that stand out. Each probably has a large part with a hash tag
 // behind many small parts, and no other partition can predict that part.
 func (m *measurement) surveyOdd() error {
-	for _, c := range []class{{kind: mixed}, {kind: whole}} {
-		odd := oddAmong(m.rests[c])
-		odd = slices.Clone(odd[max(len(odd)-oddSurveys, 0):])
-		for _, r := range slices.Backward(odd) {
-			if m.used >= oddTime {
-				return nil
-			}
-			m.rests[c] = slices.DeleteFunc(m.rests[c], func(other *rest) bool { return other == r })
-			if err := m.readFirstKeys(r.partition, r.from, oddWork); err != nil {
-				return err
-			}
+	c := class{kind: mixed}
+	odd := oddAmong(m.rests[c])
+	for _, r := range slices.Backward(slices.Clone(odd[max(len(odd)-oddSurveys, 0):])) {
+		if m.used >= oddTime {
+			break
+		}
+		m.rests[c] = slices.DeleteFunc(m.rests[c], func(other *rest) bool { return other == r })
+		if err := m.readFirstKeys(r.partition, r.from, oddWork); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -177,7 +235,7 @@ func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) e
 				return false
 			}
 			first.add(amount{1, size})
-			m.tally.count(key, size)
+			m.count(p, key, size)
 			return true
 		})
 		if err != nil || next == "" {

@@ -17,9 +17,6 @@ const (
 	oddBytes  = 32 << 10
 )
 
-// wholeTurns is about the work of one partition in a cluster of ten million keys, in turns.
-const wholeTurns = 10
-
 // class says what a rest contains. The rests of one class are alike, unless keys have hash tags.
 type class struct {
 	kind   kind
@@ -32,7 +29,6 @@ type kind uint8
 const (
 	anchors kind = iota // of collections
 	mixed               // keys of any parts
-	whole               // all keys of a partition
 	onePart
 )
 
@@ -98,9 +94,9 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 
 // sample lets the strata read in turns, so that all get a sample of the same size. When the time is over, they extrapolate.
 func (m *measurement) sample(strata []*stratum) error {
-	for first := true; len(strata) > 0 && (first || m.used < 1); first = false {
+	for len(strata) > 0 && m.used < 1 {
 		for _, s := range strata {
-			if err := m.takeTurn(s, first); err != nil {
+			if err := m.takeTurn(s); err != nil {
 				return err
 			}
 		}
@@ -116,15 +112,10 @@ func (m *measurement) sample(strata []*stratum) error {
 	return nil
 }
 
-// takeTurn lets a stratum read. The first pass has read nothing of whole partitions, so a stratum of those gets longer turns.
-// It takes its first turn even if the time is over.
-func (m *measurement) takeTurn(s *stratum, first bool) error {
-	end, must := m.work+turnWork, false
-	if s.kind == whole && len(s.rests) > 1 {
-		end, must = m.work+wholeTurns*turnWork, first
-	}
-	for m.work < end && s.done < len(s.rests) && (m.continues() || must) {
-		if err := m.readNext(s, min(end, m.work+turnWork)); err != nil {
+// takeTurn lets a stratum read.
+func (m *measurement) takeTurn(s *stratum) error {
+	for end := m.work + turnWork; m.work < end && s.done < len(s.rests) && m.continues(); {
+		if err := m.readNext(s, end); err != nil {
 			return err
 		}
 	}
@@ -155,7 +146,7 @@ func (m *measurement) readNext(s *stratum, end int) (err error) {
 			if m.work >= end {
 				return false
 			}
-			m.tally.count(key, size)
+			m.count(r.partition, key, size)
 			counted(key, amount{1, size})
 			return true
 		})
@@ -206,8 +197,17 @@ func (m *measurement) unread(s *stratum) (amount, error) {
 // extrapolate adds what s has not read to the tally.
 func (m *measurement) extrapolate(s *stratum, unread amount) {
 	m.tally.estimate = true
+	usual := 0.0 // the share of its rests that are in usual partitions
+	for _, r := range s.rests {
+		if s.kind != anchors && !m.odd[r.partition] {
+			usual += 1 / float64(len(s.rests))
+		}
+	}
+	m.usual.add(unread.times(usual))
 	if s.kind == onePart {
-		m.tally.add([]byte(s.name), unread).estimate = true
+		p := m.tally.add([]byte(s.name), unread)
+		p.estimate = true
+		p.usual.add(unread.times(usual))
 		return
 	}
 	m.tally.Doubt()
@@ -216,7 +216,9 @@ func (m *measurement) extrapolate(s *stratum, unread amount) {
 	read.add(s.partial)
 	share := func(name string, a amount) {
 		keys, bytes := a.times(float64(unread.keys)/float64(max(read.keys, 1))), a.times(float64(unread.bytes)/float64(max(read.bytes, 1)))
-		m.tally.part([]byte(name)).add(amount{keys.keys, bytes.bytes})
+		p, more := m.tally.part([]byte(name)), amount{keys.keys, bytes.bytes}
+		p.add(more)
+		p.usual.add(more.times(usual))
 	}
 	if s.direct.bytes > 0 {
 		share("", s.direct)

@@ -7,15 +7,16 @@ import (
 	"slices"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 const (
 	// LargestKeys is how many of the largest keys a Tally keeps.
 	LargestKeys = 10
-	// tallyBytes bounds the memory for parts. It holds about 40,000 short ones.
+	// tallyBytes bounds the memory for parts. It holds about 30,000 short ones.
 	tallyBytes = 4 << 20
 	// partBytes is the memory of a part besides its name.
-	partBytes = 96
+	partBytes = 128
 )
 
 // NextPart returns the beginning of rest up to the first / or :, including it. Without one, the result is empty.
@@ -40,6 +41,10 @@ type part struct {
 	estimate bool
 	rests    int // how many rests of a stratum have it
 	lastRest int // the last of those, counted from 1
+
+	usual     amount           // of its amount: what is in partitions that do not stand out
+	partition ring.PartitionID // of the last key
+	spread    bool             // it has keys in several partitions
 }
 
 // Tally adds up the keys of one prefix in bounded memory. If it has too many parts, it forgets the smaller half. They stay in
@@ -60,10 +65,10 @@ type Tally struct {
 func NewTally(prefix []byte) *Tally { return &Tally{prefix: prefix, parts: map[string]*part{}} }
 
 // count adds a key that was read. size includes the key's own length.
-func (t *Tally) count(key []byte, size uint64) {
+func (t *Tally) count(key []byte, size uint64) *part {
 	t.read++
-	t.add(t.partOf(key), amount{1, size})
 	t.rank(key, size)
+	return t.add(t.partOf(key), amount{1, size})
 }
 
 // AddPages adds the pages of a collection whose key counts elsewhere. Keys of another prefix are ignored.

@@ -202,6 +202,10 @@ func TestEstimateOfSkewedData(t *testing.T) {
 		}
 	}
 	m.putTree(10_000, "user:ranking")
+	slow := m.measure(t, m.request(""), 20, 0) // it does not finish the first pass
+	require.True(t, slow.Rough)
+	parts, _ := m.truth(m.request(""))
+	require.InEpsilon(t, parts["user:"].bytes, partsOf(slow)["user:"].bytes, 0.2)
 	for _, prefix := range []string{"", "user:", "user:{one tag}:"} {
 		req := m.request(prefix)
 		parts, total := m.truth(req)
