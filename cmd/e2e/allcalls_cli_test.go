@@ -19,10 +19,12 @@ func (r *round) cliKeys() {
 	r.equal("5\n", r.cli("incr", r.prefix+"n", "5"))
 	r.cli("txn", "put", r.prefix+"b", "2", "delete", r.prefix+"n")
 	r.equal(key+"\n"+r.prefix+"b\n", r.cli("ls", r.prefix))
-	r.contains(r.cli("du", r.prefix), key)
+	r.contains(r.cli("du", r.prefix), "(total)")
 	var usage api.Usage
 	r.get(api.UsagePath+"?prefix="+r.prefix, &usage)
-	r.true(usage.Total.Keys == 2 || usage.Total.Keys < 2 && (usage.Total.Estimate || len(usage.Missing) > 0), "the usage is %+v", usage)
+	if usage.Total.Keys != 2 && !usage.Total.Estimate { // during a fault, partitions may be missing, or a follower may answer
+		r.end(usage.Total.Keys < 2, "the usage is %+v", usage)
+	}
 	r.contains(r.cli("watch", r.prefix+"b", "--initial", "--values", "--limit", "1"), r.prefix+"b  2")
 	exported := r.cli("export", r.prefix)
 	r.equal(2, len(linesOf[api.Key](r, exported)))

@@ -8,6 +8,8 @@
 //     of a stratified sample. A rest that is much larger on disk than the others has a hash tag, and is a stratum of its own.
 //     The strata take turns until all is read or the time is over. Then each one extrapolates what it has not read.
 //
+// If a node is too slow to finish the first pass, the partitions that it has reached predict the others.
+//
 // The pages of Redis's collections are never read. Their anchors lead to the heads, which know the size of the pages. So a
 // huge collection is found even if the sample misses its key.
 //
