@@ -1,0 +1,328 @@
+package usage
+
+import (
+	"bytes"
+	"cmp"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// Work is counted in keys that are read in order.
+const (
+	// firstKeys of each part are read in every partition. With 1,024 partitions, a part of 15,000 keys needs no more.
+	firstKeys = 32
+	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
+	// enough for 15 large parts. The further parts of a partition become one mixed rest.
+	firstPassWork = 1 << 19
+	// A slow node must keep time for the second pass. So it asks for the sizes of partitions only for sizesTime of its time, and
+	// begins the first pass in further partitions only until keysTime.
+	sizesTime, keysTime = 0.25, 0.55
+	// Until oddTime, up to oddSurveys rests that stand out get oddWork more. That passes the ordinary keys of a partition in a
+	// cluster of 30 million keys.
+	oddTime, oddSurveys, oddWork = 0.7, 8, 32 << 10
+	// leastWork is for each partition of a node that has thousands. It is enough for two large parts.
+	leastWork = 256
+	// seekWork is the work of a seek, or of reading one value.
+	seekWork = 32
+	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
+	turnWork = 1024
+	// maxDistant bounds the memory for distant collections, in bytes of their names.
+	maxDistant = 64 << 10
+)
+
+// Source is the data of a node.
+type Source interface {
+	// Sizes calls visit for the keys from from up to to, in order, until it returns false. visit does not keep the key.
+	Sizes(p ring.PartitionID, from, to []byte, visit func(key []byte, valueBytes int) bool) error
+	// DiskBytes estimates the space that those keys take on disk. It may be 0 for keys that were written recently.
+	DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error)
+	// Value returns the value of a key and its content type. Both are empty if the key is absent.
+	Value(p ring.PartitionID, key []byte) (value, contentType string, err error)
+	// Pause lets other work pass. It returns the share of the time that is used. From 1 on, the time is over.
+	Pause() (used float64)
+}
+
+// measurement is one call of Measure.
+type measurement struct {
+	source     Source
+	partitions uint32 // of the cluster
+	keys       spans  // that count
+	tally      *Tally
+
+	work, pausedAt int
+	used           float64 // share of the time
+
+	odd       map[ring.PartitionID]bool // partitions that stand out by their size
+	usualSeen int                       // other partitions that the first pass has reached
+	usual     amount                    // of those
+
+	rests        map[class][]*rest
+	classes      []class // the keys of rests, in the order of their creation
+	distant      []*kringv1.DistantCollection
+	distantBytes int
+}
+
+// Measure answers a request, whose prefixes must be valid. partitions is the number of partitions of the cluster.
+func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, random *rand.Rand) (*kringv1.GetUsageResponse, error) {
+	within := req.GetWithin()
+	if len(within) == 0 {
+		within = [][]byte{req.GetPrefix()}
+	}
+	m := &measurement{
+		source: source, partitions: partitions, keys: userSpans(within), tally: NewTally(req.GetPrefix()), rests: map[class][]*rest{},
+		odd: map[ring.PartitionID]bool{},
+	}
+	unseen, err := m.survey(req.GetPartitions(), random)
+	if err == nil {
+		err = m.surveyOdd()
+	}
+	if err == nil {
+		err = m.sample(m.stratify(random))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if m.usualSeen == 0 && len(unseen) > 0 { // nothing predicts them
+		return &kringv1.GetUsageResponse{Skipped: req.GetPartitions()}, nil
+	}
+	m.predict(len(unseen))
+	r := m.tally.Result()
+	r.Distant = m.distant
+	shorten(r, cmp.Or(int(req.GetMaxBytes()), tallyBytes))
+	return r, nil
+}
+
+// continues pauses if that is due, and reports whether time is left.
+func (m *measurement) continues() bool {
+	if m.used < 1 && m.work-m.pausedAt >= turnWork {
+		m.used, m.pausedAt = m.source.Pause(), m.work
+	}
+	return m.used < 1
+}
+
+// read calls visit for the keys of s, until it returns false. next is the key for which it has, or empty.
+func (m *measurement) read(p ring.PartitionID, s spans, visit func(key []byte, size uint64) bool) (next string, err error) {
+	for i := 0; i < len(s) && next == "" && err == nil; i++ {
+		err = m.source.Sizes(p, []byte(s[i].from), []byte(s[i].to), func(key []byte, valueBytes int) bool {
+			if !visit(key, uint64(len(key)+valueBytes)) {
+				next = string(key)
+				return false
+			}
+			m.work++
+			return true
+		})
+		m.work += seekWork // afterwards, so that a turn with any work left reads a key
+	}
+	return next, err
+}
+
+func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err error) {
+	for _, one := range s {
+		m.work += seekWork
+		size, err := m.source.DiskBytes(p, []byte(one.from), []byte(one.to))
+		if err != nil {
+			return 0, err
+		}
+		sum += size
+	}
+	return sum, nil
+}
+
+// survey is the first pass. It begins with the partitions that stand out by their size, and takes the others in random order.
+// It returns those for which it had no time.
+func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen []*rest, err error) {
+	var sized []*rest
+	for _, i := range random.Perm(len(ids)) {
+		r := &rest{partition: ring.PartitionID(ids[i])}
+		if !m.continues() || m.used >= sizesTime {
+			m.keep(class{kind: anchors, unseen: true}, &rest{partition: r.partition, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
+			unseen = append(unseen, r)
+			continue
+		}
+		if err := m.noteAnchors(r.partition); err != nil {
+			return nil, err
+		}
+		if r.diskBytes, err = m.diskBytes(r.partition, m.keys); err != nil {
+			return nil, err
+		}
+		sized = append(sized, r)
+	}
+	odd := oddAmong(sized)
+	slices.Reverse(odd)
+	for _, r := range odd {
+		m.odd[r.partition] = true
+	}
+	unseen = append(unseen, sized[:len(sized)-len(odd)]...)
+	random.Shuffle(len(unseen), func(i, j int) { unseen[i], unseen[j] = unseen[j], unseen[i] })
+	limit := m.work + firstPassWork
+	for unseen = slices.Concat(odd, unseen); len(unseen) > 0 && m.continues() && (m.used < keysTime || m.usualSeen < 2); unseen = unseen[1:] {
+		p := unseen[0].partition
+		if err := m.readFirstKeys(p, "", max((limit-m.work)/len(unseen), leastWork)); err != nil {
+			return nil, err
+		}
+		if !m.odd[p] {
+			m.usualSeen++
+		}
+	}
+	return unseen, nil
+}
+
+// count adds a key that was read in a partition.
+func (m *measurement) count(p ring.PartitionID, key []byte, size uint64) {
+	found := m.tally.count(key, size)
+	if found.usual.keys > 0 && found.partition != p {
+		found.spread = true
+	}
+	found.partition = p
+	if !m.odd[p] {
+		m.usual.add(amount{1, size})
+		found.usual.add(amount{1, size})
+	}
+}
+
+// predict adds the partitions that the first pass has not reached, by the usual ones that it has.
+func (m *measurement) predict(unseen int) {
+	if unseen == 0 {
+		return
+	}
+	m.tally.Doubt()
+	factor := float64(unseen) / float64(m.usualSeen)
+	m.tally.total.add(m.usual.times(factor))
+	for name, p := range m.tally.parts {
+		if p.spread || name == "" {
+			p.add(p.usual.times(factor))
+		}
+	}
+}
+
+// surveyOdd continues the first pass in the largest mixed rests that stand out. Each probably has a large part with a hash tag
+// behind many small parts, and no other partition can predict that part.
+func (m *measurement) surveyOdd() error {
+	c := class{kind: mixed}
+	odd := oddAmong(m.rests[c])
+	for _, r := range slices.Backward(slices.Clone(odd[max(len(odd)-oddSurveys, 0):])) {
+		if m.used >= oddTime {
+			break
+		}
+		m.rests[c] = slices.DeleteFunc(m.rests[c], func(other *rest) bool { return other == r })
+		if err := m.readFirstKeys(r.partition, r.from, oddWork); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readFirstKeys reads the first keys of each part from a key on, and leaves the others as rests.
+func (m *measurement) readFirstKeys(p ring.PartitionID, from string, work int) error {
+	var name []byte // of the part of the last key
+	var first amount
+	for limit := m.work + work; ; {
+		if m.work >= limit || !m.continues() {
+			return m.leave(class{kind: mixed}, &rest{partition: p, begin: from, span: span{from, endOfKeys}})
+		}
+		large, turnEnd := false, min(limit, m.work+turnWork)
+		next, err := m.read(p, m.keys.within(span{from, endOfKeys}), func(key []byte, size uint64) bool {
+			if part := m.tally.partOf(key); !bytes.Equal(part, name) {
+				name, first = append(name[:0], part...), amount{}
+			}
+			// Keys without a further part lie between the parts, so they cannot be skipped.
+			if large = len(name) > 0 && first.keys == firstKeys; large || m.work >= turnEnd {
+				return false
+			}
+			first.add(amount{1, size})
+			m.count(p, key, size)
+			return true
+		})
+		if err != nil || next == "" {
+			return err
+		}
+		from = next
+		if !large {
+			continue
+		}
+		all := spanOf(string(m.tally.prefix) + string(name))
+		if err := m.leave(class{kind: onePart, name: string(name)}, &rest{partition: p, begin: all.from, span: span{next, all.to}, first: first}); err != nil {
+			return err
+		}
+		from = all.to
+	}
+}
+
+// keep keeps a rest for the second pass.
+func (m *measurement) keep(c class, r *rest) {
+	if m.rests[c] == nil {
+		m.classes = append(m.classes, c)
+	}
+	m.rests[c] = append(m.rests[c], r)
+}
+
+// leave keeps a rest of keys, with its size on disk.
+func (m *measurement) leave(c class, r *rest) (err error) {
+	r.diskBytes, err = m.diskBytes(r.partition, m.keys.within(r.span))
+	m.keep(c, r)
+	return err
+}
+
+// noteAnchors keeps the anchors of a partition for the second pass. Their size is that of their pages, so that a partition
+// with a huge collection stands out.
+func (m *measurement) noteAnchors(p ring.PartitionID) error {
+	all := spanOf(ownkeys.Anchors)
+	first, err := m.read(p, spans{all}, func([]byte, uint64) bool { return false })
+	if err != nil || first == "" {
+		return err
+	}
+	r := &rest{partition: p, begin: all.from, span: all}
+	r.diskBytes, err = m.diskBytes(p, spans{spanOf(ownkeys.Pages)})
+	m.keep(class{kind: anchors}, r)
+	return err
+}
+
+// readAnchors counts the pages of the collections of some anchors of r, and calls counted for each. next is the first anchor
+// that it has not read, or empty.
+func (m *measurement) readAnchors(r *rest, counted func(key []byte, a amount)) (next string, err error) {
+	var stored []string
+	next, err = m.read(r.partition, spans{r.span}, func(key []byte, _ uint64) bool {
+		if len(stored) == turnWork/(2*seekWork) { // each takes two values
+			return false
+		}
+		stored = append(stored, string(key))
+		return true
+	})
+	for i := 0; i < len(stored) && err == nil; i++ {
+		if name, number, ok := tree.ParseKey(stored[i]); ok && number == 0 { // the others mark garbage
+			err = m.countPages(r.partition, name, counted)
+		}
+	}
+	return next, err
+}
+
+func (m *measurement) countPages(p ring.PartitionID, name tree.Name, counted func(key []byte, a amount)) (err error) {
+	m.work += 2 * seekWork
+	key := tree.UserKey([]byte(name.AnchorKey()), func(anchor string) (value string) {
+		value, _, err = m.source.Value(p, []byte(anchor))
+		return value
+	})
+	if err != nil || key == nil || !m.keys.has(string(key)) {
+		return err
+	}
+	if ring.PartitionOf(key, m.partitions) != p { // RENAME leaves the pages where they are
+		m.distantBytes += len(key) + len(name)
+		if m.distantBytes > maxDistant {
+			m.tally.Doubt()
+		} else {
+			m.distant = append(m.distant, &kringv1.DistantCollection{Key: key, Tree: []byte(name)})
+		}
+		return nil
+	}
+	head, contentType, err := m.source.Value(p, key)
+	if paged, owned := tree.PagedBytes(head); err == nil && tree.IsHead(contentType) && owned == name {
+		m.tally.AddPages(key, uint64(len(head)), paged)
+		counted(key, amount{0, paged})
+	}
+	return err
+}

@@ -1,0 +1,155 @@
+package client
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// A node may read for usageReads of the time that is left. If it has not answered after usageWaits, another replica gets
+	// the rest of the time.
+	usageReads = 0.6
+	usageWaits = 0.75
+	// The parts in the answers of all nodes take about usageBytes, within the bounds for one node.
+	usageBytes                      = 4 << 20
+	leastUsageBytes, mostUsageBytes = 16 << 10, 1 << 20
+)
+
+// UsageGap says that some partitions are missing from the answers of Usage.
+type UsageGap struct {
+	Node       ring.NodeID // their primary
+	Partitions int
+	Err        error // why the primary did not count them; UpgradeFirst: its release cannot
+}
+
+// Usage asks the nodes which keys with a prefix take the space, and calls add for each answer, one at a time. If within is not
+// empty, only keys that begin with one of its members count. Each member must begin with prefix.
+//
+// The nodes read for a part of the time that ctx or Config.Timeout allows, and estimate the rest. If a primary fails or is slow,
+// another in-sync replica counts its partitions. The gaps have the partitions that no replica has counted. If that is all of
+// them, Usage returns an error. On a secure cluster, only members may call it.
+func (c *Client) Usage(ctx context.Context, prefix []byte, within [][]byte, add func(*kringv1.GetUsageResponse)) ([]UsageGap, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.cfg.Timeout)
+		defer cancel()
+	}
+	u := &usageCall{
+		client: c, table: c.Table(), prefix: prefix, within: within,
+		waiting: map[ring.NodeID][]uint32{}, failures: map[ring.NodeID]error{}, gaps: map[ring.NodeID]int{},
+	}
+	u.asked = make([][]ring.NodeID, len(u.table.Partitions))
+	for id := range u.table.Partitions {
+		u.assign(uint32(id))
+	}
+	u.run(ctx, add)
+	var gaps []UsageGap
+	missing := 0
+	for _, primary := range slices.Sorted(maps.Keys(u.gaps)) {
+		gaps, missing = append(gaps, UsageGap{primary, u.gaps[primary], u.failures[primary]}), missing+u.gaps[primary]
+	}
+	if missing > 0 && missing == len(u.table.Partitions) {
+		return nil, gaps[0].Err
+	}
+	return gaps, nil
+}
+
+// usageCall is one call of Usage.
+type usageCall struct {
+	client *Client
+	table  *ring.Table
+	prefix []byte
+	within [][]byte
+
+	asked    [][]ring.NodeID          // by partition: the replicas to which it was assigned
+	waiting  map[ring.NodeID][]uint32 // partitions for the next request to each node
+	failures map[ring.NodeID]error    // the first one of each node
+	gaps     map[ring.NodeID]int      // partitions that have no replica left, by primary
+}
+
+// assign gives a partition to the next replica that is up: first to its primary.
+func (u *usageCall) assign(id uint32) {
+	p := &u.table.Partitions[id]
+	for i := -1; i < len(p.InSync); i++ {
+		node := p.Primary.Node
+		if i >= 0 {
+			node = p.InSync[(int(id)+i)%len(p.InSync)].Node
+		}
+		if m := u.table.Member(node); m == nil || m.State == ring.MemberDown {
+			u.failures[node] = kverr.Newf(kverr.Unavailable, "node %s is down", node)
+		} else if !slices.Contains(u.asked[id], node) {
+			u.asked[id], u.waiting[node] = append(u.asked[id], node), append(u.waiting[node], id)
+			return
+		}
+	}
+	u.gaps[p.Primary.Node]++
+}
+
+// run sends requests until no partition waits. Each node has one request at a time, because nodes limit these calls.
+func (u *usageCall) run(ctx context.Context, add func(*kringv1.GetUsageResponse)) {
+	type answer struct {
+		node ring.NodeID
+		resp *kringv1.GetUsageResponse
+		err  error
+	}
+	answers, running := make(chan answer), map[ring.NodeID][]uint32{}
+	for len(u.waiting)+len(running) > 0 {
+		for node, ids := range u.waiting {
+			if running[node] == nil {
+				running[node] = ids
+				delete(u.waiting, node)
+				go func() {
+					resp, err := u.request(ctx, node, ids)
+					answers <- answer{node, resp, err}
+				}()
+			}
+		}
+		a := <-answers
+		left := running[a.node]
+		delete(running, a.node)
+		if a.err == nil {
+			add(a.resp)
+			left = slices.DeleteFunc(left, func(id uint32) bool { return !slices.Contains(a.resp.GetSkipped(), id) })
+			a.err = kverr.Newf(kverr.Unavailable, "node %s is slow, or its partitions have just moved: try again", a.node)
+		}
+		if len(left) > 0 && u.failures[a.node] == nil {
+			u.failures[a.node] = a.err
+		}
+		for _, id := range left {
+			u.assign(id)
+		}
+	}
+}
+
+func (u *usageCall) request(ctx context.Context, id ring.NodeID, partitions []uint32) (*kringv1.GetUsageResponse, error) {
+	n, kerr := u.client.pool.node(u.table.Member(id))
+	if kerr != nil {
+		return nil, kerr
+	}
+	deadline, _ := ctx.Deadline()
+	left := float64(max(time.Until(deadline), 0))
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(usageWaits*left))
+	defer cancel()
+	resp, err := kringv1.NewUsageServiceClient(n.conn).GetUsage(ctx, &kringv1.GetUsageRequest{
+		Partitions: partitions, Prefix: u.prefix, Within: u.within, Millis: uint32(time.Duration(usageReads * left).Milliseconds()),
+		MaxBytes: uint32(min(max(usageBytes/len(u.table.Members), leastUsageBytes), mostUsageBytes)),
+	})
+	switch code := status.Code(err); {
+	case err == nil:
+		return resp, nil
+	case code == codes.Unimplemented:
+		return nil, kverr.Newf(kverr.UpgradeFirst, "the release of node %s cannot measure keys: upgrade it", id)
+	case code == codes.DeadlineExceeded:
+		return nil, kverr.Newf(kverr.Unavailable, "node %s did not answer in time", id)
+	}
+	return nil, nodeError(err)
+}
