@@ -142,7 +142,7 @@ func TestUsageFigures(t *testing.T) {
 	var alone, beside []time.Duration
 	for range 8 {
 		alone = append(alone, latenciesDuring(t, c, n, func() { <-time.After(3 * time.Second) })...)
-		beside = append(beside, latenciesDuring(t, c, n, func() { d.ok(t, "du") })...)
+		beside = append(beside, latenciesDuring(t, c, n, func() { requireUsage(t, d, "", truth) })...)
 	}
 	for name, all := range map[string][]time.Duration{"without kring du": alone, "with kring du": beside} {
 		slices.Sort(all)

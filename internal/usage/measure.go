@@ -19,12 +19,12 @@ const (
 	// firstPassWork bounds the first pass, to about a quarter of a second of CPU time. With 340 partitions on a node, that is
 	// enough for 15 large parts. The further parts of a partition become one mixed rest.
 	firstPassWork = 1 << 19
-	// A slow node must keep time for the second pass. So it asks for the sizes of partitions only for sizesTime of its time, and
-	// begins the first pass in further partitions only until keysTime.
-	sizesTime, keysTime = 0.25, 0.55
+	// The steps of the first pass end at these shares of the time, so that a slow node keeps some for the second pass. The
+	// sizes of the partitions get the most: with 0.25, a node with cold caches missed a hash tag with 8% of all keys.
+	sizesTime, anchorsTime, keysTime = 0.5, 0.6, 0.75
 	// Until oddTime, up to oddSurveys rests that stand out get oddWork more. That passes the ordinary keys of a partition in a
 	// cluster of 30 million keys.
-	oddTime, oddSurveys, oddWork = 0.7, 8, 32 << 10
+	oddTime, oddSurveys, oddWork = 0.85, 8, 32 << 10
 	// leastWork is for each partition of a node that has thousands. It is enough for two large parts.
 	leastWork = 256
 	// seekWork is the work of a seek, or of reading one value.
@@ -87,10 +87,10 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 	if err != nil {
 		return nil, err
 	}
-	if m.usualSeen == 0 && len(unseen) > 0 { // nothing predicts them
+	if m.usualSeen == 0 && unseen > 0 { // nothing predicts them
 		return &kringv1.GetUsageResponse{Skipped: req.GetPartitions()}, nil
 	}
-	m.predict(len(unseen))
+	m.predict(unseen)
 	r := m.tally.Result()
 	r.Distant = m.distant
 	shorten(r, cmp.Or(int(req.GetMaxBytes()), tallyBytes))
@@ -134,42 +134,56 @@ func (m *measurement) diskBytes(p ring.PartitionID, s spans) (sum uint64, err er
 }
 
 // survey is the first pass. It begins with the partitions that stand out by their size, and takes the others in random order.
-// It returns those for which it had no time.
-func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen []*rest, err error) {
-	var sized []*rest
-	for _, i := range random.Perm(len(ids)) {
-		r := &rest{partition: ring.PartitionID(ids[i])}
-		if !m.continues() || m.used >= sizesTime {
-			m.keep(class{kind: anchors, unseen: true}, &rest{partition: r.partition, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
-			unseen = append(unseen, r)
-			continue
+// It returns the number of partitions for which it had no time.
+func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen int, err error) {
+	ids = slices.Clone(ids)
+	shuffle(random, ids)
+	sized, err := m.sizePartitions(ids)
+	if err != nil {
+		return 0, err
+	}
+	for _, id := range ids {
+		if p := ring.PartitionID(id); !m.continues() || m.used >= anchorsTime {
+			m.keep(class{kind: anchors, unseen: true}, &rest{partition: p, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
+		} else if err := m.noteAnchors(p); err != nil {
+			return 0, err
 		}
-		if err := m.noteAnchors(r.partition); err != nil {
-			return nil, err
-		}
-		if r.diskBytes, err = m.diskBytes(r.partition, m.keys); err != nil {
-			return nil, err
-		}
-		sized = append(sized, r)
 	}
 	odd := oddAmong(sized)
 	slices.Reverse(odd)
 	for _, r := range odd {
 		m.odd[r.partition] = true
 	}
-	unseen = append(unseen, sized[:len(sized)-len(odd)]...)
-	random.Shuffle(len(unseen), func(i, j int) { unseen[i], unseen[j] = unseen[j], unseen[i] })
-	limit := m.work + firstPassWork
-	for unseen = slices.Concat(odd, unseen); len(unseen) > 0 && m.continues() && (m.used < keysTime || m.usualSeen < 2); unseen = unseen[1:] {
-		p := unseen[0].partition
-		if err := m.readFirstKeys(p, "", max((limit-m.work)/len(unseen), leastWork)); err != nil {
-			return nil, err
+	usual := sized[:len(sized)-len(odd)]
+	shuffle(random, usual)
+	left, limit := slices.Concat(odd, usual), m.work+firstPassWork
+	for ; len(left) > 0 && m.continues() && (m.used < keysTime || m.usualSeen < 2); left = left[1:] {
+		p := left[0].partition
+		if err := m.readFirstKeys(p, "", max((limit-m.work)/len(left), leastWork)); err != nil {
+			return 0, err
 		}
 		if !m.odd[p] {
 			m.usualSeen++
 		}
 	}
-	return unseen, nil
+	return len(left) + len(ids) - len(sized), nil
+}
+
+// sizePartitions returns the first partitions with their sizes on disk. Only those may predict others, because any further one
+// may stand out. One estimate covers all spans, which costs a third of exact bounds.
+func (m *measurement) sizePartitions(ids []uint32) (sized []*rest, err error) {
+	for i := 0; i < len(ids) && m.continues() && m.used < sizesTime && err == nil; i++ {
+		r := &rest{partition: ring.PartitionID(ids[i])}
+		if len(m.keys) > 0 {
+			r.diskBytes, err = m.diskBytes(r.partition, spans{{m.keys[0].from, m.keys[len(m.keys)-1].to}})
+		}
+		sized = append(sized, r)
+	}
+	return sized, err
+}
+
+func shuffle[T any](random *rand.Rand, s []T) {
+	random.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] })
 }
 
 // count adds a key that was read in a partition.

@@ -85,7 +85,7 @@ func (m *measurement) stratify(random *rand.Rand) (strata []*stratum) {
 			add(c, r)
 		}
 		rests = rests[:len(rests)-len(odd)]
-		random.Shuffle(len(rests), func(i, j int) { rests[i], rests[j] = rests[j], rests[i] })
+		shuffle(random, rests)
 		add(c, rests...)
 	}
 	slices.SortStableFunc(strata, func(a, b *stratum) int { return cmp.Compare(b.diskBytes, a.diskBytes) })
