@@ -66,7 +66,7 @@ func sumOf(members []*kringv1.GetBusyResponse, rows func(*kringv1.GetBusyRespons
 	sums := map[string]*traffic.Row{}
 	for _, m := range members {
 		for _, r := range rows(m) {
-			if tree.HiddenPrefixOf(r.GetKey()) != "" {
+			if tree.UserKey(r.GetKey(), nil) == nil {
 				continue
 			}
 			s := sums[string(r.GetKey())]
