@@ -84,6 +84,9 @@ func viewUsage(prefix []byte, found *kringv1.GetUsageResponse, gaps []client.Usa
 		v.Other.Keys -= min(v.Other.Keys, p.Keys) // estimates are rounded
 		v.Other.Bytes -= min(v.Other.Bytes, p.Bytes)
 	}
+	if v.Other.Bytes == 0 {
+		v.Other.Keys = 0
+	}
 	for _, row := range found.GetLargest() {
 		k := api.LargeKey{Bytes: row.GetBytes()}
 		k.Key, k.KeyBase64 = textOrBase64(row.GetName())
