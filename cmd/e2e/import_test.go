@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -173,6 +174,9 @@ func TestImportFromRedis(t *testing.T) {
 		{"Unfit", importUnfit},
 		{"Protected", importProtected},
 		{"Rate", importAtRate},
+		{"Refused", importRefused},
+		{"Resumes", importResumesAfterCollection},
+		{"KeysChange", importWhileKeysChange},
 		{"SourceRestarts", importWhileSourceRestarts},
 		{"Cluster", importFromCluster},
 	} {
@@ -222,6 +226,8 @@ func importAllTypes(t *testing.T, i *importing) {
 	}
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 	requireContains(t, i.expect(t, exit.OK, s.url(), "--compare"), "are equal: 332 keys")
+	send(t, i.database(t, 0), "pfadd visitors c d")
+	require.EqualValues(t, 4, i.database(t, 0).PFCount(t.Context(), "visitors").Val())
 }
 
 func importDifferences(t *testing.T, i *importing) {
@@ -316,6 +322,65 @@ func importAtRate(t *testing.T, i *importing) {
 	i.expect(t, exit.OK, s.url(), "--rate", "1000", "--skip-unfit")
 	require.Greater(t, time.Since(began), time.Second, "1,200 keys and elements, of which the first 100 do not wait")
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
+}
+
+// importRefused: the command ends at the refusal, although the reading of the next key would take an hour.
+func importRefused(t *testing.T, i *importing) {
+	s := startSource(t)
+	send(t, s, "set first 1")
+	sendEach(t, redisClient(t, s.address, 2, 1), 3600, func(n int) string { return fmt.Sprint("sadd next m", n) })
+	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer gateway.Close()
+	cmd, out := i.command(t, gateway.URL, s.url(), "--rate", "1", "--skip-unfit")
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Run() }()
+	await.Until(t, "the command to end", func() bool { return len(ended) > 0 })
+	require.Error(t, <-ended)
+	require.Contains(t, out.String(), "kring: answered 403")
+}
+
+// importResumesAfterCollection: one answer of SCAN has all keys, so its cursor cannot say which of them are stored.
+func importResumesAfterCollection(t *testing.T, i *importing) {
+	s := startSource(t)
+	sendEach(t, s, 3*3000, func(n int) string { return fmt.Sprintf("rpush %d %0100d", n%3, n) })
+	const beginning = len(`{"key":"0"`)
+	var first []byte
+	_, killed := i.interrupt(t, func(batch []byte) bool {
+		if first == nil {
+			first = batch[:beginning]
+		}
+		if bytes.HasPrefix(batch, first) {
+			return true
+		}
+		await.Until(t, "the progress file", func() bool { return len(i.progressFiles(t)) > 0 })
+		return false
+	}, s.url())
+	require.True(t, killed)
+	out, _ := i.interrupt(t, func(batch []byte) bool {
+		require.False(t, bytes.Contains(batch, first), "the complete list is sent again")
+		return true
+	}, s.url())
+	requireContains(t, out, "continuing after 1 ", "\n2 keys")
+	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
+}
+
+// importWhileKeysChange replaces or deletes a key ahead of each command after TYPE, in every try.
+func importWhileKeysChange(t *testing.T, i *importing) {
+	s := startSource(t)
+	const create = "redis.call('del', 'a', 'b') redis.call('hset', 'a', 1, 1) redis.call('hset', 'b', 1, 1) redis.call('xadd', 'c', '*', 1, 1)"
+	changes := map[string][]any{"scan": {"eval", create, 0}, "hlen": {"set", "a", 1}, "hgetall": {"set", "b", 1}, "xinfo": {"del", "c"}}
+	send(t, s, "rpush stays 1")
+	address := s.relay(t, func(sent []byte) {
+		for command, change := range changes {
+			if bytes.Contains(sent, []byte("\n"+command+"\r")) {
+				if err := s.Do(t.Context(), change...).Err(); err != nil && !errors.Is(err, redis.Nil) {
+					t.Error(err)
+				}
+			}
+		}
+	})
+	requireContains(t, i.expect(t, exit.OK, "redis://"+address), "whose type changes", "may have changed")
+	require.Equal(t, []string{"stays"}, slices.Sorted(maps.Keys(contents(t, i.database(t, 0)))))
 }
 
 // importWhileSourceRestarts: a new process has its keys in another order, so the old cursor would skip some.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -25,7 +26,7 @@ const (
 	firstHold, longestHold = 50 * time.Millisecond, time.Second
 	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
 	pauseOfHold = 5
-	// A stream never stops asking. So after a failed hold, it rests this many times as long as writes may have waited.
+	// A stream never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
 	restOfHold = 10
 )
 
@@ -83,7 +84,7 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 		began = time.Now()
 		resp, failure = b.cut(ctx, t, limit, req.GetStream())
 		if failure != nil && req.GetStream() {
-			return kverr.Retry(failure.Code, max(failure.RetryAfter, restOfHold*min(time.Since(began), limit)), failure.Message)
+			return kverr.Retry(failure.Code, max(failure.RetryAfter, restOfHold*min(time.Since(began), pauseBefore(limit))), failure.Message)
 		}
 		return failure
 	})
@@ -93,13 +94,15 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 	return resp, nil
 }
 
+// pauseBefore returns how long transactions may pause before a hold with this limit.
+func pauseBefore(limit time.Duration) time.Duration { return min(pauseOfHold*limit, longestHold) }
+
 // cut makes one attempt to get exact positions. The primaries hold writes for at most limit.
 func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, stream bool) (*kringv1.BackupPositions, *kverr.Error) {
 	hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
 	var refused *kverr.Error
 	if t.Settings.Level >= ring.AnyKeysLevel {
-		pause := min(pauseOfHold*limit, longestHold)
-		refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pause.Milliseconds()), Decisions: true})
+		refused = b.hold(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(pauseBefore(limit).Milliseconds()), Decisions: true})
 	}
 	if refused == nil {
 		refused = b.hold(ctx, t, hold)
@@ -120,6 +123,7 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 	all := &kringv1.BackupPositions{ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions))}
 	var mu sync.Mutex
 	var times []int64
+	own := time.Duration(wallclock.UnixNano(time.Now())).Milliseconds()
 	failure := b.onPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 		resp, err := n.GetPositions(ctx, req)
 		mu.Lock()
@@ -138,17 +142,18 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 			return nil, cmp.Or(failure, kverr.Newf(kverr.Unavailable, "partition %d does not serve: see kring status", id))
 		}
 	}
-	all.UnixMillis = momentOf(times)
+	all.UnixMillis = momentOf(own, times)
 	return all, failure
 }
 
-// momentOf returns the moment of a cut, given the times at which the nodes have ended their holds. That is the first of
-// them: until then all nodes held, and afterwards one may have acknowledged a write. A time that is further from the median
-// than any hold lasts is of a wrong clock.
-func momentOf(times []int64) int64 {
-	slices.Sort(times)
-	first, _ := slices.BinarySearch(times, times[len(times)/2]-longestHold.Milliseconds())
-	return times[first]
+// momentOf returns the moment of a cut. own is this process's time while all nodes held. The nodes' times are less exact: they
+// follow heartbeats, and are read when the holds end. So their median counts only if it shows that the own clock is wrong.
+func momentOf(own int64, nodes []int64) int64 {
+	slices.Sort(nodes)
+	if median := nodes[len(nodes)/2]; max(median-own, own-median) > longestHold.Milliseconds() {
+		return median
+	}
+	return own
 }
 
 func (b Backups) checkCluster(id string) error {
