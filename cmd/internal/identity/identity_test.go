@@ -133,6 +133,7 @@ func server(t *testing.T, s Security) string {
 	kringv1.RegisterBackupControlServiceServer(g, kringv1.UnimplementedBackupControlServiceServer{})
 	kringv1.RegisterDiagnosisServiceServer(g, kringv1.UnimplementedDiagnosisServiceServer{})
 	kringv1.RegisterCheckServiceServer(g, kringv1.UnimplementedCheckServiceServer{})
+	kringv1.RegisterUsageServiceServer(g, kringv1.UnimplementedUsageServiceServer{})
 	ended := make(chan error, 1)
 	go func() { ended <- g.Serve(l) }()
 	t.Cleanup(func() { g.Stop(); require.NoError(t, <-ended) })
