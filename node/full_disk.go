@@ -63,7 +63,7 @@ func (d diskReader) addsNothing(p ring.PartitionID, writes []entry.Entry) bool {
 	ofTrees := 0
 	for i := range writes {
 		switch w := &writes[i]; {
-		case tree.IsHead(w.Attributes.ContentType) || tree.HiddenPrefixOf(w.Key) != "":
+		case tree.IsHead(w.Attributes.ContentType) || isPage(w):
 			growth, _ := d.growth(p, w)
 			ofTrees += growth
 		case w.Op == entry.OpPut && d.grows(p, w):
@@ -83,19 +83,18 @@ func (d diskReader) frees(p ring.PartitionID, writes []entry.Entry) bool {
 	for i := range writes {
 		w := &writes[i]
 		growth, exists := d.growth(p, w)
-		isHead, isPage := tree.IsHead(w.Attributes.ContentType), tree.HiddenPrefixOf(w.Key) != ""
 		if w.Op == entry.OpPut {
 			written += len(w.Value)
 		}
 		switch {
-		case isPage:
+		case isPage(w):
 			ofPages -= growth
 		case w.Op == entry.OpPut && !exists:
 			ofKeys -= len(w.Key) + growth
 		default:
 			ofKeys -= growth
 		}
-		if isHead {
+		if tree.IsHead(w.Attributes.ContentType) {
 			ofItems += d.removedWeight(p, w)
 		}
 	}
@@ -105,15 +104,13 @@ func (d diskReader) frees(p ring.PartitionID, writes []entry.Entry) bool {
 // removedWeight returns by how many bytes the put of a head makes its tree smaller.
 func (d diskReader) removedWeight(p ring.PartitionID, put *entry.Entry) int {
 	stored, exists, err := d.store.Get(p, put.Key)
-	before, wasHead := tree.ParseHead(string(stored.Value))
-	after, isHead := tree.ParseHead(string(put.Value))
-	if err != nil || !exists || !wasHead || !isHead {
+	if err != nil || !exists {
 		return 0
 	}
-	_, had := before.Totals()
-	_, has := after.Totals()
-	return had - has
+	return tree.RemovedBytes(string(stored.Value), string(put.Value))
 }
+
+func isPage(w *entry.Entry) bool { return tree.UserKey(w.Key, nil) == nil }
 
 func (d diskReader) grows(p ring.PartitionID, put *entry.Entry) bool {
 	if slices.ContainsFunc(transientPrefixes, func(prefix []byte) bool { return bytes.HasPrefix(put.Key, prefix) }) {

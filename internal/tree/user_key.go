@@ -30,3 +30,16 @@ func PagedBytes(head string) (bytes uint64, name Name) {
 	_, weight := h.Totals()
 	return uint64(weight), h.Name
 }
+
+// RemovedBytes returns by how many bytes the items of a collection shrink from one head to the next. If a value is no valid head, the
+// result is 0.
+func RemovedBytes(head, next string) int {
+	before, wasHead := ParseHead(head)
+	after, isHead := ParseHead(next)
+	if !wasHead || !isHead {
+		return 0
+	}
+	_, had := before.Totals()
+	_, has := after.Totals()
+	return had - has
+}
