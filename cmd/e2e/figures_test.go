@@ -56,6 +56,7 @@ func TestFigures(t *testing.T) {
 		{"Redis", figureRedis},
 		{"Queues", figureQueues},
 		{"Security", figureSecurity},
+		{"ScaleOut", figureScaleOut},
 		{"BackupLive", figureBackupLive},
 		{"BackupFaults", figureBackupFaults},
 		{"BackupTargets", figureBackupTargets},
