@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"container/heap"
 	"context"
 	"errors"
 	"fmt"
@@ -58,6 +57,7 @@ const (
 	scanAllBytes = 8 << 20 // of keys and small values that all partitions hold in memory
 	// scanLooksEvery is the number of keys between two looks at ScanRange.Done.
 	scanLooksEvery = 1024
+	scanArenaBytes = 16 << 10
 )
 
 func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error) {
@@ -137,13 +137,14 @@ func (v *view) valueOf(f *found) ([]byte, error) {
 	return cloneBytes(f.Value.Value), nil
 }
 
-// scan merges the keys of many partitions. It is a heap of those partitions that have a key left, ordered by that key.
+// scan merges the keys of many partitions.
 type scan struct {
 	ScanRange
 	view         *view
 	iter         *pebble.Iterator
-	chunk, share int // keys and bytes that are read of a partition at a time
-	sources      []*scanSource
+	chunk, share int        // keys and bytes that are read of a partition at a time
+	heads        []scanHead // a heap of the partitions that have a key left, ordered by that key
+	arena        []byte
 
 	visited  int    // keys
 	wasted   int    // steps over tombstones and overwritten values
@@ -159,19 +160,35 @@ type scanSource struct {
 	done   bool
 }
 
-func (s *scan) Len() int      { return len(s.sources) }
-func (s *scan) Swap(i, j int) { s.sources[i], s.sources[j] = s.sources[j], s.sources[i] }
-func (s *scan) Push(x any)    { s.sources = append(s.sources, x.(*scanSource)) }
-func (s *scan) Less(i, j int) bool {
-	a, b := s.sources[i], s.sources[j]
-	order := bytes.Compare(a.keys[a.at].Key, b.keys[b.at].Key)
-	return order < 0 != s.Reverse
+// scanHead is a source in the heap. It repeats the next key, so that a comparison need not read the source.
+type scanHead struct {
+	key []byte
+	src *scanSource
 }
 
-func (s *scan) Pop() any {
-	last := s.sources[len(s.sources)-1]
-	s.sources = s.sources[:len(s.sources)-1]
-	return last
+// sink restores the order of the heap below i.
+func (s *scan) sink(i int) {
+	h := s.heads
+	before := func(a, b int) bool { return bytes.Compare(h[a].key, h[b].key) < 0 != s.Reverse }
+	for child := 2*i + 1; child < len(h); i, child = child, 2*child+1 {
+		if child+1 < len(h) && before(child+1, child) {
+			child++
+		}
+		if !before(child, i) {
+			return
+		}
+		h[i], h[child] = h[child], h[i]
+	}
+}
+
+// concat joins a and b in memory that many keys share.
+func (s *scan) concat(a, b []byte) []byte {
+	if n := len(a) + len(b); n > cap(s.arena)-len(s.arena) {
+		s.arena = make([]byte, 0, max(n, scanArenaBytes))
+	}
+	from := len(s.arena)
+	s.arena = append(append(s.arena, a...), b...)
+	return slices.Clip(s.arena[from:])
 }
 
 func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
@@ -180,10 +197,13 @@ func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 		return out, dataError(err)
 	}
 	defer func() { err = firstError(err, dataError(s.iter.Close())) }()
-	for _, prefix := range prefixes {
-		src := &scanSource{prefix: prefix, rest: span{slices.Concat(prefix, s.From), prefixEnd(prefix)}}
+	sources, read := make([]scanSource, len(prefixes)), 0
+	s.heads = make([]scanHead, 0, len(prefixes))
+	for i, prefix := range prefixes {
+		src := &sources[i]
+		*src = scanSource{prefix: prefix, rest: span{s.concat(prefix, s.From), prefixEnd(prefix)}}
 		if s.To != nil {
-			src.rest.to = slices.Concat(prefix, s.To)
+			src.rest.to = s.concat(prefix, s.To)
 		}
 		if s.Count {
 			if err := s.each(src, func() (bool, error) { out.Count++; return true, nil }); err != nil {
@@ -195,17 +215,15 @@ func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 			return out, err
 		}
 		if len(src.keys) > 0 {
-			s.sources = append(s.sources, src)
+			s.heads, read = append(s.heads, scanHead{src.keys[0].Key, src}), read+len(src.keys)
 		}
 	}
-	heap.Init(s)
-	read := 0
-	for _, src := range s.sources {
-		read += len(src.keys)
+	for i := len(s.heads) / 2; i >= 0; i-- {
+		s.sink(i)
 	}
 	out.Keys = make([]ScannedKey, 0, min(read, s.Keys))
-	for size := 0; len(s.sources) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0); {
-		src := s.sources[0]
+	for size := 0; len(s.heads) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0); {
+		src := s.heads[0].src
 		k := src.keys[src.at]
 		if err := s.complete(src, &k); err != nil {
 			return out, err
@@ -216,7 +234,7 @@ func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 			return out, err
 		}
 	}
-	out.More = len(s.sources) > 0
+	out.More = len(s.heads) > 0
 	return out, nil
 }
 
@@ -228,15 +246,16 @@ func (s *scan) advance(src *scanSource) error {
 			return err
 		}
 	}
-	if src.at == len(src.keys) {
-		heap.Pop(s)
-		return nil
+	if last := len(s.heads) - 1; src.at == len(src.keys) {
+		s.heads[0], s.heads = s.heads[last], s.heads[:last]
+	} else {
+		s.heads[0].key = src.keys[src.at].Key
 	}
-	heap.Fix(s, 0)
+	s.sink(0)
 	return nil
 }
 
-// each calls visit with the iterator at the next keys of src, until visit returns false. src then continues with that key.
+// each calls visit with the iterator at the next keys of src, until visit returns false. src then continues after that key.
 //
 // The iterator has the bounds of the range. Without them, Pebble would step over all tombstones up to the next live key, also over
 // those of other prefixes and partitions.
@@ -271,10 +290,10 @@ func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
 		if more, err := visit(); err != nil || !more {
 			src.done = false
 			if s.Reverse {
-				src.rest.to = successor(s.iter.Key())
+				src.rest.to = s.concat(s.iter.Key(), nil)
 				read.from = src.rest.to
 			} else {
-				src.rest.from = bytes.Clone(s.iter.Key())
+				src.rest.from = s.concat(s.iter.Key(), []byte{0})
 				read.to = src.rest.from
 			}
 			return err
@@ -306,9 +325,6 @@ func (s *scan) fill(src *scanSource) error {
 	src.keys, src.at = src.keys[:0], 0
 	size := 0
 	return s.each(src, func() (bool, error) {
-		if len(src.keys) >= s.chunk || size >= s.share && len(src.keys) > 0 {
-			return false, nil
-		}
 		b, err := s.iter.ValueAndErr()
 		if err != nil {
 			return false, dataError(err)
@@ -317,7 +333,7 @@ func (s *scan) fill(src *scanSource) error {
 		if err := f.decode(s.iter.Key(), b); err != nil {
 			return false, err
 		}
-		k := ScannedKey{Key: bytes.Clone(s.iter.Key()[len(src.prefix):]), Value: f.Value, Size: f.length}
+		k := ScannedKey{Key: s.concat(s.iter.Key()[len(src.prefix):], nil), Value: f.Value, Size: f.length}
 		k.Value.Value = nil
 		if s.Values && k.Size <= scanLargest {
 			if k.Value.Value, err = s.view.valueOf(&f); err != nil {
@@ -329,7 +345,7 @@ func (s *scan) fill(src *scanSource) error {
 			src.keys = make([]ScannedKey, 0, s.chunk)
 		}
 		src.keys = append(src.keys, k)
-		return true, nil
+		return len(src.keys) < s.chunk && size < s.share, nil
 	})
 }
 
