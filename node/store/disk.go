@@ -105,6 +105,7 @@ type disk struct {
 	snapshots  map[*diskSnapshot]struct{} // open ones
 	installs   map[*diskInstall]struct{}  // neither finished nor aborted
 	retainMore bool
+	loaded     bool // the user has read the entries that Recovered reports, so a flush may trim them
 
 	snapshotCount uint64 // opened so far
 }

@@ -14,8 +14,8 @@ import (
 // flusher starts the flushes of a store. A flush has these steps:
 //
 //  0. If a few waiting entries make the log too large, they are repeated at its end (relocate.go).
-//  1. The log is needed from the first entry on that is not applied, of any partition. Older segments can be dropped
-//     if retention allows it.
+//  1. The log is needed from the first entry on that is not applied, of any partition. Until the user has loaded the
+//     recovered entries, it is needed from the first of them on. Older segments can be dropped if retention allows it.
 //  2. An M record is made of every partition that has changed. An L record names the first segment to keep.
 //  3. The log is synced up to its present end, so that no M record is ahead of the log.
 //  4. The staged data is flushed to Pebble (staged.go). M and L records follow, with the deletion of old generations.
@@ -160,7 +160,8 @@ func (d *disk) markDirty(p ring.PartitionID) {
 	}
 }
 
-// flush does all steps of a flush (see flusher) if something has changed, and in any case if always is set.
+// flush does all steps of a flush (see flusher) if something has changed or the log can be trimmed. If always is
+// set, it does them in any case.
 func (d *disk) flush(always bool) error {
 	d.flusher.flushing.Lock()
 	defer d.flusher.flushing.Unlock()
@@ -224,10 +225,10 @@ func (d *disk) awaitApplies() {
 func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (*segment, uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.dirty) == 0 && len(d.left) == 0 && !always {
+	keep := d.log.firstKept(d.neededFrom(), d.retention())
+	if len(d.dirty) == 0 && len(d.left) == 0 && keep == d.log.firstRecent() && !always {
 		return nil, 0, nil
 	}
-	keep := d.log.firstKept(d.neededFrom(), d.retention())
 	d.trimTo(keep.first)
 	for _, id := range d.dirty {
 		key := appendMetaKey(nil, id)
@@ -247,12 +248,17 @@ func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (*segment, uint64,
 // neededFrom returns the address from which the log is still needed after this flush. mu must be held.
 func (d *disk) neededFrom() uint64 {
 	from := d.log.tail()
+	loading := !d.loaded && !d.closing.Load()
 	for _, p := range d.partitions {
 		if p == nil {
 			continue
 		}
-		if p.applied < p.run.last() {
-			from = min(from, p.run.at(p.applied+1).address())
+		first := p.applied + 1
+		if loading {
+			first = p.run.trim + 1
+		}
+		if p.run.holds(first) {
+			from = min(from, p.run.at(first).address())
 		}
 	}
 	// On a full disk, snapshots do not keep the log. Otherwise the store could run out of space and stop. They do not keep

@@ -45,7 +45,7 @@ func (d *disk) Recovered() []entry.Recovered { return d.recovered }
 func (d *disk) Start(onSynced func(Position, error)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.onSynced = onSynced
+	d.onSynced, d.loaded = onSynced, true
 }
 
 func (d *disk) Append(records []entry.Record) Position {
@@ -57,6 +57,7 @@ func (d *disk) Append(records []entry.Record) Position {
 func (d *disk) enqueue(records []entry.Record) Position {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.loaded = true
 	d.log.mu.Lock()
 	defer d.log.mu.Unlock()
 	position := d.log.appended + Position(len(records))

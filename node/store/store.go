@@ -121,9 +121,12 @@ type Store interface {
 	// RaiseTablesAbove stores version if it is higher than the stored one. It is durable on return.
 	RaiseTablesAbove(version uint64) error
 	// Recovered returns what New found of each partition, in partition order. Partitions without any record are absent.
+	// The entries that it reports stay readable until the caller has loaded them, even on a full disk. The caller says so
+	// with Start, or with its first Append.
 	Recovered() []entry.Recovered
 
-	// Start sets the callback that reports syncs. Call it at most once, before the first Append.
+	// Start sets the callback that reports syncs. Call it at most once, before the first Append. From then on, the
+	// store may trim the entries that Recovered has reported.
 	//
 	// onSynced(position, nil) means that every record up to position is durable. Positions rise. onSynced(0, err) means
 	// that the store has stopped permanently. It comes at most once and is the last call. One goroutine of the store
