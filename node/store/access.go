@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	iofs "io/fs"
 )
 
 // The access file is text (text.go). It holds the list of tokens that the coordinators sent last, in an encoding of the
@@ -29,7 +29,7 @@ type AccessKeeper interface {
 func (d *disk) Access() (list []byte, err error) {
 	name := d.options.FS.PathJoin(d.dir, accessFile)
 	f, err := d.options.FS.Open(name)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -133,7 +134,7 @@ func (d *disk) sweepPartition(b *pebble.Batch, id ring.PartitionID, before uint6
 	}
 	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: floor})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	for valid := iter.First(); valid && err == nil; valid = iter.Next() {
 		if limit == 0 {
@@ -143,7 +144,7 @@ func (d *disk) sweepPartition(b *pebble.Batch, id ring.PartitionID, before uint6
 		limit--
 		err = d.sweepAnswer(b, id, generation, iter.Key())
 	}
-	if err := firstError(err, dataError(iter.Error()), dataError(iter.Close())); err != nil {
+	if err := firstError(err, diskio.DataError(iter.Error()), diskio.DataError(iter.Close())); err != nil {
 		return err
 	}
 	d.answerFloors.set(id, floor)
@@ -190,9 +191,9 @@ func (d *disk) sweepAnswer(b *pebble.Batch, id ring.PartitionID, generation uint
 	millis, key := binary.BigEndian.Uint64(index[dataKeyPrefixBytes:]), index[dataKeyPrefixBytes+8:]
 	a, ok, err := d.answer(id, key)
 	if err == nil && ok && a.Millis == millis {
-		err = dataError(b.Delete(appendAnswerKey(nil, id, generation, key), nil))
+		err = diskio.DataError(b.Delete(appendAnswerKey(nil, id, generation, key), nil))
 	}
-	return firstError(err, dataError(b.Delete(index, nil)))
+	return firstError(err, diskio.DataError(b.Delete(index, nil)))
 }
 
 func (d *disk) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, bool, error) {
@@ -211,13 +212,13 @@ func (d *disk) answer(p ring.PartitionID, idempotencyKey []byte) (a Answer, ok b
 		return Answer{}, false, nil
 	}
 	if err != nil {
-		return Answer{}, false, d.distrust(dataError(err))
+		return Answer{}, false, d.distrust(diskio.DataError(err))
 	}
 	if err = decodeAnswer(key, b, &a); err == nil {
 		a.Hash = cloneBytes(a.Hash)
 	}
-	if err = firstError(err, dataError(closer.Close())); err != nil {
-		return Answer{}, false, d.distrust(fmt.Errorf("partition %d: %w; %s", p, err, corruptAdvice))
+	if err = firstError(err, diskio.DataError(closer.Close())); err != nil {
+		return Answer{}, false, d.distrust(fmt.Errorf("partition %d: %w; %s", p, err, diskio.Advice))
 	}
 	return a, true, nil
 }

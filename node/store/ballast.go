@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 // A store cannot be opened on a disk with no free space at all: a start must write a little before it can delete. So
@@ -80,7 +82,7 @@ func (b *ballast) keep(free uint64, more int64) {
 }
 
 func (b *ballast) write(more int64) error {
-	f, err := b.fs.Create(b.name(), categoryLog)
+	f, err := b.fs.Create(b.name(), wal.Category)
 	if err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ type pauser struct {
 }
 
 func (c *collector) newPauser(ctx context.Context) *pauser {
-	return &pauser{space: c.space, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), c.log.failure()) }}
+	return &pauser{space: c.space, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), c.log.Err()) }}
 }
 
 const mostMadeUp = 50 * time.Millisecond

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -67,7 +68,7 @@ func (d *disk) Tables() (numbers []uint64, err error) {
 	defer d.open.RUnlock()
 	levels, err := d.db.SSTables()
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
 	for _, tables := range levels {
 		for i := range tables {
@@ -81,8 +82,8 @@ func (d *disk) Tables() (numbers []uint64, err error) {
 func (d *disk) CheckTable(number uint64, pace func(bytes int) error) error {
 	c := tableCheck{disk: d, number: number, pace: pace}
 	failure := c.validate()
-	if !unreadable(failure) {
-		return dataError(failure)
+	if !diskio.Unreadable(failure) {
+		return diskio.DataError(failure)
 	}
 	if err := d.enter(); err != nil {
 		return err

@@ -9,6 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 // collector frees the space of separated values that were overwritten or deleted. Writes do not look for the values
@@ -24,7 +27,7 @@ import (
 // A round follows a flush or a new file. After it, the collector rests for many times as long as the census took.
 type collector struct {
 	store   pointerStore
-	log     valueLog
+	log     *wal.Log
 	options *Options
 	files   *valueFiles
 	sizes   *valueSizes
@@ -46,13 +49,6 @@ type pointerStore interface {
 	unmarkFiles(files []*valueFile) error
 	discardValueFile(file *valueFile) error
 	unlessConfined(err error) error
-}
-
-// valueLog is what the writers of value files need of the log.
-type valueLog interface {
-	nextNumber() uint64
-	fail(err error)
-	failure() error
 }
 
 const (
@@ -93,19 +89,19 @@ func (c *collector) close() {
 	c.done.Wait()
 }
 
-// start runs rounds until close is called or the log fails, which closes failed.
-func (c *collector) start(log valueLog, failed <-chan struct{}) {
+// start runs rounds until close is called or the log fails.
+func (c *collector) start(log *wal.Log) {
 	ctx, stop := context.WithCancel(context.Background())
 	c.log, c.stop = log, stop
 	c.wake()
 	c.done.Go(func() {
-		if err := c.loop(ctx, failed); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
-			log.fail(err)
+		if err := c.loop(ctx); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
+			log.Fail(err)
 		}
 	})
 }
 
-func (c *collector) loop(ctx context.Context, failed <-chan struct{}) error {
+func (c *collector) loop(ctx context.Context) error {
 	var ended time.Time
 	var worked time.Duration
 	var more bool
@@ -117,8 +113,8 @@ func (c *collector) loop(ctx context.Context, failed <-chan struct{}) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-failed:
-			return c.log.failure()
+		case <-c.log.Failed():
+			return c.log.Err()
 		case <-c.due:
 			count, _ := c.files.usage()
 			due = count > 0
@@ -181,7 +177,7 @@ func (c *collector) collect(ctx context.Context) (worked time.Duration, more boo
 		return worked, false, nil
 	}
 	err = c.rewrite(ctx, victims)
-	if isNoSpace(err) && c.log.failure() == nil {
+	if diskio.IsNoSpace(err) && c.log.Err() == nil {
 		c.options.Logger.Warn("the disk has no space to rewrite value files, so their garbage stays for now", "error", err)
 		return worked, true, nil
 	}

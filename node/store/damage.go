@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -206,7 +207,7 @@ func (e *confinedError) Error() string   { return e.text }
 func (e *confinedError) Unwrap() []error { return e.is }
 
 func confined(cause error, kinds ...error) error {
-	text := strings.ReplaceAll(cause.Error(), "; "+corruptAdvice, "")
+	text := strings.ReplaceAll(cause.Error(), "; "+diskio.Advice, "")
 	return &confinedError{text: text + "; " + repair.ErrConfined.Error(), is: append(kinds, ErrCorrupt, repair.ErrConfined)}
 }
 
@@ -221,7 +222,7 @@ func (d *disk) confine(err error) error {
 	var value *valueError
 	table, inTable := tableOf(err)
 	switch inValue := errors.As(err, &value); {
-	case !inValue && !inTable, !Damaged(Confirm(d.options.FS, dataError(err))):
+	case !inValue && !inTable, !Damaged(Confirm(d.options.FS, diskio.DataError(err))):
 		return err
 	case inTable:
 		d.damage.noteTable(table)

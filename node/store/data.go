@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -40,7 +40,7 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, space *space, fail fu
 		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
 		CompactionEnd:   scheduler.compactionEnded,
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			fail(&tableError{info.Path, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, corruptAdvice)})
+			fail(&tableError{info.Path, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, diskio.Advice)})
 		},
 	}
 	logger := pebbleLogger{log: o.Logger, fail: fail}
@@ -83,23 +83,12 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, space *space, fail fu
 	return db, full, nil
 }
 
-// openError is dataError for pebble.Open, which does not mark a table that is missing or has the wrong size as corruption.
+// openError is diskio.DataError for pebble.Open, which does not mark a table that is missing or has the wrong size as corruption.
 func openError(err error) error {
-	if isGone(err) || strings.Contains(err.Error(), "object size mismatch") {
-		return fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, corruptAdvice)
+	if diskio.IsGone(err) || strings.Contains(err.Error(), "object size mismatch") {
+		return fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, diskio.Advice)
 	}
-	return dataError(err)
-}
-
-// dataError adds context to an error from Pebble. A corruption error becomes an ErrCorrupt.
-func dataError(err error) error {
-	switch {
-	case err == nil || errors.Is(err, ErrCorrupt):
-		return err
-	case pebble.IsCorruptionError(err):
-		return fmt.Errorf("%w: data: %w; %s", ErrCorrupt, err, corruptAdvice)
-	}
-	return fmt.Errorf("store: data: %w", err)
+	return diskio.DataError(err)
 }
 
 // pebbleLogger passes Pebble's messages to the store's logger. Pebble calls Fatalf when it cannot know what its files
@@ -173,12 +162,12 @@ func (d *disk) countData(iter *pebble.Iterator, c *Copy) error {
 			value = inline
 		}
 		if err != nil {
-			return firstError(dataError(err), iter.Close())
+			return firstError(diskio.DataError(err), iter.Close())
 		}
 		sum.add(iter.Key()[dataKeyPrefixBytes:], value)
 	}
 	if err := firstError(iter.Error(), iter.Close()); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	c.Keys, c.Digest = sum.keys, sum.sum()
 	return nil

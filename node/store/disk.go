@@ -14,6 +14,8 @@ import (
 
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -26,7 +28,7 @@ import (
 //	QUARANTINED, quarantine-N/   marker of a damaged store, and files of earlier ones (quarantine.go)
 //	LOCK       locked while a process has the directory open
 //	RESERVE    disk space reserved for a start and for the collector on a full disk (ballast.go)
-//	log/       the segments of the log (log.go, segment.go, frame.go)
+//	log/       the segments of the log (package wal)
 //	data/      Pebble
 //	data/values/   large values (separate.go)
 //	data/CHECK, data/DAMAGE, data/SYNCED   progress of the check, files to repair, length of Pebble's MANIFEST
@@ -35,12 +37,12 @@ import (
 // in memory (staged.go) until a flush (flush.go) makes them durable. The flush also writes the M and L records, which
 // replace older parts of the log, and drops the segments that are no longer needed.
 //
-// Lock order: open, excisions.installs, flushing, staged.flushing, applying, mu, log.mu. staged.mu comes after applying.
+// Lock order: open, excisions.installs, flushing, staged.flushing, applying, mu. staged.mu comes after applying.
 type disk struct {
 	options Options
 	dir     string
 	lock    io.Closer
-	log     *log
+	log     *wal.Log
 	db      *pebble.DB
 	// dataOptions are the options of db, for tables that the store writes itself (tables.go).
 	dataOptions *pebble.Options
@@ -94,7 +96,7 @@ type disk struct {
 	mu         sync.Mutex
 	onSynced   func(Position, error)
 	partitions partitions
-	unindexed  []*segment         // of the past, oldest first; changed with flushing held, too
+	unindexed  []uint64           // segments of the past, oldest first; changed with flushing held, too
 	dirty      []ring.PartitionID // their M records must be written
 	isDirty    [ring.MaxPartitions / 64]uint64
 	dirtyBytes int64                      // applied since the last flush
@@ -124,7 +126,7 @@ func New(dir string, options Options) (_ Store, err error) {
 	}
 	d := newDisk(dir, options)
 	fs := d.options.FS
-	if err := makeDir(fs, dir); err != nil {
+	if err := diskio.MakeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
 	if d.lock, err = lockDir(fs, dir); err != nil {
@@ -203,7 +205,7 @@ func (d *disk) loadUnlessHeld() error {
 	case err := <-loaded:
 		return err
 	case <-d.fatal:
-		return d.log.failure()
+		return d.log.Err()
 	}
 }
 
@@ -225,9 +227,11 @@ func (d *disk) load() error {
 			return err
 		}
 	}
-	d.log = newLog(d.options.FS, d.logDir(), d.options.SegmentBytes, id.Store)
-	d.log.onFail, d.log.onFile = d.onFail, d.space.ask
-	d.log.hasValues, d.log.onValues = d.files.has, d.keepValues
+	d.log = wal.New(wal.Config{
+		FS: d.options.FS, Dir: d.logDir(), SegmentBytes: d.options.SegmentBytes, Store: id.Store, KeepPast: d.options.HistoryBytes > 0,
+		OnSynced: d.reportSynced, OnFail: d.onFail, OnFile: d.space.ask, OnDamage: d.damage.signal,
+		HasValues: d.files.has, OnValues: d.keepValues,
+	})
 	if err := d.openPebble(id.Boot == 0); err != nil {
 		return err
 	}
@@ -310,7 +314,7 @@ func (d *disk) prepareDirectory(id Identity, found bool) (Identity, error) {
 			return Identity{}, fmt.Errorf("store: %w", err) // its content is unknown
 		} else if len(names) > 0 {
 			return Identity{}, fmt.Errorf("%w: %s is missing but %s is not empty; %s", ErrCorrupt,
-				fs.PathJoin(d.dir, identityFile), sub, corruptAdvice)
+				fs.PathJoin(d.dir, identityFile), sub, diskio.Advice)
 		}
 	}
 	if !found {
@@ -324,15 +328,15 @@ func (d *disk) prepareDirectory(id Identity, found bool) (Identity, error) {
 			return Identity{}, fmt.Errorf("store: %w", err)
 		}
 	}
-	return id, syncDir(fs, d.dir)
+	return id, diskio.SyncDir(fs, d.dir)
 }
 
 // create begins an empty log and writes the L record for it.
 func (d *disk) create() error {
-	if err := d.log.begin(); err != nil {
+	if err := d.log.OpenSegment(); err != nil {
 		return err
 	}
-	return d.putLogMeta(logMeta{first: d.log.segments[0].number, synced: d.log.head()})
+	return d.putLogMeta(logMeta{first: d.log.FirstRecent().Number, synced: d.log.Head()})
 }
 
 func (d *disk) publishGeneration(id ring.PartitionID, p *partition) {
@@ -349,23 +353,22 @@ func (d *disk) generation(id ring.PartitionID) uint32 {
 }
 
 func (d *disk) start() {
-	d.log.onSynced = d.reportSynced
-	d.log.start()
+	d.log.Start()
 	d.flusher.done.Add(1)
 	go d.flushLoop()
-	d.reclaimer.start(d.log.failed)
+	d.reclaimer.start(d.log.Failed())
 	d.reclaimDeleted()
-	d.collector.start(d.log, d.log.failed)
-	d.sweeper.start(d.db, &d.space, d.options, d.log.fail)
+	d.collector.start(d.log)
+	d.sweeper.start(d.db, &d.space, d.options, d.log.Fail)
 	d.pruner.start()
 }
 
-func (d *disk) reportSynced(position Position, err error) {
+func (d *disk) reportSynced(position uint64, err error) {
 	d.mu.Lock()
 	onSynced := d.onSynced
 	d.mu.Unlock()
 	if onSynced != nil {
-		onSynced(position, err)
+		onSynced(Position(position), err)
 	}
 }
 
@@ -388,10 +391,10 @@ func (d *disk) failData(err error) {
 	}
 	held := errors.As(err, new(fatalError)) && !d.held.Swap(true)
 	if !d.releasing.Load() {
-		d.log.fail(dataError(err))
+		d.log.Fail(diskio.DataError(err))
 	}
 	if held {
-		d.fatalErr = dataError(err)
+		d.fatalErr = diskio.DataError(err)
 		close(d.fatal)
 	}
 }
@@ -402,8 +405,8 @@ func (d *disk) distrust(err error) error {
 	if err = d.confine(err); err == nil || isConfined(err) || errors.Is(err, ErrClosed) || d.salvaging {
 		return err
 	}
-	d.log.fail(err)
-	return &stoppedError{cause: err}
+	d.log.Fail(err)
+	return &diskio.StoppedError{Cause: err}
 }
 
 // Close syncs the log, flushes and stops. Calls after the first return nil at once.
@@ -411,9 +414,9 @@ func (d *disk) Close() (err error) {
 	if d.closing.Swap(true) {
 		return nil
 	}
-	if d.log.failure() == nil {
+	if d.log.Err() == nil {
 		defer func() {
-			if failure := new(stoppedError); errors.As(d.log.failure(), &failure) {
+			if failure := new(diskio.StoppedError); errors.As(d.log.Err(), &failure) {
 				err = errors.Join(failure, err)
 			}
 		}()
@@ -442,7 +445,7 @@ func (d *disk) release() error {
 	d.closing.Store(true)
 	d.releasing.Store(true)
 	if d.log != nil {
-		if err = d.log.close(); errors.Is(err, ErrClosed) {
+		if err = d.log.Close(); errors.Is(err, ErrClosed) {
 			err = nil // the failure was reported when it happened
 		}
 	}
@@ -454,7 +457,7 @@ func (d *disk) release() error {
 		go func() { closed <- d.db.Close() }()
 		select {
 		case closeErr := <-closed:
-			err = errors.Join(err, dataError(closeErr))
+			err = errors.Join(err, diskio.DataError(closeErr))
 		case <-d.fatal: // Pebble waits for a compaction that never ends
 			return errors.Join(err, d.fatalErr)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -144,7 +145,7 @@ func (n *diskInstall) addRecord(record []byte) error {
 	copy(op.Value, record)
 	resum(op.Key, op.Value)
 	if err := op.Finish(); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if n.items.Len() < installTableBytes {
 		return nil
@@ -166,7 +167,7 @@ func (n *diskInstall) addIndex(item *Item, millis uint64) error {
 		n.index = n.disk.db.NewBatch()
 	}
 	if err := n.index.Set(n.key, nil, nil); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if n.index.Len() < n.batchBytes() {
 		return nil
@@ -185,10 +186,10 @@ func (n *diskInstall) toTables() error {
 	for reader := b.Reader(); ; {
 		_, key, value, ok, err := reader.Next()
 		if err != nil || !ok {
-			return firstError(dataError(err), dataError(b.Close()))
+			return firstError(diskio.DataError(err), diskio.DataError(b.Close()))
 		}
 		if err := n.tables.add(key, value); err != nil {
-			return firstError(err, dataError(b.Close()))
+			return firstError(err, diskio.DataError(b.Close()))
 		}
 	}
 }
@@ -203,7 +204,7 @@ func (n *diskInstall) commit(batch **pebble.Batch) error {
 		return nil
 	}
 	n.unflushed += int64(b.Len())
-	if err := firstError(dataError(b.Commit(pebble.NoSync)), dataError(b.Close())); err != nil {
+	if err := firstError(diskio.DataError(b.Commit(pebble.NoSync)), diskio.DataError(b.Close())); err != nil {
 		return err
 	}
 	if n.unflushed < n.disk.options.MemTableBytes/2 {
@@ -310,7 +311,7 @@ func (n *diskInstall) release() error {
 	}
 	for _, batch := range []**pebble.Batch{&n.items, &n.index} {
 		if *batch != nil {
-			err, *batch = firstError(err, dataError((*batch).Close())), nil
+			err, *batch = firstError(err, diskio.DataError((*batch).Close())), nil
 		}
 	}
 	if n.tables != nil {

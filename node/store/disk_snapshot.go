@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -55,11 +57,11 @@ func (d *disk) beginSnapshot(id ring.PartitionID) (*diskSnapshot, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := &diskSnapshot{disk: d, partition: id, generation: firstGeneration, pin: d.log.tail(), db: d.newView()}
+	s := &diskSnapshot{disk: d, partition: id, generation: firstGeneration, pin: d.log.Tail(), db: d.newView()}
 	if p := d.partitions.get(id); p != nil {
 		s.generation, s.seq, s.epoch, s.hybrid = p.generation, p.applied, p.run.epochOf(p.applied), p.hybrid
 		if p.run.holds(s.seq + 1) {
-			s.pin = p.run.at(s.seq + 1).address()
+			s.pin = p.run.at(s.seq + 1).Address()
 		}
 	}
 	d.snapshotCount++
@@ -103,7 +105,7 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 	prefix := appendPrefix(nil, itemSpaces[s.space], s.partition, s.generation)
 	iter, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
-		return dst, false, dataError(err)
+		return dst, false, diskio.DataError(err)
 	}
 	var valid bool
 	if s.from == nil {
@@ -114,7 +116,7 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 	for first := true; valid; valid = iter.Next() {
 		value, err := iter.ValueAndErr()
 		if err != nil {
-			return dst, false, firstError(dataError(err), iter.Close())
+			return dst, false, firstError(diskio.DataError(err), iter.Close())
 		}
 		var f found
 		if isSeparated(value) {
@@ -125,7 +127,7 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 		maxBytes -= len(iter.Key()) + len(value) + f.length
 		if maxBytes < 0 && !first {
 			s.from = bytes.Clone(iter.Key())
-			return dst, false, dataError(iter.Close())
+			return dst, false, diskio.DataError(iter.Close())
 		}
 		item, err := s.disk.toItem(iter.Key(), value, f.at)
 		if err != nil {
@@ -133,7 +135,7 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 		}
 		dst, first = append(dst, item), false
 	}
-	return dst, true, firstError(dataError(iter.Error()), dataError(iter.Close()))
+	return dst, true, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }
 
 func (s *diskSnapshot) Close() error {
@@ -148,7 +150,7 @@ func (s *diskSnapshot) release() error {
 	if s.db == nil {
 		return nil
 	}
-	err := dataError(s.db.Close())
+	err := diskio.DataError(s.db.Close())
 	s.db = nil
 	s.disk.mu.Lock()
 	delete(s.disk.snapshots, s)
@@ -190,7 +192,7 @@ func (d *disk) size(id ring.PartitionID, generation uint32) (uint64, error) {
 	for _, space := range generationSpaces {
 		prefix := appendPrefix(nil, space, id, generation)
 		n, err := d.db.EstimateDiskUsage(prefix, prefixEnd(prefix))
-		if err := d.unlessConfined(dataError(err)); err != nil {
+		if err := d.unlessConfined(diskio.DataError(err)); err != nil {
 			return 0, err
 		}
 		all += n
@@ -205,9 +207,9 @@ func (d *disk) RetainMore(on bool) {
 }
 
 // retention returns how long the log is kept at present. mu must be held.
-func (d *disk) retention() retention {
+func (d *disk) retention() wal.Retention {
 	if d.retainMore && !d.space.full.Load() {
-		return retention{age: math.MaxInt64, bytes: d.options.RetainMoreBytes}
+		return wal.Retention{Age: math.MaxInt64, Bytes: d.options.RetainMoreBytes}
 	}
-	return retention{age: d.options.RetainFor, bytes: d.options.RetainBytes}
+	return wal.Retention{Age: d.options.RetainFor, Bytes: d.options.RetainBytes}
 }

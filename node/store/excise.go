@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // excisions lets a repair replace a range of Pebble's keys in all levels, without reading the old tables. Pebble calls
@@ -44,7 +46,7 @@ func (x *excisions) replace(db *pebble.DB, s span, tables []string) (err error) 
 	} else {
 		_, err = db.IngestAndExcise(context.Background(), tables, nil, nil, keys)
 	}
-	return dataError(err)
+	return diskio.DataError(err)
 }
 
 var errViewOutdated = confined(errors.New("store: a repair has replaced a table during the read"))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -71,7 +72,7 @@ func (d *disk) indexExpiries(b *pebble.Batch, id ring.PartitionID, p *stagedPart
 	slices.SortFunc(records, bytes.Compare) // each search in the memtable continues from the previous key
 	for _, record := range records {
 		if err := b.Set(record, nil, nil); err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 	}
 	if len(records) > 0 && bytes.Compare(records[0], x.floor) < 0 {
@@ -132,9 +133,9 @@ func (d *disk) scanExpiries(id ring.PartitionID, x *expiryIndex, before uint64, 
 	end := prefixEnd(x.floor[:dataKeyPrefixBytes])
 	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: x.floor, UpperBound: end})
 	if err != nil {
-		return nil, 0, dataError(err)
+		return nil, 0, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	if x.latest == math.MaxUint64 {
 		if err := x.findLatest(iter); err != nil {
 			return nil, 0, err
@@ -165,7 +166,7 @@ func (d *disk) scanExpiries(id ring.PartitionID, x *expiryIndex, before uint64, 
 		}
 		found = append(found, bytes.Clone(iter.Key()))
 	}
-	return found, next, dataError(iter.Error())
+	return found, next, diskio.DataError(iter.Error())
 }
 
 // findLatest reads the time of the last record.
@@ -174,7 +175,7 @@ func (x *expiryIndex) findLatest(iter *pebble.Iterator) error {
 		if iter.Error() == nil {
 			x.latest = 0
 		}
-		return dataError(iter.Error())
+		return diskio.DataError(iter.Error())
 	}
 	if err := checkExpiry(iter.Key()); err != nil {
 		return err
@@ -203,7 +204,7 @@ func (d *disk) dropStale(x *expiryIndex, stale [][]byte) error {
 	b := d.db.NewBatch()
 	for _, record := range stale {
 		if err := b.Delete(record, nil); err != nil {
-			return firstError(dataError(err), b.Close())
+			return firstError(diskio.DataError(err), b.Close())
 		}
 	}
 	x.records = max(x.records-len(stale), 0)

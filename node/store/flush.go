@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -70,7 +72,7 @@ func (d *disk) flushLoop() {
 	var tidying <-chan time.Time // nil: the timer is not armed
 	for {
 		if tidying == nil {
-			if after := d.log.tidyAfter(d.options.RetainFor, d.options.HistoryFor); after > 0 {
+			if after := d.log.TidyAfter(d.options.RetainFor, d.options.HistoryFor); after > 0 {
 				tidying = time.After(after)
 			}
 		}
@@ -78,7 +80,7 @@ func (d *disk) flushLoop() {
 		case <-tidying:
 			tidying = nil
 			if err := d.tidy(); err != nil {
-				d.log.fail(err)
+				d.log.Fail(err)
 				return
 			}
 			d.askSpace()
@@ -90,7 +92,7 @@ func (d *disk) flushLoop() {
 			continue
 		case <-d.flusher.stop:
 			return
-		case <-d.log.failed:
+		case <-d.log.Failed():
 			return
 		case <-d.flusher.dirty:
 			if at := time.Now().Add(d.flushAfter()); due.IsZero() || at.Before(due) {
@@ -104,7 +106,7 @@ func (d *disk) flushLoop() {
 		timer.Stop()
 		due, tidying = time.Time{}, nil
 		if err := d.flush(false); err != nil {
-			d.log.fail(err)
+			d.log.Fail(err)
 			return
 		}
 		d.askSpace()
@@ -165,7 +167,7 @@ func (d *disk) markDirty(p ring.PartitionID) {
 func (d *disk) flush(always bool) error {
 	d.flusher.flushing.Lock()
 	defer d.flusher.flushing.Unlock()
-	if err := d.log.failure(); err != nil {
+	if err := d.log.Err(); err != nil {
 		return err
 	}
 	if err := d.relocateWaiting(false); err != nil {
@@ -176,19 +178,19 @@ func (d *disk) flush(always bool) error {
 	if err != nil {
 		return firstError(err, batch.Close())
 	}
-	if keep == nil {
+	if keep.Number == 0 {
 		return firstError(batch.Close(), d.dropPast()) // the disk may have become full
 	}
-	if err := d.log.waitDurable(tail); err != nil {
+	if err := d.log.WaitDurable(tail); err != nil {
 		return firstError(err, batch.Close())
 	}
 	d.awaitApplies()
 	if err := d.flushStaged(false); err != nil {
 		return firstError(err, batch.Close())
 	}
-	meta := logMeta{first: keep.number, synced: d.log.head()}
+	meta := logMeta{first: keep.Number, synced: d.log.Head()}
 	if err := batch.Set(logMetaKey, meta.encode(), nil); err != nil {
-		return firstError(dataError(err), batch.Close())
+		return firstError(diskio.DataError(err), batch.Close())
 	}
 	if d.separating.Load() {
 		if err := d.sizes.save(batch); err != nil {
@@ -196,10 +198,10 @@ func (d *disk) flush(always bool) error {
 		}
 	}
 	if err := batch.Commit(pebble.NoSync); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if err := batch.Close(); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if err := d.flushData(); err != nil {
 		return err
@@ -209,7 +211,7 @@ func (d *disk) flush(always bool) error {
 	d.collector.wake()
 	d.sweeper.wake()
 	d.pruner.wake()
-	d.log.beginRecent(keep)
+	d.log.BeginRecent(keep)
 	return d.dropPast()
 }
 
@@ -220,34 +222,34 @@ func (d *disk) awaitApplies() {
 	d.applying.Unlock() //nolint:gocritic,staticcheck // the lock is a barrier
 }
 
-// prepareFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also
+// prepareFlush does steps 1 and 2. It returns the first segment to keep; zero: there is nothing to flush. It also
 // returns the address below which the log must be durable before batch is.
-func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (*segment, uint64, error) {
+func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (keep wal.Boundary, tail uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	keep := d.log.firstKept(d.neededFrom(), d.retention())
-	if len(d.dirty) == 0 && len(d.left) == 0 && keep == d.log.firstRecent() && !always {
-		return nil, 0, nil
+	keep = d.log.FirstKept(d.neededFrom(), d.retention())
+	if len(d.dirty) == 0 && len(d.left) == 0 && keep == d.log.FirstRecent() && !always {
+		return wal.Boundary{}, 0, nil
 	}
-	d.trimTo(keep.first)
+	d.trimTo(keep.Address)
 	for _, id := range d.dirty {
 		key := appendMetaKey(nil, id)
 		if err := batch.Set(key, appendMeta(nil, key, d.partitions[id]), nil); err != nil {
-			return nil, 0, dataError(err)
+			return keep, 0, diskio.DataError(err)
 		}
 	}
 	if err := d.dropLeft(batch); err != nil {
-		return nil, 0, err
+		return keep, 0, err
 	}
 	d.dirty = d.dirty[:0]
 	clear(d.isDirty[:])
 	d.dirtyBytes, d.flushBytes = 0, halfToWhole(d.options.FlushBytes)
-	return keep, d.log.tail(), nil
+	return keep, d.log.Tail(), nil
 }
 
 // neededFrom returns the address from which the log is still needed after this flush. mu must be held.
 func (d *disk) neededFrom() uint64 {
-	from := d.log.tail()
+	from := d.log.Tail()
 	loading := !d.loaded && !d.closing.Load()
 	for _, p := range d.partitions {
 		if p == nil {
@@ -258,12 +260,12 @@ func (d *disk) neededFrom() uint64 {
 			first = p.run.trim + 1
 		}
 		if p.run.holds(first) {
-			from = min(from, p.run.at(first).address())
+			from = min(from, p.run.at(first).Address())
 		}
 	}
 	// On a full disk, snapshots do not keep the log. Otherwise the store could run out of space and stop. They do not keep
 	// a damaged log either, because the next start would fail on it.
-	if !d.space.full.Load() && !d.log.hasDamage() {
+	if !d.space.full.Load() && d.log.Damaged() == 0 {
 		for s := range d.snapshots {
 			from = min(from, s.pin)
 		}
@@ -274,10 +276,10 @@ func (d *disk) neededFrom() uint64 {
 // trimTo moves the entries below address to the past. All of them are applied. mu must be held.
 func (d *disk) trimTo(address uint64) {
 	for id, p := range d.partitions {
-		if p == nil || len(p.run.items) == 0 || p.run.items[0].address() >= address {
+		if p == nil || len(p.run.items) == 0 || p.run.items[0].Address() >= address {
 			continue
 		}
-		n := sort.Search(len(p.run.items), func(i int) bool { return p.run.items[i].address() >= address })
+		n := sort.Search(len(p.run.items), func(i int) bool { return p.run.items[i].Address() >= address })
 		p.run.past = append(p.run.past, p.run.items[:n]...)
 		p.run.trimTo(p.run.trim + uint64(n))
 		d.markDirty(ring.PartitionID(id))
@@ -289,27 +291,20 @@ func (d *disk) trimTo(address uint64) {
 func (d *disk) flushData() error {
 	flushed, err := d.db.AsyncFlush()
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	select {
 	case <-flushed:
 		return nil
-	case <-d.log.failed:
-		return d.log.failure()
+	case <-d.log.Failed():
+		return d.log.Err()
 	}
 }
 
 // putLogMeta writes the L record. It is durable on return.
 func (d *disk) putLogMeta(m logMeta) error {
 	if err := d.db.Set(logMetaKey, m.encode(), pebble.NoSync); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	return d.flushData()
-}
-
-// tail returns the address of the next byte.
-func (l *log) tail() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.end
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -60,7 +62,7 @@ func dropGeneration(w pebble.Writer, p ring.PartitionID, generation uint32) erro
 	for _, space := range generationSpaces {
 		prefix := appendPrefix(nil, space, p, generation)
 		if err := w.DeleteRange(prefix, prefixEnd(prefix), pebble.NoSync); err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 	}
 	return nil
@@ -88,18 +90,18 @@ func (d *disk) sweepGenerations() error {
 	if b.Empty() {
 		return b.Close()
 	}
-	return firstError(dataError(b.Commit(pebble.NoSync)), b.Close())
+	return firstError(diskio.DataError(b.Commit(pebble.NoSync)), b.Close())
 }
 
 func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: []byte{space}, UpperBound: []byte{space + 1}})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	for valid := iter.First(); valid; {
 		prefix := bytes.Clone(iter.Key())
 		if len(prefix) < dataKeyPrefixBytes {
-			return firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, corruptAdvice))
+			return firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.Advice))
 		}
 		prefix = prefix[:dataKeyPrefixBytes]
 		id, generation := ring.PartitionID(binary.BigEndian.Uint32(prefix[1:])), binary.BigEndian.Uint32(prefix[5:])
@@ -110,13 +112,13 @@ func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 		}
 		if generation != current {
 			if err := b.DeleteRange(prefix, end, nil); err != nil {
-				return firstError(dataError(err), iter.Close())
+				return firstError(diskio.DataError(err), iter.Close())
 			}
 			d.deleted = append(d.deleted, void{partition: id, from: generation, to: generation + 1})
 		}
 		valid = iter.SeekGE(end)
 	}
-	return firstError(dataError(iter.Error()), dataError(iter.Close()))
+	return firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }
 
 // sweepUnread is sweepSpace for a key space with a damaged table. It deletes everything between the current generations.
@@ -128,15 +130,15 @@ func (d *disk) sweepUnread(b *pebble.Batch, space byte) error {
 		}
 		current := appendPrefix(nil, space, ring.PartitionID(id), p.generation)
 		if err := b.DeleteRange(from, current, nil); err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		from = prefixEnd(current)
 	}
-	return dataError(b.DeleteRange(from, []byte{space + 1}, nil))
+	return diskio.DataError(b.DeleteRange(from, []byte{space + 1}, nil))
 }
 
 // mustFollow is record with additional rules for new records. An old log need not follow them.
-func mustFollow(p *partition, r *entry.Record, item location) error {
+func mustFollow(p *partition, r *entry.Record, item wal.Location) error {
 	switch r.Kind {
 	case entry.RecordFlip:
 		if err := p.mayFlip(r.Generation); err != nil {

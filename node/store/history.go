@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -48,7 +49,7 @@ func (d *disk) History(id ring.PartitionID, after, limit uint64, maxBytes int) (
 	if len(readings) == 0 {
 		return nil, err
 	}
-	out, err := d.log.load(readings)
+	out, err := d.log.Load(readings)
 	if err != nil {
 		return nil, d.distrustApplied(err)
 	}
@@ -58,7 +59,7 @@ func (d *disk) History(id ring.PartitionID, after, limit uint64, maxBytes int) (
 // historyAtOnce bounds the entries of one call of History, because writes wait while they are looked up.
 const historyAtOnce = 512
 
-func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int) ([]reading, error) {
+func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int) ([]wal.Reading, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := d.partitions.get(id)
@@ -70,10 +71,10 @@ func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int
 	if !ok && (after > held.Last || len(d.unindexed) == 0) {
 		return nil, fmt.Errorf("%w: partition %d: entries after %d, held are %d to %d", ErrTrimmed, id, after, held.Trim+1, held.Last)
 	}
-	var locations []location
+	var locations []wal.Location
 	for seq := after + 1; seq <= min(through, limit, after+historyAtOnce); seq++ {
 		at := p.run.find(seq)
-		maxBytes -= int(at.bytes)
+		maxBytes -= at.Bytes()
 		if maxBytes < 0 && len(locations) > 0 {
 			break
 		}
@@ -82,14 +83,14 @@ func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int
 	if len(locations) == 0 {
 		return nil, nil
 	}
-	return d.log.pin(locations), nil
+	return d.log.Pin(locations), nil
 }
 
 // beforePast returns the newest entry that is neither in the run nor in its past.
 func (r *run) beforePast() uint64 { return r.trim - uint64(len(r.past)) }
 
 // find returns the location of seq, which must be in the run or in its past.
-func (r *run) find(seq uint64) location {
+func (r *run) find(seq uint64) wal.Location {
 	if seq > r.trim {
 		return *r.at(seq)
 	}
@@ -101,88 +102,31 @@ func (r *run) find(seq uint64) location {
 //
 // The L record that has made the segments the past must be durable. flushing must be held.
 func (d *disk) dropPast() error {
-	keep := retention{age: d.options.HistoryFor, bytes: d.options.HistoryBytes}
+	keep := wal.Retention{Age: d.options.HistoryFor, Bytes: d.options.HistoryBytes}
 	if free := d.space.free.Load(); d.space.full.Load() || free > 0 && d.space.scarce() {
-		keep.bytes = 0
+		keep.Bytes = 0
 	} else if free > 0 {
 		if usage, err := d.options.FS.GetDiskUsage(d.logDir()); err == nil { // the log may have a disk of its own
 			free = min(free, usage.AvailBytes)
 		}
-		keep.bytes = min(keep.bytes, (int64(free)+d.log.size())/historyDiskShare)
+		keep.Bytes = min(keep.Bytes, (int64(free)+d.log.Size())/historyDiskShare)
 	}
-	first := d.log.firstKeptPast(keep)
+	first := d.log.FirstKeptPast(keep)
 	d.mu.Lock()
-	d.unindexed = slices.DeleteFunc(d.unindexed, func(s *segment) bool { return s.number < first.number })
+	d.unindexed = slices.DeleteFunc(d.unindexed, func(number uint64) bool { return number < first.Number })
 	for _, p := range d.partitions {
 		if p == nil {
 			continue
 		}
 		past := p.run.past
-		n := sort.Search(len(past), func(i int) bool { return past[i].address() >= first.first })
+		n := sort.Search(len(past), func(i int) bool { return past[i].Address() >= first.Address })
 		p.run.past = past[n:]
 		if 2*n > len(past) {
-			p.run.past = append([]location(nil), past[n:]...) // frees the memory of the dropped part
+			p.run.past = append([]wal.Location(nil), past[n:]...) // frees the memory of the dropped part
 		}
 	}
 	d.mu.Unlock()
-	return d.log.drop(first)
-}
-
-// size returns the bytes of all segments.
-func (l *log) size() int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.bytes
-}
-
-// recent returns the segments of the recent part and their size. mu must be held.
-func (l *log) recent() (segments []*segment, bytes int64) {
-	segments, bytes = l.segments, l.bytes
-	for segments[0].number < l.recentFrom {
-		segments, bytes = segments[1:], bytes-segments[0].size
-	}
-	return segments, bytes
-}
-
-// beginRecent makes the segments before first the past.
-func (l *log) beginRecent(first *segment) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.recentFrom = first.number
-}
-
-// firstKeptPast returns the first segment to keep.
-func (l *log) firstKeptPast(keep retention) *segment {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	segments, bytes := l.segments, l.bytes
-	for segments[0].number < l.recentFrom && (l.isDamaged(segments[0]) || bytes > keep.bytes || time.Since(segments[0].sealed) >= keep.age) {
-		segments, bytes = segments[1:], bytes-segments[0].size
-	}
-	return segments[0]
-}
-
-// adoptPast puts the segments that lead up to first without a gap in front of the log, and returns the other files. It
-// reads nothing. older is in the order of the segments' numbers.
-func (l *log) adoptPast(first link, older []link) (others []*segment) {
-	var past []*segment
-	for _, s := range slices.Backward(older) {
-		if !l.keepsPast || s.segment.number != first.previous {
-			others = append(others, s.segment)
-			continue
-		}
-		s.segment.length, first = first.previousEnd, s
-		past = append(past, s.segment)
-	}
-	slices.Reverse(past)
-	for _, seg := range past {
-		seg.first = l.end
-		l.end += uint64(seg.length - startFrameBytes)
-		seg.end = l.end
-		l.bytes += seg.size
-	}
-	l.segments = append(past, l.segments...)
-	return others
+	return d.log.Drop(first)
 }
 
 // indexPast indexes the newest segment of the past that is not indexed yet. It reports whether there are more. If a
@@ -194,10 +138,16 @@ func (d *disk) indexPast() (more bool) {
 	if left < 0 {
 		return false
 	}
-	found, err := d.log.entriesIn(d.unindexed[left])
+	found := make(map[ring.PartitionID][]logged) // in the order of the log
+	err := d.log.ReplayPast(d.unindexed[left], func(r *entry.Record, at wal.Location) error {
+		if jump := r.Kind == entry.RecordJump; jump || r.Kind == entry.RecordEntry || r.Kind == wal.RecordMoved {
+			found[r.Partition] = append(found[r.Partition], logged{r.Seq, jump, r.Generation, at})
+		}
+		return nil
+	})
 	if err != nil {
-		d.options.Logger.Warn("an old log file cannot be read, so the history is shorter", "file", d.unindexed[left].name, "error", err)
-		left = 0
+		d.options.Logger.Warn("an old log file cannot be read, so the history is shorter", "file", d.files.logName(d.unindexed[left]), "error", err)
+		left, found = 0, nil
 	}
 	for id, entries := range found {
 		d.extendPast(id, entries)
@@ -213,33 +163,7 @@ type logged struct {
 	seq        uint64
 	jump       bool
 	generation uint32
-	at         location
-}
-
-// entriesIn returns the entries and jumps of a sealed segment, for each partition in the order of the log.
-func (l *log) entriesIn(seg *segment) (map[ring.PartitionID][]logged, error) {
-	file := make([]byte, seg.length)
-	if _, err := seg.file.ReadAt(file, 0); err != nil {
-		return nil, err
-	}
-	found := make(map[ring.PartitionID][]logged)
-	note := func(r *entry.Record, at location) error {
-		if jump := r.Kind == entry.RecordJump; jump || r.Kind == entry.RecordEntry || r.Kind == recordMoved {
-			found[r.Partition] = append(found[r.Partition], logged{r.Seq, jump, r.Generation, at})
-		}
-		return nil
-	}
-	for offset := int64(startFrameBytes); offset < seg.length; {
-		h, body, ok := openFrame(file, offset, seg.number, l.salt)
-		if !ok || h.kind != frameBatch {
-			return nil, fmt.Errorf("broken frame at offset %d", offset)
-		}
-		if err := l.replayFrame(seg, offset, h, body, note); err != nil {
-			return nil, err
-		}
-		offset += frameHeaderBytes + int64(len(body))
-	}
-	return found, nil
+	at         wal.Location
 }
 
 // extendPast puts entries in front of a partition's past, as far as they continue it. If a truncation has replaced an
@@ -252,7 +176,7 @@ func (d *disk) extendPast(id ring.PartitionID, entries []logged) {
 	if p == nil {
 		return
 	}
-	var older []location
+	var older []wal.Location
 	next := p.run.beforePast()
 	for _, e := range slices.Backward(entries) {
 		switch {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -44,7 +45,7 @@ func readIdentity(files vfs.FS, dir string) (id Identity, found bool, err error)
 		return Identity{}, false, err
 	}
 	if id, err = decodeIdentity(b); err != nil {
-		return Identity{}, false, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, files.PathJoin(dir, identityFile), err, corruptAdvice)
+		return Identity{}, false, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, files.PathJoin(dir, identityFile), err, diskio.Advice)
 	}
 	return id, true, nil
 }

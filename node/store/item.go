@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -32,7 +33,7 @@ func appendRecordKey(dst []byte, p ring.PartitionID, generation uint32, itemKey 
 // pointer to lostFile, and the receiver tries the repair, too. Older releases would refuse such an item.
 func (d *disk) toItem(dataKey, value []byte, at pointer) (item Item, err error) {
 	if err := checkRecord(dataKey, value); err != nil {
-		return Item{}, fmt.Errorf("%w; %s", err, corruptAdvice)
+		return Item{}, fmt.Errorf("%w; %s", err, diskio.Advice)
 	}
 	item.Key = appendItemKey(make([]byte, 0, len(dataKey)), dataKey)
 	if !at.separated() {

@@ -6,6 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -45,7 +47,7 @@ func (p *partition) mayJump() error {
 type jumped struct {
 	partition  ring.PartitionID
 	generation uint32
-	locations  []location
+	locations  []wal.Location
 }
 
 // replayJump replays a jump. If the last flush was before the jump, the data may lack entries that are no longer in the
@@ -59,7 +61,7 @@ func (rp *replayer) replayJump(p *partition, r *entry.Record) error {
 	if rp.orphans[r.Partition] > last || applied > last {
 		return fmt.Errorf("jump from %d, but there were entries to %d", last, max(applied, rp.orphans[r.Partition]))
 	}
-	locations := append([]location(nil), p.run.items[applied-p.run.trim:]...)
+	locations := append([]wal.Location(nil), p.run.items[applied-p.run.trim:]...)
 	if err := p.jump(r); err != nil {
 		return err
 	}
@@ -76,7 +78,7 @@ func (d *disk) reapply(list []jumped) error {
 		if p.generation != j.generation {
 			continue // a later snapshot has replaced this data
 		}
-		encoded, err := d.log.load(d.log.pin(j.locations))
+		encoded, err := d.log.Load(d.log.Pin(j.locations))
 		if err != nil {
 			return err
 		}
@@ -95,13 +97,13 @@ func (d *disk) reapplyOne(p *partition, id ring.PartitionID, encoded [][]byte) e
 	for _, bytes := range encoded {
 		var e entry.Entry
 		if err := entry.Decode(bytes, &e); err != nil {
-			return firstError(fmt.Errorf("%w: entry of partition %d before a jump: %w; %s", ErrCorrupt, id, err, corruptAdvice), b.Close())
+			return firstError(fmt.Errorf("%w: entry of partition %d before a jump: %w; %s", ErrCorrupt, id, err, diskio.Advice), b.Close())
 		}
 		if err := addIndexes(b, id, p.generation, &e, 0, scratch); err != nil {
-			return firstError(dataError(err), b.Close())
+			return firstError(diskio.DataError(err), b.Close())
 		}
 		d.staged.put(id, p.generation, &e, origin{})
 		p.hybrid = max(p.hybrid, e.HybridTime)
 	}
-	return firstError(dataError(b.Commit(pebble.NoSync)), b.Close())
+	return firstError(diskio.DataError(b.Commit(pebble.NoSync)), b.Close())
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -82,20 +83,20 @@ func (d *disk) read(dataKey []byte, wantValue bool, f *found) error {
 		return nil
 	}
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if err = f.decode(dataKey, record); err == nil && !f.at.separated() && (wantValue || f.length <= maxCachedValue) {
 		f.Value.Value = cloneBytes(f.Value.Value)
 	} else {
 		f.Value.Value = nil
 	}
-	return firstError(err, dataError(closer.Close()))
+	return firstError(err, diskio.DataError(closer.Close()))
 }
 
 // decode decodes a record. The value aliases it.
 func (f *found) decode(dataKey, record []byte) (err error) {
 	if f.at, err = decodeRecord(dataKey, record, &f.Value); err != nil {
-		return fmt.Errorf("%w; %s", err, corruptAdvice)
+		return fmt.Errorf("%w; %s", err, diskio.Advice)
 	}
 	f.exists, f.length = true, len(f.Value.Value)+int(f.at.length)
 	return nil

@@ -16,6 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // Pebble's MANIFEST lists its tables. Pebble takes a damaged record for the end of that file, and deletes the tables that
@@ -109,8 +111,8 @@ func (m *manifest) mend() (rewritten string, err error) {
 		return "", nil
 	}
 	name := m.fs.PathJoin(m.dir, f.name)
-	found, err := readPrefix(m.fs, name, int64(len(f.content)))
-	if err != nil && !unreadable(err) {
+	found, err := diskio.ReadPrefix(m.fs, name, int64(len(f.content)))
+	if err != nil && !diskio.Unreadable(err) {
 		return "", fmt.Errorf("store: %w", err)
 	}
 	if err == nil && bytes.Equal(found, f.content) {
@@ -141,19 +143,19 @@ func (f *manifestFile) replace(name string) error {
 	}
 	old := f.File
 	f.File = file
-	return errors.Join(syncDir(fs, f.of.dir), old.Close())
+	return errors.Join(diskio.SyncDir(fs, f.of.dir), old.Close())
 }
 
 // verify returns ErrCorrupt unless Pebble will find all that it has synced. The directory must have held data before.
 func (m *manifest) verify() error {
 	names, err := m.fs.List(m.dir)
-	if err != nil && !isGone(err) {
+	if err != nil && !diskio.IsGone(err) {
 		return fmt.Errorf("store: %w", err)
 	}
 	for _, marker := range []string{"marker.manifest.", "marker.format-version."} {
 		// Without its marker, Pebble would create an empty database, and delete all tables.
 		if !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, marker) }) {
-			return fmt.Errorf("%w: %s* is missing; %s", ErrCorrupt, m.fs.PathJoin(m.dir, marker), corruptAdvice)
+			return fmt.Errorf("%w: %s* is missing; %s", ErrCorrupt, m.fs.PathJoin(m.dir, marker), diskio.Advice)
 		}
 	}
 	name, err := atomicfs.ReadMarker(m.fs, m.dir, "manifest")
@@ -166,14 +168,14 @@ func (m *manifest) verify() error {
 	}
 	path := m.fs.PathJoin(m.dir, name)
 	content, err := readFile(m.fs, path)
-	if isGone(err) {
-		return fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, path, corruptAdvice)
+	if diskio.IsGone(err) {
+		return fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, path, diskio.Advice)
 	}
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
 	if valid := validRecords(content); valid == 0 || valid < synced || hasRecordAfter(content, valid) {
-		return corruptLog(path, int64(valid), "the list of tables ends or is broken here, and was synced further")
+		return diskio.CorruptAt(path, int64(valid), "the list of tables ends or is broken here, and was synced further")
 	}
 	return nil
 }
@@ -191,7 +193,7 @@ func (m *manifest) loadSynced(name string) (int, error) {
 	if err := m.fs.Remove(m.fs.PathJoin(m.dir, syncedFile)); err != nil {
 		return 0, fmt.Errorf("store: %w", err)
 	}
-	return 0, syncDir(m.fs, m.dir)
+	return 0, diskio.SyncDir(m.fs, m.dir)
 }
 
 func readFile(fs vfs.FS, name string) ([]byte, error) {
@@ -243,7 +245,7 @@ func removeOptions(fs vfs.FS, dir string) error {
 			err = fs.Remove(fs.PathJoin(dir, name))
 		}
 	}
-	if err != nil && !isGone(err) {
+	if err != nil && !diskio.IsGone(err) {
 		return fmt.Errorf("store: %w", err)
 	}
 	return nil

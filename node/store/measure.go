@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -49,9 +50,9 @@ func (m *measurement) add(prefix []byte) (err error) {
 	end := prefixEnd(prefix)
 	iter, err := m.excisions.newIter(m.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: end})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var bytes uint64
 	limit := m.work + m.maxWork
 	for valid := iter.First(); valid; valid = iter.Next() {
@@ -65,7 +66,7 @@ func (m *measurement) add(prefix []byte) (err error) {
 		}
 		record, err := iter.ValueAndErr()
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		length := len(iter.Key()) - len(prefix) + len(record)
 		bytes, m.work = bytes+uint64(length), m.work+length+recordWork
@@ -78,7 +79,7 @@ func (m *measurement) add(prefix []byte) (err error) {
 		}
 	}
 	m.bytes += bytes
-	return dataError(iter.Error())
+	return diskio.DataError(iter.Error())
 }
 
 // restFactor returns the size of the tables from next to end, as a multiple of those from begin to next. It returns 0 if
@@ -86,8 +87,8 @@ func (m *measurement) add(prefix []byte) (err error) {
 func (m *measurement) restFactor(begin, next, end []byte) (float64, error) {
 	read, err := m.db.EstimateDiskUsage(begin, next)
 	if err != nil || read == 0 {
-		return 0, dataError(err)
+		return 0, diskio.DataError(err)
 	}
 	rest, err := m.db.EstimateDiskUsage(next, end)
-	return float64(rest) / float64(read), dataError(err)
+	return float64(rest) / float64(read), diskio.DataError(err)
 }

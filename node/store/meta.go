@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -49,13 +51,13 @@ func decodeMeta(key, b []byte) (ring.PartitionID, *partition, error) {
 		header = metaHeaderWithoutTime
 	}
 	if len(key) != 5 || len(b) < header+crcBytes || (b[0] != formatMeta && b[0] != formatMetaWithoutTime) {
-		return 0, nil, fmt.Errorf("%w: record %x of a partition is malformed; %s", ErrCorrupt, key, corruptAdvice)
+		return 0, nil, fmt.Errorf("%w: record %x of a partition is malformed; %s", ErrCorrupt, key, diskio.Advice)
 	}
 	le := binary.LittleEndian
 	body := b[:len(b)-crcBytes]
 	id := ring.PartitionID(binary.BigEndian.Uint32(key[1:]))
 	if valueChecksum(key, body) != le.Uint32(b[len(body):]) || id >= ring.MaxPartitions {
-		return 0, nil, fmt.Errorf("%w: record %x of a partition fails its checksum; %s", ErrCorrupt, key, corruptAdvice)
+		return 0, nil, fmt.Errorf("%w: record %x of a partition fails its checksum; %s", ErrCorrupt, key, diskio.Advice)
 	}
 	p := newPartition()
 	p.generation = le.Uint32(b[1:])
@@ -76,15 +78,15 @@ var logMetaKey = []byte{spaceLog}
 // logMeta is the content of the L record.
 type logMeta struct {
 	first  uint64 // number of the first segment that is needed
-	synced syncPoint
+	synced wal.SyncPoint
 }
 
 func (m logMeta) encode() []byte {
 	le := binary.LittleEndian
 	b := append(make([]byte, 0, logMetaBytes), formatLogMeta)
 	b = le.AppendUint64(b, m.first)
-	b = le.AppendUint64(b, m.synced.segment)
-	b = le.AppendUint64(b, uint64(m.synced.offset))
+	b = le.AppendUint64(b, m.synced.Segment)
+	b = le.AppendUint64(b, uint64(m.synced.Offset))
 	return le.AppendUint32(b, valueChecksum(logMetaKey, b))
 }
 
@@ -92,10 +94,10 @@ func (m logMeta) encode() []byte {
 func readLogMeta(db *pebble.DB) (logMeta, error) {
 	b, closer, err := db.Get(logMetaKey)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return logMeta{}, fmt.Errorf("%w: the record of the log is missing from the data; %s", ErrCorrupt, corruptAdvice)
+		return logMeta{}, fmt.Errorf("%w: the record of the log is missing from the data; %s", ErrCorrupt, diskio.Advice)
 	}
 	if err != nil {
-		return logMeta{}, dataError(err)
+		return logMeta{}, diskio.DataError(err)
 	}
 	le := binary.LittleEndian
 	var m logMeta
@@ -103,13 +105,13 @@ func readLogMeta(db *pebble.DB) (logMeta, error) {
 		valueChecksum(logMetaKey, b[:len(b)-crcBytes]) == le.Uint32(b[len(b)-crcBytes:])
 	if ok {
 		m.first = le.Uint64(b[1:])
-		m.synced = syncPoint{segment: le.Uint64(b[9:]), offset: int64(le.Uint64(b[17:]))}
+		m.synced = wal.SyncPoint{Segment: le.Uint64(b[9:]), Offset: int64(le.Uint64(b[17:]))}
 	}
 	if err := closer.Close(); err != nil {
-		return logMeta{}, dataError(err)
+		return logMeta{}, diskio.DataError(err)
 	}
 	if !ok {
-		return logMeta{}, fmt.Errorf("%w: the record of the log in the data fails its checksum; %s", ErrCorrupt, corruptAdvice)
+		return logMeta{}, fmt.Errorf("%w: the record of the log in the data fails its checksum; %s", ErrCorrupt, diskio.Advice)
 	}
 	return m, nil
 }
@@ -118,7 +120,7 @@ func readLogMeta(db *pebble.DB) (logMeta, error) {
 func readMeta(db *pebble.DB) (ps partitions, err error) {
 	iter, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceMeta}, UpperBound: []byte{spaceMeta + 1}})
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
 	for valid := iter.First(); valid; valid = iter.Next() {
 		value, err := iter.ValueAndErr()
@@ -131,9 +133,9 @@ func readMeta(db *pebble.DB) (ps partitions, err error) {
 				continue
 			}
 		}
-		return nil, firstError(dataError(err), iter.Close())
+		return nil, firstError(diskio.DataError(err), iter.Close())
 	}
-	return ps, firstError(dataError(iter.Error()), dataError(iter.Close()))
+	return ps, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }
 
 func firstError(errs ...error) error {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -38,7 +39,7 @@ func (p *partition) generationOf(r *entry.Record) uint32 {
 
 // record updates p for record r. It returns an error if r cannot follow the records before it. For a new record, that
 // is a bug in the caller. During replay, it is corruption.
-func (p *partition) record(r *entry.Record, item location) error {
+func (p *partition) record(r *entry.Record, item wal.Location) error {
 	switch r.Kind {
 	case entry.RecordEntry:
 		return p.appendEntry(r, item)
@@ -80,7 +81,7 @@ func (p *partition) mayFlip(generation uint32) error {
 	return nil
 }
 
-func (p *partition) appendEntry(r *entry.Record, item location) error {
+func (p *partition) appendEntry(r *entry.Record, item wal.Location) error {
 	if g := p.generationOf(r); g != p.generation {
 		return fmt.Errorf("entry %d of generation %d at generation %d", r.Seq, g, p.generation)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -34,7 +35,7 @@ func (r *repairer) ReadRange(want repair.Range) (page repair.Page, err error) {
 	if err != nil {
 		return page, err
 	}
-	defer func() { err = firstError(view.check(err), dataError(view.Close())) }()
+	defer func() { err = firstError(view.check(err), diskio.DataError(view.Close())) }()
 	if position.Unsettled {
 		return page, errUnsettled
 	}
@@ -54,9 +55,9 @@ func (r *repairer) ReadRange(want repair.Range) (page repair.Page, err error) {
 func (r *repairer) fillPage(view *view, s span, page *repair.Page) (err error) {
 	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	for valid, size := iter.First(), 0; valid; valid = iter.Next() {
 		if size >= pageBytes {
 			page.Next = appendItemKey(nil, iter.Key())
@@ -68,7 +69,7 @@ func (r *repairer) fillPage(view *view, s span, page *repair.Page) (err error) {
 			err = f.decode(iter.Key(), record)
 		}
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		item, err := r.disk.toItem(iter.Key(), record, f.at)
 		if err != nil {
@@ -76,7 +77,7 @@ func (r *repairer) fillPage(view *view, s span, page *repair.Page) (err error) {
 		}
 		page.Items, size = append(page.Items, repair.Item(item)), size+len(item.Key)+len(item.Value)
 	}
-	return dataError(iter.Error())
+	return diskio.DataError(iter.Error())
 }
 
 // patch has all records of a range of one piece, as of one position in the partition's log.
@@ -152,7 +153,7 @@ func (p *patch) advance(d *disk) error {
 		if len(readings) == 0 {
 			return firstError(err, fmt.Errorf("the log of partition %d does not lead from entry %d to %d", p.partition, p.applied, applied))
 		}
-		encoded, err := d.log.load(readings)
+		encoded, err := d.log.Load(readings)
 		if err != nil {
 			return d.distrustApplied(err)
 		}

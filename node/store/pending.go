@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -88,18 +89,18 @@ func (d *disk) readPending(p ring.PartitionID) (entries []*entry.Entry, err erro
 	prefix := appendPrefix(nil, spacePending, p, d.generation(p))
 	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
 	for valid := iter.First(); valid; valid = iter.Next() {
 		value, err := iter.ValueAndErr()
 		if err != nil {
-			return nil, firstError(dataError(err), iter.Close())
+			return nil, firstError(diskio.DataError(err), iter.Close())
 		}
 		e, err := decodePending(iter.Key(), bytes.Clone(value))
 		if err != nil {
-			return nil, firstError(fmt.Errorf("%w; %s", err, corruptAdvice), iter.Close())
+			return nil, firstError(fmt.Errorf("%w; %s", err, diskio.Advice), iter.Close())
 		}
 		entries = append(entries, e)
 	}
-	return entries, firstError(dataError(iter.Error()), dataError(iter.Close()))
+	return entries, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }

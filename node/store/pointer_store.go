@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // This file has what the collector and repairs may do to the pointers in Pebble.
@@ -17,9 +19,9 @@ const pointersAtOnce = 4096
 func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at pointer)) (next []byte, err error) {
 	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceData + 1}})
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var v Value
 	for valid, read := iter.First(), 0; valid; valid, read = iter.Next(), read+1 {
 		if read == pointersAtOnce {
@@ -27,7 +29,7 @@ func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at p
 		}
 		record, err := iter.ValueAndErr()
 		if err != nil {
-			return nil, dataError(err)
+			return nil, diskio.DataError(err)
 		}
 		if !isSeparated(record) {
 			continue
@@ -38,7 +40,7 @@ func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at p
 		}
 		visit(iter.Key(), record, at)
 	}
-	return nil, dataError(iter.Error())
+	return nil, diskio.DataError(iter.Error())
 }
 
 // swapPointers replaces the records that have not changed since they were read. Its locks keep out the two others that
@@ -48,7 +50,7 @@ func (d *disk) swapPointers(swaps []swap, files []uint64) error {
 	defer d.flusher.flushing.Unlock()
 	d.staged.flushing.Lock()
 	defer d.staged.flushing.Unlock()
-	if err := d.log.failure(); err != nil {
+	if err := d.log.Err(); err != nil {
 		return err
 	}
 	b := d.db.NewBatch()
@@ -68,14 +70,14 @@ func (d *disk) swapPointer(b *pebble.Batch, s *swap) error {
 		return nil
 	}
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	unchanged := bytes.Equal(present, s.record)
 	if err := closer.Close(); err != nil || !unchanged {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	d.sizes.correct(placeOf(s.dataKey), int64(s.to.stored)-int64(s.from.stored))
-	return dataError(b.Set(s.dataKey, appendPointer(headOf(s.record), 0, s.dataKey, s.to), nil))
+	return diskio.DataError(b.Set(s.dataKey, appendPointer(headOf(s.record), 0, s.dataKey, s.to), nil))
 }
 
 // unmarkFiles deletes the V records of files. On return, that is durable, and so is whatever has replaced their pointers.
@@ -83,7 +85,7 @@ func (d *disk) unmarkFiles(files []*valueFile) error {
 	b := d.db.NewBatch()
 	for _, file := range files {
 		if err := b.Delete(fileKey(file.number), pebble.NoSync); err != nil {
-			return firstError(dataError(err), b.Close())
+			return firstError(diskio.DataError(err), b.Close())
 		}
 	}
 	if err := d.commitStaged(b); err != nil {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 const probeBytes = 4 << 10
@@ -36,5 +38,5 @@ func (b *ballast) open() (vfs.File, error) {
 	if _, err := b.fs.Stat(b.name()); err != nil {
 		return nil, nil // a store works without a reserve
 	}
-	return b.fs.OpenReadWrite(b.name(), categoryLog)
+	return b.fs.OpenReadWrite(b.name(), wal.Category)
 }

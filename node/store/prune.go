@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -144,9 +145,9 @@ func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err err
 	defer func() { err = d.distrust(err) }()
 	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:dataKeyPrefixBytes])})
 	if err != nil {
-		return nil, nil, dataError(err)
+		return nil, nil, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	for valid, size := iter.First(), 0; valid; valid = iter.Next() {
 		record := bytes.Clone(iter.Key())
 		if err := checkExpiry(record); err != nil {
@@ -157,7 +158,7 @@ func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err err
 		}
 		records, size = append(records, record), size+len(record)+entryOverhead
 	}
-	return records, nil, dataError(iter.Error())
+	return records, nil, diskio.DataError(iter.Error())
 }
 
 // pruneRecords deletes those X records that no value in Pebble needs, and returns their number. The records are sorted by the
@@ -188,9 +189,9 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 func (d *disk) findStale(prefix []byte, records [][]byte) (stale [][]byte, err error) {
 	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var f found
 	for i, record := range records {
 		e := decodeExpiry(record)
@@ -203,11 +204,11 @@ func (d *disk) findStale(prefix []byte, records [][]byte) (stale [][]byte, err e
 					err = f.decode(key, value)
 				}
 				if err != nil {
-					return nil, dataError(err)
+					return nil, diskio.DataError(err)
 				}
 			}
 			if err := iter.Error(); err != nil {
-				return nil, dataError(err)
+				return nil, diskio.DataError(err)
 			}
 		}
 		if f.Attributes.ExpiresMillis != e.Millis {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -155,7 +156,7 @@ func refuseQuarantined(o Options, dir string) error {
 		if found && id.Store == q.old.Store {
 			o.Logger.Warn("the data directory was marked as damaged for an error that proves no damage: the mark is removed",
 				"directory", dir, "since", q.at, "reason", q.reason)
-			return errors.Join(o.FS.Remove(o.FS.PathJoin(dir, quarantineFile)), syncDir(o.FS, dir))
+			return errors.Join(o.FS.Remove(o.FS.PathJoin(dir, quarantineFile)), diskio.SyncDir(o.FS, dir))
 		}
 	}
 	return fmt.Errorf("%w: %s, since %s: %s", ErrQuarantined, dir, q.at, q.reason)

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -93,7 +94,7 @@ func (b *rebuild) finish() error {
 func (b *rebuild) settle(pieces []piece) error {
 	d := b.disk
 	// The generations before the flips so far get no pieces. So these flips must survive a crash.
-	if err := d.log.waitDurable(d.log.tail()); err != nil {
+	if err := d.log.WaitDurable(d.log.Tail()); err != nil {
 		return err
 	}
 	for _, p := range pieces {
@@ -205,7 +206,7 @@ func (b *rebuild) writeIndex(p piece) error {
 		keys = append(keys, bytes.Clone(key))
 		return nil
 	})
-	if unreadable(err) {
+	if diskio.Unreadable(err) {
 		keys, err = b.deriveIndex(p)
 	}
 	if err != nil {
@@ -270,9 +271,9 @@ func (b *rebuild) visitLocal(s span, f func(key, record []byte) error) (err erro
 	}
 	iter, err := b.disk.db.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	for valid := iter.First(); valid; valid = iter.Next() {
 		record, err := iter.ValueAndErr()
 		if err == nil && len(record) > 0 {
@@ -282,8 +283,8 @@ func (b *rebuild) visitLocal(s span, f func(key, record []byte) error) (err erro
 			err = f(iter.Key(), record)
 		}
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 	}
-	return dataError(iter.Error())
+	return diskio.DataError(iter.Error())
 }

@@ -5,19 +5,16 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
-
-// recordMoved is a copy of an earlier entry, so that the segment with the original can be dropped. Only the store
-// itself uses this kind of record.
-const recordMoved entry.RecordKind = 128
 
 // moving describes the entries of one partition that are to be repeated.
 type moving struct {
 	partition  ring.PartitionID
 	generation uint32
 	first      uint64 // seq of the first
-	locations  []location
+	locations  []wal.Location
 	bytes      int64 // total length
 }
 
@@ -33,32 +30,32 @@ type moving struct {
 // With damaged, it repeats the waiting entries of damaged segments instead, however small the log is.
 func (d *disk) relocateWaiting(damaged bool) error {
 	d.mu.Lock()
-	below, retain := d.log.crowded(d.retention().bytes), d.retention().bytes
+	below, retain := d.log.Crowded(d.retention().Bytes), d.retention().Bytes
 	if damaged {
-		below = d.log.afterDamage()
+		below = d.log.AfterDamage()
 	}
 	held := d.waiting(below, retain, damaged)
-	var readings []reading
+	var readings []wal.Reading
 	for _, m := range held {
-		readings = append(readings, d.log.pin(m.locations)...)
+		readings = append(readings, d.log.Pin(m.locations)...)
 	}
 	d.mu.Unlock()
 	if len(held) == 0 {
 		return nil
 	}
-	payloads, err := d.log.load(readings)
+	payloads, err := d.log.Load(readings)
 	if err != nil {
 		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.log.mu.Lock()
-	defer d.log.mu.Unlock()
+	batch := d.log.Begin()
 	for _, m := range held {
-		d.repeat(m, payloads[:len(m.locations)])
+		d.repeat(batch, m, payloads[:len(m.locations)])
 		payloads = payloads[len(m.locations):]
 	}
-	d.log.signal()
+	batch.End()
+	d.log.Wake()
 	return nil
 }
 
@@ -68,13 +65,13 @@ func (d *disk) relocateWaiting(damaged bool) error {
 func (d *disk) waiting(below uint64, retain int64, urgent bool) (held []moving) {
 	all := int64(0)
 	for id, p := range d.partitions {
-		if p == nil || p.applied == p.run.last() || p.run.at(p.applied+1).address() >= below {
+		if p == nil || p.applied == p.run.last() || p.run.at(p.applied+1).Address() >= below {
 			continue
 		}
 		m := moving{partition: ring.PartitionID(id), generation: p.generation, first: p.applied + 1}
 		m.locations = slices.Clone(p.run.items[m.first-p.run.trim-1:])
 		for _, at := range m.locations {
-			m.bytes += int64(at.bytes)
+			m.bytes += int64(at.Bytes())
 		}
 		all += m.bytes
 		held = append(held, m)
@@ -82,8 +79,8 @@ func (d *disk) waiting(below uint64, retain int64, urgent bool) (held []moving) 
 	if len(held) == 0 {
 		return nil
 	}
-	slices.SortFunc(held, func(a, b moving) int { return cmp.Compare(a.locations[0].address(), b.locations[0].address()) })
-	if !urgent && int64(d.log.tail()-held[0].locations[0].address()) < 2*all+retain/2 {
+	slices.SortFunc(held, func(a, b moving) int { return cmp.Compare(a.locations[0].Address(), b.locations[0].Address()) })
+	if !urgent && int64(d.log.Tail()-held[0].locations[0].Address()) < 2*all+retain/2 {
 		return nil
 	}
 	budget := retain/2 - held[0].bytes
@@ -97,8 +94,8 @@ func (d *disk) waiting(below uint64, retain int64, urgent bool) (held []moving) 
 }
 
 // repeat appends the entries of m again, as far as they still wait to be applied. It does nothing if the partition's
-// log has changed since they were read. mu and log.mu must be held.
-func (d *disk) repeat(m moving, payloads [][]byte) {
+// log has changed since they were read. mu must be held.
+func (d *disk) repeat(batch wal.Batch, m moving, payloads [][]byte) {
 	p := d.partitions[m.partition]
 	if p.generation != m.generation || p.run.last() != m.first+uint64(len(m.locations))-1 {
 		// The partition has continued, and the copies would come after its newer entries.
@@ -111,26 +108,8 @@ func (d *disk) repeat(m moving, payloads [][]byte) {
 	}
 	for seq := max(m.first, p.applied+1); seq <= p.run.last(); seq++ {
 		r := entry.Record{
-			Kind: recordMoved, Partition: m.partition, Seq: seq, Epoch: p.run.epochOf(seq), Payload: payloads[seq-m.first],
+			Kind: wal.RecordMoved, Partition: m.partition, Seq: seq, Epoch: p.run.epochOf(seq), Payload: payloads[seq-m.first],
 		}
-		*p.run.at(seq) = d.log.add(&r, p.generation)
+		*p.run.at(seq) = batch.Add(&r, p.generation)
 	}
-}
-
-// crowded returns the address below which no entry should be needed, so that the log stays within bytes. It returns 0
-// if the log is small enough.
-func (l *log) crowded(bytes int64) uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if _, recent := l.recent(); recent <= bytes {
-		return 0
-	}
-	kept := int64(0)
-	for i := len(l.segments) - 1; i > 0; i-- {
-		kept += l.segments[i].size
-		if kept > bytes/2 {
-			return l.segments[i].first
-		}
-	}
-	return 0
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	iofs "io/fs"
-	"syscall"
 
 	"github.com/kringdb/kring/node/internal/repair"
 )
@@ -32,7 +30,7 @@ func (r *repairer) DamageFound() <-chan struct{} { return r.disk.damage.found }
 
 func (r *repairer) Damage() repair.Report {
 	report := r.disk.damage.summary()
-	if r.disk.log.hasDamage() {
+	if r.disk.log.Damaged() != 0 {
 		report.Pending++
 	}
 	return report
@@ -71,9 +69,4 @@ func (r *repairer) checkRoom() error {
 		return errNoRoom
 	}
 	return nil
-}
-
-// unreadable reports whether err shows that a part of a file is wrong or gone. Other errors say nothing about the file.
-func unreadable(err error) bool {
-	return errors.Is(dataError(err), ErrCorrupt) || errors.Is(err, syscall.EIO) || errors.Is(err, iofs.ErrNotExist)
 }

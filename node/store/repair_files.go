@@ -2,11 +2,10 @@ package store
 
 import (
 	"bytes"
-	"errors"
-	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -20,7 +19,7 @@ func (r *repairer) CheckFiles(pace func(bytes int) error) error {
 			r.disk.damage.noteFile(file.number)
 		}
 	}
-	return r.checkLog(pace)
+	return r.disk.log.Check(pace)
 }
 
 // checkSmallFiles compares the files that only a start reads with their content in memory, and writes wrong ones again.
@@ -62,25 +61,11 @@ func (r *repairer) noteRewritten(name string, err error) error {
 // mendText writes a file again unless it has the content. In that case, it returns the file's path.
 func mendText(fs vfs.FS, dir, name string, content []byte) (rewritten string, err error) {
 	found, _, err := readText(fs, dir, name)
-	if err != nil && !unreadable(err) {
+	if err != nil && !diskio.Unreadable(err) {
 		return "", err
 	}
 	if bytes.Equal(found, content) {
 		return "", nil
 	}
 	return fs.PathJoin(dir, name), writeText(fs, dir, name, content)
-}
-
-// readPrefix returns the first bytes of a file, or all if it is shorter.
-func readPrefix(fs vfs.FS, name string, length int64) ([]byte, error) {
-	f, err := fs.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	b := make([]byte, length)
-	n, err := f.ReadAt(b, 0)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return b[:n], errors.Join(err, f.Close())
 }

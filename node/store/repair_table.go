@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -63,7 +64,7 @@ func (r *repairer) badSpans(ctx context.Context, numbers []uint64) (map[uint64][
 			err = c.validate()
 		}
 		var spans []span
-		if unreadable(err) {
+		if diskio.Unreadable(err) {
 			spans, err = c.badSpans(parts, excised)
 		}
 		switch {
@@ -142,7 +143,7 @@ func (r *repairer) gapIn(s span) (gap span, err error) {
 	return findGap(s, func(forward bool, visit func(key []byte)) error {
 		iter, err := r.disk.db.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		first, next := iter.First, iter.Next
 		if !forward {
@@ -151,6 +152,6 @@ func (r *repairer) gapIn(s span) (gap span, err error) {
 		for valid := first(); valid; valid = next() {
 			visit(iter.Key())
 		}
-		return dataError(firstError(iter.Error(), iter.Close()))
+		return diskio.DataError(firstError(iter.Error(), iter.Close()))
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 const (
@@ -84,9 +85,7 @@ func (r *repairer) search(ctx context.Context, from repair.Source, files []uint6
 	for _, number := range files {
 		missing[number] = d.files.distrust(number)
 		// The file may still be a part of the log. A start would then fail on it.
-		if present, length := d.log.durableAfter(number - 1); present == number {
-			failure = firstError(failure, r.checkSegment(number, length))
-		}
+		failure = firstError(failure, d.log.CheckSegment(number))
 	}
 	complete, pause := true, d.collector.newPauser(ctx)
 	for next := []byte{spaceData}; next != nil; {
@@ -205,10 +204,10 @@ func (d *disk) copyOfRecord(key []byte) ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
 	record = cloneBytes(record)
-	return record, dataError(closer.Close())
+	return record, diskio.DataError(closer.Close())
 }
 
 // noteAttempt notes why a value was not repaired; nil: it needs no repair any more.

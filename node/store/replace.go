@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // Replaced describes a store that was replaced by another one.
@@ -59,7 +61,7 @@ func replace(dir string, o Options, accept Accept) (_ *Replaced, err error) {
 	if err := replaceFiles(dir, o, q, accept); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(o.FS.Remove(o.FS.PathJoin(dir, quarantineFile)), syncDir(o.FS, dir)); err != nil {
+	if err := errors.Join(o.FS.Remove(o.FS.PathJoin(dir, quarantineFile)), diskio.SyncDir(o.FS, dir)); err != nil {
 		return nil, err
 	}
 	if err := pruneQuarantined(o, dir); err != nil { // old directories only take space
@@ -110,7 +112,7 @@ func moveAside(fs vfs.FS, dir, into string) error {
 	if err := fs.MkdirAll(target, 0o755); err != nil {
 		return err
 	}
-	if err := syncDir(fs, dir); err != nil {
+	if err := diskio.SyncDir(fs, dir); err != nil {
 		return err
 	}
 	for _, name := range []string{identityFile, startsFile, settingsFile, restoredFile, "log", "data"} {
@@ -120,7 +122,7 @@ func moveAside(fs vfs.FS, dir, into string) error {
 		}
 	}
 	// Sync the new place first and then the old one. So no file is lost, whatever the file system does.
-	return errors.Join(syncDir(fs, target), syncDir(fs, dir))
+	return errors.Join(diskio.SyncDir(fs, target), diskio.SyncDir(fs, dir))
 }
 
 // pruneQuarantined deletes the quarantine directories except for the oldest and the newest.

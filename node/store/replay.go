@@ -2,8 +2,11 @@ package store
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -39,17 +42,11 @@ func (d *disk) replay() error {
 		}
 	}
 	r := replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
-	d.log.keepsPast = d.options.HistoryBytes > 0
-	if err := d.log.replay(meta.first, meta.synced, r.replay); err != nil {
+	if err := d.log.Replay(meta.first, meta.synced, r.replay); err != nil {
 		return err
 	}
-	var inLog []uint64
-	for _, seg := range d.log.segments {
-		inLog = append(inLog, seg.number)
-		if seg.number < meta.first {
-			d.unindexed = append(d.unindexed, seg)
-		}
-	}
+	inLog := d.log.Segments()
+	d.unindexed = inLog[:slices.Index(inLog, meta.first)]
 	if err := d.files.sealFound(inLog); err != nil {
 		return err
 	}
@@ -66,7 +63,7 @@ func (d *disk) replay() error {
 	if err := d.dropPast(); err != nil { // on a full disk, the next segment needs the space
 		return err
 	}
-	return d.log.begin()
+	return d.log.OpenSegment()
 }
 
 // recoverPartitions restores applied after the replay, and lists the partitions for Recovered.
@@ -81,7 +78,7 @@ func (d *disk) recoverPartitions(r *replayer) error {
 			p.applied = max(p.applied, flushed[i].applied)
 		}
 		if known := max(p.applied, r.orphans[id]); known > p.run.last() {
-			return corruptLog(d.log.files.dir, 0, fmt.Sprintf("partition %d had entries to %d and the log ends at %d",
+			return diskio.CorruptAt(d.logDir(), 0, fmt.Sprintf("partition %d had entries to %d and the log ends at %d",
 				id, known, p.run.last()))
 		}
 		p.next = 0 // an install without a flip must begin again
@@ -100,10 +97,10 @@ func (d *disk) recoverPartitions(r *replayer) error {
 
 // replay replays one record. It skips what the M record already includes. It also skips records of generations that
 // were dropped or abandoned, because their RecordOpen may no longer be in the log.
-func (rp *replayer) replay(r *entry.Record, at location) error {
+func (rp *replayer) replay(r *entry.Record, at wal.Location) error {
 	p := rp.partitions.make(r.Partition)
 	switch r.Kind {
-	case entry.RecordEntry, recordMoved:
+	case entry.RecordEntry, wal.RecordMoved:
 		if r.Generation != p.generation {
 			return nil
 		}
@@ -153,7 +150,7 @@ func (rp *replayer) replay(r *entry.Record, at location) error {
 // replayEntry replays an entry of the current generation. It uses a repeated entry only if the original is gone. So the
 // addresses of a partition's entries rise with their sequence numbers, even after a power failure during the
 // repetition.
-func (rp *replayer) replayEntry(p *partition, r *entry.Record, at location) error {
+func (rp *replayer) replayEntry(p *partition, r *entry.Record, at wal.Location) error {
 	switch {
 	case r.Seq <= p.run.trim:
 		return nil
@@ -163,7 +160,7 @@ func (rp *replayer) replayEntry(p *partition, r *entry.Record, at location) erro
 	case r.Seq > p.run.last()+1:
 		rp.orphans[r.Partition] = max(rp.orphans[r.Partition], r.Seq)
 		return nil
-	case r.Kind == recordMoved && p.run.holds(r.Seq):
+	case r.Kind == wal.RecordMoved && p.run.holds(r.Seq):
 		if epoch := p.run.epochOf(r.Seq); epoch != r.Epoch {
 			return fmt.Errorf("entry %d of epoch %v repeated as of epoch %v", r.Seq, epoch, r.Epoch)
 		}
@@ -178,13 +175,13 @@ func (d *disk) loadTime(p *partition) error {
 	if p.hybrid != 0 || !p.run.holds(p.applied) {
 		return nil
 	}
-	encoded, err := d.log.load(d.log.pin([]location{*p.run.at(p.applied)}))
+	encoded, err := d.log.Load(d.log.Pin([]wal.Location{*p.run.at(p.applied)}))
 	if err != nil {
 		return err
 	}
 	var e entry.Entry
 	if err := entry.Decode(encoded[0], &e); err != nil {
-		return fmt.Errorf("%w: entry %d in the log: %w; %s", ErrCorrupt, p.applied, err, corruptAdvice)
+		return fmt.Errorf("%w: entry %d in the log: %w; %s", ErrCorrupt, p.applied, err, diskio.Advice)
 	}
 	p.hybrid = e.HybridTime
 	return nil

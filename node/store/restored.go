@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // The restored file is text (text.go). It exists once restored coordinators have read this node's records. It contains
@@ -35,7 +37,7 @@ func readRestored(fs vfs.FS, dir string) (uint64, error) {
 	}
 	above, err := decodeRestored(b)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, restoredFile), err, corruptAdvice)
+		return 0, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, restoredFile), err, diskio.Advice)
 	}
 	return above, nil
 }

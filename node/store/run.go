@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -13,21 +14,21 @@ type run struct {
 	trim      uint64
 	trimEpoch ring.Epoch         // of entry trim
 	epochs    []entry.EpochStart // covers trim+1 to last: the first starts at trim+1
-	items     []location         // items[i] is entry trim+1+i
-	past      []location         // the entries up to trim that only History reads (history.go)
+	items     []wal.Location     // items[i] is entry trim+1+i
+	past      []wal.Location     // the entries up to trim that only History reads (history.go)
 	jumpedTo  uint64             // where the newest known jump ends. The past has no entry up to it.
 }
 
 func (r *run) last() uint64 { return r.trim + uint64(len(r.items)) }
 
 // at returns the item of seq, which must be in trim+1 to last.
-func (r *run) at(seq uint64) *location { return &r.items[seq-r.trim-1] }
+func (r *run) at(seq uint64) *wal.Location { return &r.items[seq-r.trim-1] }
 
 // holds reports whether seq is in trim+1 to last.
 func (r *run) holds(seq uint64) bool { return seq > r.trim && seq <= r.last() }
 
 // append adds the entry after last.
-func (r *run) append(seq uint64, epoch ring.Epoch, item location) error {
+func (r *run) append(seq uint64, epoch ring.Epoch, item wal.Location) error {
 	if seq != r.last()+1 {
 		return fmt.Errorf("entry %d after %d", seq, r.last())
 	}
@@ -87,7 +88,7 @@ func (r *run) trimTo(seq uint64) {
 	case int(drop) >= len(kept):
 		// Copy the kept entries, so that a log that was long and became short frees its memory. That is cheap, because
 		// at least as many entries are dropped as copied.
-		r.items = append(make([]location, 0, len(kept)+len(kept)/4+1), kept...)
+		r.items = append(make([]wal.Location, 0, len(kept)+len(kept)/4+1), kept...)
 	default:
 		clear(r.items[:drop])
 		r.items = kept

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -178,8 +179,7 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 	if d.identity, err = identityOfDamaged(d.options, dir); err != nil {
 		return nil, nil, err
 	}
-	d.log = newLog(d.options.FS, d.logDir(), d.options.SegmentBytes, d.identity.Store)
-	d.log.onFail, d.log.onFile = func(error) {}, func() {}
+	d.log = wal.New(wal.Config{FS: d.options.FS, Dir: d.logDir(), Store: d.identity.Store, OnFail: func(error) {}})
 	manifestDamage := d.manifest.verify()
 	ignore := func(err error) {
 		if errors.As(err, new(fatalError)) {
@@ -224,7 +224,7 @@ func (d *disk) replayDamaged() (damage, err error) {
 	r := replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
 	// Without the L record, all segments are read. The replay skips what the M records include.
 	meta, damage := readLogMeta(d.db)
-	damage = firstError(damage, d.log.salvage(meta.first, r.replay))
+	damage = firstError(damage, d.log.Salvage(meta.first, r.replay))
 	if err := d.reapply(r.jumped); err != nil {
 		return damage, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -76,7 +77,7 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 	out, err := s.run(prefixes)
 	d.sweeper.noteWaste(s.wasted, s.wasteful)
 	err = view.check(err)
-	switch err = firstError(dataError(view.Close()), err); {
+	switch err = firstError(diskio.DataError(view.Close()), err); {
 	case errors.Is(err, context.Canceled):
 		return Scanned{}, err
 	case err != nil:
@@ -177,9 +178,9 @@ func (s *scan) Pop() any {
 func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 	s.iter, err = s.view.NewIter(nil) // each sets the bounds
 	if err != nil {
-		return out, dataError(err)
+		return out, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(s.iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(s.iter.Close())) }()
 	for _, prefix := range prefixes {
 		src := &scanSource{prefix: prefix, rest: span{slices.Concat(prefix, s.From), prefixEnd(prefix)}}
 		if s.To != nil {
@@ -280,7 +281,7 @@ func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
 			return err
 		}
 	}
-	return dataError(s.iter.Error())
+	return diskio.DataError(s.iter.Error())
 }
 
 func (s *scan) abandoned() bool {
@@ -311,7 +312,7 @@ func (s *scan) fill(src *scanSource) error {
 		}
 		b, err := s.iter.ValueAndErr()
 		if err != nil {
-			return false, dataError(err)
+			return false, diskio.DataError(err)
 		}
 		var f found
 		if err := f.decode(s.iter.Key(), b); err != nil {
@@ -345,12 +346,12 @@ func (s *scan) complete(src *scanSource, k *ScannedKey) error {
 func (v *view) get(dataKey []byte, k *ScannedKey) error {
 	b, closer, err := v.Get(dataKey)
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	var f found
 	if err = f.decode(dataKey, b); err == nil {
 		k.Value, k.Size = f.Value, f.length
 		k.Value.Value, err = v.valueOf(&f)
 	}
-	return firstError(err, dataError(closer.Close()))
+	return firstError(err, diskio.DataError(closer.Close()))
 }

@@ -4,11 +4,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -32,7 +32,7 @@ import (
 // and each flush causes compactions of all pointers.
 const separatedWeight = 4
 
-// origin is where an applied entry is in the log. The zero origin keeps all its values in their records.
+// origin is where an applied entry is in the log. If file is 0, all its values stay in their records.
 type origin struct {
 	file   uint64
 	offset int64
@@ -70,37 +70,19 @@ func (d *disk) locate(batch []Applied) origins {
 	found := make(origins, len(batch))
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.log.mu.Lock()
-	defer d.log.mu.Unlock()
 	for i, a := range batch {
 		p := d.partitions.get(a.Partition)
 		if p == nil || !p.run.holds(a.Entry.Seq) || !hasValueOf(a.Entry, least) {
 			continue
 		}
-		address := p.run.at(a.Entry.Seq).address()
-		if address >= d.log.durable {
-			continue
+		file, offset, first := d.log.HoldValues(*p.run.at(a.Entry.Seq))
+		if first {
+			d.files.add(file)
 		}
-		seg := d.log.segmentAt(address)
-		if !seg.holdsValues {
-			seg.holdsValues = true
-			d.files.add(seg.number)
-		}
-		found[i] = origin{file: seg.number, offset: seg.offsetOf(address), least: least}
+		found[i] = origin{file: file, offset: offset, least: least}
 	}
 	return found
 }
-
-// segmentAt returns the segment that contains a written address. mu must be held.
-func (l *log) segmentAt(address uint64) *segment {
-	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > address })
-	if n == 0 {
-		panic(fmt.Sprintf("store: address %d is below the log's first, %d", address, l.segments[0].first))
-	}
-	return l.segments[n-1]
-}
-
-func (s *segment) offsetOf(address uint64) int64 { return startFrameBytes + int64(address-s.first) }
 
 // flushWeight returns what an applied entry counts towards Options.FlushBytes.
 func flushWeight(e *entry.Entry, o origin) int64 {
@@ -145,7 +127,7 @@ func fileKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte
 func markFiles(b *pebble.Batch, files []uint64) error {
 	for _, number := range files {
 		if err := b.Set(fileKey(number), nil, nil); err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 	}
 	return nil
@@ -155,16 +137,16 @@ func markFiles(b *pebble.Batch, files []uint64) error {
 func markedFiles(db *pebble.DB) (numbers []uint64, err error) {
 	iter, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceFile}, UpperBound: []byte{spaceFile + 1}})
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
 	for valid := iter.First(); valid && err == nil; valid = iter.Next() {
 		if key := iter.Key(); len(key) == len(fileKey(0)) {
 			numbers = append(numbers, binary.BigEndian.Uint64(key[1:]))
 		} else {
-			err = fmt.Errorf("%w: record %x of a value file is malformed; %s", ErrCorrupt, key, corruptAdvice)
+			err = fmt.Errorf("%w: record %x of a value file is malformed; %s", ErrCorrupt, key, diskio.Advice)
 		}
 	}
-	return numbers, firstError(err, dataError(iter.Error()), dataError(iter.Close()))
+	return numbers, firstError(err, diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }
 
 // appendInline appends a separated record as if it contained its value. The checksum at its end is zero.

@@ -8,6 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -16,9 +18,9 @@ import (
 func (d *disk) enter() error {
 	d.open.RLock()
 	select {
-	case <-d.log.failed:
+	case <-d.log.Failed():
 		d.open.RUnlock()
-		return d.log.failure()
+		return d.log.Err()
 	default:
 	}
 	if d.closing.Load() {
@@ -50,7 +52,7 @@ func (d *disk) Start(onSynced func(Position, error)) {
 
 func (d *disk) Append(records []entry.Record) Position {
 	position := d.enqueue(records)
-	d.log.signal()
+	d.log.Wake()
 	return position
 }
 
@@ -58,10 +60,11 @@ func (d *disk) enqueue(records []entry.Record) Position {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.loaded = true
-	d.log.mu.Lock()
-	defer d.log.mu.Unlock()
-	position := d.log.appended + Position(len(records))
-	if d.log.err != nil || d.log.closing {
+	batch := d.log.Begin()
+	defer batch.End()
+	last, open := batch.Position()
+	position := Position(last) + Position(len(records))
+	if !open {
 		return position
 	}
 	for i := range records {
@@ -69,10 +72,10 @@ func (d *disk) enqueue(records []entry.Record) Position {
 		p := d.partitions.make(r.Partition)
 		generation, previous, opened := p.generationOf(r), p.generation, p.next
 		// Check the rules first, so that no record that breaks them is queued. The address is known only afterwards.
-		if err := mustFollow(p, r, location{}); err != nil {
+		if err := mustFollow(p, r, wal.Location{}); err != nil {
 			panic(fmt.Sprintf("store: partition %d: %v", r.Partition, err))
 		}
-		at := d.log.add(r, generation)
+		at := batch.Add(r, generation)
 		switch r.Kind {
 		case entry.RecordEntry:
 			*p.run.at(r.Seq) = at
@@ -100,19 +103,19 @@ func (d *disk) Entries(id ring.PartitionID, from, to uint64, maxBytes int) ([][]
 		defer d.mu.Unlock()
 		return nil, errTrimmed(id, p, from)
 	}
-	var locations []location
+	var locations []wal.Location
 	for seq := from; seq <= min(to, p.run.last()); seq++ {
 		at := *p.run.at(seq)
-		maxBytes -= int(at.bytes)
+		maxBytes -= at.Bytes()
 		if maxBytes < 0 && len(locations) > 0 {
 			break
 		}
 		locations = append(locations, at)
 	}
-	readings, applied := d.log.pin(locations), p.applied
+	readings, applied := d.log.Pin(locations), p.applied
 	d.mu.Unlock()
-	out, err := d.log.load(readings)
-	if failed := new(segmentError); errors.As(err, &failed) && from+uint64(failed.index) <= applied {
+	out, err := d.log.Load(readings)
+	if failed := new(wal.ReadError); errors.As(err, &failed) && from+uint64(failed.Index) <= applied {
 		return nil, d.distrustApplied(err)
 	}
 	return out, d.distrust(err)
@@ -138,7 +141,7 @@ func (d *disk) Apply(batch []Applied) error {
 	origins := d.locate(batch)
 	d.stage(batch, origins)
 	if indexes != nil {
-		if err := firstError(dataError(indexes.Commit(pebble.NoSync)), dataError(indexes.Close())); err != nil {
+		if err := firstError(diskio.DataError(indexes.Commit(pebble.NoSync)), diskio.DataError(indexes.Close())); err != nil {
 			return err
 		}
 	}
@@ -163,7 +166,7 @@ func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
 			d.answerFloors.lower(a.Partition, answeredAt(a.Entry, a.Millis))
 		}
 		if err := addIndexes(b, a.Partition, d.generation(a.Partition), a.Entry, a.Millis, scratch); err != nil {
-			return nil, firstError(dataError(err), b.Close())
+			return nil, firstError(diskio.DataError(err), b.Close())
 		}
 	}
 	return b, nil
@@ -212,7 +215,7 @@ func (d *disk) get(p ring.PartitionID, key []byte, wantValue bool) (v Value, len
 }
 
 func (d *disk) distrustRecord(p ring.PartitionID, err error) error {
-	return d.distrust(fmt.Errorf("partition %d: %w; %s", p, err, corruptAdvice))
+	return d.distrust(fmt.Errorf("partition %d: %w; %s", p, err, diskio.Advice))
 }
 
 func (d *disk) Count(id ring.PartitionID) (Copy, error) {
@@ -247,18 +250,15 @@ func (d *disk) beginCount(id ring.PartitionID) (c Copy, _ *pebble.Iterator, err 
 	}
 	prefix := appendPrefix(nil, spaceData, id, generation)
 	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
-	return c, iter, dataError(err)
+	return c, iter, diskio.DataError(err)
 }
 
 func (d *disk) Stats() Stats {
-	l := d.log
-	l.mu.Lock()
+	l := d.log.Stats()
 	s := Stats{
-		LogBytes: uint64(l.bytes), Syncs: l.syncs, Records: uint64(l.appended),
-		Appended: l.appended, Synced: l.synced, Unsynced: l.unsynced,
+		LogBytes: l.Bytes, Syncs: l.Syncs, Records: l.Appended, SyncP99: l.SyncP99,
+		Appended: Position(l.Appended), Synced: Position(l.Synced), Unsynced: l.Unsynced,
 	}
-	l.mu.Unlock()
-	s.SyncP99 = l.latency.p99()
 	s.CacheHits, s.CacheMisses = d.cache.hits.Load(), d.cache.misses.Load()
 	s.FreeBytes = d.space.freeBytes()
 	if d.enter() == nil {
@@ -279,7 +279,7 @@ func (d *disk) Flush() error {
 	defer d.open.RUnlock()
 	err := d.flush(false)
 	if err != nil && !errors.Is(err, ErrClosed) {
-		d.log.fail(err)
+		d.log.Fail(err)
 	}
 	return err
 }

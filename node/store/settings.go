@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -85,7 +86,7 @@ func readSettings(fs vfs.FS, dir string) (ring.Settings, error) {
 	}
 	s, err := decodeSettings(b)
 	if err != nil {
-		return ring.Settings{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, settingsFile), err, corruptAdvice)
+		return ring.Settings{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, settingsFile), err, diskio.Advice)
 	}
 	return s, nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -43,14 +44,14 @@ func (d *disk) dataSpan(p ring.PartitionID, from, to []byte) span {
 func (d *disk) readSizes(s span, visit func(key []byte, valueBytes int) bool) (err error) {
 	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var f found
 	for valid := iter.First(); valid; valid = iter.Next() {
 		record, err := iter.ValueAndErr()
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		if err := f.decode(iter.Key(), record); err != nil {
 			return err
@@ -59,7 +60,7 @@ func (d *disk) readSizes(s span, visit func(key []byte, valueBytes int) bool) (e
 			break
 		}
 	}
-	return dataError(iter.Error())
+	return diskio.DataError(iter.Error())
 }
 
 func (d *disk) DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error) {
@@ -70,7 +71,7 @@ func (d *disk) DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error) {
 	s := d.dataSpan(p, from, to)
 	bytes, err := d.db.EstimateDiskUsage(s.from, s.to)
 	if err != nil {
-		return 0, d.distrust(fmt.Errorf("partition %d: %w", p, dataError(err)))
+		return 0, d.distrust(fmt.Errorf("partition %d: %w", p, diskio.DataError(err)))
 	}
 	return bytes, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -199,7 +200,7 @@ func (d *disk) flushStaged(urgent bool) error {
 	d.staged.mu.Unlock()
 	resumed := time.Now()
 	for id := range count {
-		if err := d.log.failure(); err != nil {
+		if err := d.log.Err(); err != nil {
 			return err // Pebble may block forever
 		}
 		d.staged.flushing.Lock()
@@ -240,7 +241,7 @@ func (d *disk) flushPartition(id ring.PartitionID) error {
 		return nil
 	}
 	if err := d.flushAside(id, aside); err != nil {
-		d.log.fail(err) // otherwise this data would be flushed again, after newer data
+		d.log.Fail(err) // otherwise this data would be flushed again, after newer data
 		return err
 	}
 	return nil
@@ -280,7 +281,7 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 		copy(op.Key, appendPrefix(op.Key[:0], spaceData, id, p.generation))
 		copy(op.Key[dataKeyPrefixBytes:], key)
 		if err := op.Finish(); err != nil {
-			return firstError(dataError(err), b.Close())
+			return firstError(diskio.DataError(err), b.Close())
 		}
 	}
 	if err := firstError(d.notePointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
@@ -293,14 +294,14 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 // the flush that it waits for is blocked permanently (pebbleLogger.Fatalf), that never ends.
 func (d *disk) commitStaged(b *pebble.Batch) error {
 	done := make(chan error, 1)
-	go func() { done <- firstError(dataError(b.Commit(pebble.NoSync)), dataError(b.Close())) }()
+	go func() { done <- firstError(diskio.DataError(b.Commit(pebble.NoSync)), diskio.DataError(b.Close())) }()
 	select {
 	case err := <-done:
 		return err
-	case <-d.log.failed:
+	case <-d.log.Failed():
 	}
 	if d.held.Load() {
-		return d.log.failure()
+		return d.log.Err()
 	}
 	return <-done
 }

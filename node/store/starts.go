@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // The starts file is text (text.go). It contains a random number for the newest start of the store. It also contains
@@ -68,11 +70,11 @@ func newStart(fs vfs.FS, dir string, mustExist bool) (starts, error) {
 		return starts{}, err
 	}
 	if !found && mustExist {
-		return starts{}, fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), corruptAdvice)
+		return starts{}, fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), diskio.Advice)
 	}
 	if found {
 		if s, err = decodeStarts(b); err != nil {
-			return starts{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), err, corruptAdvice)
+			return starts{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), err, diskio.Advice)
 		}
 		s.before = append(s.before, s.own)
 		if len(s.before) > maxStarts {

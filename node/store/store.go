@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -20,12 +21,12 @@ var (
 	// ErrCorrupt means that synced data on disk is missing or does not match its checksum. If that concerns one value or
 	// table, only the reads of that piece fail, until the node has repaired it. Otherwise it is final (Damaged): the store
 	// stops (see Start), and the replica must be rebuilt from the other copies.
-	ErrCorrupt = errors.New("store: corrupt")
+	ErrCorrupt = diskio.ErrCorrupt
 	// ErrMalformed means that a snapshot item from another node is invalid. It does not mean that this disk is damaged.
 	ErrMalformed = errors.New("store: malformed")
 	// ErrClosed means that Close was called or that the store has stopped after an error. A failed sync is never
 	// retried.
-	ErrClosed = errors.New("store: closed")
+	ErrClosed = diskio.ErrClosed
 	// ErrForeign means the data directory belongs to another cluster or member, or holds unknown files.
 	ErrForeign = errors.New("store: data directory belongs to another cluster or member")
 )

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -89,7 +90,7 @@ func (d *disk) Sums(id ring.PartitionID, r SumRange) (*Sums, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(view.check(s.read(view, prefix, r, d.unlessConfined)), dataError(view.Close())); err != nil {
+	if err := errors.Join(view.check(s.read(view, prefix, r, d.unlessConfined)), diskio.DataError(view.Close())); err != nil {
 		return nil, Confirm(d.options.FS, d.confine(fmt.Errorf("partition %d: %w", id, err)))
 	}
 	return s, nil
@@ -119,9 +120,9 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 	}
 	iter, err := view.NewIter(bounds)
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var value []byte
 	for valid := iter.First(); valid; valid = iter.Next() {
 		key := iter.Key()[len(prefix):]
@@ -131,7 +132,7 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 		}
 		record, err := iter.ValueAndErr()
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		var f found
 		if err := f.decode(iter.Key(), record); err != nil {
@@ -147,7 +148,7 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 			s.Bytes += len(value)
 		}
 	}
-	return dataError(iter.Error())
+	return diskio.DataError(iter.Error())
 }
 
 // hash returns the hash of the record that f has decoded.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // sweeper removes tombstones, and the small values below them. A delete only adds a tombstone to an upper level of Pebble.
@@ -79,7 +81,7 @@ func (s *sweeper) start(db *pebble.DB, space *space, options Options, fail func(
 	for _, run := range []func(context.Context) error{s.freeSpace, s.serveListings} {
 		s.done.Go(func() {
 			if err := run(ctx); ctx.Err() == nil {
-				fail(dataError(err))
+				fail(diskio.DataError(err))
 			}
 		})
 	}

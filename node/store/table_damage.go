@@ -15,6 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // tableError is damage in one of Pebble's tables.
@@ -52,7 +54,7 @@ type tableFile struct {
 func (f tableFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
 	if n < len(b) && (err == nil || errors.Is(err, io.EOF)) {
-		err = &tableError{f.path, corruptLog(f.path, offset, "the table ends within a block")}
+		err = &tableError{f.path, diskio.CorruptAt(f.path, offset, "the table ends within a block")}
 	}
 	return n, err
 }
@@ -121,7 +123,7 @@ func (c tableCheck) parts() (parts []span, excised bool, err error) {
 			}
 		}
 	}
-	return parts, excised, dataError(err)
+	return parts, excised, diskio.DataError(err)
 }
 
 // read opens the file for use.
@@ -164,7 +166,7 @@ func (c tableCheck) badSpans(parts []span, excised bool) (bad []span, err error)
 		}
 		return nil
 	})
-	if unreadable(err) || err == nil && len(bad) == 0 && !excised {
+	if diskio.Unreadable(err) || err == nil && len(bad) == 0 && !excised {
 		return parts, nil
 	}
 	return bad, err
@@ -219,11 +221,11 @@ func badRecords(reader *sstable.Reader, part span) (span, error) {
 // iterator that ends behind that key may read the damaged block. The gap is empty if all of s is readable.
 func findGap(s span, walk func(forward bool, visit func(key []byte)) error) (gap span, err error) {
 	gap = span{bytes.Clone(s.from), bytes.Clone(s.to)}
-	if err := walk(true, func(key []byte) { gap.from = append(gap.from[:0], key...) }); !unreadable(err) {
+	if err := walk(true, func(key []byte) { gap.from = append(gap.from[:0], key...) }); !diskio.Unreadable(err) {
 		return span{}, err
 	}
 	err = walk(false, func(key []byte) { gap.to = append(append(gap.to[:0], key...), 0) })
-	if err != nil && !unreadable(err) {
+	if err != nil && !diskio.Unreadable(err) {
 		return span{}, err
 	}
 	if err == nil || gap.empty() { // the damaged block lies at the end of s, where only a forward walk reads it

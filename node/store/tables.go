@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -27,6 +28,8 @@ const (
 	// those that it finds.
 	tablePrefix = "incoming-"
 	lowestLevel = 6
+	// categoryData labels the writes of tables and value files in statistics.
+	categoryData vfs.DiskWriteCategory = "kring-data"
 )
 
 // tableWriter writes sorted records into tables, which Pebble then ingests unchanged. Before ingest, none of the
@@ -66,7 +69,7 @@ func (w *tableWriter) add(key, value []byte) error {
 		resum(key, w.value)
 	}
 	if err := w.writer.Set(key, w.value); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if w.writer.Raw().EstimatedSize() < tableBytes {
 		return nil
@@ -80,7 +83,7 @@ func (w *tableWriter) open() error {
 	path := fs.PathJoin(d.dataDir(), fmt.Sprintf("%s%d-%d-%d", tablePrefix, w.partition, w.generation, len(w.paths)))
 	file, err := fs.Create(path, categoryData)
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	d.space.ask()
 	w.paths = append(w.paths, path)
@@ -96,7 +99,7 @@ func (w *tableWriter) end() error {
 	}
 	err := w.writer.Close()
 	w.writer = nil
-	return dataError(err)
+	return diskio.DataError(err)
 }
 
 // ingest adds the tables to Pebble. All records are durable on return. alone means that no other install is in progress.
@@ -116,7 +119,7 @@ func (w *tableWriter) ingest(alone bool) error {
 func (d *disk) ingestTables(paths []string) error {
 	stats, err := d.db.IngestWithStats(context.Background(), paths)
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if stats.MemtableOverlappingFiles > 0 {
 		d.options.Logger.Error("tables of a snapshot overlap with what is being applied, which they never should",

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"io/fs"
+	iofs "io/fs"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 // Small files that an operator may want to read are text. They have one line with the format, one line "name value" for
@@ -60,7 +63,7 @@ func decodeText(b []byte, format string, names ...string) ([]string, error) {
 func readText(files vfs.FS, dir, name string) (b []byte, found bool, err error) {
 	name = files.PathJoin(dir, name)
 	f, err := files.Open(name)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, false, nil
 	}
 	if err != nil {
@@ -81,7 +84,7 @@ func writeText(files vfs.FS, dir, name string, b []byte) error {
 func putText(files vfs.FS, dir, name string, b []byte, durable bool) error {
 	name = files.PathJoin(dir, name)
 	temporary := name + ".new"
-	f, err := files.Create(temporary, categoryLog)
+	f, err := files.Create(temporary, wal.Category)
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
@@ -93,7 +96,7 @@ func putText(files vfs.FS, dir, name string, b []byte, durable bool) error {
 		err = files.Rename(temporary, name)
 	}
 	if err == nil && durable {
-		err = syncDir(files, dir)
+		err = diskio.SyncDir(files, dir)
 	}
 	if err != nil {
 		return fmt.Errorf("store: write %s: %w", name, err)

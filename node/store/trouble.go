@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // Only data that was read and is wrong proves that a directory is damaged. An error of the operating system does not. A
@@ -46,9 +48,6 @@ func Remedy(err error) string {
 	return "remove the cause"
 }
 
-// isNoSpace reports whether err says that there is no space, on the disk or in a quota.
-func isNoSpace(err error) bool { return vfs.IsNoSpaceError(err) || errors.Is(err, syscall.EDQUOT) }
-
 // Confirm finds out whether a failed read proves damage. If err is from a read that ended in EIO, Confirm opens the
 // file again and reads all of it. If that fails with EIO too, the data is lost, and the result says so (Damaged). Any
 // other err is returned as it is. The store must be closed or have stopped. fs is nil for the operating system's.
@@ -61,7 +60,7 @@ func Confirm(fs vfs.FS, err error) error {
 		fs = defaultFS
 	}
 	if again := readWhole(fs, failed.Path); errors.Is(again, syscall.EIO) {
-		return fmt.Errorf("%w: %w, and again after the file was reopened; %s", ErrCorrupt, err, corruptAdvice)
+		return fmt.Errorf("%w: %w, and again after the file was reopened; %s", ErrCorrupt, err, diskio.Advice)
 	}
 	return err
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 const (
@@ -25,11 +28,11 @@ const (
 func (f *valueFiles) dir() string { return f.fs.PathJoin(f.dataDir, valuesDir) }
 
 func (f *valueFiles) name(number uint64) string {
-	return f.fs.PathJoin(f.dir(), strings.TrimSuffix(segmentName(number), segmentSuffix)+valueSuffix)
+	return f.fs.PathJoin(f.dir(), strings.TrimSuffix(wal.SegmentName(number), wal.SegmentSuffix)+valueSuffix)
 }
 
 func (f *valueFiles) logName(number uint64) string {
-	return f.fs.PathJoin(f.logDir, segmentName(number))
+	return f.fs.PathJoin(f.logDir, wal.SegmentName(number))
 }
 
 // presentName returns where a file is now, for errors.
@@ -41,7 +44,7 @@ func (f *valueFiles) presentName(number uint64) string {
 }
 
 func (f *valueFiles) missing(number uint64) error {
-	return fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, f.name(number), corruptAdvice)
+	return fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, f.name(number), diskio.Advice)
 }
 
 // prepareDirectory creates data/values and the barrier against older releases. Both are durable on return.
@@ -57,25 +60,31 @@ func (f *valueFiles) prepareDirectory() error {
 			return err
 		}
 	}
-	return errors.Join(syncDir(f.fs, barrier), syncDir(f.fs, f.dataDir))
+	return errors.Join(diskio.SyncDir(f.fs, barrier), diskio.SyncDir(f.fs, f.dataDir))
 }
 
-// adopt makes a value file of a segment that the log has dropped. The new name is durable on return, and the log then
+// adopt makes a value file of a segment that the log has dropped. It makes the new name durable before it
 // removes the old one. So the file has a name at every moment, whatever the file system does.
-func (f *valueFiles) adopt(seg *segment) error {
-	name := f.name(seg.number)
+func (f *valueFiles) adopt(number uint64) error {
+	old, name := f.logName(number), f.name(number)
 	if err := f.fs.Remove(name); err != nil && !errors.Is(err, iofs.ErrNotExist) { // left by an interrupted attempt
 		return err
 	}
 	// The log may have a disk of its own, and some file systems have no links. Their errors for that differ.
-	if f.fs.Link(seg.name, name) != nil {
-		if err := vfs.Copy(f.fs, seg.name, name); isGone(err) && f.isMissing(seg.number) {
-			f.onMissing(seg.number)
+	if f.fs.Link(old, name) != nil {
+		if err := vfs.Copy(f.fs, old, name); diskio.IsGone(err) && f.isMissing(number) {
+			f.onMissing(number)
 		} else if err != nil {
 			return err
 		}
 	}
-	return syncDir(f.fs, f.dir())
+	if err := diskio.SyncDir(f.fs, f.dir()); err != nil {
+		return err
+	}
+	if err := f.fs.Remove(old); !diskio.IsGone(err) {
+		return err
+	}
+	return nil
 }
 
 // sealFound seals the loaded files that are not in the log, and removes the files without a V record. Those were
@@ -102,7 +111,7 @@ func (f *valueFiles) sealFound(inLog []uint64) error {
 	}
 	for _, name := range names {
 		digits, ok := strings.CutSuffix(name, valueSuffix)
-		if number, numbered := segmentNumber(digits + segmentSuffix); !ok || !numbered || f.has(number) {
+		if number, numbered := wal.SegmentNumber(digits + wal.SegmentSuffix); !ok || !numbered || f.has(number) {
 			continue
 		}
 		if err := f.fs.Remove(f.fs.PathJoin(f.dir(), name)); err != nil {
@@ -120,23 +129,17 @@ func (d *disk) loadValueFiles() error {
 	}
 	for _, number := range marked {
 		d.files.add(number)
-		d.log.number = max(d.log.number, number)
+		d.log.ReserveNumber(number)
 	}
 	return d.sizes.load(d.db)
 }
 
-// keepValues takes over a segment with values that the log drops.
-func (d *disk) keepValues(seg *segment) error {
-	err := d.files.adopt(seg)
-	if err == nil {
-		err = d.log.files.remove(seg)
-	} else {
-		err = errors.Join(err, seg.file.Close())
+// keepValues takes over a segment with values that the log has dropped.
+func (d *disk) keepValues(number uint64, size int64) error {
+	if err := errors.Join(d.files.adopt(number), d.files.reopen(number)); err != nil {
+		return fmt.Errorf("store: make a value file of %s: %w", d.files.logName(number), err)
 	}
-	if err = errors.Join(err, d.files.reopen(seg.number)); err != nil {
-		return fmt.Errorf("store: make a value file of %s: %w", seg.name, err)
-	}
-	d.files.seal(seg.number, seg.size)
+	d.files.seal(number, size)
 	d.collector.wake()
 	return nil
 }
@@ -144,35 +147,11 @@ func (d *disk) keepValues(seg *segment) error {
 // discardValueFile removes a forgotten file, or lets the log recycle it. Without that, a few large values among many
 // small ones would leave no segment to recycle.
 func (d *disk) discardValueFile(file *valueFile) error {
-	seg := &segment{number: file.number, name: d.files.name(file.number), size: file.size}
-	if d.files.isMissing(file.number) {
+	switch {
+	case d.files.isMissing(file.number):
 		return nil
+	case file.damaged.Load() || d.space.scarce():
+		return d.options.FS.Remove(d.files.name(file.number))
 	}
-	if seg.size != d.options.SegmentBytes || file.damaged.Load() || d.space.scarce() || !d.log.wantsSpare() {
-		return d.options.FS.Remove(seg.name)
-	}
-	var err error
-	if seg.file, err = d.options.FS.OpenReadWrite(seg.name, categoryLog); err != nil {
-		return err
-	}
-	spare, err := d.log.files.recycle(seg, d.log.nextNumber())
-	if spare == nil { // the rename has failed, as it does if the log has a disk of its own
-		return d.log.files.remove(seg)
-	}
-	if err != nil {
-		return errors.Join(err, seg.file.Close())
-	}
-	d.log.mu.Lock()
-	unwanted := d.log.keepSpare(spare)
-	d.log.mu.Unlock()
-	if unwanted {
-		return d.log.files.remove(spare)
-	}
-	return nil
-}
-
-func (l *log) wantsSpare() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.spare) < maxSpare
+	return d.log.Recycle(d.files.name(file.number), file.size)
 }

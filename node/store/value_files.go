@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // maxOpenValueFiles is how many files stay open between reads.
@@ -144,7 +146,7 @@ func (f *valueFiles) verify(value []byte, at pointer) error {
 
 func (f *valueFiles) damaged(at pointer) error {
 	what := fmt.Sprintf("a value of %d bytes fails its checksum", at.length)
-	return &valueError{at: at, error: corruptLog(f.presentName(at.file), int64(at.offset), what)}
+	return &valueError{at: at, error: diskio.CorruptAt(f.presentName(at.file), int64(at.offset), what)}
 }
 
 // extend makes b longer by n bytes of any content.
@@ -179,7 +181,7 @@ func (f *valueFiles) readStored(b []byte, at pointer) (err error) {
 	case n == len(b):
 		return nil
 	case err == nil || errors.Is(err, io.EOF):
-		return corruptLog(f.presentName(at.file), int64(at.offset), "the file ends within a value")
+		return diskio.CorruptAt(f.presentName(at.file), int64(at.offset), "the file ends within a value")
 	}
 	// The handle may have been opened under the file's name in the log. Confirm needs the present one.
 	if failed := new(iofs.PathError); errors.As(err, &failed) {

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // valueSizes estimates the bytes of separated values in each generation of each partition (place). A write does not
@@ -84,7 +86,7 @@ func (s *valueSizes) save(b *pebble.Batch) error {
 	for place, bytes := range s.bytes {
 		record = le.AppendUint64(le.AppendUint64(record, place), uint64(bytes))
 	}
-	return dataError(b.Set(sizesKey, le.AppendUint32(record, valueChecksum(sizesKey, record)), nil))
+	return diskio.DataError(b.Set(sizesKey, le.AppendUint32(record, valueChecksum(sizesKey, record)), nil))
 }
 
 func (s *valueSizes) load(db *pebble.DB) error {
@@ -93,14 +95,14 @@ func (s *valueSizes) load(db *pebble.DB) error {
 		return nil
 	}
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	return firstError(s.decode(record), dataError(closer.Close()))
+	return firstError(s.decode(record), diskio.DataError(closer.Close()))
 }
 
 func (s *valueSizes) decode(record []byte) error {
 	if checkRecord(sizesKey, record) != nil || len(record)%sizeBytes != crcBytes {
-		return fmt.Errorf("%w: the record of the partitions' sizes is malformed; %s", ErrCorrupt, corruptAdvice)
+		return fmt.Errorf("%w: the record of the partitions' sizes is malformed; %s", ErrCorrupt, diskio.Advice)
 	}
 	for le := binary.LittleEndian; len(record) > crcBytes; record = record[sizeBytes:] {
 		s.bytes[le.Uint64(record)] = int64(le.Uint64(record[8:]))

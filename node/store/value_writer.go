@@ -5,6 +5,9 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 // valueBufferBytes is how much a valueWriter collects before it writes.
@@ -15,7 +18,7 @@ const valueBufferBytes = 256 << 10
 // After an error, it calls only seal, and the collector removes the files.
 type valueWriter struct {
 	files     *valueFiles
-	log       valueLog
+	log       *wal.Log
 	space     *space
 	fileBytes int64 // size at which a file ends
 
@@ -26,7 +29,7 @@ type valueWriter struct {
 	scratch []byte
 }
 
-func newValueWriter(files *valueFiles, log valueLog, space *space, options *Options) valueWriter {
+func newValueWriter(files *valueFiles, log *wal.Log, space *space, options *Options) valueWriter {
 	return valueWriter{files: files, log: log, space: space, fileBytes: options.SegmentBytes}
 }
 
@@ -53,7 +56,7 @@ func (w *valueWriter) add(value []byte) (pointer, error) {
 }
 
 func (w *valueWriter) create() error {
-	number := w.log.nextNumber()
+	number := w.log.NextNumber()
 	file, err := w.files.fs.Create(w.files.name(number), categoryData)
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
@@ -95,7 +98,7 @@ func (w *valueWriter) sync() error {
 	if err := w.end(); err != nil || len(w.numbers) == 0 {
 		return err
 	}
-	if err := syncDir(w.files.fs, w.files.dir()); err != nil {
+	if err := diskio.SyncDir(w.files.fs, w.files.dir()); err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
 	return nil
@@ -113,12 +116,4 @@ func (w *valueWriter) seal() error {
 	}
 	w.file, w.numbers, w.sizes, w.buffer = nil, nil, nil, w.buffer[:0]
 	return err
-}
-
-// nextNumber returns a number that no segment and no value file has.
-func (l *log) nextNumber() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.number++
-	return l.number
 }

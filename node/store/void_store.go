@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // This file connects the reclaimer to the store.
@@ -38,8 +40,8 @@ func (d *disk) bytesOutside(voids []void) (int64, error) {
 	for _, v := range voids {
 		for _, space := range generationSpaces {
 			bytes, err := d.db.EstimateDiskUsage(appendPrefix(nil, space, v.partition, v.from), appendPrefix(nil, space, v.partition, v.to))
-			if err := d.unlessConfined(dataError(err)); err != nil {
-				d.log.fail(err)
+			if err := d.unlessConfined(diskio.DataError(err)); err != nil {
+				d.log.Fail(err)
 				return 0, err
 			}
 			stays -= int64(bytes)
@@ -64,8 +66,8 @@ func (d *disk) compactVoid(ctx context.Context, v void) (worked bool, err error)
 		if ctx.Err() != nil {
 			return worked, ctx.Err()
 		}
-		if err := d.unlessConfined(dataError(err)); err != nil {
-			d.log.fail(err)
+		if err := d.unlessConfined(diskio.DataError(err)); err != nil {
+			d.log.Fail(err)
 			return worked, err
 		}
 	}

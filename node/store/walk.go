@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -25,7 +26,7 @@ func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *V
 	if err != nil {
 		return err
 	}
-	if err := firstError(view.check(walkView(view, prefixes[0], from, visit)), dataError(view.Close())); err != nil {
+	if err := firstError(view.check(walkView(view, prefixes[0], from, visit)), diskio.DataError(view.Close())); err != nil {
 		return d.distrust(fmt.Errorf("partition %d: %w", p, err))
 	}
 	return nil
@@ -34,15 +35,15 @@ func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *V
 func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) bool) (err error) {
 	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: slices.Concat(prefix, from), UpperBound: prefixEnd(prefix)})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var v Value
 	var separated []byte
 	for valid := iter.First(); valid; valid = iter.Next() {
 		b, err := iter.ValueAndErr()
 		if err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		v = Value{}
 		at, err := decodeRecord(iter.Key(), b, &v)
@@ -57,5 +58,5 @@ func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) 
 			break
 		}
 	}
-	return dataError(iter.Error())
+	return diskio.DataError(iter.Error())
 }

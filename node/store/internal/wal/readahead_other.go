@@ -1,6 +1,6 @@
 //go:build !linux
 
-package store
+package wal
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 

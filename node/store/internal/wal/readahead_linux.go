@@ -1,4 +1,4 @@
-package store
+package wal
 
 import (
 	"github.com/cockroachdb/pebble/v2/vfs"

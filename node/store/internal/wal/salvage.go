@@ -1,20 +1,22 @@
-package store
+package wal
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
-// salvage replays every readable frame from segment first on, and returns the first damage. It can find frames after
+// Salvage replays every readable frame from segment first on, and returns the first damage. It can find frames after
 // the damage, because each contains its own position. If a record of a partition is missing, that partition ends there:
 // later records cannot follow.
-func (l *log) salvage(first uint64, replay replayFunc) error {
+func (l *Log) Salvage(first uint64, replay ReplayFunc) error {
 	numbers, damage := l.files.list()
 	for _, number := range numbers {
 		if number < first {
@@ -22,45 +24,38 @@ func (l *log) salvage(first uint64, replay replayFunc) error {
 		}
 		seg, err := l.files.open(number)
 		if err != nil {
-			damage = firstError(damage, err)
+			damage = cmp.Or(damage, err)
 			continue
 		}
-		l.segments = append(l.segments, seg) // so that close finds it
+		l.segments = append(l.segments, seg) // so that Close finds it
 	}
 	ends := l.salvageEnds()
 	broken := make(map[ring.PartitionID]bool)
 	for _, seg := range l.segments {
-		err := l.salvageSegment(seg, ends[seg.number], func(r *entry.Record, at location) error {
-			if broken[r.Partition] {
-				return nil
-			}
-			err := replay(r, at)
-			broken[r.Partition] = err != nil
-			return err
-		})
-		damage = firstError(damage, err)
+		damage = cmp.Or(damage, l.salvageSegment(seg, ends[seg.number], broken, replay))
 	}
 	return damage
 }
 
 // salvageEnds returns where the frames of each segment end, according to the start frame of the next segment. Anything
 // after that was already invalid when the next segment was begun.
-func (l *log) salvageEnds() map[uint64]int64 {
+func (l *Log) salvageEnds() map[uint64]int64 {
 	ends := make(map[uint64]int64)
 	for _, seg := range l.segments {
 		start := make([]byte, startFrameBytes)
 		if _, err := seg.file.ReadAt(start, 0); err != nil {
 			continue // it is read again later, and reported then
 		}
-		if h, body, ok := openFrame(start, 0, seg.number, l.salt); ok && h.kind == frameStart {
-			ends[binary.LittleEndian.Uint64(body)] = int64(binary.LittleEndian.Uint32(body[8:]))
+		if found, ok := l.openStart(seg, start); ok {
+			ends[found.previous] = found.previousEnd
 		}
 	}
 	return ends
 }
 
-// salvageSegment replays the frames of seg up to end, 0: all. It returns the first damage.
-func (l *log) salvageSegment(seg *segment, end int64, replay replayFunc) error {
+// salvageSegment replays the frames of seg up to end, 0: all. It skips the records of broken partitions, and returns
+// the first damage.
+func (l *Log) salvageSegment(seg *segment, end int64, broken map[ring.PartitionID]bool, replay ReplayFunc) error {
 	file := make([]byte, seg.size)
 	seg.first = l.end
 	l.end += uint64(max(0, seg.size-startFrameBytes))
@@ -75,38 +70,29 @@ func (l *log) salvageSegment(seg *segment, end int64, replay replayFunc) error {
 	for {
 		h, body, at := l.nextFrame(file, offset, seg.number)
 		if at != offset && (at >= 0 || end > offset) {
-			damage = firstError(damage, corruptLog(seg.name, offset, "a frame is broken"))
+			damage = cmp.Or(damage, diskio.CorruptAt(seg.name, offset, "a frame is broken"))
 		}
 		if at < 0 {
 			return damage
 		}
-		address := seg.first + uint64(at-startFrameBytes)
-		damage = firstError(damage, salvageFrame(seg.name, at, address, h, body, replay))
+		err := seg.replayFrame(h, body, func(r *entry.Record, payload Location) error {
+			if broken[r.Partition] {
+				return nil
+			}
+			if err := replay(r, payload); err != nil {
+				broken[r.Partition] = true
+				damage = cmp.Or(damage, diskio.CorruptAt(seg.name, at, fmt.Sprintf("partition %d: %v", r.Partition, err)))
+			}
+			return nil
+		})
+		damage = cmp.Or(damage, err)
 		offset = at + frameHeaderBytes + int64(len(body))
 	}
 }
 
-// salvageFrame replays the records of the frame at offset at.
-func salvageFrame(name string, at int64, address uint64, h frameHeader, body []byte, replay replayFunc) error {
-	var damage error
-	rest := body
-	for range h.records {
-		r, after, err := nextRecord(rest)
-		if err != nil {
-			return corruptLog(name, at, err.Error())
-		}
-		payload := len(body) - len(after) - len(r.Payload)
-		if err := replay(&r, newLocation(address+frameHeaderBytes+uint64(payload), len(r.Payload))); err != nil {
-			damage = firstError(damage, corruptLog(name, at, fmt.Sprintf("partition %d: %v", r.Partition, err)))
-		}
-		rest = after
-	}
-	return damage
-}
-
 // nextFrame returns the first valid frame of segment number at offset from or later. at is its offset; -1: there is
 // none.
-func (l *log) nextFrame(file []byte, from int64, number uint64) (h frameHeader, body []byte, at int64) {
+func (l *Log) nextFrame(file []byte, from int64, number uint64) (h frameHeader, body []byte, at int64) {
 	const numberOffset = 8
 	var pattern [8]byte
 	binary.LittleEndian.PutUint64(pattern[:], number)

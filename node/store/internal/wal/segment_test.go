@@ -1,4 +1,4 @@
-package store
+package wal
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 )
 
@@ -15,9 +16,15 @@ import (
 // leaves the disk to other writers. If the log waits for the file, the store creates it without pauses.
 func TestFilesAreMadeWithPauses(t *testing.T) {
 	const size, takes = 16 * calmBytes, 10 * time.Microsecond
+	slow := errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite {
+			<-time.After(takes)
+		}
+		return nil
+	})
 	for _, calm := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			files := segmentFiles{fs: slowFS{vfs.NewMem(), takes}, bytes: size}
+			files := segmentFiles{fs: errorfs.Wrap(vfs.NewMem(), slow), bytes: size}
 			if !calm {
 				files.waited.Add(1)
 			}
@@ -39,13 +46,15 @@ func TestFilesAreMadeWithPauses(t *testing.T) {
 	}
 }
 
+const segmentBytes = 16 << 20 // the store's default
+
 // BenchmarkSyncWhileFileIsMade measures the longest sync of a page while three segment files are created on the same
 // disk, as by three nodes.
 func BenchmarkSyncWhileFileIsMade(b *testing.B) {
 	for _, calm := range []bool{false, true} {
 		b.Run(fmt.Sprintf("calm=%t", calm), func(b *testing.B) {
-			files := segmentFiles{fs: vfs.Default, dir: b.TempDir(), bytes: DefaultSegmentBytes}
-			synced, err := files.create(1, DefaultSegmentBytes)
+			files := segmentFiles{fs: vfs.Default, dir: b.TempDir(), bytes: segmentBytes}
+			synced, err := files.create(1, segmentBytes)
 			require.NoError(b, err)
 			if !calm {
 				files.waited.Add(1)
@@ -66,7 +75,7 @@ func longestSync(b *testing.B, files *segmentFiles, synced *segment) time.Durati
 	done := make(chan error, made)
 	for i := range uint64(made) {
 		go func() {
-			seg, err := files.create(2+i, DefaultSegmentBytes)
+			seg, err := files.create(2+i, segmentBytes)
 			if err == nil {
 				err = files.remove(seg)
 			}
@@ -88,4 +97,11 @@ func longestSync(b *testing.B, files *segmentFiles, synced *segment) time.Durati
 		}
 	}
 	return longest
+}
+
+func TestOnlyLargeWritesAreBulk(t *testing.T) {
+	require.True(t, traffic{bytes: 4 << 20, records: 1000, syncs: 100}.bulk())
+	require.False(t, traffic{bytes: 4 << 20, records: 1000, syncs: 1000}.bulk(), "one caller with 4 KiB")
+	require.False(t, traffic{bytes: 4 << 20, records: 20000, syncs: 100}.bulk(), "many callers with small values")
+	require.False(t, traffic{}.bulk())
 }

@@ -1,4 +1,4 @@
-package store
+package wal
 
 import (
 	"encoding/binary"
@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -122,7 +123,7 @@ func appendRecord(dst []byte, r *entry.Record, generation uint32) (out []byte, p
 // nextRecord decodes the first record of b, and returns the rest of b. The payload aliases b.
 func nextRecord(b []byte) (r entry.Record, rest []byte, err error) {
 	if len(b) == 0 {
-		return entry.Record{}, nil, fmt.Errorf("%w: record missing", ErrCorrupt)
+		return entry.Record{}, nil, fmt.Errorf("%w: record missing", diskio.ErrCorrupt)
 	}
 	r.Kind = entry.RecordKind(b[0])
 	b = b[1:]
@@ -130,16 +131,18 @@ func nextRecord(b []byte) (r entry.Record, rest []byte, err error) {
 	for i := range fields {
 		v, n := binary.Uvarint(b)
 		if n <= 0 {
-			return entry.Record{}, nil, fmt.Errorf("%w: record cut short", ErrCorrupt)
+			return entry.Record{}, nil, fmt.Errorf("%w: record cut short", diskio.ErrCorrupt)
 		}
 		fields[i], b = v, b[n:]
 	}
 	if fields[0] >= ring.MaxPartitions || fields[1] == 0 || fields[1] > 1<<32-1 || fields[4] > uint64(len(b)) {
 		return entry.Record{}, nil, fmt.Errorf("%w: record out of bounds (partition %d, generation %d, %d of %d bytes)",
-			ErrCorrupt, fields[0], fields[1], fields[4], len(b))
+			diskio.ErrCorrupt, fields[0], fields[1], fields[4], len(b))
 	}
 	r.Partition, r.Generation = ring.PartitionID(fields[0]), uint32(fields[1])
 	r.Seq, r.Epoch = fields[2], ring.Epoch(fields[3])
 	r.Payload = b[:fields[4]:fields[4]]
 	return r, b[fields[4]:], nil
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -1,4 +1,15 @@
-package store
+// Package wal is a node's write-ahead log: one sequence of segment files for the records of all partitions. The log knows
+// records only as bytes at addresses. Package store knows what they mean, and decides which segments to keep.
+//
+// The path of a record:
+//
+//  1. Batch.Add encodes it into the last waiting frame and returns its address. From now on, reads find it in memory.
+//  2. The log goroutine takes all waiting frames, seals them, writes each in its place and syncs once.
+//  3. It reports the position of the last record and drops the frames. From now on, reads go to the file.
+//
+// A full segment is sealed. A second goroutine has prepared the next one, so the log goroutine need not create a file.
+// Every frame of a segment is synced before the first frame of the next segment is written.
+package wal
 
 import (
 	"fmt"
@@ -11,13 +22,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
-)
-
-// categoryLog and categoryData are the labels of disk writes in statistics.
-const (
-	categoryLog  vfs.DiskWriteCategory = "kring-log"
-	categoryData vfs.DiskWriteCategory = "kring-data"
 )
 
 const (
@@ -28,40 +34,53 @@ const (
 	frameFirstBytes = 64 << 10
 )
 
-// location is where an entry's bytes are in the log: an address (see segment.first) and a length, in 12 bytes.
-type location struct{ high, low, bytes uint32 }
+// Category labels the log's writes in statistics.
+const Category vfs.DiskWriteCategory = "kring-log"
 
-func (l location) address() uint64 { return uint64(l.high)<<32 | uint64(l.low) }
+// RecordMoved is a copy of an earlier entry, so that the segment with the original can be dropped. It has no position.
+const RecordMoved entry.RecordKind = 128
 
-func newLocation(address uint64, bytes int) location {
-	return location{high: uint32(address >> 32), low: uint32(address), bytes: uint32(bytes)}
+// Location is where a record's payload is in the log: an address (see segment.first) and a length, in 12 bytes.
+type Location struct{ high, low, bytes uint32 }
+
+func (l Location) Address() uint64 { return uint64(l.high)<<32 | uint64(l.low) }
+func (l Location) Bytes() int      { return int(l.bytes) }
+
+func newLocation(address uint64, bytes int) Location {
+	return Location{high: uint32(address >> 32), low: uint32(address), bytes: uint32(bytes)}
 }
 
-// log is the node-wide log. It knows records only as bytes at addresses; disk knows what they mean.
-//
-// The path of a record:
-//
-//  1. add encodes it into the last waiting frame and returns its address. From now on, reads find it in memory.
-//  2. The log goroutine takes all waiting frames, seals them, writes each in its place and syncs once.
-//  3. It reports the position of the last record and drops the frames. From now on, reads go to the file.
-//
-// A full segment is sealed. A second goroutine has prepared the next one, so the log goroutine need not create a file.
-// Every frame of a segment is synced before the first frame of the next segment is written.
-type log struct {
-	files     segmentFiles
-	salt      uint32
-	onSynced  func(Position, error)
-	onFail    func(error)              // called once, before onSynced(0, err)
-	onFile    func()                   // called after a file was created
-	hasValues func(number uint64) bool // asked for each file that a start finds: do pointers refer to it?
-	onValues  func(*segment) error     // takes over a dropped segment that holds values
-	latency   latencies
-	damaged   atomic.Uint64 // number of the newest segment that was found damaged (repair_log.go); 0: none
+// Config configures a log. The log holds no lock while it calls the functions.
+type Config struct {
+	FS           vfs.FS
+	Dir          string
+	SegmentBytes int64
+	Store        ring.StoreID // salts the checksums
+	KeepPast     bool         // Replay keeps the segments before the first needed one (retain.go)
+
+	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records
+	// since New, from 1.
+	OnSynced  func(position uint64, err error)
+	OnFail    func(error)                           // called once, before OnSynced(0, err)
+	OnFile    func()                                // called after a file was created
+	OnDamage  func()                                // called after a segment was found damaged
+	HasValues func(number uint64) bool              // asked for each file that Replay finds: do pointers refer to it?
+	OnValues  func(number uint64, size int64) error // takes over the closed file of a dropped segment that holds values
+}
+
+// Log is the log. Call Replay unless the directory is new, then OpenSegment, then Start. After that, all other methods are
+// safe for concurrent use. Only Batch holds the log's lock beyond a call.
+type Log struct {
+	config  Config
+	files   segmentFiles
+	salt    uint32
+	latency latencies
+	damaged atomic.Uint64 // number of the newest segment that was found damaged (damage.go); 0: none
 
 	wake     chan struct{} // capacity 1: frames wait, or the log has failed or is closing
 	want     chan struct{} // capacity 1: prepare should make a segment ready
 	ready    chan *segment // capacity 1: the segment that prepare has made ready
-	failed   chan struct{} // closed by fail
+	failed   chan struct{} // closed by Fail
 	stop     chan struct{} // closed when the log goroutine has ended, which ends prepare
 	done     sync.WaitGroup
 	failOnce sync.Once
@@ -75,14 +94,13 @@ type log struct {
 	free       sync.Pool // of *frame
 	end        uint64    // address of the next byte
 	durable    uint64    // everything below this address is durable
-	appended   Position
-	synced     Position
+	appended   uint64
+	synced     uint64
 	syncs      uint64
 	unsynced   uint64     // bytes in waiting and writing
 	segments   []*segment // oldest first; the last is being written
 	bytes      int64      // total size of segments
-	recentFrom uint64     // segments with lower numbers are the past (history.go)
-	keepsPast  bool       // replay keeps the past
+	recentFrom uint64     // segments with lower numbers are the past (retain.go)
 	spare      []*segment // files to recycle
 	number     uint64     // highest number of a segment or a value file
 
@@ -98,11 +116,44 @@ type frame struct {
 	buf     []byte // space for the header, then records
 	address uint64 // of buf[0]
 	records uint32
-	last    Position
+	last    uint64
 }
 
-// add appends a record and returns the location of its payload. mu must be held.
-func (l *log) add(r *entry.Record, generation uint32) location {
+// New returns a log that has opened no file yet.
+func New(c Config) *Log {
+	l := &Log{
+		config: c,
+		files:  segmentFiles{fs: c.FS, dir: c.Dir, bytes: c.SegmentBytes},
+		salt:   frameSalt(c.Store),
+		wake:   make(chan struct{}, 1),
+		want:   make(chan struct{}, 1),
+		ready:  make(chan *segment, 1),
+		failed: make(chan struct{}),
+		stop:   make(chan struct{}),
+	}
+	l.syncing.L = &l.mu
+	return l
+}
+
+// Batch appends records while it holds the log's lock. Until End, its user must take no lock and call no method of the log.
+type Batch struct{ log *Log }
+
+// Begin begins a batch. The caller must call End, and then Wake.
+func (l *Log) Begin() Batch {
+	l.mu.Lock()
+	return Batch{l}
+}
+
+func (b Batch) End() { b.log.mu.Unlock() }
+
+// Position returns the position of the last record. open is false if the log has stopped or is closing.
+func (b Batch) Position() (position uint64, open bool) {
+	return b.log.appended, b.log.err == nil && !b.log.closing
+}
+
+// Add appends a record and returns the location of its payload.
+func (b Batch) Add(r *entry.Record, generation uint32) Location {
+	l := b.log
 	need := maxRecordHeaderBytes + len(r.Payload)
 	var f *frame
 	if n := len(l.waiting); n > 0 && len(l.waiting[n-1].buf)+need <= frameTargetBytes {
@@ -118,7 +169,7 @@ func (l *log) add(r *entry.Record, generation uint32) location {
 	var payload int
 	f.buf, payload = appendRecord(f.buf, r, generation)
 	f.records++
-	if r.Kind != recordMoved { // positions count what callers appended
+	if r.Kind != RecordMoved { // positions count what callers appended
 		l.appended++
 	}
 	f.last = l.appended
@@ -127,7 +178,7 @@ func (l *log) add(r *entry.Record, generation uint32) location {
 	return newLocation(f.address+uint64(payload), len(r.Payload))
 }
 
-func (l *log) newFrame() *frame {
+func (l *Log) newFrame() *frame {
 	f, ok := l.free.Get().(*frame)
 	if !ok {
 		f = &frame{buf: make([]byte, 0, frameFirstBytes)}
@@ -137,23 +188,23 @@ func (l *log) newFrame() *frame {
 	return f
 }
 
-// signal wakes the log goroutine.
-func (l *log) signal() {
+// Wake wakes the log goroutine.
+func (l *Log) Wake() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
 	}
 }
 
-// start starts the two goroutines. The last segment must be open, with its start frame synced.
-func (l *log) start() {
+// Start starts the two goroutines. The last segment must be open, with its start frame synced.
+func (l *Log) Start() {
 	l.done.Add(2)
 	go l.run()
 	go l.prepare()
 }
 
 // run is the log goroutine.
-func (l *log) run() {
+func (l *Log) run() {
 	defer l.done.Done()
 	defer close(l.stop)
 	marking, due := time.NewTimer(time.Hour), false // due: the timer runs
@@ -174,15 +225,15 @@ func (l *log) run() {
 			err = l.mark(false)
 		}
 		if err != nil {
-			l.fail(err)
-			l.onSynced(0, l.failure())
+			l.Fail(err)
+			l.config.OnSynced(0, l.Err())
 			return
 		}
 	}
 }
 
 // writeWaiting writes and syncs until no frame waits.
-func (l *log) writeWaiting() (closing bool, err error) {
+func (l *Log) writeWaiting() (closing bool, err error) {
 	for {
 		// Goroutines that are about to append join this batch, which saves them a sync of their own.
 		runtime.Gosched()
@@ -194,13 +245,13 @@ func (l *log) writeWaiting() (closing bool, err error) {
 			return false, err
 		}
 		if position, news := l.finish(frames); news {
-			l.onSynced(position, nil)
+			l.config.OnSynced(position, nil)
 		}
 	}
 }
 
 // take moves the waiting frames to writing.
-func (l *log) take() (frames []*frame, closing bool, err error) {
+func (l *Log) take() (frames []*frame, closing bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
@@ -211,7 +262,7 @@ func (l *log) take() (frames []*frame, closing bool, err error) {
 }
 
 // write writes frames to the log and syncs it.
-func (l *log) write(frames []*frame) error {
+func (l *Log) write(frames []*frame) error {
 	for _, f := range frames {
 		seg := l.current()
 		if l.offset+int64(len(f.buf)) > seg.size || l.isDamaged(seg) {
@@ -239,7 +290,7 @@ func (l *log) write(frames []*frame) error {
 	return l.sync(l.current())
 }
 
-func (l *log) sync(seg *segment) error {
+func (l *Log) sync(seg *segment) error {
 	if l.syncedTo == l.offset {
 		return nil
 	}
@@ -254,7 +305,7 @@ func (l *log) sync(seg *segment) error {
 }
 
 // finish marks frames as durable. It returns the position to report; news is false if it was reported before.
-func (l *log) finish(frames []*frame) (_ Position, news bool) {
+func (l *Log) finish(frames []*frame) (_ uint64, news bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := l.synced
@@ -279,7 +330,7 @@ const markAfter = 100 * time.Millisecond
 
 // mark writes a frame which says that the last frame was synced. So New can tell damage to the last frame from a torn
 // tail. The mark itself is synced only when the log closes: if it is lost, nothing else is.
-func (l *log) mark(closing bool) error {
+func (l *Log) mark(closing bool) error {
 	seg := l.current()
 	if l.offset+frameHeaderBytes > seg.size {
 		return nil // no room; the start frame of the next segment will say the same
@@ -298,14 +349,14 @@ func (l *log) mark(closing bool) error {
 	return nil
 }
 
-func (l *log) current() *segment {
+func (l *Log) current() *segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.segments[len(l.segments)-1]
 }
 
 // rotate seals seg, which must be synced, and opens the next segment, which will begin with f.
-func (l *log) rotate(seg *segment, f *frame) (*segment, error) {
+func (l *Log) rotate(seg *segment, f *frame) (*segment, error) {
 	next, err := l.nextSegment(startFrameBytes + int64(len(f.buf)))
 	if err != nil {
 		return nil, err
@@ -323,34 +374,32 @@ func (l *log) rotate(seg *segment, f *frame) (*segment, error) {
 	return next, nil
 }
 
-// fail stops the log permanently. Only the first error counts.
-func (l *log) fail(err error) {
+// Fail stops the log permanently. Only the first error counts.
+func (l *Log) Fail(err error) {
 	l.failOnce.Do(func() {
 		l.mu.Lock()
-		l.err = &stoppedError{cause: err}
+		l.err = &diskio.StoppedError{Cause: err}
 		l.waiting = nil
 		l.syncing.Broadcast()
 		l.mu.Unlock()
 		close(l.failed)
-		l.onFail(err)
-		l.signal()
+		l.config.OnFail(err)
+		l.Wake()
 	})
 }
 
-// stoppedError is the ErrClosed of a store that has stopped permanently, with the cause.
-type stoppedError struct{ cause error }
+// Failed is closed when an error stops the log.
+func (l *Log) Failed() <-chan struct{} { return l.failed }
 
-func (e *stoppedError) Error() string   { return fmt.Sprintf("%v: stopped by: %v", ErrClosed, e.cause) }
-func (e *stoppedError) Unwrap() []error { return []error{ErrClosed, e.cause} }
-
-func (l *log) failure() error {
+// Err returns why the log has stopped; nil: it runs.
+func (l *Log) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.err
 }
 
-// waitDurable returns when everything below address is durable or the log has failed.
-func (l *log) waitDurable(address uint64) error {
+// WaitDurable returns when everything below address is durable or the log has failed.
+func (l *Log) WaitDurable(address uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.durable < address && l.err == nil {
@@ -359,19 +408,19 @@ func (l *log) waitDurable(address uint64) error {
 	return l.err
 }
 
-// close writes and syncs the waiting frames, ends the goroutines and closes the files.
-func (l *log) close() error {
+// Close writes and syncs the waiting frames, ends the goroutines and closes the files.
+func (l *Log) Close() error {
 	l.files.waited.Add(1)
 	l.mu.Lock()
 	l.closing = true
 	l.mu.Unlock()
-	l.signal()
+	l.Wake()
 	l.done.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.err
 	if err == nil {
-		l.err = ErrClosed
+		l.err = diskio.ErrClosed
 	}
 	open := append(l.segments, l.spare...)
 	select {
@@ -387,16 +436,46 @@ func (l *log) close() error {
 	return err
 }
 
-func newLog(fs vfs.FS, dir string, segmentBytes int64, id ring.StoreID) *log {
-	l := &log{
-		files:  segmentFiles{fs: fs, dir: dir, bytes: segmentBytes},
-		salt:   frameSalt(id),
-		wake:   make(chan struct{}, 1),
-		want:   make(chan struct{}, 1),
-		ready:  make(chan *segment, 1),
-		failed: make(chan struct{}),
-		stop:   make(chan struct{}),
+// Tail returns the address of the next byte.
+func (l *Log) Tail() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end
+}
+
+// Head returns how far the log is durable. Dropping segments does not lower that.
+func (l *Log) Head() SyncPoint {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// Return a segment only if frames after its start frame are durable. The start frame of the newest may not be
+	// durable yet.
+	segments, _ := l.recent()
+	for i := len(segments) - 1; i > 0; i-- {
+		if seg := segments[i]; l.durable > seg.first {
+			return SyncPoint{Segment: seg.number, Offset: startFrameBytes + int64(l.durable-seg.first)}
+		}
 	}
-	l.syncing.L = &l.mu
-	return l
+	oldest := segments[0]
+	return SyncPoint{Segment: oldest.number, Offset: startFrameBytes + int64(l.durable-oldest.first)}
+}
+
+// SyncPoint is a place in the log up to which it is durable.
+type SyncPoint struct {
+	Segment uint64
+	Offset  int64
+}
+
+// Stats are gauges, and counters since New.
+type Stats struct {
+	Bytes, Unsynced  uint64 // of all segments, and of the records that wait for a sync
+	Appended, Synced uint64 // positions
+	Syncs            uint64
+	SyncP99          float64 // milliseconds
+}
+
+func (l *Log) Stats() Stats {
+	p99 := l.latency.p99()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return Stats{Bytes: uint64(l.bytes), Unsynced: l.unsynced, Appended: l.appended, Synced: l.synced, Syncs: l.syncs, SyncP99: p99}
 }

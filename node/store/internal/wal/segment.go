@@ -1,9 +1,8 @@
-package store
+package wal
 
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // segment is one file of the log.
@@ -25,19 +26,22 @@ type segment struct {
 	first  uint64
 	end    uint64 // address after the last frame, once sealed
 	sealed time.Time
-	// readers counts the reads in progress, during which the file must not be recycled. log.mu guards it.
+	// readers counts the reads in progress, during which the file must not be recycled. Log.mu guards it.
 	readers int
 	retired bool
-	// holdsValues is set if pointers may refer to the file (separate.go). log.mu guards it.
+	// holdsValues is set if pointers may refer to the file (values.go). Log.mu guards it.
 	holdsValues bool
 }
 
-const segmentSuffix = ".log"
+// SegmentSuffix ends the name of each segment.
+const SegmentSuffix = ".log"
 
-func segmentName(number uint64) string { return fmt.Sprintf("%012d%s", number, segmentSuffix) }
+// SegmentName returns the name of a segment's file.
+func SegmentName(number uint64) string { return fmt.Sprintf("%012d%s", number, SegmentSuffix) }
 
-func segmentNumber(name string) (uint64, bool) {
-	digits, ok := strings.CutSuffix(name, segmentSuffix)
+// SegmentNumber is the inverse of SegmentName. It returns false for any other name.
+func SegmentNumber(name string) (uint64, bool) {
+	digits, ok := strings.CutSuffix(name, SegmentSuffix)
 	if !ok || len(digits) < 12 {
 		return 0, false
 	}
@@ -64,7 +68,7 @@ func (s *segmentFiles) list() ([]uint64, error) {
 	}
 	var numbers []uint64
 	for _, name := range names {
-		if n, ok := segmentNumber(name); ok {
+		if n, ok := SegmentNumber(name); ok {
 			numbers = append(numbers, n)
 		}
 	}
@@ -87,8 +91,8 @@ const (
 // removes the file. While no goroutine waits for the file, create pauses for as long as it works. This leaves the disk
 // to others.
 func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
-	seg := &segment{number: number, name: s.fs.PathJoin(s.dir, segmentName(number)), size: size}
-	f, err := s.fs.Create(seg.name, categoryLog)
+	seg := &segment{number: number, name: s.fs.PathJoin(s.dir, SegmentName(number)), size: size}
+	f, err := s.fs.Create(seg.name, Category)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +105,7 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.fs.Remove(seg.name)) // it may take up the last free space
 	}
-	if seg.file, err = s.fs.OpenReadWrite(seg.name, categoryLog); err != nil {
+	if seg.file, err = s.fs.OpenReadWrite(seg.name, Category); err != nil {
 		return nil, err
 	}
 	return seg, s.syncDir()
@@ -114,7 +118,7 @@ func (s *segmentFiles) fill(f vfs.File, size int64) error {
 	if !s.bulk.Load() {
 		return s.writeZeros(f, size)
 	}
-	if err := f.Preallocate(0, size); isNoSpace(err) {
+	if err := f.Preallocate(0, size); diskio.IsNoSpace(err) {
 		return err
 	} else if err != nil {
 		return s.writeZeros(f, size) // the file system cannot reserve space
@@ -160,7 +164,7 @@ func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {
 
 // recycle gives an old file a new number. Its old frames contain the old number, so they are ignored.
 func (s *segmentFiles) recycle(old *segment, number uint64) (*segment, error) {
-	seg := &segment{number: number, name: s.fs.PathJoin(s.dir, segmentName(number)), size: old.size, file: old.file}
+	seg := &segment{number: number, name: s.fs.PathJoin(s.dir, SegmentName(number)), size: old.size, file: old.file}
 	if err := s.fs.Rename(old.name, seg.name); err != nil {
 		return nil, err
 	}
@@ -170,44 +174,10 @@ func (s *segmentFiles) recycle(old *segment, number uint64) (*segment, error) {
 // remove deletes a file that is not being read.
 func (s *segmentFiles) remove(seg *segment) error {
 	err := s.fs.Remove(seg.name)
-	if errors.Is(err, fs.ErrNotExist) {
+	if diskio.IsGone(err) {
 		err = nil
 	}
 	return errors.Join(err, seg.file.Close())
 }
 
-func (s *segmentFiles) syncDir() error { return syncDir(s.fs, s.dir) }
-
-// syncDir makes the names in dir durable.
-func syncDir(fs vfs.FS, dir string) error {
-	d, err := fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
-// makeDir creates dir and its missing parents, durably.
-func makeDir(fs vfs.FS, dir string) error {
-	var above []string // directories with a new entry to sync
-	for d := dir; ; {
-		if _, err := fs.Stat(d); err == nil {
-			break
-		}
-		parent := fs.PathDir(d)
-		above = append(above, parent)
-		if parent == d {
-			break
-		}
-		d = parent
-	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	for _, d := range above {
-		if err := syncDir(fs, d); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (s *segmentFiles) syncDir() error { return diskio.SyncDir(s.fs, s.dir) }

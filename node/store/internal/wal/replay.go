@@ -1,43 +1,44 @@
-package store
+package wal
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
-// replayFunc replays one record of the log. An error means that the record cannot follow those before it.
-type replayFunc func(r *entry.Record, at location) error
+// ReplayFunc replays one record of the log. An error means that the record cannot follow those before it.
+type ReplayFunc func(r *entry.Record, at Location) error
 
-// replay replays the log in order, from segment first on, and makes all of it durable. The log was synced at least up
+// Replay replays the log in order, from segment first on, and makes all of it durable. The log was synced at least up
 // to known. Frames after the last good one are a torn tail and ignored, unless something shows that they were synced.
 // In that case, they are corruption.
-func (l *log) replay(first uint64, known syncPoint, replay replayFunc) error {
+func (l *Log) Replay(first uint64, known SyncPoint, replay ReplayFunc) error {
 	chain, others, err := l.findChain(first)
 	if err != nil {
 		return err
 	}
 	if err := l.replayChain(chain, known, replay); err != nil {
-		l.segments = append(l.segments, others...) // so that close closes them
+		l.segments = append(l.segments, others...) // so that Close closes them
 		return err
 	}
 	return l.setAside(others, chain[len(chain)-1].segment.number)
 }
 
 // replayChain replays the segments in order and makes the newest durable. The others were synced before it was begun.
-func (l *log) replayChain(chain []link, known syncPoint, replay replayFunc) error {
-	if newest := chain[len(chain)-1].segment.number; known.segment > newest {
-		return corruptLog(l.files.dir, 0, fmt.Sprintf("segment %d is missing or does not begin as it should", known.segment))
+func (l *Log) replayChain(chain []link, known SyncPoint, replay ReplayFunc) error {
+	if newest := chain[len(chain)-1].segment.number; known.Segment > newest {
+		return diskio.CorruptAt(l.files.dir, 0, fmt.Sprintf("segment %d is missing or does not begin as it should", known.Segment))
 	}
 	for i := range chain {
 		synced := int64(0)
-		if known.segment == chain[i].segment.number {
-			synced = known.offset
+		if known.Segment == chain[i].segment.number {
+			synced = known.Offset
 		}
 		exact := int64(-1)
 		if i+1 < len(chain) {
@@ -57,9 +58,19 @@ type link struct {
 	previousEnd int64
 }
 
+// openStart decodes the first bytes of seg. ok is false if they are no valid start frame.
+func (l *Log) openStart(seg *segment, start []byte) (_ link, ok bool) {
+	h, body, ok := openFrame(start, 0, seg.number, l.salt)
+	if !ok || h.kind != frameStart {
+		return link{}, false
+	}
+	le := binary.LittleEndian
+	return link{segment: seg, previous: le.Uint64(body), previousEnd: int64(le.Uint32(body[8:]))}, true
+}
+
 // findChain opens all log files. chain is the segments that hold the log, each of which names the one before it. others
 // are the other files.
-func (l *log) findChain(first uint64) (chain []link, others []*segment, err error) {
+func (l *Log) findChain(first uint64) (chain []link, others []*segment, err error) {
 	numbers, err := l.files.list()
 	if err != nil {
 		return nil, nil, err
@@ -71,19 +82,17 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 		if err != nil {
 			return nil, nil, err
 		}
-		seg.holdsValues = l.hasValues(number)
-		l.segments = append(l.segments, seg) // so that close closes it
+		seg.holdsValues = l.config.HasValues(number)
+		l.segments = append(l.segments, seg) // so that Close closes it
 		start, err := seg.readFirst(startFrameBytes)
 		if err != nil {
 			return nil, nil, err
 		}
-		h, body, ok := openFrame(start, 0, number, l.salt)
-		if !ok || h.kind != frameStart {
+		found, ok := l.openStart(seg, start)
+		if !ok {
 			others = append(others, seg)
 			continue
 		}
-		le := binary.LittleEndian
-		found := link{segment: seg, previous: le.Uint64(body), previousEnd: int64(le.Uint32(body[8:]))}
 		if number < first {
 			older = append(older, found)
 		} else {
@@ -91,11 +100,11 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 		}
 	}
 	if len(chain) == 0 || chain[0].segment.number != first {
-		return nil, nil, corruptLog(l.files.dir, 0, fmt.Sprintf("segment %d is missing or does not begin as it should", first))
+		return nil, nil, diskio.CorruptAt(l.files.dir, 0, fmt.Sprintf("segment %d is missing or does not begin as it should", first))
 	}
 	for i := 1; i < len(chain); i++ {
 		if chain[i].previous != chain[i-1].segment.number {
-			return nil, nil, corruptLog(l.files.dir, 0, fmt.Sprintf("segment %d, which segment %d follows, is missing or does not begin as it should",
+			return nil, nil, diskio.CorruptAt(l.files.dir, 0, fmt.Sprintf("segment %d, which segment %d follows, is missing or does not begin as it should",
 				chain[i].previous, chain[i].segment.number))
 		}
 	}
@@ -108,9 +117,9 @@ func (l *log) findChain(first uint64) (chain []link, others []*segment, err erro
 }
 
 func (s *segmentFiles) open(number uint64) (*segment, error) {
-	seg := &segment{number: number, name: s.fs.PathJoin(s.dir, segmentName(number)), sealed: time.Now()}
+	seg := &segment{number: number, name: s.fs.PathJoin(s.dir, SegmentName(number)), sealed: time.Now()}
 	var err error
-	if seg.file, err = s.fs.OpenReadWrite(seg.name, categoryLog); err != nil {
+	if seg.file, err = s.fs.OpenReadWrite(seg.name, Category); err != nil {
 		return nil, err
 	}
 	info, err := seg.file.Stat()
@@ -133,7 +142,7 @@ func (s *segment) readFirst(size int64) ([]byte, error) {
 
 // replaySegment replays seg. Its frames must end at exact. For the newest segment, exact is negative. Its frames must
 // reach as far as it is known to have been synced, and replaySegment makes them durable.
-func (l *log) replaySegment(seg *segment, synced, exact int64, replay replayFunc) error {
+func (l *Log) replaySegment(seg *segment, synced, exact int64, replay ReplayFunc) error {
 	file, err := seg.readFirst(seg.size)
 	if err != nil {
 		return err
@@ -146,9 +155,9 @@ func (l *log) replaySegment(seg *segment, synced, exact int64, replay replayFunc
 			break
 		}
 		if h.kind != frameBatch {
-			return corruptLog(seg.name, offset, fmt.Sprintf("frame of unknown kind %d", h.kind))
+			return diskio.CorruptAt(seg.name, offset, fmt.Sprintf("frame of unknown kind %d", h.kind))
 		}
-		if err := l.replayFrame(seg, offset, h, body, replay); err != nil {
+		if err := seg.replayFrame(h, body, replay); err != nil {
 			return err
 		}
 		synced = max(synced, int64(h.synced))
@@ -163,7 +172,7 @@ func (l *log) replaySegment(seg *segment, synced, exact int64, replay replayFunc
 		synced = max(synced, l.syncedEvidence(file, offset, seg.number))
 	}
 	if synced > offset || (exact >= 0 && exact != offset) {
-		return corruptLog(seg.name, offset, fmt.Sprintf("the segment was synced to %d, its frames end or are broken here", synced))
+		return diskio.CorruptAt(seg.name, offset, fmt.Sprintf("the segment was synced to %d, its frames end or are broken here", synced))
 	}
 	if exact >= 0 {
 		return nil
@@ -187,48 +196,41 @@ func (s *segment) resync(frames []byte, synced int64) error {
 	return nil
 }
 
-func (l *log) replayFrame(seg *segment, offset int64, h frameHeader, body []byte, replay replayFunc) error {
-	rest := body
+// replayFrame passes the records of a frame to replay.
+func (s *segment) replayFrame(h frameHeader, body []byte, replay ReplayFunc) error {
+	rest, offset := body, int64(h.offset)
 	for range h.records {
 		r, after, err := nextRecord(rest)
 		if err == nil {
 			payload := len(body) - len(after) - len(r.Payload)
-			err = replay(&r, newLocation(seg.first+uint64(offset-startFrameBytes)+frameHeaderBytes+uint64(payload), len(r.Payload)))
+			err = replay(&r, newLocation(s.first+uint64(offset-startFrameBytes)+frameHeaderBytes+uint64(payload), len(r.Payload)))
 		}
 		if err != nil {
-			return corruptLog(seg.name, offset, fmt.Sprintf("partition %d: %v", r.Partition, err))
+			return diskio.CorruptAt(s.name, offset, fmt.Sprintf("partition %d: %v", r.Partition, err))
 		}
 		rest = after
 	}
 	if len(rest) != 0 {
-		return corruptLog(seg.name, offset, fmt.Sprintf("%d bytes after the frame's %d records", len(rest), h.records))
+		return diskio.CorruptAt(s.name, offset, fmt.Sprintf("%d bytes after the frame's %d records", len(rest), h.records))
 	}
 	return nil
 }
 
 // syncedEvidence searches for valid frames of segment number after offset from. It returns the highest offset up to
 // which one of them says that the segment was synced.
-func (l *log) syncedEvidence(file []byte, from int64, number uint64) int64 {
-	const numberOffset = 8
-	var pattern [8]byte
-	binary.LittleEndian.PutUint64(pattern[:], number)
-	synced := int64(0)
-	for at := from + numberOffset; at < int64(len(file)); at++ {
-		n := bytes.Index(file[at:], pattern[:])
-		if n < 0 {
-			break
+func (l *Log) syncedEvidence(file []byte, from int64, number uint64) (synced int64) {
+	for {
+		h, _, at := l.nextFrame(file, from, number)
+		if at < 0 {
+			return synced
 		}
-		at += int64(n)
-		if h, _, ok := openFrame(file, at-numberOffset, number, l.salt); ok {
-			synced = max(synced, int64(h.synced))
-		}
+		synced, from = max(synced, int64(h.synced)), at+1
 	}
-	return synced
 }
 
 // setAside recycles or removes the files that hold no part of the log. A file after the newest segment is a segment
 // whose beginning never reached the disk. If one of its frames shows that it was synced, it is corrupt.
-func (l *log) setAside(others []*segment, newest uint64) error {
+func (l *Log) setAside(others []*segment, newest uint64) error {
 	for _, seg := range others {
 		if seg.number > newest {
 			file, err := seg.readFirst(seg.size)
@@ -236,7 +238,7 @@ func (l *log) setAside(others []*segment, newest uint64) error {
 				return err
 			}
 			if synced := l.syncedEvidence(file, 0, seg.number); synced > 0 {
-				return corruptLog(seg.name, 0, fmt.Sprintf("the segment was synced to %d, its beginning is broken", synced))
+				return diskio.CorruptAt(seg.name, 0, fmt.Sprintf("the segment was synced to %d, its beginning is broken", synced))
 			}
 		}
 		if seg.holdsValues || l.keepSpare(seg) {
@@ -248,8 +250,8 @@ func (l *log) setAside(others []*segment, newest uint64) error {
 	return nil
 }
 
-// begin opens a new segment for writing. Every start of a store does so, so that nothing is written behind a torn tail.
-func (l *log) begin() error {
+// OpenSegment opens a new segment for writing. Every start of a store does so, so that nothing is written behind a torn tail.
+func (l *Log) OpenSegment() error {
 	previous, previousEnd := uint64(0), int64(0)
 	if n := len(l.segments); n > 0 {
 		previous, previousEnd = l.segments[n-1].number, l.segments[n-1].length
@@ -273,5 +275,50 @@ func (l *log) begin() error {
 		return fmt.Errorf("store: sync %s: %w", seg.name, err)
 	}
 	l.offset, l.syncedTo = startFrameBytes, startFrameBytes
+	return nil
+}
+
+// adoptPast puts the segments that lead up to first without a gap in front of the log, and returns the other files. It
+// reads nothing. older is in the order of the segments' numbers.
+func (l *Log) adoptPast(first link, older []link) (others []*segment) {
+	var past []*segment
+	for _, s := range slices.Backward(older) {
+		if !l.config.KeepPast || s.segment.number != first.previous {
+			others = append(others, s.segment)
+			continue
+		}
+		s.segment.length, first = first.previousEnd, s
+		past = append(past, s.segment)
+	}
+	slices.Reverse(past)
+	for _, seg := range past {
+		seg.first = l.end
+		l.end += uint64(seg.length - startFrameBytes)
+		seg.end = l.end
+		l.bytes += seg.size
+	}
+	l.segments = append(past, l.segments...)
+	return others
+}
+
+// ReplayPast passes the records of a sealed segment to replay. The caller must not drop the segment meanwhile.
+func (l *Log) ReplayPast(number uint64, replay ReplayFunc) error {
+	l.mu.Lock()
+	seg := l.segments[slices.IndexFunc(l.segments, func(s *segment) bool { return s.number == number })]
+	l.mu.Unlock()
+	file := make([]byte, seg.length)
+	if _, err := seg.file.ReadAt(file, 0); err != nil {
+		return err
+	}
+	for offset := int64(startFrameBytes); offset < seg.length; {
+		h, body, ok := openFrame(file, offset, seg.number, l.salt)
+		if !ok || h.kind != frameBatch {
+			return fmt.Errorf("broken frame at offset %d", offset)
+		}
+		if err := seg.replayFrame(h, body, replay); err != nil {
+			return err
+		}
+		offset += frameHeaderBytes + int64(len(body))
+	}
 	return nil
 }
