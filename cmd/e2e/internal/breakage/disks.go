@@ -190,7 +190,7 @@ func (d *Disks) FlipLog(id string, random func(n int) int) (string, error) {
 	return flip(last, int64(f.start+random(f.length)), random)
 }
 
-// frame is the position of a frame's body in a log file. frame.go of package store describes the format.
+// frame is the position of a frame's body in a log file. node/store/internal/wal/frame.go describes the format.
 type frame struct{ start, length int }
 
 // batches returns the bodies of the batch frames in a log file.
