@@ -73,7 +73,6 @@ type disk struct {
 	flusher   flusher
 	reclaimer reclaimer
 	collector collector
-	sweeper   sweeper
 	pruner    pruner
 	ingester  ingester
 	files     valueFiles
@@ -166,8 +165,7 @@ func newDisk(dir string, options Options) *disk {
 		due: make(chan struct{}, 1),
 	}
 	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, due: make(chan struct{}, 1)}
-	d.sweeper.due, d.sweeper.excuse = make(chan struct{}, 1), d.unlessConfined
-	d.sweeper.worn = make(chan struct{}, 1)
+	d.reclaimer.wait = halfToWhole(2 * d.options.ReclaimAfter)
 	d.pruner = pruner{disk: d, due: make(chan struct{}, 1)}
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.ingester.ingest = d.ingestTables
@@ -356,10 +354,9 @@ func (d *disk) start() {
 	d.log.Start()
 	d.flusher.done.Add(1)
 	go d.flushLoop()
-	d.reclaimer.start(d.log.Failed())
+	d.reclaimer.start(d.db, d.log)
 	d.reclaimDeleted()
 	d.collector.start(d.log)
-	d.sweeper.start(d.db, &d.space, d.options, d.log.Fail)
 	d.pruner.start()
 }
 
@@ -424,9 +421,8 @@ func (d *disk) Close() (err error) {
 	d.urgent.Store(true)
 	d.pruner.close()
 	d.collector.close()
-	d.sweeper.close()
-	d.flusher.close()
 	d.reclaimer.close()
+	d.flusher.close()
 	d.open.Lock()
 	defer d.open.Unlock()
 	d.closeInstalls()

@@ -155,7 +155,7 @@ func (s *diskSnapshot) release() error {
 	s.disk.mu.Lock()
 	delete(s.disk.snapshots, s)
 	s.disk.mu.Unlock()
-	s.disk.reclaimer.snapshotClosed()
+	s.disk.reclaimer.wake()
 	return err
 }
 

@@ -146,7 +146,7 @@ func (d *disk) askSpace() {
 	}
 	if full := d.space.full.Load(); d.collector.sawFull.Swap(full) != full {
 		d.collector.wake() // on a full disk, less garbage is worth a rewrite
-		d.sweeper.wake()
+		d.reclaimer.noteFlush()
 	}
 }
 
@@ -209,7 +209,6 @@ func (d *disk) flush(always bool) error {
 	d.judgeUrgency()
 	d.reclaimDeleted()
 	d.collector.wake()
-	d.sweeper.wake()
 	d.pruner.wake()
 	d.log.BeginRecent(keep)
 	return d.dropPast()

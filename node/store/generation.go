@@ -70,7 +70,7 @@ func dropGeneration(w pebble.Writer, p ring.PartitionID, generation uint32) erro
 
 // sweepGenerations deletes all generations that New finds, except the current ones. It takes one seek for each
 // generation of each partition. Data that was deleted earlier may still take disk space, so it is scheduled for
-// compaction as well (reclaim.go).
+// compaction as well (garbage.go).
 func (d *disk) sweepGenerations() error {
 	for id, p := range d.partitions {
 		if p != nil && p.generation > firstGeneration {

@@ -178,7 +178,7 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 	if err != nil {
 		return 0, d.distrust(fmt.Errorf("partition %d: %w", id, err))
 	}
-	if len(stale) > 0 { // only a flush lets the sweeper free their space
+	if len(stale) > 0 { // only a flush lets the reclaimer free their space
 		d.mu.Lock()
 		d.markDirty(id)
 		d.mu.Unlock()

@@ -2,64 +2,74 @@ package store
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/ring"
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
-// Deleted data takes disk space until it is compacted. Pebble compacts where data is written, not where it is deleted.
-// It removes files that lie wholly in a deleted range, but small partitions share files. So the store itself compacts
-// the ranges of deleted generations, one at a time. After each, it rests for as long as that took. This limits
-// compactions to half of one disk's time.
+// Deleted data takes disk space until it is compacted. Pebble compacts where data is written, so never on an idle or a full
+// store. The reclaimer therefore compacts it, one range at a time. It has a chore for each kind of garbage (garbage.go), and
+// the chores take turns.
 //
-// Generations that are deleted together are compacted together, some time after the last deletion. A compaction
-// rewrites whole files, including the data that stays. If copies leave a node one by one, a compaction for each would
-// rewrite nearly all data each time. In a growing cluster of 100,000 keys, that takes a third of all CPU time. The wait
-// is random, up to twice as long, so that nodes do not compact together. If six nodes rewrite all their data at the
-// same time, client latency rises to seconds.
-//
-// The store does not compact data that an open snapshot still shows, because a compaction cannot remove it. A compaction
-// needs space before it frees any. So on a full disk, the store compacts only if all data that stays fits. If the store is closed before
-// all is compacted, New finds the rest: the generations below the current one of a partition.
-const (
-	reclaimLeast = 64 << 10               // bytes in one key space; less is left to Pebble
-	reclaimRest  = 100 * time.Millisecond // after each compaction, at least
-	reclaimAgain = 5 * time.Second        // until postponed compactions are checked again
-	// reclaimAtMost limits the wait since the first deletion, as a multiple of the wait since the last one.
-	reclaimAtMost = 30
-)
-
+// A compaction needs space before it frees any. One rule covers that for all chores: the reclaimer tries the compaction, even on
+// a full disk. If the compaction runs out of room, it ends without harm (errCramped). Its chore then waits for the next flush,
+// which may delete more, or for reclaimAgain.
 type reclaimer struct {
-	store   voidStore
+	store   garbageStore
+	db      *pebble.DB
 	options *Options
 	space   *space
 
-	due  chan struct{} // capacity 1: something was deleted, or a snapshot was closed
-	fits bool          // the full disk has room for compactions; only loop uses it
-	stop context.CancelFunc
-	done sync.WaitGroup
+	due     chan struct{} // capacity 1: a chore may have become due
+	flushes atomic.Uint64 // calls of noteFlush
+	stop    context.CancelFunc
+	done    sync.WaitGroup
 
-	mu    sync.Mutex    // taken before disk.mu
-	voids []void        // deleted, oldest first; to be compacted after a wait
-	ripe  []void        // to be compacted now
-	wait  time.Duration // from the newest deletion in voids to their compaction
+	mu      sync.Mutex    // no other lock is taken while it is held
+	voids   []void        // deleted, oldest first; to be compacted after a wait
+	ripe    []void        // to be compacted now
+	current void          // taken from ripe for the present round
+	wait    time.Duration // from the newest deletion in voids to their compaction
+	sweepAt time.Time     // of the next look at the tombstones; zero: none is due
+	waste   waste
 }
 
-// voidStore is the reclaimer's only access to the store (void_store.go). An error means that the store is closed or stopped.
-type voidStore interface {
+// garbageStore is the reclaimer's only access to the store's state.
+type garbageStore interface {
 	oldestSnapshot() uint64
-	bytesOutside(voids []void) (int64, error)
-	compactVoid(ctx context.Context, v void) (worked bool, err error)
+	unlessConfined(err error) error
 }
 
-// void is a range of deleted generations of a partition.
-type void struct {
-	partition ring.PartitionID
-	from, to  uint32 // to is exclusive
-	after     uint64 // snapshots up to this number may show them
-	since     time.Time
+const (
+	reclaimAgain = time.Minute
+	never        = time.Duration(math.MaxInt64) // a wait that only a wake ends
+)
+
+// chore compacts one kind of garbage, in rounds.
+type chore struct {
+	// plan returns the ranges of the next round. If there are none, wait is when to ask again.
+	plan func(c *chore) (ranges []span, wait time.Duration, err error)
+	// finish ends the round that plan has returned. If cramped is set, some of its garbage is left.
+	finish func(cramped bool)
+
+	// These describe the present round, or the last one.
+	ranges  []span // yet to be compacted
+	flushes uint64 // reclaimer.flushes before the round
+	worked  time.Duration
+	ended   time.Time
+	cramped bool // a compaction had no room
+}
+
+// rest returns how long a rest of factor times the last round's work still lasts.
+func (c *chore) rest(factor time.Duration) time.Duration {
+	return time.Until(c.ended.Add(factor * c.worked))
 }
 
 func (r *reclaimer) wake() {
@@ -74,126 +84,68 @@ func (r *reclaimer) close() {
 	r.done.Wait()
 }
 
-// start compacts voids until close is called or failed is closed.
-func (r *reclaimer) start(failed <-chan struct{}) {
+// start compacts until close is called or the log fails.
+func (r *reclaimer) start(db *pebble.DB, log *wal.Log) {
 	ctx, stop := context.WithCancel(context.Background())
-	r.stop = stop
-	r.drawWait()
-	r.done.Go(func() { r.loop(ctx, failed) })
+	r.db, r.stop = db, stop
+	r.done.Go(func() {
+		if err := r.loop(ctx, log); ctx.Err() == nil {
+			log.Fail(err)
+		}
+	})
 }
 
-// add schedules the compaction of generations whose deletion is in Pebble. Snapshots up to the number after may show them.
-func (r *reclaimer) add(deleted []void, after uint64, now time.Time) {
-	if len(deleted) == 0 {
-		return
+func (r *reclaimer) loop(ctx context.Context, log *wal.Log) error {
+	chores := []*chore{
+		{plan: r.planVoid, finish: r.finishVoid},
+		{plan: r.planSweep, finish: r.finishSweep},
+		{plan: r.planWaste, finish: r.finishWaste},
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, v := range deleted {
-		v.after, v.since = after, now
-		r.voids = append(r.voids, v)
-	}
-	r.wake()
-}
-
-// snapshotClosed wakes the reclaimer if a compaction may have waited for that.
-func (r *reclaimer) snapshotClosed() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.ripe) > 0 {
-		r.wake()
-	}
-}
-
-func (r *reclaimer) loop(ctx context.Context, failed <-chan struct{}) {
-	timer := time.NewTimer(time.Hour)
+	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return
-		case <-failed:
-			return
+		case <-log.Failed():
 		case <-r.due:
 		case <-timer.C:
 		}
-		if err := r.judgeRoom(); err != nil {
-			return // the store is closed, or stopped
+		soonest := never
+		for _, c := range chores {
+			if err := firstError(ctx.Err(), log.Err()); err != nil {
+				return err
+			}
+			wait, err := r.step(ctx, c)
+			if err := r.store.unlessConfined(diskio.DataError(err)); err != nil {
+				return err
+			}
+			soonest = min(soonest, wait)
 		}
-		v, ok, again := r.nextVoid(time.Now())
-		if again > 0 {
-			timer.Reset(again)
-		}
-		if !ok {
-			continue
-		}
-		begun := time.Now()
-		worked, err := r.store.compactVoid(ctx, v)
-		if err != nil {
-			return // the store is closed, or stopped
-		}
-		if worked {
-			timer.Reset(max(reclaimRest, time.Since(begun)))
-		} else {
-			r.wake()
-		}
+		timer.Reset(soonest)
 	}
 }
 
-// judgeRoom notes whether a full disk has room for twice the data that stays, as after a drain.
-func (r *reclaimer) judgeRoom() error {
-	r.mu.Lock()
-	voids := slices.Concat(r.ripe, r.voids)
-	r.mu.Unlock()
-	if len(voids) == 0 || !r.space.full.Load() {
-		r.fits = false
-		return nil
-	}
-	if r.fits {
-		return nil
-	}
-	stays, err := r.store.bytesOutside(voids)
-	if err != nil {
-		return err
-	}
-	r.fits = 2*stays+r.options.SegmentBytes/rewriteMargin < int64(r.space.free.Load())
-	return nil
-}
-
-// nextVoid returns a range that can be compacted now, if there is one. again is when to look for others; 0: there are
-// none.
-func (r *reclaimer) nextVoid(now time.Time) (next void, ok bool, again time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.ripe) == 0 && len(r.voids) > 0 {
-		if again = r.ripensIn(now); again > 0 {
-			return void{}, false, again
+// step compacts at most one range of c. It returns how long c can wait for its next step.
+func (r *reclaimer) step(ctx context.Context, c *chore) (wait time.Duration, err error) {
+	if len(c.ranges) == 0 {
+		flushes := r.flushes.Load()
+		if wait := time.Until(c.ended.Add(reclaimAgain)); c.cramped && c.flushes == flushes && wait > 0 {
+			return wait, nil
 		}
-		r.ripe, r.voids = r.voids, nil
-		r.drawWait()
-	}
-	oldest := r.store.oldestSnapshot()
-	if len(r.ripe) > 0 {
-		again = reclaimAgain
-	}
-	for i, v := range r.ripe {
-		if v.after < oldest && (!r.space.full.Load() || r.fits) {
-			r.ripe = append(r.ripe[:i], r.ripe[i+1:]...)
-			return v, true, again
+		if c.ranges, wait, err = c.plan(c); len(c.ranges) == 0 {
+			return wait, err
 		}
+		c.flushes, c.worked, c.cramped = flushes, 0, false
 	}
-	return void{}, false, again
-}
-
-// ripensIn returns how long the deleted generations still wait for others to be deleted. If space is short, they do not
-// wait. mu must be held.
-func (r *reclaimer) ripensIn(now time.Time) time.Duration {
-	if r.space.scarce() {
-		return 0
+	began := time.Now()
+	err = r.db.Compact(ctx, c.ranges[0].from, c.ranges[0].to, false)
+	c.ranges, c.worked, c.ended = c.ranges[1:], c.worked+time.Since(began), time.Now()
+	r.space.ask()
+	if errors.Is(err, errCramped) {
+		c.cramped, err = true, nil
 	}
-	wait := r.wait
-	return min(r.voids[len(r.voids)-1].since.Add(wait).Sub(now), r.voids[0].since.Add(reclaimAtMost*wait).Sub(now))
+	if len(c.ranges) == 0 {
+		c.finish(c.cramped)
+	}
+	return 0, err
 }
-
-// drawWait picks a random wait for the next deletions. mu must be held once there is more than one goroutine.
-func (r *reclaimer) drawWait() { r.wait = halfToWhole(2 * r.options.ReclaimAfter) }

@@ -60,14 +60,14 @@ func (d *deleting) requireNext(t *testing.T, at time.Duration, partitions ...rin
 // the last deletion.
 func TestDeletesAreCoalesced(t *testing.T) {
 	d := newDeleting(2 * testReserve)
-	d.requireWait(t, 0, 0)
+	d.requireWait(t, 0, never)
 	d.drop(1, 0)
 	d.requireWait(t, 0, 30*time.Second)
 	d.requireWait(t, 29*time.Second, time.Second)
 	d.drop(2, 29*time.Second)
 	d.requireWait(t, 30*time.Second, 29*time.Second)
 	d.requireNext(t, 59*time.Second, 1, 2)
-	d.requireWait(t, 60*time.Second, 0)
+	d.requireWait(t, 60*time.Second, never)
 	d.reclaimer.wait = testReclaimAfter
 	d.drop(3, 61*time.Second)
 	d.requireWait(t, 62*time.Second, 29*time.Second)
@@ -104,7 +104,7 @@ func TestReclaimWaitsDiffer(t *testing.T) {
 }
 
 // TestShortSpaceIsGivenBackAtOnce checks that deleted data is compacted without a wait if free space is low or unknown.
-// On a full disk it has to wait, because there is no space for a compaction.
+// That includes a full disk.
 func TestShortSpaceIsGivenBackAtOnce(t *testing.T) {
 	for _, free := range []uint64{0, 2*testReserve - 1} {
 		d := newDeleting(free)
@@ -117,9 +117,6 @@ func TestShortSpaceIsGivenBackAtOnce(t *testing.T) {
 	d.requireWait(t, 0, 30*time.Second)
 	d.space.free.Store(testReserve - 1)
 	d.space.full.Store(true)
-	d.requireWait(t, time.Second, reclaimAgain)
-	d.space.free.Store(testReserve)
-	d.space.full.Store(false)
 	d.requireNext(t, time.Second, 1)
 }
 
@@ -130,7 +127,7 @@ func TestCoalescedWaitsForItsSnapshot(t *testing.T) {
 	open := &diskSnapshot{number: 1}
 	d.snapshots[open] = struct{}{}
 	d.drop(1, 0)
-	d.requireWait(t, 30*time.Second, reclaimAgain)
+	d.requireWait(t, 30*time.Second, never)
 	delete(d.snapshots, open)
 	d.requireNext(t, 31*time.Second, 1)
 }

@@ -75,7 +75,7 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		share: scanAllBytes / max(len(partitions), 1),
 	}
 	out, err := s.run(prefixes)
-	d.sweeper.noteWaste(s.wasted, s.wasteful)
+	d.reclaimer.noteWaste(s.wasted, s.wasteful)
 	err = view.check(err)
 	switch err = firstError(diskio.DataError(view.Close()), err); {
 	case errors.Is(err, context.Canceled):

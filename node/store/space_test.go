@@ -92,6 +92,42 @@ func TestDrainedStoreFreesAFullDisk(t *testing.T) {
 	l.requireAll(l, 5)
 }
 
+// TestDroppedPartitionWaitsForRoom drops a partition that shares its table with much data that stays. The disk has no room for
+// the compaction. The store must continue, and free the space once there is room. It runs on virtual time.
+func TestDroppedPartitionWaitsForRoom(t *testing.T) {
+	const keys, size = 800, 1000
+	for name, reserve := range map[string]int64{"full disk": 64 << 20, "small reserve": 200 << 10} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q := newQuotaFS(1 << 30)
+				options := largeOptions(q)
+				options.ReserveBytes, options.MemTableBytes, options.FlushBytes = reserve, 8<<20, 8<<20
+				l := newLarge(t, options)
+				var dropped []*entry.Entry
+				for i := range uint64(keys / 4) {
+					dropped = append(dropped, storetest.Put(i+1, 1, largeKey(int(i)), storetest.Noise(keys+i+1, size)))
+				}
+				l.Write(7, storetest.Put(1, 1, "stays", "v"))
+				l.writeAll("k", 1, asPut)
+				l.Write(6, dropped...)
+				l.writeAll("k", keys, func(_ int, e *entry.Entry) { e.Value = []byte(storetest.Noise(e.Seq, size)) })
+				require.NoError(t, store.CompactAll(l.Store))
+				time.Sleep(time.Minute) //nolint:forbidigo // virtual time
+				q.leave(300 << 10)
+				emptied(t, l.Handle, 6)
+				require.NoError(t, l.Flush())
+				time.Sleep(5 * time.Minute) //nolint:forbidigo // virtual time
+				require.NoError(t, l.Flush(), "the store continues")
+				require.Greater(t, l.Stats().DataBytes, uint64(keys*size*5/4))
+
+				q.leave(8 << 20)
+				time.Sleep(2 * time.Minute) //nolint:forbidigo // virtual time
+				require.Less(t, l.Stats().DataBytes, uint64(keys*size*9/8))
+			})
+		})
+	}
+}
+
 // splitFS refuses links, and renames between log/ and data/.
 type splitFS struct {
 	*quotaFS

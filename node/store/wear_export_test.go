@@ -1,6 +1,8 @@
 package store
 
 import (
+	"context"
+
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/ring"
@@ -32,3 +34,8 @@ func BlockReads(s Store) int64 {
 
 // KeepTombstones takes a Pebble snapshot, so that no compaction removes later tombstones.
 func KeepTombstones(s Store) (release func() error) { return s.(*disk).db.NewSnapshot().Close }
+
+// CompactAll has Pebble rewrite all data, so that small partitions share a table.
+func CompactAll(s Store) error {
+	return s.(*disk).db.Compact(context.Background(), []byte{0}, []byte{0xff}, false)
+}

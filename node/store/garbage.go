@@ -1,0 +1,262 @@
+package store
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/ring"
+)
+
+// The reclaimer (reclaim.go) compacts three kinds of garbage:
+//
+//   - Voids, the ranges of deleted generations. Pebble removes files that lie wholly in them, but small partitions share files.
+//   - Tombstones, if they cover much of the data or the disk is full. A sweep compacts one table of the lowest level at a time.
+//   - The ranges in which listings have wasted many steps on tombstones, as at the head of a queue.
+const (
+	reclaimLeast = 64 << 10               // bytes of tombstones' data, or of a void in one key space; less is left to Pebble
+	reclaimRest  = 100 * time.Millisecond // after each void, at least
+	// reclaimAtMost limits the wait since the first deletion, as a multiple of the wait since the last one.
+	reclaimAtMost = 30
+
+	// A sweep begins if tombstones cover one in so many bytes. A full disk frees any amount, but rests after a sweep for less than
+	// sweepShareFull.
+	sweepShare, sweepShareFull = 4, 20
+	// sweepRest is the rest after a round that is not urgent, as a multiple of its time.
+	sweepRest = 10
+
+	// wasteOfRange is the number of steps over tombstones from which a listing names a range. A seek costs about as much.
+	wasteOfRange = 32
+	// wasteOfSweep is the number of wasted steps that start a compaction. They take about 0.1 s, as a small compaction does.
+	wasteOfSweep = 1 << 20
+)
+
+// void is a range of deleted generations of a partition. If the store closes before it is compacted, New finds it again.
+type void struct {
+	partition ring.PartitionID
+	from, to  uint32 // to is exclusive
+	after     uint64 // snapshots up to this number may show them
+	since     time.Time
+}
+
+// noteFlush says that Pebble has flushed, or that the disk has become full or has room again. The reclaimer looks at the tombstones
+// some time later. Pebble needs that time for its estimate, and further deletes share the sweep.
+func (r *reclaimer) noteFlush() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if soon := time.Now().Add(min(r.options.ReclaimAfter, flushEveryFull)); r.space.full.Load() && (r.sweepAt.IsZero() || soon.Before(r.sweepAt)) {
+		r.sweepAt = soon
+	} else if r.sweepAt.IsZero() {
+		r.sweepAt = time.Now().Add(halfToWhole(2 * r.options.ReclaimAfter))
+	}
+	r.flushes.Add(1)
+	r.wake()
+}
+
+// reclaimDeleted tells the reclaimer what is deleted in Pebble: some generations, and perhaps keys.
+func (d *disk) reclaimDeleted() {
+	d.mu.Lock()
+	deleted, snapshots := d.deleted, d.snapshotCount
+	d.deleted = nil
+	d.mu.Unlock()
+	for _, v := range deleted {
+		v.after = snapshots
+		d.reclaimer.add(v)
+	}
+	d.reclaimer.noteFlush()
+}
+
+// oldestSnapshot returns the number of the oldest open snapshot. If none is open, it returns that of the next one.
+func (d *disk) oldestSnapshot() uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	oldest := d.snapshotCount + 1
+	for s := range d.snapshots {
+		oldest = min(oldest, s.number)
+	}
+	return oldest
+}
+
+func (r *reclaimer) add(v void) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	v.since = time.Now()
+	r.voids = append(r.voids, v)
+}
+
+// planVoid returns the ranges of the next void. After each void, the chore rests for as long as it has worked. So voids take at
+// most half of the disk's time.
+func (r *reclaimer) planVoid(c *chore) (ranges []span, wait time.Duration, err error) {
+	if wait := max(c.rest(1), time.Until(c.ended.Add(reclaimRest))); wait > 0 {
+		return nil, wait, nil
+	}
+	v, ok, wait := r.nextVoid(time.Now())
+	if !ok {
+		return nil, wait, nil
+	}
+	r.current = v
+	for _, space := range generationSpaces {
+		s := span{from: appendPrefix(nil, space, v.partition, v.from), to: appendPrefix(nil, space, v.partition, v.to)}
+		bytes, err := r.db.EstimateDiskUsage(s.from, s.to)
+		if err := r.store.unlessConfined(diskio.DataError(err)); err != nil {
+			return nil, 0, err
+		}
+		if bytes >= reclaimLeast {
+			ranges = append(ranges, s)
+		}
+	}
+	return ranges, 0, nil
+}
+
+func (r *reclaimer) finishVoid(cramped bool) {
+	if cramped {
+		r.add(r.current)
+	}
+}
+
+// nextVoid returns a void that can be compacted now. If there is none, wait is when to ask again. A void waits while an open
+// snapshot shows it, because a compaction could not remove it.
+func (r *reclaimer) nextVoid(now time.Time) (next void, ok bool, wait time.Duration) {
+	oldest := r.store.oldestSnapshot()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.ripe) == 0 && len(r.voids) > 0 {
+		if wait = r.ripensIn(now); wait > 0 {
+			return void{}, false, wait
+		}
+		r.ripe, r.voids, r.wait = r.voids, nil, halfToWhole(2*r.options.ReclaimAfter)
+	}
+	for i, v := range r.ripe {
+		if v.after < oldest {
+			r.ripe = slices.Delete(r.ripe, i, i+1)
+			return v, true, 0
+		}
+	}
+	return void{}, false, never
+}
+
+// ripensIn returns how long the voids still wait for further ones. If space is short, they do not wait. mu must be held.
+//
+// A compaction rewrites whole files, including the data that stays. If copies leave a node one by one, a compaction for each
+// would rewrite nearly all data each time. In a growing cluster of 100,000 keys, that takes a third of all CPU time. The wait is
+// random, so that nodes do not compact together. If six nodes rewrite all their data at once, client latency rises to seconds.
+func (r *reclaimer) ripensIn(now time.Time) time.Duration {
+	if r.space.scarce() {
+		return 0
+	}
+	return min(r.voids[len(r.voids)-1].since.Add(r.wait).Sub(now), r.voids[0].since.Add(reclaimAtMost*r.wait).Sub(now))
+}
+
+// planSweep returns the ranges of a sweep, if a look is due and finds enough tombstones.
+func (r *reclaimer) planSweep(c *chore) (ranges []span, wait time.Duration, err error) {
+	if wait := r.takeSweep(); wait > 0 {
+		return nil, wait, nil
+	}
+	m := r.db.Metrics()
+	garbage, all := int64(m.Table.Garbage.PointDeletionsBytesEstimate), m.Total().TablesSize
+	if garbage < reclaimLeast || !r.space.full.Load() && garbage*sweepShare < all {
+		return nil, never, nil
+	}
+	if rest := c.rest(sweepRest); garbage*sweepShareFull < all && rest > 0 {
+		r.sweepIn(rest)
+		return nil, rest, nil
+	}
+	levels, err := r.db.SSTables()
+	if err != nil {
+		return nil, never, err
+	}
+	upper, from := slices.Concat(levels[:lowestLevel]...), []byte{0}
+	add := func(to []byte) {
+		overlaps := func(t pebble.SSTableInfo) bool {
+			return bytes.Compare(t.Largest.UserKey, from) >= 0 && bytes.Compare(t.Smallest.UserKey, to) <= 0
+		}
+		if s := (span{from: from, to: to}); !s.empty() && slices.ContainsFunc(upper, overlaps) {
+			ranges = append(ranges, s)
+		}
+		from = to
+	}
+	for _, t := range levels[lowestLevel] {
+		add(t.Smallest.UserKey)
+	}
+	add([]byte{0xff, 0xff}) // after all keys
+	return ranges, never, nil
+}
+
+func (r *reclaimer) finishSweep(cramped bool) {
+	if cramped {
+		r.sweepIn(0)
+	}
+}
+
+// takeSweep returns the wait until the next look at the tombstones. If the look is due, it returns 0, but only once.
+func (r *reclaimer) takeSweep() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.sweepAt.IsZero() {
+		return never
+	}
+	wait := max(time.Until(r.sweepAt), 0)
+	if wait == 0 {
+		r.sweepAt = time.Time{}
+	}
+	return wait
+}
+
+// sweepIn schedules a look at the tombstones, unless a flush has done so.
+func (r *reclaimer) sweepIn(wait time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.sweepAt.IsZero() {
+		r.sweepAt = time.Now().Add(wait)
+	}
+}
+
+// waste is what listings have spent on tombstones and overwritten values since the last compaction for them.
+type waste struct {
+	steps  int
+	most   int    // steps of a single listing
+	ranges []span // of that listing
+}
+
+// noteWaste says that a listing has wasted steps in these ranges.
+func (r *reclaimer) noteWaste(steps int, ranges []span) {
+	if steps == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waste.steps += steps
+	if steps >= r.waste.most {
+		r.waste.most, r.waste.ranges = steps, ranges
+	}
+	if r.waste.steps >= wasteOfSweep {
+		r.wake()
+	}
+}
+
+// planWaste returns the ranges of the most wasteful listing, once listings have wasted enough.
+func (r *reclaimer) planWaste(c *chore) (ranges []span, wait time.Duration, err error) {
+	r.mu.Lock()
+	w := r.waste
+	r.mu.Unlock()
+	if w.steps < wasteOfSweep {
+		return nil, never, nil
+	}
+	if rest := c.rest(sweepRest); rest > 0 {
+		return nil, rest, nil
+	}
+	if ranges = mergeSpans(slices.DeleteFunc(slices.Clone(w.ranges), span.empty)); len(ranges) == 0 {
+		r.finishWaste(false)
+	}
+	return ranges, never, nil
+}
+
+// finishWaste forgets the waste. If garbage is left, the next listings report it again.
+func (r *reclaimer) finishWaste(bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waste = waste{}
+}
