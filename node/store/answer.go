@@ -132,7 +132,7 @@ func (d *disk) sweepPartition(b *pebble.Batch, id ring.PartitionID, before uint6
 	if bytes.Compare(from, floor) >= 0 {
 		return nil
 	}
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: floor})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: floor})
 	if err != nil {
 		return diskio.DataError(err)
 	}
@@ -207,7 +207,7 @@ func (d *disk) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, bool, 
 // answer is Answer for callers that have called enter.
 func (d *disk) answer(p ring.PartitionID, idempotencyKey []byte) (a Answer, ok bool, err error) {
 	key := appendAnswerKey(nil, p, d.generation(p), idempotencyKey)
-	b, closer, err := d.excisions.get(d.db, key)
+	b, closer, err := d.excisions.Get(d.db, key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return Answer{}, false, nil
 	}

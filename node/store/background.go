@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
 // Pebble's flushes and compactions compute for as long as they have work. If the process has a single processor, or the
@@ -16,8 +18,7 @@ import (
 // They do so often enough that a request waits for at most a millisecond. If writes would soon have to wait for them,
 // they do not pause.
 const (
-	tableSuffix = ".sst"
-	workAtOnce  = time.Millisecond // how long a file's writer works between pauses
+	workAtOnce = time.Millisecond // how long a file's writer works between pauses
 	// urgentSublevels is how many runs of flushed data may wait for a compaction before flushes and compactions stop
 	// pausing. At 12 runs, Pebble blocks writes.
 	urgentSublevels = 6
@@ -46,7 +47,7 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 	if base := f.PathBase(name); err == nil && strings.HasPrefix(base, manifestPrefix) {
 		return &manifestFile{File: file, of: f.manifest, name: base}, nil
 	}
-	if err != nil || !strings.HasSuffix(name, tableSuffix) {
+	if err != nil || !strings.HasSuffix(name, tablerepair.Suffix) {
 		// Pebble writes its other files while it holds a lock that requests wait for.
 		return file, err
 	}
@@ -59,10 +60,10 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 
 func (f backgroundFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.Open(name, options...)
-	if err != nil || !strings.HasSuffix(name, tableSuffix) {
+	if err != nil || !strings.HasSuffix(name, tablerepair.Suffix) {
 		return file, err
 	}
-	return tableFile{file, name}, nil
+	return tablerepair.WrapFile(file, name), nil
 }
 
 // GetDiskUsage hides errors from Pebble. Pebble only wants to know whether there is room for large compactions, but it would

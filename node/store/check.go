@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
@@ -61,53 +61,40 @@ func (d *disk) KeepCheckRecord(record []byte) error {
 	return writeText(d.options.FS, d.dataDir(), checkFile, encodeText(checkFormat, textField{"record", base64.StdEncoding.EncodeToString(record)}))
 }
 
-func (d *disk) Tables() (numbers []uint64, err error) {
+// levels lists the tables in each level of Pebble.
+func (d *disk) levels() ([][]pebble.SSTableInfo, error) {
 	if err := d.enter(); err != nil {
 		return nil, err
 	}
 	defer d.open.RUnlock()
 	levels, err := d.db.SSTables()
-	if err != nil {
-		return nil, diskio.DataError(err)
-	}
+	return levels, diskio.DataError(err)
+}
+
+func (d *disk) Tables() (numbers []uint64, err error) {
+	levels, err := d.levels()
 	for _, tables := range levels {
 		for i := range tables {
 			numbers = append(numbers, uint64(tables[i].BackingSSTNum))
 		}
 	}
 	slices.Sort(numbers)
-	return slices.Compact(numbers), nil
+	return slices.Compact(numbers), err
 }
 
 func (d *disk) CheckTable(number uint64, pace func(bytes int) error) error {
-	c := tableCheck{disk: d, number: number, pace: pace}
-	failure := c.validate()
+	table := d.tables().Table(number, pace)
+	failure := table.Verify()
 	if !diskio.Unreadable(failure) {
 		return diskio.DataError(failure)
 	}
-	if err := d.enter(); err != nil {
+	levels, err := d.levels()
+	if err != nil {
 		return err
 	}
-	parts, excised, err := c.parts()
-	d.open.RUnlock()
-	if err == nil && excised { // the damaged blocks may be those that a repair has cut out
-		parts, err = c.badSpans(parts, excised)
-	}
-	if err != nil || len(parts) == 0 {
+	if used, err := table.UsesDamage(levels); err != nil || !used {
 		return err
 	}
 	d.damage.noteTable(number)
-	return confined(fmt.Errorf("%s: %w", c.path(), failure))
-}
-
-type pacedFile struct {
-	vfs.File
-	pace func(bytes int) error
-}
-
-func (f pacedFile) ReadAt(b []byte, offset int64) (int, error) {
-	if err := f.pace(len(b)); err != nil {
-		return 0, err
-	}
-	return f.File.ReadAt(b, offset)
+	return confined(fmt.Errorf("%s: %w", table.Path(), failure))
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +14,7 @@ import (
 
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store/internal/diskio"
-	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
 // maxBadValues limits how many damaged values are listed. A search of their files finds the others later.
@@ -220,7 +219,7 @@ func (d *disk) confine(err error) error {
 		return err
 	}
 	var value *valueError
-	table, inTable := tableOf(err)
+	table, inTable := tablerepair.TableOf(err)
 	switch inValue := errors.As(err, &value); {
 	case !inValue && !inTable, !Damaged(Confirm(d.options.FS, diskio.DataError(err))):
 		return err
@@ -249,8 +248,4 @@ func (d *disk) unlessConfined(err error) error {
 		return nil
 	}
 	return err
-}
-
-func partitionOf(dataKey []byte) ring.PartitionID {
-	return ring.PartitionID(binary.BigEndian.Uint32(dataKey[1:]))
 }

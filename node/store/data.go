@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -40,7 +41,7 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, space *space, fail fu
 		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
 		CompactionEnd:   scheduler.compactionEnded,
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			fail(&tableError{info.Path, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, diskio.Advice)})
+			fail(&tablerepair.Error{Path: info.Path, Err: fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, diskio.Advice)})
 		},
 	}
 	logger := pebbleLogger{log: o.Logger, fail: fail}

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
@@ -37,7 +38,7 @@ import (
 // in memory (staged.go) until a flush (flush.go) makes them durable. The flush also writes the M and L records, which
 // replace older parts of the log, and drops the segments that are no longer needed.
 //
-// Lock order: open, excisions.installs, flushing, staged.flushing, applying, mu. staged.mu comes after applying.
+// Lock order: open, installing, flushing, staged.flushing, applying, mu. staged.mu comes after applying.
 type disk struct {
 	options Options
 	dir     string
@@ -82,7 +83,9 @@ type disk struct {
 	manifest  manifest
 	damage    damage
 	repairer  repairer
-	excisions excisions
+	excisions tablerepair.Excisions
+	// installing is held shared while an install writes. A repair holds it exclusively from the reading of a range to its excision.
+	installing sync.RWMutex
 	// applying is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
 	// both to agree holds it exclusively.
 	applying     sync.RWMutex

@@ -91,8 +91,8 @@ func (n *diskInstall) Add(items []Item) error {
 		return err
 	}
 	defer n.disk.open.RUnlock()
-	n.disk.excisions.installs.RLock()
-	defer n.disk.excisions.installs.RUnlock()
+	n.disk.installing.RLock()
+	defer n.disk.installing.RUnlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ended != nil {
@@ -227,8 +227,8 @@ func (n *diskInstall) Finish() error {
 		return err
 	}
 	defer n.disk.open.RUnlock()
-	n.disk.excisions.installs.RLock()
-	defer n.disk.excisions.installs.RUnlock()
+	n.disk.installing.RLock()
+	defer n.disk.installing.RUnlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ended != nil {

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -138,3 +139,12 @@ func expiryOf(record []byte) (uint64, error) {
 func valueChecksum(dataKey, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(dataKey, castagnoli), castagnoli, body)
 }
+
+// spanOf returns the range of all keys that begin with prefix.
+func spanOf(prefix []byte) keyspan.Span { return keyspan.Span{From: prefix, To: prefixEnd(prefix)} }
+
+func partitionOf(dataKey []byte) ring.PartitionID {
+	return ring.PartitionID(binary.BigEndian.Uint32(dataKey[1:]))
+}
+
+func generationOf(dataKey []byte) uint32 { return binary.BigEndian.Uint32(dataKey[5:]) }

@@ -131,7 +131,7 @@ func (d *disk) Expired(id ring.PartitionID, before uint64, limit int) (due []Exp
 // below next; 0: there is none.
 func (d *disk) scanExpiries(id ring.PartitionID, x *expiryIndex, before uint64, limit int) (found [][]byte, next uint64, err error) {
 	end := prefixEnd(x.floor[:dataKeyPrefixBytes])
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: x.floor, UpperBound: end})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: x.floor, UpperBound: end})
 	if err != nil {
 		return nil, 0, diskio.DataError(err)
 	}

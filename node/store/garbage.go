@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -89,7 +90,7 @@ func (r *reclaimer) add(v void) {
 
 // planVoid returns the ranges of the next void. After each void, the chore rests for as long as it has worked. So voids take at
 // most half of the disk's time.
-func (r *reclaimer) planVoid(c *chore) (ranges []span, wait time.Duration, err error) {
+func (r *reclaimer) planVoid(c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
 	if wait := max(c.rest(1), time.Until(c.ended.Add(reclaimRest))); wait > 0 {
 		return nil, wait, nil
 	}
@@ -99,8 +100,8 @@ func (r *reclaimer) planVoid(c *chore) (ranges []span, wait time.Duration, err e
 	}
 	r.current = v
 	for _, space := range generationSpaces {
-		s := span{from: appendPrefix(nil, space, v.partition, v.from), to: appendPrefix(nil, space, v.partition, v.to)}
-		bytes, err := r.db.EstimateDiskUsage(s.from, s.to)
+		s := keyspan.Span{From: appendPrefix(nil, space, v.partition, v.from), To: appendPrefix(nil, space, v.partition, v.to)}
+		bytes, err := r.db.EstimateDiskUsage(s.From, s.To)
 		if err := r.store.unlessConfined(diskio.DataError(err)); err != nil {
 			return nil, 0, err
 		}
@@ -151,7 +152,7 @@ func (r *reclaimer) ripensIn(now time.Time) time.Duration {
 }
 
 // planSweep returns the ranges of a sweep, if a look is due and finds enough tombstones.
-func (r *reclaimer) planSweep(c *chore) (ranges []span, wait time.Duration, err error) {
+func (r *reclaimer) planSweep(c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
 	if wait := r.takeSweep(); wait > 0 {
 		return nil, wait, nil
 	}
@@ -173,7 +174,7 @@ func (r *reclaimer) planSweep(c *chore) (ranges []span, wait time.Duration, err 
 		overlaps := func(t pebble.SSTableInfo) bool {
 			return bytes.Compare(t.Largest.UserKey, from) >= 0 && bytes.Compare(t.Smallest.UserKey, to) <= 0
 		}
-		if s := (span{from: from, to: to}); !s.empty() && slices.ContainsFunc(upper, overlaps) {
+		if s := (keyspan.Span{From: from, To: to}); !s.Empty() && slices.ContainsFunc(upper, overlaps) {
 			ranges = append(ranges, s)
 		}
 		from = to
@@ -217,12 +218,12 @@ func (r *reclaimer) sweepIn(wait time.Duration) {
 // waste is what listings have spent on tombstones and overwritten values since the last compaction for them.
 type waste struct {
 	steps  int
-	most   int    // steps of a single listing
-	ranges []span // of that listing
+	most   int            // steps of a single listing
+	ranges []keyspan.Span // of that listing
 }
 
 // noteWaste says that a listing has wasted steps in these ranges.
-func (r *reclaimer) noteWaste(steps int, ranges []span) {
+func (r *reclaimer) noteWaste(steps int, ranges []keyspan.Span) {
 	if steps == 0 {
 		return
 	}
@@ -238,7 +239,7 @@ func (r *reclaimer) noteWaste(steps int, ranges []span) {
 }
 
 // planWaste returns the ranges of the most wasteful listing, once listings have wasted enough.
-func (r *reclaimer) planWaste(c *chore) (ranges []span, wait time.Duration, err error) {
+func (r *reclaimer) planWaste(c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
 	r.mu.Lock()
 	w := r.waste
 	r.mu.Unlock()
@@ -248,7 +249,7 @@ func (r *reclaimer) planWaste(c *chore) (ranges []span, wait time.Duration, err 
 	if rest := c.rest(sweepRest); rest > 0 {
 		return nil, rest, nil
 	}
-	if ranges = mergeSpans(slices.DeleteFunc(slices.Clone(w.ranges), span.empty)); len(ranges) == 0 {
+	if ranges = keyspan.Merge(slices.DeleteFunc(slices.Clone(w.ranges), keyspan.Span.Empty)); len(ranges) == 0 {
 		r.finishWaste(false)
 	}
 	return ranges, never, nil

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -104,7 +103,7 @@ func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 			return firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.Advice))
 		}
 		prefix = prefix[:dataKeyPrefixBytes]
-		id, generation := ring.PartitionID(binary.BigEndian.Uint32(prefix[1:])), binary.BigEndian.Uint32(prefix[5:])
+		id, generation := partitionOf(prefix), generationOf(prefix)
 		end := prefixEnd(prefix)
 		current := uint32(firstGeneration)
 		if p := d.partitions.get(id); p != nil {

@@ -78,7 +78,7 @@ func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte
 
 // read reads a record from Pebble.
 func (d *disk) read(dataKey []byte, wantValue bool, f *found) error {
-	record, closer, err := d.excisions.get(d.db, dataKey)
+	record, closer, err := d.excisions.Get(d.db, dataKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -38,7 +39,7 @@ func (d *disk) MeasureCopy(id ring.PartitionID, maxWork int) (bytes uint64, work
 // measurement sums the sizes of records, with their separated values.
 type measurement struct {
 	db        *pebble.DB
-	excisions *excisions
+	excisions *tablerepair.Excisions
 	maxWork   int // for each prefix
 
 	bytes uint64
@@ -48,7 +49,7 @@ type measurement struct {
 // add adds the records that begin with prefix.
 func (m *measurement) add(prefix []byte) (err error) {
 	end := prefixEnd(prefix)
-	iter, err := m.excisions.newIter(m.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: end})
+	iter, err := m.excisions.NewIter(m.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: end})
 	if err != nil {
 		return diskio.DataError(err)
 	}

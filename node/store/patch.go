@@ -12,6 +12,8 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -40,20 +42,20 @@ func (r *repairer) ReadRange(want repair.Range) (page repair.Page, err error) {
 		return page, errUnsettled
 	}
 	prefix[0] = want.From[0]
-	s := span{slices.Concat(prefix, want.From[1:]), prefixEnd(prefix)}
+	s := keyspan.Span{From: slices.Concat(prefix, want.From[1:]), To: prefixEnd(prefix)}
 	if len(want.To) > 0 {
-		s.to = slices.Concat(prefix, want.To[1:])
+		s.To = slices.Concat(prefix, want.To[1:])
 	}
 	page.Applied = position.Applied
 	err = d.confine(r.fillPage(view, s, &page))
 	if n := len(page.Items); isConfined(err) && n > 0 {
-		page.Next, err = successor(page.Items[n-1].Key), nil
+		page.Next, err = keyspan.Successor(page.Items[n-1].Key), nil
 	}
 	return page, err
 }
 
-func (r *repairer) fillPage(view *view, s span, page *repair.Page) (err error) {
-	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
+func (r *repairer) fillPage(view *view, s keyspan.Span, page *repair.Page) (err error) {
+	iter, err := view.NewIter(&pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
 	if err != nil {
 		return diskio.DataError(err)
 	}
@@ -65,7 +67,7 @@ func (r *repairer) fillPage(view *view, s span, page *repair.Page) (err error) {
 		}
 		record, err := iter.ValueAndErr()
 		var f found
-		if err == nil && s.from[0] == spaceData {
+		if err == nil && s.From[0] == spaceData {
 			err = f.decode(iter.Key(), record)
 		}
 		if err != nil {
@@ -80,51 +82,38 @@ func (r *repairer) fillPage(view *view, s span, page *repair.Page) (err error) {
 	return diskio.DataError(iter.Error())
 }
 
-// patch has all records of a range of one piece, as of one position in the partition's log.
-type patch struct {
-	piece
-	applied uint64
-	records map[string][]byte // by their keys in Pebble; their checksums are not valid
-}
-
-// fetch adds patches for the gap in a piece.
-func (b *rebuild) fetch(ctx context.Context, from repair.Source, p piece, gap span) error {
-	for !gap.empty() {
-		want := repair.Range{Partition: p.partition, From: appendItemKey(nil, gap.from)}
-		if bytes.HasPrefix(gap.to, gap.from[:dataKeyPrefixBytes]) {
-			want.To = appendItemKey(nil, gap.to)
-		}
-		page, err := from.Range(ctx, want)
-		if err != nil {
-			return fmt.Errorf("the records of partition %d from key %q on cannot be fetched: %w", p.partition, want.From[1:], err)
-		}
-		p.span = gap
-		if len(page.Next) > 0 {
-			p.to = appendRecordKey(nil, p.partition, p.generation, page.Next)
-		}
-		if p.empty() || bytes.Compare(p.to, gap.to) > 0 {
-			return fmt.Errorf("%w: a page of partition %d ends outside of its range", ErrMalformed, p.partition)
-		}
-		if err := b.addPage(p, &page); err != nil {
-			return err
-		}
-		gap.from = p.to
+// Fetch leaves the checksums of the records invalid, until advance.
+func (b *rebuild) Fetch(ctx context.Context, gap keyspan.Span) (p tablerepair.Patch, err error) {
+	id := partitionOf(gap.From)
+	want := repair.Range{Partition: id, From: appendItemKey(nil, gap.From)}
+	if bytes.HasPrefix(gap.To, gap.From[:dataKeyPrefixBytes]) {
+		want.To = appendItemKey(nil, gap.To)
 	}
-	return nil
+	page, err := b.source.Range(ctx, want)
+	if err != nil {
+		return p, fmt.Errorf("the records of partition %d from key %q on cannot be fetched: %w", id, want.From[1:], err)
+	}
+	p = tablerepair.Patch{Span: gap, Applied: page.Applied, Records: make(map[string][]byte, len(page.Items))}
+	if len(page.Next) > 0 {
+		p.Span.To = appendRecordKey(nil, id, generationOf(gap.From), page.Next)
+	}
+	if p.Span.Empty() || bytes.Compare(p.Span.To, gap.To) > 0 {
+		return p, fmt.Errorf("%w: a page of partition %d ends outside of its range", ErrMalformed, id)
+	}
+	return p, b.addItems(p, page.Items)
 }
 
-// addPage adds the patch for a page. Its large values go to value files.
-func (b *rebuild) addPage(p piece, page *repair.Page) error {
+// addItems adds the items of a page to its patch. Their large values go to value files.
+func (b *rebuild) addItems(p tablerepair.Patch, items []repair.Item) error {
 	d := b.disk
-	next := patch{piece: p, applied: page.Applied, records: make(map[string][]byte, len(page.Items))}
-	for _, received := range page.Items {
+	for _, received := range items {
 		item := Item(received)
 		_, value, err := checkItem(&item)
 		if err != nil {
 			return err
 		}
-		key, record := appendRecordKey(nil, p.partition, p.generation, item.Key), item.Value
-		if !p.has(key) {
+		key, record := appendRecordKey(nil, partitionOf(p.Span.From), generationOf(p.Span.From), item.Key), item.Value
+		if !p.Span.Has(key) {
 			return fmt.Errorf("%w: item %x is outside of its page", ErrMalformed, item.Key)
 		}
 		if len(value) >= d.options.SeparateBytes && d.separating.Load() {
@@ -135,53 +124,65 @@ func (b *rebuild) addPage(p piece, page *repair.Page) error {
 			record = appendPointer(bytes.Clone(record[:len(record)-len(value)-crcBytes]), 0, key, at)
 		}
 		b.lostValues = b.lostValues || isLostItem(&item)
-		next.records[string(key)] = bytes.Clone(record)
+		p.Records[string(key)] = bytes.Clone(record)
 		b.fetched += len(key) + len(record)
 		d.damage.fetchedBytes.Add(uint64(len(item.Key) + len(item.Value)))
 	}
-	b.patches = append(b.patches, next)
 	if b.fetched > maxRebuildBytes {
 		return repair.ErrTooLarge
 	}
 	return b.checkRoom()
 }
 
-// advance brings p to the applied position. Applies must wait.
-func (p *patch) advance(d *disk) error {
-	for applied := d.LastApplied(p.partition); p.applied != applied; {
-		readings, err := d.pinHistory(p.partition, p.applied, applied, pageBytes)
+// advance brings p to the applied position, and gives its records their checksums. Applies must wait.
+func (b *rebuild) advance(p *tablerepair.Patch) error {
+	d, id := b.disk, partitionOf(p.Span.From)
+	for applied := d.LastApplied(id); p.Applied != applied; {
+		readings, err := d.pinHistory(id, p.Applied, applied, pageBytes)
 		if len(readings) == 0 {
-			return firstError(err, fmt.Errorf("the log of partition %d does not lead from entry %d to %d", p.partition, p.applied, applied))
+			return firstError(err, fmt.Errorf("the log of partition %d does not lead from entry %d to %d", id, p.Applied, applied))
 		}
 		encoded, err := d.log.Load(readings)
 		if err != nil {
 			return d.distrustApplied(err)
 		}
-		for _, b := range encoded {
+		for _, payload := range encoded {
 			var e entry.Entry
-			if err := entry.Decode(b, &e); err != nil {
+			if err := entry.Decode(payload, &e); err != nil {
 				return err
 			}
-			if err := p.apply(d.db, &e); err != nil {
+			if err := applyToPatch(p, d.db, &e); err != nil {
 				return err
 			}
 		}
 	}
+	for key, record := range p.Records {
+		resum([]byte(key), record)
+	}
 	return nil
 }
 
-// apply does to the patch what Store.Apply does to the data.
-func (p *patch) apply(db *pebble.DB, e *entry.Entry) (err error) {
-	p.applied = e.Seq
+// applyToPatch does to a patch what Store.Apply does to the data.
+func applyToPatch(p *tablerepair.Patch, db *pebble.DB, e *entry.Entry) (err error) {
+	id, generation := partitionOf(p.Span.From), generationOf(p.Span.From)
+	change := func(e *entry.Entry) {
+		key := appendDataKey(nil, id, generation, e.Key)
+		if e.Op == entry.OpPut && p.Span.Has(key) {
+			p.Records[string(key)] = appendValue(nil, key, e)
+		} else {
+			delete(p.Records, string(key))
+		}
+	}
+	p.Applied = e.Seq
 	if e.Op.ChangesKey() {
-		p.change(e)
+		change(e)
 	}
 	for i := range e.Parts {
-		p.change(&e.Parts[i])
+		change(&e.Parts[i])
 	}
 	b := db.NewBatch()
 	defer func() { err = firstError(err, b.Close()) }()
-	if err := addIndexes(b, p.partition, p.generation, e, 0, new([]byte)); err != nil {
+	if err := addIndexes(b, id, generation, e, 0, new([]byte)); err != nil {
 		return err
 	}
 	for reader := b.Reader(); ; {
@@ -190,18 +191,9 @@ func (p *patch) apply(db *pebble.DB, e *entry.Entry) (err error) {
 		case err != nil || !ok:
 			return err
 		case kind == pebble.InternalKeyKindDelete:
-			delete(p.records, string(key))
-		case p.has(key):
-			p.records[string(key)] = bytes.Clone(value)
+			delete(p.Records, string(key))
+		case p.Span.Has(key):
+			p.Records[string(key)] = bytes.Clone(value)
 		}
-	}
-}
-
-func (p *patch) change(e *entry.Entry) {
-	key := appendDataKey(nil, p.partition, p.generation, e.Key)
-	if e.Op == entry.OpPut && p.has(key) {
-		p.records[string(key)] = appendValue(nil, key, e)
-	} else {
-		delete(p.records, string(key))
 	}
 }

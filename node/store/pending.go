@@ -87,7 +87,7 @@ func (d *disk) Pending(p ring.PartitionID) ([]*entry.Entry, error) {
 
 func (d *disk) readPending(p ring.PartitionID) (entries []*entry.Entry, err error) {
 	prefix := appendPrefix(nil, spacePending, p, d.generation(p))
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return nil, diskio.DataError(err)
 	}

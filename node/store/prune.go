@@ -143,7 +143,7 @@ func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err err
 	}
 	defer d.open.RUnlock()
 	defer func() { err = d.distrust(err) }()
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:dataKeyPrefixBytes])})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:dataKeyPrefixBytes])})
 	if err != nil {
 		return nil, nil, diskio.DataError(err)
 	}
@@ -187,7 +187,7 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 }
 
 func (d *disk) findStale(prefix []byte, records [][]byte) (stale [][]byte, err error) {
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return nil, diskio.DataError(err)
 	}

@@ -2,13 +2,15 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
+	"sync"
 
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -16,16 +18,82 @@ import (
 // memory, and applies wait for the latter. Separated values do not count. Pebble's largest tables have half of this size.
 const maxRebuildBytes = 256 << 20
 
-// rebuild writes all records of a range into new tables (repair_table.go).
+// tables returns Pebble's tables, for checks and repairs.
+func (d *disk) tables() tablerepair.Tables {
+	return tablerepair.Tables{FS: d.options.FS, Dir: d.dataDir(), DB: d.db, Options: d.dataOptions, Excisions: &d.excisions}
+}
+
+// repairTables repairs the listed tables.
+func (r *repairer) repairTables(ctx context.Context, from repair.Source) error {
+	d, m := r.disk, &r.disk.damage
+	m.mu.Lock()
+	numbers := slices.Sorted(maps.Keys(m.tables))
+	m.mu.Unlock()
+	begin := func(s keyspan.Span) tablerepair.Rebuild {
+		return &rebuild{repairer: r, source: from, span: s, values: newValueWriter(&d.files, d.log, &d.space, &d.options), tables: newTableWriter(d, 0, 0)}
+	}
+	repaired, err := d.tables().Repair(ctx, numbers, begin, func(number uint64) { m.change(func() { delete(m.tables, number) }) })
+	m.repaired.Add(uint64(repaired))
+	return err
+}
+
+// rebuild is the store's part in the repair of one range (tablerepair.Rebuild). It knows what the records mean.
 type rebuild struct {
 	*repairer
-	span       span
-	patches    []patch     // in the order of their keys
+	source     repair.Source
+	span       keyspan.Span
 	values     valueWriter // has the large values of the patches
 	lostValues bool        // a patch has a pointer to lostFile
 	tables     *tableWriter
+	frozen     []piece // as of Freeze
+	read       tablerepair.Reader
 
 	fetched, written int // bytes
+}
+
+// piece is the part of a range that lies in one key space of one generation of a partition.
+type piece struct {
+	span       keyspan.Span
+	space      byte
+	partition  ring.PartitionID
+	generation uint32
+	current    bool // otherwise a snapshot is being installed there
+}
+
+// pieces returns the pieces of the range that may have records which are still needed, in the order of their keys.
+func (b *rebuild) pieces() (pieces []piece) {
+	d, s := b.disk, b.span
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	add := func(id ring.PartitionID, generation uint32, current bool) {
+		for _, space := range generationSpaces {
+			if part := s.Within(spanOf(appendPrefix(nil, space, id, generation))); !part.Empty() {
+				pieces = append(pieces, piece{part, space, id, generation, current})
+			}
+		}
+	}
+	for id, p := range d.partitions {
+		if p != nil && p.run.last() > 0 {
+			add(ring.PartitionID(id), p.generation, true)
+		}
+		if p != nil && p.complete > p.generation {
+			add(ring.PartitionID(id), p.complete, false)
+		}
+	}
+	for n := range d.installs {
+		add(n.partition, n.generation, false)
+	}
+	slices.SortFunc(pieces, func(x, y piece) int { return bytes.Compare(x.span.From, y.span.From) })
+	return pieces
+}
+
+func (b *rebuild) Replicated() (parts []keyspan.Span) {
+	for _, p := range b.pieces() {
+		if p.current && slices.Contains(itemSpaces[:], p.space) {
+			parts = append(parts, p.span)
+		}
+	}
+	return parts
 }
 
 // keySpaces are all key spaces, in their order.
@@ -47,7 +115,7 @@ func (b *rebuild) prepare() error {
 	}
 	d.mu.Lock()
 	for id, p := range d.partitions {
-		if p != nil && b.span.has(appendMetaKey(nil, ring.PartitionID(id))) {
+		if p != nil && b.span.Has(appendMetaKey(nil, ring.PartitionID(id))) {
 			d.markDirty(ring.PartitionID(id))
 		}
 	}
@@ -55,69 +123,63 @@ func (b *rebuild) prepare() error {
 	return b.flush()
 }
 
-// finish writes the tables and replaces the range. Its locks keep out all others that write to Pebble.
-func (b *rebuild) finish() error {
+// Freeze takes the locks of all others that write to Pebble.
+func (b *rebuild) Freeze(patches []tablerepair.Patch, replace func() error) error {
+	if err := b.prepare(); err != nil {
+		return err
+	}
 	d := b.disk
-	d.collector.running.Lock()
-	defer d.collector.running.Unlock()
-	d.excisions.installs.Lock()
-	defer d.excisions.installs.Unlock()
-	d.flusher.flushing.Lock()
-	defer d.flusher.flushing.Unlock()
-	d.staged.flushing.Lock()
-	defer d.staged.flushing.Unlock()
-	d.applying.Lock()
-	defer d.applying.Unlock()
-	pieces := b.piecesOf(b.span)
-	if err := b.settle(pieces); err != nil {
-		return err
+	for _, lock := range []sync.Locker{&d.collector.running, &d.installing, &d.flusher.flushing, &d.staged.flushing, &d.applying} {
+		lock.Lock()
+		defer lock.Unlock() //nolint:gocritic // all are held until the return
 	}
-	for _, space := range keySpaces {
-		if err := b.writeSpace(space, pieces); err != nil {
-			return err
-		}
-	}
-	if err := firstError(b.tables.end(), d.flushData()); err != nil {
-		return err
-	}
-	if err := d.excisions.replace(d.db, b.span, b.tables.paths); err != nil {
-		return err
-	}
-	b.tables.paths = nil // Pebble has taken the files
-	if b.lostValues {
-		d.damage.noteFile(lostFile)
-	}
-	return nil
-}
-
-// settle brings Pebble and the patches to the applied position.
-func (b *rebuild) settle(pieces []piece) error {
-	d := b.disk
+	b.frozen = b.pieces()
 	// The generations before the flips so far get no pieces. So these flips must survive a crash.
 	if err := d.log.WaitDurable(d.log.Tail()); err != nil {
 		return err
 	}
-	for _, p := range pieces {
+	for _, p := range b.frozen {
 		if err := d.flushPartition(p.partition); err != nil {
 			return err
 		}
 	}
-	for i := range b.patches {
-		if err := b.patches[i].advance(d); err != nil {
+	for i := range patches {
+		if err := b.advance(&patches[i]); err != nil {
 			return err
 		}
 	}
-	return nil
+	return replace()
 }
 
-func (b *rebuild) writeSpace(space byte, pieces []piece) error {
+func (b *rebuild) Write(read tablerepair.Reader) (paths []string, err error) {
+	b.read = read
+	for _, space := range keySpaces {
+		if err := b.writeSpace(space); err != nil {
+			return nil, err
+		}
+	}
+	err = firstError(b.tables.end(), b.disk.flushData())
+	return b.tables.paths, err
+}
+
+func (b *rebuild) End(err error) error {
+	if err == nil {
+		b.tables.paths = nil
+		if b.lostValues {
+			b.disk.damage.noteFile(lostFile)
+		}
+	}
+	return b.disk.confine(firstError(err, b.values.seal(), b.tables.remove()))
+}
+
+func (b *rebuild) writeSpace(space byte) error {
 	switch space {
 	case spaceLog, spaceMeta, spaceSizes:
 		return b.copyRecords(space)
 	case spaceFile:
 		return b.writeFiles()
 	}
-	for _, p := range pieces {
+	for _, p := range b.frozen {
 		var err error
 		switch {
 		case p.space != space:
@@ -163,7 +225,7 @@ func (b *rebuild) copyRecords(space byte) error {
 		}
 	}
 	d.mu.Unlock()
-	for _, key := range slices.DeleteFunc(keys, func(key []byte) bool { return !b.span.has(key) }) {
+	for _, key := range slices.DeleteFunc(keys, func(key []byte) bool { return !b.span.Has(key) }) {
 		record, err := d.copyOfRecord(key)
 		if err == nil && record != nil {
 			err = firstError(checkRecord(key, record), b.write(key, record))
@@ -186,10 +248,10 @@ func (b *rebuild) writeFiles() error {
 }
 
 // writeKeys writes empty records for those keys that are in s.
-func (b *rebuild) writeKeys(s span, keys [][]byte) error {
+func (b *rebuild) writeKeys(s keyspan.Span, keys [][]byte) error {
 	slices.SortFunc(keys, bytes.Compare)
 	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
-		if !s.has(key) {
+		if !s.Has(key) {
 			continue
 		}
 		if err := b.write(key, nil); err != nil {
@@ -233,7 +295,7 @@ func (b *rebuild) deriveIndex(p piece) (keys [][]byte, err error) {
 				index = appendExpiryKey(nil, p.partition, p.generation, v.Attributes.ExpiresMillis, key[dataKeyPrefixBytes:])
 			}
 		}
-		if p.has(index) {
+		if p.span.Has(index) {
 			keys = append(keys, index)
 		}
 		return err
@@ -241,50 +303,14 @@ func (b *rebuild) deriveIndex(p piece) (keys [][]byte, err error) {
 	return keys, err
 }
 
-// visit calls f for the records of s in order. It takes them from the patches, and from Pebble where there is none.
-func (b *rebuild) visit(s span, f func(key, record []byte) error) error {
-	for i := range b.patches {
-		p := &b.patches[i]
-		covered := s.within(p.span)
-		if covered.empty() {
-			continue
-		}
-		if err := b.visitLocal(span{s.from, covered.from}, f); err != nil {
-			return err
-		}
-		for _, name := range slices.Sorted(maps.Keys(p.records)) {
-			if key := []byte(name); covered.has(key) {
-				resum(key, p.records[name])
-				if err := f(key, p.records[name]); err != nil {
-					return err
-				}
+// visit calls f for the records of s in order, and verifies their checksums.
+func (b *rebuild) visit(s keyspan.Span, f func(key, record []byte) error) error {
+	return b.read(s, func(key, record []byte) error {
+		if len(record) > 0 { // index records are empty
+			if err := checkRecord(key, record); err != nil {
+				return err
 			}
 		}
-		s.from = covered.to
-	}
-	return b.visitLocal(s, f)
-}
-
-func (b *rebuild) visitLocal(s span, f func(key, record []byte) error) (err error) {
-	if s.empty() {
-		return nil
-	}
-	iter, err := b.disk.db.NewIter(&pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
-	if err != nil {
-		return diskio.DataError(err)
-	}
-	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
-	for valid := iter.First(); valid; valid = iter.Next() {
-		record, err := iter.ValueAndErr()
-		if err == nil && len(record) > 0 {
-			err = checkRecord(iter.Key(), record)
-		}
-		if err == nil {
-			err = f(iter.Key(), record)
-		}
-		if err != nil {
-			return diskio.DataError(err)
-		}
-	}
-	return diskio.DataError(iter.Error())
+		return f(key, record)
+	})
 }

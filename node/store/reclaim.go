@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
@@ -55,13 +56,13 @@ const (
 // chore compacts one kind of garbage, in rounds.
 type chore struct {
 	// plan returns the ranges of the next round. If there are none, wait is when to ask again.
-	plan func(c *chore) (ranges []span, wait time.Duration, err error)
+	plan func(c *chore) (ranges []keyspan.Span, wait time.Duration, err error)
 	// finish ends the round that plan has returned. If cramped is set, some of its garbage is left.
 	finish func(cramped bool)
 
 	// These describe the present round, or the last one.
-	ranges  []span // yet to be compacted
-	flushes uint64 // reclaimer.flushes before the round
+	ranges  []keyspan.Span // yet to be compacted
+	flushes uint64         // reclaimer.flushes before the round
 	worked  time.Duration
 	ended   time.Time
 	cramped bool // a compaction had no room
@@ -138,7 +139,7 @@ func (r *reclaimer) step(ctx context.Context, c *chore) (wait time.Duration, err
 		c.flushes, c.worked, c.cramped = flushes, 0, false
 	}
 	began := time.Now()
-	err = r.db.Compact(ctx, c.ranges[0].from, c.ranges[0].to, false)
+	err = r.db.Compact(ctx, c.ranges[0].From, c.ranges[0].To, false)
 	c.ranges, c.worked, c.ended = c.ranges[1:], c.worked+time.Since(began), time.Now()
 	r.space.ask()
 	if errors.Is(err, errCramped) {

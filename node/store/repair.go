@@ -11,7 +11,7 @@ import (
 // repairer replaces damaged pieces while the store is in use (docs/internals/damage.md):
 //
 //	a value             by the same version from another replica, in a new file    repair_values.go
-//	blocks of a table   by the records of their key range from other replicas      repair_table.go
+//	blocks of a table   by the records of their key range from other replicas      rebuild.go, package tablerepair
 //	a log segment       by a flush, after which the log no longer needs it         repair_log.go
 //	other files         by their content in memory                                 repair_files.go, manifest.go
 //

@@ -199,7 +199,7 @@ func (r *repairer) intactCopy(ctx context.Context, from repair.Source, s *swap) 
 
 // copyOfRecord returns a record of Pebble; nil: there is none.
 func (d *disk) copyOfRecord(key []byte) ([]byte, error) {
-	record, closer, err := d.excisions.get(d.db, key)
+	record, closer, err := d.excisions.Get(d.db, key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, nil
 	}

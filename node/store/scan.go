@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -115,14 +117,14 @@ type view struct {
 	files  *valueFiles
 	number uint64
 
-	excisions *excisions
+	excisions *tablerepair.Excisions
 	excised   uint64 // their count when the view began
 }
 
 // newView returns a view. applying must be held, so that no excision is in progress.
 func (d *disk) newView() *view {
 	number := d.files.beginView()
-	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number, excisions: &d.excisions, excised: d.excisions.count.Load()}
+	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number, excisions: &d.excisions, excised: d.excisions.Count()}
 }
 
 func (v *view) Close() error {
@@ -146,15 +148,15 @@ type scan struct {
 	chunk, share int // keys and bytes that are read of a partition at a time
 	sources      []*scanSource
 
-	visited  int    // keys
-	wasted   int    // steps over tombstones and overwritten values
-	wasteful []span // the ranges with many of those steps
+	visited  int            // keys
+	wasted   int            // steps over tombstones and overwritten values
+	wasteful []keyspan.Span // the ranges with many of those steps
 }
 
 // scanSource is one partition of a scan.
 type scanSource struct {
 	prefix []byte
-	rest   span // in Pebble: the part of the range that is not read yet
+	rest   keyspan.Span // in Pebble: the part of the range that is not read yet
 	keys   []ScannedKey
 	at     int // in keys
 	done   bool
@@ -182,9 +184,9 @@ func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 	}
 	defer func() { err = firstError(err, diskio.DataError(s.iter.Close())) }()
 	for _, prefix := range prefixes {
-		src := &scanSource{prefix: prefix, rest: span{slices.Concat(prefix, s.From), prefixEnd(prefix)}}
+		src := &scanSource{prefix: prefix, rest: keyspan.Span{From: slices.Concat(prefix, s.From), To: prefixEnd(prefix)}}
 		if s.To != nil {
-			src.rest.to = slices.Concat(prefix, s.To)
+			src.rest.To = slices.Concat(prefix, s.To)
 		}
 		if s.Count {
 			if err := s.each(src, func() (bool, error) { out.Count++; return true, nil }); err != nil {
@@ -243,11 +245,11 @@ func (s *scan) advance(src *scanSource) error {
 // those of other prefixes and partitions.
 func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
 	src.done = true
-	if src.rest.empty() {
+	if src.rest.Empty() {
 		return nil
 	}
 	read, visited := src.rest, s.visited
-	s.iter.SetBounds(read.from, read.to)
+	s.iter.SetBounds(read.From, read.To)
 	s.iter.ResetStats()
 	defer func() {
 		if wasted := int(s.iter.Stats().InternalStats.PointCount) - (s.visited - visited); wasted > wasteOfRange+s.visited-visited {
@@ -272,11 +274,11 @@ func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
 		if more, err := visit(); err != nil || !more {
 			src.done = false
 			if s.Reverse {
-				src.rest.to = successor(s.iter.Key())
-				read.from = src.rest.to
+				src.rest.To = keyspan.Successor(s.iter.Key())
+				read.From = src.rest.To
 			} else {
-				src.rest.from = bytes.Clone(s.iter.Key())
-				read.to = src.rest.from
+				src.rest.From = bytes.Clone(s.iter.Key())
+				read.To = src.rest.From
 			}
 			return err
 		}
@@ -354,4 +356,14 @@ func (v *view) get(dataKey []byte, k *ScannedKey) error {
 		k.Value.Value, err = v.valueOf(&f)
 	}
 	return firstError(err, diskio.DataError(closer.Close()))
+}
+
+var errViewOutdated = confined(errors.New("store: a repair has replaced a table during the read"))
+
+// check returns err, which is the result of reading v, unless an excision may have made that result wrong.
+func (v *view) check(err error) error {
+	if v.excisions.Count() != v.excised {
+		return errViewOutdated
+	}
+	return err
 }

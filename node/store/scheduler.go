@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
 const (
@@ -121,7 +123,7 @@ func (s *scheduler) compactionEnded(info pebble.CompactionInfo) {
 	pause := compactionRetryAfter
 	if errors.Is(info.Err, errCramped) {
 		pause = crampedFor
-	} else if _, inTable := tableOf(info.Err); !inTable {
+	} else if _, inTable := tablerepair.TableOf(info.Err); !inTable {
 		return
 	}
 	s.mu.Lock()
@@ -135,7 +137,7 @@ func (s *scheduler) afterError(err error) {
 	s.mu.Lock()
 	compaction := errors.Is(err, s.failure)
 	s.mu.Unlock()
-	if _, inTable := tableOf(err); !inTable || compaction {
+	if _, inTable := tablerepair.TableOf(err); !inTable || compaction {
 		return
 	}
 	select {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
 // waitingDB allows one compaction at a time, and always has one waiting.
@@ -33,7 +35,7 @@ func TestCompactionsPauseAfterDamage(t *testing.T) {
 		s.Done()
 		require.EqualValues(t, 1, started())
 
-		s.compactionEnded(pebble.CompactionInfo{Err: &tableError{"000007.sst", ErrCorrupt}})
+		s.compactionEnded(pebble.CompactionInfo{Err: &tablerepair.Error{Path: "000007.sst", Err: ErrCorrupt}})
 		s.Done()
 		require.EqualValues(t, 1, started())
 		<-time.After(compactionRetryAfter)

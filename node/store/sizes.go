@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -36,13 +37,13 @@ func (d *disk) Sizes(p ring.PartitionID, from, to []byte, visit func(key []byte,
 	return nil
 }
 
-func (d *disk) dataSpan(p ring.PartitionID, from, to []byte) span {
+func (d *disk) dataSpan(p ring.PartitionID, from, to []byte) keyspan.Span {
 	generation := d.generation(p)
-	return span{appendDataKey(nil, p, generation, from), appendDataKey(nil, p, generation, to)}
+	return keyspan.Span{From: appendDataKey(nil, p, generation, from), To: appendDataKey(nil, p, generation, to)}
 }
 
-func (d *disk) readSizes(s span, visit func(key []byte, valueBytes int) bool) (err error) {
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: s.from, UpperBound: s.to})
+func (d *disk) readSizes(s keyspan.Span, visit func(key []byte, valueBytes int) bool) (err error) {
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
 	if err != nil {
 		return diskio.DataError(err)
 	}
@@ -69,7 +70,7 @@ func (d *disk) DiskBytes(p ring.PartitionID, from, to []byte) (uint64, error) {
 	}
 	defer d.open.RUnlock()
 	s := d.dataSpan(p, from, to)
-	bytes, err := d.db.EstimateDiskUsage(s.from, s.to)
+	bytes, err := d.db.EstimateDiskUsage(s.From, s.To)
 	if err != nil {
 		return 0, d.distrust(fmt.Errorf("partition %d: %w", p, diskio.DataError(err)))
 	}

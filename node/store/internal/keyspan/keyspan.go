@@ -1,0 +1,44 @@
+// Package keyspan has ranges of keys in Pebble.
+package keyspan
+
+import (
+	"bytes"
+	"slices"
+)
+
+// Span is a range of Pebble's keys. To is not included.
+type Span struct{ From, To []byte }
+
+func (s Span) Empty() bool { return bytes.Compare(s.From, s.To) >= 0 }
+
+func (s Span) Has(key []byte) bool {
+	return bytes.Compare(s.From, key) <= 0 && bytes.Compare(key, s.To) < 0
+}
+
+// Within returns the part of s that other has, too.
+func (s Span) Within(other Span) Span {
+	if bytes.Compare(other.From, s.From) > 0 {
+		s.From = other.From
+	}
+	if bytes.Compare(other.To, s.To) < 0 {
+		s.To = other.To
+	}
+	return s
+}
+
+// Successor returns the first key after key.
+func Successor(key []byte) []byte { return append(bytes.Clone(key), 0) }
+
+// Merge joins spans that overlap or touch.
+func Merge(spans []Span) (merged []Span) {
+	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.From, b.From) })
+	for _, s := range spans {
+		switch last := len(merged) - 1; {
+		case last < 0 || bytes.Compare(s.From, merged[last].To) > 0:
+			merged = append(merged, s)
+		case bytes.Compare(s.To, merged[last].To) > 0:
+			merged[last].To = s.To
+		}
+	}
+	return merged
+}
