@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -35,11 +34,9 @@ type collector struct {
 	ballast *ballast
 	damage  *damage
 
-	running sync.Mutex    // held during a round; taken before all other locks
-	due     chan struct{} // capacity 1: pointers may have changed
-	sawFull atomic.Bool   // the disk was full at the last look
-	stop    context.CancelFunc
-	done    sync.WaitGroup
+	running sync.Mutex  // held during a round; taken before all other locks
+	worker              // due: pointers may have changed
+	sawFull atomic.Bool // the disk was full at the last look
 }
 
 // pointerStore is the collector's only access to Pebble and to the store's locks (pointer_store.go).
@@ -76,30 +73,6 @@ const (
 	// collectAgain is how often the collector looks at the free space while it rests, and at files that views hold.
 	collectAgain = time.Second
 )
-
-func (c *collector) wake() {
-	select {
-	case c.due <- struct{}{}:
-	default:
-	}
-}
-
-func (c *collector) close() {
-	c.stop()
-	c.done.Wait()
-}
-
-// start runs rounds until close is called or the log fails.
-func (c *collector) start(log *wal.Log) {
-	ctx, stop := context.WithCancel(context.Background())
-	c.log, c.stop = log, stop
-	c.wake()
-	c.done.Go(func() {
-		if err := c.loop(ctx); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
-			log.Fail(err)
-		}
-	})
-}
 
 func (c *collector) loop(ctx context.Context) error {
 	var ended time.Time

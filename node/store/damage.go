@@ -54,12 +54,7 @@ func (m *damage) change(f func()) {
 	f()
 }
 
-func (m *damage) signal() {
-	select {
-	case m.found <- struct{}{}:
-	default:
-	}
-}
+func (m *damage) signal() { notify(m.found) }
 
 func (m *damage) noteTable(number uint64) {
 	m.change(func() {

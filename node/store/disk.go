@@ -161,15 +161,15 @@ func newDisk(dir string, options Options) *disk {
 		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
 	d.scratch.New = func() any { return new([]byte) }
-	d.flusher.init()
+	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
 	d.collector = collector{
 		store: d, options: &d.options, files: &d.files, sizes: &d.sizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
-		due: make(chan struct{}, 1),
+		worker: newWorker(),
 	}
-	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, due: make(chan struct{}, 1)}
+	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, worker: newWorker()}
 	d.reclaimer.wait = halfToWhole(2 * d.options.ReclaimAfter)
-	d.pruner = pruner{disk: d, due: make(chan struct{}, 1)}
+	d.pruner = pruner{disk: d, worker: newWorker()}
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.ingester.ingest = d.ingestTables
 	d.sizes.init()
@@ -355,12 +355,13 @@ func (d *disk) generation(id ring.PartitionID) uint32 {
 
 func (d *disk) start() {
 	d.log.Start()
-	d.flusher.done.Add(1)
-	go d.flushLoop()
-	d.reclaimer.start(d.db, d.log)
+	d.reclaimer.db, d.reclaimer.log, d.collector.log = d.db, d.log, d.log
 	d.reclaimDeleted()
-	d.collector.start(d.log)
-	d.pruner.start()
+	d.collector.wake()
+	d.flusher.run(d.log, d.flushLoop)
+	d.reclaimer.run(d.log, d.reclaimer.loop)
+	d.collector.run(d.log, d.collector.loop)
+	d.pruner.run(d.log, d.pruner.loop)
 }
 
 func (d *disk) reportSynced(position uint64, err error) {

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
 	"sort"
 	"sync"
@@ -31,38 +33,15 @@ import (
 // nodes with the same start time and load do not flush together.
 type flusher struct {
 	flushing sync.Mutex    // one flush at a time
-	dirty    chan struct{} // capacity 1: something changed since the last flush, or the disk is full
+	worker                 // due: something changed since the last flush, or the disk is full
 	full     chan struct{} // capacity 1: enough was applied for a flush
-	stop     chan struct{}
-	done     sync.WaitGroup
-	stopOnce sync.Once
 }
 
 // flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
 // are generations to delete. Only a flush frees space.
 const flushEveryFull = time.Second
 
-func (f *flusher) init() {
-	f.dirty = make(chan struct{}, 1)
-	f.full = make(chan struct{}, 1)
-	f.stop = make(chan struct{})
-}
-
-// wake arms the timer.
-func (f *flusher) wake() {
-	select {
-	case f.dirty <- struct{}{}:
-	default:
-	}
-}
-
-func (f *flusher) close() {
-	f.stopOnce.Do(func() { close(f.stop) })
-	f.done.Wait()
-}
-
-func (d *disk) flushLoop() {
-	defer d.flusher.done.Done()
+func (d *disk) flushLoop(ctx context.Context) error {
 	var due time.Time // zero: the timer is not armed
 	timer := time.NewTimer(time.Hour)
 	timer.Stop()
@@ -80,8 +59,7 @@ func (d *disk) flushLoop() {
 		case <-tidying:
 			tidying = nil
 			if err := d.tidy(); err != nil {
-				d.log.Fail(err)
-				return
+				return d.stopOn(err)
 			}
 			d.askSpace()
 			continue
@@ -90,11 +68,11 @@ func (d *disk) flushLoop() {
 				indexing.Reset(indexPastEvery)
 			}
 			continue
-		case <-d.flusher.stop:
-			return
+		case <-ctx.Done():
+			return ctx.Err()
 		case <-d.log.Failed():
-			return
-		case <-d.flusher.dirty:
+			return d.log.Err()
+		case <-d.flusher.due:
 			if at := time.Now().Add(d.flushAfter()); due.IsZero() || at.Before(due) {
 				due = at
 				timer.Reset(time.Until(due))
@@ -106,11 +84,19 @@ func (d *disk) flushLoop() {
 		timer.Stop()
 		due, tidying = time.Time{}, nil
 		if err := d.flush(false); err != nil {
-			d.log.Fail(err)
-			return
+			return d.stopOn(err)
 		}
 		d.askSpace()
 	}
+}
+
+// stopOn stops the store if err, the result of a flush, is an error. That holds even while the store closes: the next flush would
+// lack the M records of the failed one. stopOn returns err.
+func (d *disk) stopOn(err error) error {
+	if err != nil && !errors.Is(err, ErrClosed) {
+		d.log.Fail(err)
+	}
+	return err
 }
 
 // flushAfter returns how long a new change may wait for a flush.

@@ -18,8 +18,7 @@ import (
 //   - Tombstones, if they cover much of the data or the disk is full. A sweep compacts one table of the lowest level at a time.
 //   - The ranges in which listings have wasted many steps on tombstones, as at the head of a queue.
 const (
-	reclaimLeast = 64 << 10               // bytes of tombstones' data, or of a void in one key space; less is left to Pebble
-	reclaimRest  = 100 * time.Millisecond // after each void, at least
+	reclaimLeast = 64 << 10 // bytes of tombstones' data, or of a void in one key space; less is left to Pebble
 	// reclaimAtMost limits the wait since the first deletion, as a multiple of the wait since the last one.
 	reclaimAtMost = 30
 
@@ -91,7 +90,7 @@ func (r *reclaimer) add(v void) {
 // planVoid returns the ranges of the next void. After each void, the chore rests for as long as it has worked. So voids take at
 // most half of the disk's time.
 func (r *reclaimer) planVoid(c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
-	if wait := max(c.rest(1), time.Until(c.ended.Add(reclaimRest))); wait > 0 {
+	if wait := c.rest(1); wait > 0 {
 		return nil, wait, nil
 	}
 	v, ok, wait := r.nextVoid(time.Now())

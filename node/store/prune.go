@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -21,10 +20,8 @@ import (
 // A lookup for each write would be exact, but would read a block at random. The pruner sorts many records by key, and reads
 // the data in order.
 type pruner struct {
-	disk *disk
-	due  chan struct{} // capacity 1: the store has flushed
-	stop context.CancelFunc
-	done sync.WaitGroup
+	disk   *disk
+	worker // due: the store has flushed
 }
 
 const (
@@ -40,34 +37,17 @@ const (
 	pruneMostRest = 50
 )
 
-func (p *pruner) wake() {
-	select {
-	case p.due <- struct{}{}:
-	default:
-	}
-}
-
-func (p *pruner) start() {
-	ctx, stop := context.WithCancel(context.Background())
-	p.stop = stop
-	p.wake()
-	p.done.Go(func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-p.due:
-			}
-			if p.round(ctx) != nil {
-				return // the store is closed, or stopped
-			}
+func (p *pruner) loop(ctx context.Context) error {
+	for {
+		if err := p.round(ctx); err != nil {
+			return err
 		}
-	})
-}
-
-func (p *pruner) close() {
-	p.stop()
-	p.done.Wait()
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-p.due:
+		}
+	}
 }
 
 // round visits the partitions that are due.

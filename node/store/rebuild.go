@@ -120,7 +120,7 @@ func (b *rebuild) prepare() error {
 		}
 	}
 	d.mu.Unlock()
-	return b.flush()
+	return d.stopOn(d.flush(true))
 }
 
 // Freeze takes the locks of all others that write to Pebble.

@@ -25,13 +25,12 @@ import (
 type reclaimer struct {
 	store   garbageStore
 	db      *pebble.DB
+	log     *wal.Log
 	options *Options
 	space   *space
 
-	due     chan struct{} // capacity 1: a chore may have become due
+	worker                // due: a chore may have become due
 	flushes atomic.Uint64 // calls of noteFlush
-	stop    context.CancelFunc
-	done    sync.WaitGroup
 
 	mu      sync.Mutex    // no other lock is taken while it is held
 	voids   []void        // deleted, oldest first; to be compacted after a wait
@@ -73,30 +72,7 @@ func (c *chore) rest(factor time.Duration) time.Duration {
 	return time.Until(c.ended.Add(factor * c.worked))
 }
 
-func (r *reclaimer) wake() {
-	select {
-	case r.due <- struct{}{}:
-	default:
-	}
-}
-
-func (r *reclaimer) close() {
-	r.stop()
-	r.done.Wait()
-}
-
-// start compacts until close is called or the log fails.
-func (r *reclaimer) start(db *pebble.DB, log *wal.Log) {
-	ctx, stop := context.WithCancel(context.Background())
-	r.db, r.stop = db, stop
-	r.done.Go(func() {
-		if err := r.loop(ctx, log); ctx.Err() == nil {
-			log.Fail(err)
-		}
-	})
-}
-
-func (r *reclaimer) loop(ctx context.Context, log *wal.Log) error {
+func (r *reclaimer) loop(ctx context.Context) error {
 	chores := []*chore{
 		{plan: r.planVoid, finish: r.finishVoid},
 		{plan: r.planSweep, finish: r.finishSweep},
@@ -107,13 +83,13 @@ func (r *reclaimer) loop(ctx context.Context, log *wal.Log) error {
 	for {
 		select {
 		case <-ctx.Done():
-		case <-log.Failed():
+		case <-r.log.Failed():
 		case <-r.due:
 		case <-timer.C:
 		}
 		soonest := never
 		for _, c := range chores {
-			if err := firstError(ctx.Err(), log.Err()); err != nil {
+			if err := firstError(ctx.Err(), r.log.Err()); err != nil {
 				return err
 			}
 			wait, err := r.step(ctx, c)

@@ -33,7 +33,7 @@ func (r *repairer) repairLog() error {
 	d.flusher.flushing.Lock()
 	unmoved := d.relocateWaiting(true)
 	d.flusher.flushing.Unlock()
-	if err := r.flush(); err != nil {
+	if err := d.stopOn(d.flush(true)); err != nil {
 		return err
 	}
 	if number := d.log.Damaged(); number != 0 {
@@ -42,13 +42,4 @@ func (r *repairer) repairLog() error {
 	}
 	d.damage.repaired.Add(1)
 	return nil
-}
-
-// flush flushes the store. As everywhere, a failed flush stops it.
-func (r *repairer) flush() error {
-	err := r.disk.flush(true)
-	if err != nil && !errors.Is(err, ErrClosed) {
-		r.disk.log.Fail(err)
-	}
-	return err
 }

@@ -54,12 +54,7 @@ func (s *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	return false, nil
 }
 
-func (s *scheduler) UpdateGetAllowedWithoutPermission() {
-	select {
-	case s.due <- struct{}{}:
-	default:
-	}
-}
+func (s *scheduler) UpdateGetAllowedWithoutPermission() { notify(s.due) }
 
 func (s *scheduler) Started()                                          {}
 func (s *scheduler) MeasureCPU(pebble.CompactionGoroutineKind)         {}

@@ -190,10 +190,7 @@ func (d *disk) noteApplied(batch []Applied, origins origins) {
 		d.dirtyBytes += flushWeight(e, origins.of(i))
 	}
 	if replayed := d.replayEnds(len(batch)); replayed || d.dirtyBytes >= d.flushBytes {
-		select {
-		case d.flusher.full <- struct{}{}:
-		default:
-		}
+		notify(d.flusher.full)
 	}
 }
 
@@ -277,11 +274,7 @@ func (d *disk) Flush() error {
 		return err
 	}
 	defer d.open.RUnlock()
-	err := d.flush(false)
-	if err != nil && !errors.Is(err, ErrClosed) {
-		d.log.Fail(err)
-	}
-	return err
+	return d.stopOn(d.flush(false))
 }
 
 func errTrimmed(id ring.PartitionID, p *partition, seq uint64) error {
