@@ -26,9 +26,9 @@ type AccessKeeper interface {
 }
 
 // Access implements AccessKeeper.
-func (d *disk) Access() (list []byte, err error) {
-	name := d.options.FS.PathJoin(d.dir, accessFile)
-	f, err := d.options.FS.Open(name)
+func (m *membership) Access() (list []byte, err error) {
+	name := m.fs.PathJoin(m.dir, accessFile)
+	f, err := m.fs.Open(name)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
 	}
@@ -49,6 +49,6 @@ func (d *disk) Access() (list []byte, err error) {
 }
 
 // KeepAccess implements AccessKeeper.
-func (d *disk) KeepAccess(list []byte) error {
-	return writeText(d.options.FS, d.dir, accessFile, encodeText(accessFormat, textField{"tokens", base64.StdEncoding.EncodeToString(list)}))
+func (m *membership) KeepAccess(list []byte) error {
+	return writeText(m.fs, m.dir, accessFile, encodeText(accessFormat, textField{"tokens", base64.StdEncoding.EncodeToString(list)}))
 }

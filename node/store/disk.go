@@ -65,11 +65,7 @@ type disk struct {
 	// generations[p] is the current generation of p; 0: the first. Get reads it without a lock.
 	generations [ring.MaxPartitions]atomic.Uint32
 
-	identityMu sync.Mutex
-	identity   Identity
-	settings   ring.Settings // as in SETTINGS; zero: unknown
-	above      uint64        // as in RESTORED; 0: there is no such file
-	starts     starts
+	membership
 
 	flusher   flusher
 	reclaimer reclaimer
@@ -160,6 +156,7 @@ func newDisk(dir string, options Options) *disk {
 		snapshots: make(map[*diskSnapshot]struct{}), installs: make(map[*diskInstall]struct{}),
 		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
+	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
@@ -244,24 +241,7 @@ func (d *disk) load() error {
 	if err != nil {
 		return err
 	}
-	if d.settings, err = readSettings(d.options.FS, d.dir); err != nil {
-		return err
-	}
-	if d.starts, err = newStart(d.options.FS, d.dir, d.settings.Level >= ring.ValueFilesLevel); err != nil {
-		return err
-	}
-	if err := d.followLevel(d.settings); err != nil {
-		return err
-	}
-	if d.above, err = readRestored(d.options.FS, d.dir); err != nil {
-		return err
-	}
-	if id.Boot == 0 { // 1 after Replace, for which the cluster has accepted a start
-		id.Boot = uint64(len(d.starts.before))
-	}
-	id.Boot++
-	d.identity = id
-	return writeIdentity(d.options.FS, d.dir, id)
+	return d.membership.begin(id)
 }
 
 // openPebble opens the data. Unless the directory is new, it first verifies that Pebble will find all its tables.

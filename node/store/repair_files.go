@@ -6,7 +6,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
-	"github.com/kringdb/kring/ring"
 )
 
 func (r *repairer) CheckFiles(pace func(bytes int) error) error {
@@ -32,21 +31,7 @@ func (r *repairer) checkSmallFiles() error {
 	if err := r.noteRewritten(d.manifest.mend()); err != nil {
 		return err
 	}
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	files := map[string][]byte{identityFile: encodeIdentity(d.identity), startsFile: d.starts.encode()}
-	if d.settings != (ring.Settings{}) {
-		files[settingsFile] = encodeSettings(d.settings)
-	}
-	if d.above != 0 {
-		files[restoredFile] = encodeRestored(d.above)
-	}
-	for name, content := range files {
-		if err := r.noteRewritten(mendText(d.options.FS, d.dir, name, content)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return d.membership.mend(r.noteRewritten)
 }
 
 // noteRewritten counts the repair of a file, unless name is empty. It returns err.

@@ -42,21 +42,21 @@ func readRestored(fs vfs.FS, dir string) (uint64, error) {
 	return above, nil
 }
 
-func (d *disk) TablesAbove() uint64 {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.above
+func (m *membership) TablesAbove() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.above
 }
 
-func (d *disk) RaiseTablesAbove(version uint64) error {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	if version <= d.above {
+func (m *membership) RaiseTablesAbove(version uint64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if version <= m.above {
 		return nil
 	}
-	if err := writeText(d.options.FS, d.dir, restoredFile, encodeRestored(version)); err != nil {
+	if err := writeText(m.fs, m.dir, restoredFile, encodeRestored(version)); err != nil {
 		return err
 	}
-	d.above = version
+	m.above = version
 	return nil
 }

@@ -30,18 +30,6 @@ func (d *disk) enter() error {
 	return nil
 }
 
-func (d *disk) Identity() Identity {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.identity
-}
-
-func (d *disk) SetClusterID(id string) error {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.accept(id)
-}
-
 func (d *disk) Recovered() []entry.Recovered { return d.recovered }
 
 func (d *disk) Start(onSynced func(Position, error)) {

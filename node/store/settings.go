@@ -91,27 +91,27 @@ func readSettings(fs vfs.FS, dir string) (ring.Settings, error) {
 	return s, nil
 }
 
-func (d *disk) Settings() ring.Settings {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.settings
+func (m *membership) Settings() ring.Settings {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.settings
 }
 
-func (d *disk) SetSettings(s ring.Settings) error {
+func (m *membership) SetSettings(s ring.Settings) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	if s == d.settings {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if s == m.settings {
 		return nil
 	}
-	if err := d.followLevel(s); err != nil {
+	if err := m.onSettings(s); err != nil {
 		return err
 	}
-	if err := writeText(d.options.FS, d.dir, settingsFile, encodeSettings(s)); err != nil {
+	if err := writeText(m.fs, m.dir, settingsFile, encodeSettings(s)); err != nil {
 		return err
 	}
-	d.settings = s
+	m.settings = s
 	return nil
 }

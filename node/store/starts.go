@@ -98,27 +98,28 @@ func (s *starts) accepted(fs vfs.FS, dir string) error {
 	return nil
 }
 
-func (d *disk) Starts() (own uint64, before []uint64) {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.starts.own, slices.Clone(d.starts.before)
+func (m *membership) Starts() (own uint64, before []uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.starts.own, slices.Clone(m.starts.before)
 }
 
-// accept records that cluster id has accepted this start.
-func (d *disk) accept(id string) error {
-	if d.identity.ClusterID != "" && d.identity.ClusterID != id {
-		return fmt.Errorf("%w: %s is of cluster %q, not %q", ErrForeign, d.dir, d.identity.ClusterID, id)
+func (m *membership) SetClusterID(id string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.identity.ClusterID != "" && m.identity.ClusterID != id {
+		return fmt.Errorf("%w: %s is of cluster %q, not %q", ErrForeign, m.dir, m.identity.ClusterID, id)
 	}
 	if id == "" {
 		return errors.New("store: a cluster has an id")
 	}
-	if d.identity.ClusterID == "" {
-		next := d.identity
+	if m.identity.ClusterID == "" {
+		next := m.identity
 		next.ClusterID = id
-		if err := writeIdentity(d.options.FS, d.dir, next); err != nil {
+		if err := writeIdentity(m.fs, m.dir, next); err != nil {
 			return err
 		}
-		d.identity = next
+		m.identity = next
 	}
-	return d.starts.accepted(d.options.FS, d.dir)
+	return m.starts.accepted(m.fs, m.dir)
 }
