@@ -68,8 +68,8 @@ type chore struct {
 }
 
 // rest returns how long a rest of factor times the last round's work still lasts.
-func (c *chore) rest(factor time.Duration) time.Duration {
-	return time.Until(c.ended.Add(factor * c.worked))
+func (c *chore) rest(factor int) time.Duration {
+	return time.Until(c.ended.Add(time.Duration(factor) * c.worked))
 }
 
 func (r *reclaimer) loop(ctx context.Context) error {

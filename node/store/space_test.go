@@ -111,6 +111,7 @@ func TestDroppedPartitionWaitsForRoom(t *testing.T) {
 				l.writeAll("k", 1, asPut)
 				l.Write(6, dropped...)
 				l.writeAll("k", keys, func(_ int, e *entry.Entry) { e.Value = []byte(storetest.Noise(e.Seq, size)) })
+				l.writeAll("z", 1, asPut) // the log drops its large segment now, and frees nothing later
 				require.NoError(t, store.CompactAll(l.Store))
 				time.Sleep(time.Minute) //nolint:forbidigo // virtual time
 				q.leave(300 << 10)
