@@ -109,7 +109,8 @@ func (r *reclaimer) step(ctx context.Context, c *chore) (wait time.Duration, err
 		if wait := time.Until(c.ended.Add(reclaimAgain)); c.cramped && c.flushes == flushes && wait > 0 {
 			return wait, nil
 		}
-		if c.ranges, wait, err = c.plan(c); len(c.ranges) == 0 {
+		c.ranges, wait, err = c.plan(c)
+		if len(c.ranges) == 0 {
 			return wait, err
 		}
 		c.flushes, c.worked, c.cramped = flushes, 0, false
