@@ -3,12 +3,14 @@ package store
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 )
 
 // collector frees the space of separated values that were overwritten or deleted. Writes do not look for the values
@@ -24,7 +26,7 @@ import (
 // A round follows a flush or a new file. After it, the collector rests for many times as long as the census took.
 type collector struct {
 	store   pointerStore
-	log     valueLog
+	log     *wal.Log
 	options *Options
 	files   *valueFiles
 	sizes   *valueSizes
@@ -32,11 +34,9 @@ type collector struct {
 	ballast *ballast
 	damage  *damage
 
-	running sync.Mutex    // held during a round; taken before all other locks
-	due     chan struct{} // capacity 1: pointers may have changed
-	sawFull atomic.Bool   // the disk was full at the last look
-	stop    context.CancelFunc
-	done    sync.WaitGroup
+	running sync.Mutex  // held during a round; taken before all other locks
+	worker              // due: pointers may have changed
+	sawFull atomic.Bool // the disk was full at the last look
 }
 
 // pointerStore is the collector's only access to Pebble and to the store's locks (pointer_store.go).
@@ -46,13 +46,6 @@ type pointerStore interface {
 	unmarkFiles(files []*valueFile) error
 	discardValueFile(file *valueFile) error
 	unlessConfined(err error) error
-}
-
-// valueLog is what the writers of value files need of the log.
-type valueLog interface {
-	nextNumber() uint64
-	fail(err error)
-	failure() error
 }
 
 const (
@@ -81,31 +74,7 @@ const (
 	collectAgain = time.Second
 )
 
-func (c *collector) wake() {
-	select {
-	case c.due <- struct{}{}:
-	default:
-	}
-}
-
-func (c *collector) close() {
-	c.stop()
-	c.done.Wait()
-}
-
-// start runs rounds until close is called or the log fails, which closes failed.
-func (c *collector) start(log valueLog, failed <-chan struct{}) {
-	ctx, stop := context.WithCancel(context.Background())
-	c.log, c.stop = log, stop
-	c.wake()
-	c.done.Go(func() {
-		if err := c.loop(ctx, failed); ctx.Err() == nil && !errors.Is(err, ErrClosed) {
-			log.fail(err)
-		}
-	})
-}
-
-func (c *collector) loop(ctx context.Context, failed <-chan struct{}) error {
+func (c *collector) loop(ctx context.Context) error {
 	var ended time.Time
 	var worked time.Duration
 	var more bool
@@ -117,8 +86,8 @@ func (c *collector) loop(ctx context.Context, failed <-chan struct{}) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-failed:
-			return c.log.failure()
+		case <-c.log.Failed():
+			return c.log.Err()
 		case <-c.due:
 			count, _ := c.files.usage()
 			due = count > 0
@@ -181,7 +150,7 @@ func (c *collector) collect(ctx context.Context) (worked time.Duration, more boo
 		return worked, false, nil
 	}
 	err = c.rewrite(ctx, victims)
-	if isNoSpace(err) && c.log.failure() == nil {
+	if diskio.IsNoSpace(err) && c.log.Err() == nil {
 		c.options.Logger.Warn("the disk has no space to rewrite value files, so their garbage stays for now", "error", err)
 		return worked, true, nil
 	}

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/internal/repair"
-	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
 // maxBadValues limits how many damaged values are listed. A search of their files finds the others later.
@@ -54,12 +54,7 @@ func (m *damage) change(f func()) {
 	f()
 }
 
-func (m *damage) signal() {
-	select {
-	case m.found <- struct{}{}:
-	default:
-	}
-}
+func (m *damage) signal() { notify(m.found) }
 
 func (m *damage) noteTable(number uint64) {
 	m.change(func() {
@@ -206,7 +201,7 @@ func (e *confinedError) Error() string   { return e.text }
 func (e *confinedError) Unwrap() []error { return e.is }
 
 func confined(cause error, kinds ...error) error {
-	text := strings.ReplaceAll(cause.Error(), "; "+corruptAdvice, "")
+	text := strings.ReplaceAll(cause.Error(), "; "+diskio.Advice, "")
 	return &confinedError{text: text + "; " + repair.ErrConfined.Error(), is: append(kinds, ErrCorrupt, repair.ErrConfined)}
 }
 
@@ -219,9 +214,9 @@ func (d *disk) confine(err error) error {
 		return err
 	}
 	var value *valueError
-	table, inTable := tableOf(err)
+	table, inTable := tablerepair.TableOf(err)
 	switch inValue := errors.As(err, &value); {
-	case !inValue && !inTable, !Damaged(Confirm(d.options.FS, dataError(err))):
+	case !inValue && !inTable, !Damaged(Confirm(d.options.FS, diskio.DataError(err))):
 		return err
 	case inTable:
 		d.damage.noteTable(table)
@@ -248,8 +243,4 @@ func (d *disk) unlessConfined(err error) error {
 		return nil
 	}
 	return err
-}
-
-func partitionOf(dataKey []byte) ring.PartitionID {
-	return ring.PartitionID(binary.BigEndian.Uint32(dataKey[1:]))
 }

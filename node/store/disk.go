@@ -14,6 +14,9 @@ import (
 
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -26,7 +29,7 @@ import (
 //	QUARANTINED, quarantine-N/   marker of a damaged store, and files of earlier ones (quarantine.go)
 //	LOCK       locked while a process has the directory open
 //	RESERVE    disk space reserved for a start and for the collector on a full disk (ballast.go)
-//	log/       the segments of the log (log.go, segment.go, frame.go)
+//	log/       the segments of the log (package wal)
 //	data/      Pebble
 //	data/values/   large values (separate.go)
 //	data/CHECK, data/DAMAGE, data/SYNCED   progress of the check, files to repair, length of Pebble's MANIFEST
@@ -35,12 +38,12 @@ import (
 // in memory (staged.go) until a flush (flush.go) makes them durable. The flush also writes the M and L records, which
 // replace older parts of the log, and drops the segments that are no longer needed.
 //
-// Lock order: open, excisions.installs, flushing, staged.flushing, applying, mu, log.mu. staged.mu comes after applying.
+// Lock order: open, installing, flushing, staged.flushing, applying, mu. staged.mu comes after applying.
 type disk struct {
 	options Options
 	dir     string
 	lock    io.Closer
-	log     *log
+	log     *wal.Log
 	db      *pebble.DB
 	// dataOptions are the options of db, for tables that the store writes itself (tables.go).
 	dataOptions *pebble.Options
@@ -62,16 +65,11 @@ type disk struct {
 	// generations[p] is the current generation of p; 0: the first. Get reads it without a lock.
 	generations [ring.MaxPartitions]atomic.Uint32
 
-	identityMu sync.Mutex
-	identity   Identity
-	settings   ring.Settings // as in SETTINGS; zero: unknown
-	above      uint64        // as in RESTORED; 0: there is no such file
-	starts     starts
+	membership
 
 	flusher   flusher
 	reclaimer reclaimer
 	collector collector
-	sweeper   sweeper
 	pruner    pruner
 	ingester  ingester
 	files     valueFiles
@@ -81,7 +79,9 @@ type disk struct {
 	manifest  manifest
 	damage    damage
 	repairer  repairer
-	excisions excisions
+	excisions tablerepair.Excisions
+	// installing is held shared while an install writes. A repair holds it exclusively from the reading of a range to its excision.
+	installing sync.RWMutex
 	// applying is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
 	// both to agree holds it exclusively.
 	applying     sync.RWMutex
@@ -94,7 +94,7 @@ type disk struct {
 	mu         sync.Mutex
 	onSynced   func(Position, error)
 	partitions partitions
-	unindexed  []*segment         // of the past, oldest first; changed with flushing held, too
+	unindexed  []uint64           // segments of the past, oldest first; changed with flushing held, too
 	dirty      []ring.PartitionID // their M records must be written
 	isDirty    [ring.MaxPartitions / 64]uint64
 	dirtyBytes int64                      // applied since the last flush
@@ -105,6 +105,7 @@ type disk struct {
 	snapshots  map[*diskSnapshot]struct{} // open ones
 	installs   map[*diskInstall]struct{}  // neither finished nor aborted
 	retainMore bool
+	loaded     bool // the user has read the entries that Recovered reports, so a flush may trim them
 
 	snapshotCount uint64 // opened so far
 }
@@ -123,7 +124,7 @@ func New(dir string, options Options) (_ Store, err error) {
 	}
 	d := newDisk(dir, options)
 	fs := d.options.FS
-	if err := makeDir(fs, dir); err != nil {
+	if err := diskio.MakeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
 	if d.lock, err = lockDir(fs, dir); err != nil {
@@ -155,17 +156,17 @@ func newDisk(dir string, options Options) *disk {
 		snapshots: make(map[*diskSnapshot]struct{}), installs: make(map[*diskInstall]struct{}),
 		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
+	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }
-	d.flusher.init()
+	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
 	d.collector = collector{
 		store: d, options: &d.options, files: &d.files, sizes: &d.sizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
-		due: make(chan struct{}, 1),
+		worker: newWorker(),
 	}
-	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, due: make(chan struct{}, 1)}
-	d.sweeper.due, d.sweeper.excuse = make(chan struct{}, 1), d.unlessConfined
-	d.sweeper.worn = make(chan struct{}, 1)
-	d.pruner = pruner{disk: d, due: make(chan struct{}, 1)}
+	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, worker: newWorker()}
+	d.reclaimer.wait = halfToWhole(2 * d.options.ReclaimAfter)
+	d.pruner = pruner{disk: d, worker: newWorker()}
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.ingester.ingest = d.ingestTables
 	d.sizes.init()
@@ -202,7 +203,7 @@ func (d *disk) loadUnlessHeld() error {
 	case err := <-loaded:
 		return err
 	case <-d.fatal:
-		return d.log.failure()
+		return d.log.Err()
 	}
 }
 
@@ -224,9 +225,11 @@ func (d *disk) load() error {
 			return err
 		}
 	}
-	d.log = newLog(d.options.FS, d.logDir(), d.options.SegmentBytes, id.Store)
-	d.log.onFail, d.log.onFile = d.onFail, d.space.ask
-	d.log.hasValues, d.log.onValues = d.files.has, d.keepValues
+	d.log = wal.New(wal.Config{
+		FS: d.options.FS, Dir: d.logDir(), SegmentBytes: d.options.SegmentBytes, Store: id.Store, KeepPast: d.options.HistoryBytes > 0,
+		OnSynced: d.reportSynced, OnFail: d.onFail, OnFile: d.space.ask, OnDamage: d.damage.signal,
+		HasValues: d.files.has, OnValues: d.keepValues,
+	})
 	if err := d.openPebble(id.Boot == 0); err != nil {
 		return err
 	}
@@ -238,24 +241,7 @@ func (d *disk) load() error {
 	if err != nil {
 		return err
 	}
-	if d.settings, err = readSettings(d.options.FS, d.dir); err != nil {
-		return err
-	}
-	if d.starts, err = newStart(d.options.FS, d.dir, d.settings.Level >= ring.ValueFilesLevel); err != nil {
-		return err
-	}
-	if err := d.followLevel(d.settings); err != nil {
-		return err
-	}
-	if d.above, err = readRestored(d.options.FS, d.dir); err != nil {
-		return err
-	}
-	if id.Boot == 0 { // 1 after Replace, for which the cluster has accepted a start
-		id.Boot = uint64(len(d.starts.before))
-	}
-	id.Boot++
-	d.identity = id
-	return writeIdentity(d.options.FS, d.dir, id)
+	return d.membership.begin(id)
 }
 
 // openPebble opens the data. Unless the directory is new, it first verifies that Pebble will find all its tables.
@@ -309,7 +295,7 @@ func (d *disk) prepareDirectory(id Identity, found bool) (Identity, error) {
 			return Identity{}, fmt.Errorf("store: %w", err) // its content is unknown
 		} else if len(names) > 0 {
 			return Identity{}, fmt.Errorf("%w: %s is missing but %s is not empty; %s", ErrCorrupt,
-				fs.PathJoin(d.dir, identityFile), sub, corruptAdvice)
+				fs.PathJoin(d.dir, identityFile), sub, diskio.Advice)
 		}
 	}
 	if !found {
@@ -323,15 +309,15 @@ func (d *disk) prepareDirectory(id Identity, found bool) (Identity, error) {
 			return Identity{}, fmt.Errorf("store: %w", err)
 		}
 	}
-	return id, syncDir(fs, d.dir)
+	return id, diskio.SyncDir(fs, d.dir)
 }
 
 // create begins an empty log and writes the L record for it.
 func (d *disk) create() error {
-	if err := d.log.begin(); err != nil {
+	if err := d.log.OpenSegment(); err != nil {
 		return err
 	}
-	return d.putLogMeta(logMeta{first: d.log.segments[0].number, synced: d.log.head()})
+	return d.putLogMeta(logMeta{first: d.log.FirstRecent().Number, synced: d.log.Head()})
 }
 
 func (d *disk) publishGeneration(id ring.PartitionID, p *partition) {
@@ -348,23 +334,22 @@ func (d *disk) generation(id ring.PartitionID) uint32 {
 }
 
 func (d *disk) start() {
-	d.log.onSynced = d.reportSynced
-	d.log.start()
-	d.flusher.done.Add(1)
-	go d.flushLoop()
-	d.reclaimer.start(d.log.failed)
+	d.log.Start()
+	d.reclaimer.db, d.reclaimer.log, d.collector.log = d.db, d.log, d.log
 	d.reclaimDeleted()
-	d.collector.start(d.log, d.log.failed)
-	d.sweeper.start(d.db, &d.space, d.options, d.log.fail)
-	d.pruner.start()
+	d.collector.wake()
+	d.flusher.run(d.log, d.flushLoop)
+	d.reclaimer.run(d.log, d.reclaimer.loop)
+	d.collector.run(d.log, d.collector.loop)
+	d.pruner.run(d.log, d.pruner.loop)
 }
 
-func (d *disk) reportSynced(position Position, err error) {
+func (d *disk) reportSynced(position uint64, err error) {
 	d.mu.Lock()
 	onSynced := d.onSynced
 	d.mu.Unlock()
 	if onSynced != nil {
-		onSynced(position, err)
+		onSynced(Position(position), err)
 	}
 }
 
@@ -387,10 +372,10 @@ func (d *disk) failData(err error) {
 	}
 	held := errors.As(err, new(fatalError)) && !d.held.Swap(true)
 	if !d.releasing.Load() {
-		d.log.fail(dataError(err))
+		d.log.Fail(diskio.DataError(err))
 	}
 	if held {
-		d.fatalErr = dataError(err)
+		d.fatalErr = diskio.DataError(err)
 		close(d.fatal)
 	}
 }
@@ -401,8 +386,8 @@ func (d *disk) distrust(err error) error {
 	if err = d.confine(err); err == nil || isConfined(err) || errors.Is(err, ErrClosed) || d.salvaging {
 		return err
 	}
-	d.log.fail(err)
-	return &stoppedError{cause: err}
+	d.log.Fail(err)
+	return &diskio.StoppedError{Cause: err}
 }
 
 // Close syncs the log, flushes and stops. Calls after the first return nil at once.
@@ -410,9 +395,9 @@ func (d *disk) Close() (err error) {
 	if d.closing.Swap(true) {
 		return nil
 	}
-	if d.log.failure() == nil {
+	if d.log.Err() == nil {
 		defer func() {
-			if failure := new(stoppedError); errors.As(d.log.failure(), &failure) {
+			if failure := new(diskio.StoppedError); errors.As(d.log.Err(), &failure) {
 				err = errors.Join(failure, err)
 			}
 		}()
@@ -420,9 +405,8 @@ func (d *disk) Close() (err error) {
 	d.urgent.Store(true)
 	d.pruner.close()
 	d.collector.close()
-	d.sweeper.close()
-	d.flusher.close()
 	d.reclaimer.close()
+	d.flusher.close()
 	d.open.Lock()
 	defer d.open.Unlock()
 	d.closeInstalls()
@@ -441,7 +425,7 @@ func (d *disk) release() error {
 	d.closing.Store(true)
 	d.releasing.Store(true)
 	if d.log != nil {
-		if err = d.log.close(); errors.Is(err, ErrClosed) {
+		if err = d.log.Close(); errors.Is(err, ErrClosed) {
 			err = nil // the failure was reported when it happened
 		}
 	}
@@ -453,7 +437,7 @@ func (d *disk) release() error {
 		go func() { closed <- d.db.Close() }()
 		select {
 		case closeErr := <-closed:
-			err = errors.Join(err, dataError(closeErr))
+			err = errors.Join(err, diskio.DataError(closeErr))
 		case <-d.fatal: // Pebble waits for a compaction that never ends
 			return errors.Join(err, d.fatalErr)
 		}

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
 	"sort"
 	"sync"
@@ -8,14 +10,16 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
 // flusher starts the flushes of a store. A flush has these steps:
 //
 //  0. If a few waiting entries make the log too large, they are repeated at its end (relocate.go).
-//  1. The log is needed from the first entry on that is not applied, of any partition. Older segments can be dropped
-//     if retention allows it.
+//  1. The log is needed from the first entry on that is not applied, of any partition. Until the user has loaded the
+//     recovered entries, it is needed from the first of them on. Older segments can be dropped if retention allows it.
 //  2. An M record is made of every partition that has changed. An L record names the first segment to keep.
 //  3. The log is synced up to its present end, so that no M record is ahead of the log.
 //  4. The staged data is flushed to Pebble (staged.go). M and L records follow, with the deletion of old generations.
@@ -29,38 +33,15 @@ import (
 // nodes with the same start time and load do not flush together.
 type flusher struct {
 	flushing sync.Mutex    // one flush at a time
-	dirty    chan struct{} // capacity 1: something changed since the last flush, or the disk is full
+	worker                 // due: something changed since the last flush, or the disk is full
 	full     chan struct{} // capacity 1: enough was applied for a flush
-	stop     chan struct{}
-	done     sync.WaitGroup
-	stopOnce sync.Once
 }
 
 // flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
 // are generations to delete. Only a flush frees space.
 const flushEveryFull = time.Second
 
-func (f *flusher) init() {
-	f.dirty = make(chan struct{}, 1)
-	f.full = make(chan struct{}, 1)
-	f.stop = make(chan struct{})
-}
-
-// wake arms the timer.
-func (f *flusher) wake() {
-	select {
-	case f.dirty <- struct{}{}:
-	default:
-	}
-}
-
-func (f *flusher) close() {
-	f.stopOnce.Do(func() { close(f.stop) })
-	f.done.Wait()
-}
-
-func (d *disk) flushLoop() {
-	defer d.flusher.done.Done()
+func (d *disk) flushLoop(ctx context.Context) error {
 	var due time.Time // zero: the timer is not armed
 	timer := time.NewTimer(time.Hour)
 	timer.Stop()
@@ -70,7 +51,7 @@ func (d *disk) flushLoop() {
 	var tidying <-chan time.Time // nil: the timer is not armed
 	for {
 		if tidying == nil {
-			if after := d.log.tidyAfter(d.options.RetainFor, d.options.HistoryFor); after > 0 {
+			if after := d.log.TidyAfter(d.options.RetainFor, d.options.HistoryFor); after > 0 {
 				tidying = time.After(after)
 			}
 		}
@@ -78,8 +59,7 @@ func (d *disk) flushLoop() {
 		case <-tidying:
 			tidying = nil
 			if err := d.tidy(); err != nil {
-				d.log.fail(err)
-				return
+				return d.stopOn(err)
 			}
 			d.askSpace()
 			continue
@@ -88,11 +68,11 @@ func (d *disk) flushLoop() {
 				indexing.Reset(indexPastEvery)
 			}
 			continue
-		case <-d.flusher.stop:
-			return
-		case <-d.log.failed:
-			return
-		case <-d.flusher.dirty:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-d.log.Failed():
+			return d.log.Err()
+		case <-d.flusher.due:
 			if at := time.Now().Add(d.flushAfter()); due.IsZero() || at.Before(due) {
 				due = at
 				timer.Reset(time.Until(due))
@@ -104,11 +84,19 @@ func (d *disk) flushLoop() {
 		timer.Stop()
 		due, tidying = time.Time{}, nil
 		if err := d.flush(false); err != nil {
-			d.log.fail(err)
-			return
+			return d.stopOn(err)
 		}
 		d.askSpace()
 	}
+}
+
+// stopOn stops the store if err, the result of a flush, is an error. That holds even while the store closes: the next flush would
+// lack the M records of the failed one. stopOn returns err.
+func (d *disk) stopOn(err error) error {
+	if err != nil && !errors.Is(err, ErrClosed) {
+		d.log.Fail(err)
+	}
+	return err
 }
 
 // flushAfter returns how long a new change may wait for a flush.
@@ -144,7 +132,7 @@ func (d *disk) askSpace() {
 	}
 	if full := d.space.full.Load(); d.collector.sawFull.Swap(full) != full {
 		d.collector.wake() // on a full disk, less garbage is worth a rewrite
-		d.sweeper.wake()
+		d.reclaimer.noteFlush()
 	}
 }
 
@@ -160,11 +148,12 @@ func (d *disk) markDirty(p ring.PartitionID) {
 	}
 }
 
-// flush does all steps of a flush (see flusher) if something has changed, and in any case if always is set.
+// flush does all steps of a flush (see flusher) if something has changed or the log can be trimmed. If always is
+// set, it does them in any case.
 func (d *disk) flush(always bool) error {
 	d.flusher.flushing.Lock()
 	defer d.flusher.flushing.Unlock()
-	if err := d.log.failure(); err != nil {
+	if err := d.log.Err(); err != nil {
 		return err
 	}
 	if err := d.relocateWaiting(false); err != nil {
@@ -175,19 +164,19 @@ func (d *disk) flush(always bool) error {
 	if err != nil {
 		return firstError(err, batch.Close())
 	}
-	if keep == nil {
+	if keep.Number == 0 {
 		return firstError(batch.Close(), d.dropPast()) // the disk may have become full
 	}
-	if err := d.log.waitDurable(tail); err != nil {
+	if err := d.log.WaitDurable(tail); err != nil {
 		return firstError(err, batch.Close())
 	}
 	d.awaitApplies()
 	if err := d.flushStaged(false); err != nil {
 		return firstError(err, batch.Close())
 	}
-	meta := logMeta{first: keep.number, synced: d.log.head()}
+	meta := logMeta{first: keep.Number, synced: d.log.Head()}
 	if err := batch.Set(logMetaKey, meta.encode(), nil); err != nil {
-		return firstError(dataError(err), batch.Close())
+		return firstError(diskio.DataError(err), batch.Close())
 	}
 	if d.separating.Load() {
 		if err := d.sizes.save(batch); err != nil {
@@ -195,10 +184,10 @@ func (d *disk) flush(always bool) error {
 		}
 	}
 	if err := batch.Commit(pebble.NoSync); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if err := batch.Close(); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	if err := d.flushData(); err != nil {
 		return err
@@ -206,9 +195,8 @@ func (d *disk) flush(always bool) error {
 	d.judgeUrgency()
 	d.reclaimDeleted()
 	d.collector.wake()
-	d.sweeper.wake()
 	d.pruner.wake()
-	d.log.beginRecent(keep)
+	d.log.BeginRecent(keep)
 	return d.dropPast()
 }
 
@@ -219,45 +207,50 @@ func (d *disk) awaitApplies() {
 	d.applying.Unlock() //nolint:gocritic,staticcheck // the lock is a barrier
 }
 
-// prepareFlush does steps 1 and 2. It returns the first segment to keep, or nil if there is nothing to flush. It also
+// prepareFlush does steps 1 and 2. It returns the first segment to keep; zero: there is nothing to flush. It also
 // returns the address below which the log must be durable before batch is.
-func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (*segment, uint64, error) {
+func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (keep wal.Boundary, tail uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.dirty) == 0 && len(d.left) == 0 && !always {
-		return nil, 0, nil
+	keep = d.log.FirstKept(d.neededFrom(), d.retention())
+	if len(d.dirty) == 0 && len(d.left) == 0 && keep == d.log.FirstRecent() && !always {
+		return wal.Boundary{}, 0, nil
 	}
-	keep := d.log.firstKept(d.neededFrom(), d.retention())
-	d.trimTo(keep.first)
+	d.trimTo(keep.Address)
 	for _, id := range d.dirty {
 		key := appendMetaKey(nil, id)
 		if err := batch.Set(key, appendMeta(nil, key, d.partitions[id]), nil); err != nil {
-			return nil, 0, dataError(err)
+			return keep, 0, diskio.DataError(err)
 		}
 	}
 	if err := d.dropLeft(batch); err != nil {
-		return nil, 0, err
+		return keep, 0, err
 	}
 	d.dirty = d.dirty[:0]
 	clear(d.isDirty[:])
 	d.dirtyBytes, d.flushBytes = 0, halfToWhole(d.options.FlushBytes)
-	return keep, d.log.tail(), nil
+	return keep, d.log.Tail(), nil
 }
 
 // neededFrom returns the address from which the log is still needed after this flush. mu must be held.
 func (d *disk) neededFrom() uint64 {
-	from := d.log.tail()
+	from := d.log.Tail()
+	loading := !d.loaded && !d.closing.Load()
 	for _, p := range d.partitions {
 		if p == nil {
 			continue
 		}
-		if p.applied < p.run.last() {
-			from = min(from, p.run.at(p.applied+1).address())
+		first := p.applied + 1
+		if loading {
+			first = p.run.trim + 1
+		}
+		if p.run.holds(first) {
+			from = min(from, p.run.at(first).Address())
 		}
 	}
 	// On a full disk, snapshots do not keep the log. Otherwise the store could run out of space and stop. They do not keep
 	// a damaged log either, because the next start would fail on it.
-	if !d.space.full.Load() && !d.log.hasDamage() {
+	if !d.space.full.Load() && d.log.Damaged() == 0 {
 		for s := range d.snapshots {
 			from = min(from, s.pin)
 		}
@@ -268,10 +261,10 @@ func (d *disk) neededFrom() uint64 {
 // trimTo moves the entries below address to the past. All of them are applied. mu must be held.
 func (d *disk) trimTo(address uint64) {
 	for id, p := range d.partitions {
-		if p == nil || len(p.run.items) == 0 || p.run.items[0].address() >= address {
+		if p == nil || len(p.run.items) == 0 || p.run.items[0].Address() >= address {
 			continue
 		}
-		n := sort.Search(len(p.run.items), func(i int) bool { return p.run.items[i].address() >= address })
+		n := sort.Search(len(p.run.items), func(i int) bool { return p.run.items[i].Address() >= address })
 		p.run.past = append(p.run.past, p.run.items[:n]...)
 		p.run.trimTo(p.run.trim + uint64(n))
 		d.markDirty(ring.PartitionID(id))
@@ -283,27 +276,20 @@ func (d *disk) trimTo(address uint64) {
 func (d *disk) flushData() error {
 	flushed, err := d.db.AsyncFlush()
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	select {
 	case <-flushed:
 		return nil
-	case <-d.log.failed:
-		return d.log.failure()
+	case <-d.log.Failed():
+		return d.log.Err()
 	}
 }
 
 // putLogMeta writes the L record. It is durable on return.
 func (d *disk) putLogMeta(m logMeta) error {
 	if err := d.db.Set(logMetaKey, m.encode(), pebble.NoSync); err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	return d.flushData()
-}
-
-// tail returns the address of the next byte.
-func (l *log) tail() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.end
 }

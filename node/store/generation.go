@@ -2,12 +2,13 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -60,7 +61,7 @@ func dropGeneration(w pebble.Writer, p ring.PartitionID, generation uint32) erro
 	for _, space := range generationSpaces {
 		prefix := appendPrefix(nil, space, p, generation)
 		if err := w.DeleteRange(prefix, prefixEnd(prefix), pebble.NoSync); err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 	}
 	return nil
@@ -68,7 +69,7 @@ func dropGeneration(w pebble.Writer, p ring.PartitionID, generation uint32) erro
 
 // sweepGenerations deletes all generations that New finds, except the current ones. It takes one seek for each
 // generation of each partition. Data that was deleted earlier may still take disk space, so it is scheduled for
-// compaction as well (reclaim.go).
+// compaction as well (garbage.go).
 func (d *disk) sweepGenerations() error {
 	for id, p := range d.partitions {
 		if p != nil && p.generation > firstGeneration {
@@ -88,21 +89,21 @@ func (d *disk) sweepGenerations() error {
 	if b.Empty() {
 		return b.Close()
 	}
-	return firstError(dataError(b.Commit(pebble.NoSync)), b.Close())
+	return firstError(diskio.DataError(b.Commit(pebble.NoSync)), b.Close())
 }
 
 func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: []byte{space}, UpperBound: []byte{space + 1}})
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	for valid := iter.First(); valid; {
 		prefix := bytes.Clone(iter.Key())
 		if len(prefix) < dataKeyPrefixBytes {
-			return firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, corruptAdvice))
+			return firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.Advice))
 		}
 		prefix = prefix[:dataKeyPrefixBytes]
-		id, generation := ring.PartitionID(binary.BigEndian.Uint32(prefix[1:])), binary.BigEndian.Uint32(prefix[5:])
+		id, generation := partitionOf(prefix), generationOf(prefix)
 		end := prefixEnd(prefix)
 		current := uint32(firstGeneration)
 		if p := d.partitions.get(id); p != nil {
@@ -110,13 +111,13 @@ func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
 		}
 		if generation != current {
 			if err := b.DeleteRange(prefix, end, nil); err != nil {
-				return firstError(dataError(err), iter.Close())
+				return firstError(diskio.DataError(err), iter.Close())
 			}
 			d.deleted = append(d.deleted, void{partition: id, from: generation, to: generation + 1})
 		}
 		valid = iter.SeekGE(end)
 	}
-	return firstError(dataError(iter.Error()), dataError(iter.Close()))
+	return firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }
 
 // sweepUnread is sweepSpace for a key space with a damaged table. It deletes everything between the current generations.
@@ -128,15 +129,15 @@ func (d *disk) sweepUnread(b *pebble.Batch, space byte) error {
 		}
 		current := appendPrefix(nil, space, ring.PartitionID(id), p.generation)
 		if err := b.DeleteRange(from, current, nil); err != nil {
-			return dataError(err)
+			return diskio.DataError(err)
 		}
 		from = prefixEnd(current)
 	}
-	return dataError(b.DeleteRange(from, []byte{space + 1}, nil))
+	return diskio.DataError(b.DeleteRange(from, []byte{space + 1}, nil))
 }
 
 // mustFollow is record with additional rules for new records. An old log need not follow them.
-func mustFollow(p *partition, r *entry.Record, item location) error {
+func mustFollow(p *partition, r *entry.Record, item wal.Location) error {
 	switch r.Kind {
 	case entry.RecordFlip:
 		if err := p.mayFlip(r.Generation); err != nil {

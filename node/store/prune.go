@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -20,10 +20,8 @@ import (
 // A lookup for each write would be exact, but would read a block at random. The pruner sorts many records by key, and reads
 // the data in order.
 type pruner struct {
-	disk *disk
-	due  chan struct{} // capacity 1: the store has flushed
-	stop context.CancelFunc
-	done sync.WaitGroup
+	disk   *disk
+	worker // due: the store has flushed
 }
 
 const (
@@ -39,34 +37,17 @@ const (
 	pruneMostRest = 50
 )
 
-func (p *pruner) wake() {
-	select {
-	case p.due <- struct{}{}:
-	default:
-	}
-}
-
-func (p *pruner) start() {
-	ctx, stop := context.WithCancel(context.Background())
-	p.stop = stop
-	p.wake()
-	p.done.Go(func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-p.due:
-			}
-			if p.round(ctx) != nil {
-				return // the store is closed, or stopped
-			}
+func (p *pruner) loop(ctx context.Context) error {
+	for {
+		if err := p.round(ctx); err != nil {
+			return err
 		}
-	})
-}
-
-func (p *pruner) close() {
-	p.stop()
-	p.done.Wait()
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-p.due:
+		}
+	}
 }
 
 // round visits the partitions that are due.
@@ -142,11 +123,11 @@ func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err err
 	}
 	defer d.open.RUnlock()
 	defer func() { err = d.distrust(err) }()
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:dataKeyPrefixBytes])})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:dataKeyPrefixBytes])})
 	if err != nil {
-		return nil, nil, dataError(err)
+		return nil, nil, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	for valid, size := iter.First(), 0; valid; valid = iter.Next() {
 		record := bytes.Clone(iter.Key())
 		if err := checkExpiry(record); err != nil {
@@ -157,7 +138,7 @@ func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err err
 		}
 		records, size = append(records, record), size+len(record)+entryOverhead
 	}
-	return records, nil, dataError(iter.Error())
+	return records, nil, diskio.DataError(iter.Error())
 }
 
 // pruneRecords deletes those X records that no value in Pebble needs, and returns their number. The records are sorted by the
@@ -177,7 +158,7 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 	if err != nil {
 		return 0, d.distrust(fmt.Errorf("partition %d: %w", id, err))
 	}
-	if len(stale) > 0 { // only a flush lets the sweeper free their space
+	if len(stale) > 0 { // only a flush lets the reclaimer free their space
 		d.mu.Lock()
 		d.markDirty(id)
 		d.mu.Unlock()
@@ -186,11 +167,11 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 }
 
 func (d *disk) findStale(prefix []byte, records [][]byte) (stale [][]byte, err error) {
-	iter, err := d.excisions.newIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
-		return nil, dataError(err)
+		return nil, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var f found
 	for i, record := range records {
 		e := decodeExpiry(record)
@@ -203,11 +184,11 @@ func (d *disk) findStale(prefix []byte, records [][]byte) (stale [][]byte, err e
 					err = f.decode(key, value)
 				}
 				if err != nil {
-					return nil, dataError(err)
+					return nil, diskio.DataError(err)
 				}
 			}
 			if err := iter.Error(); err != nil {
-				return nil, dataError(err)
+				return nil, diskio.DataError(err)
 			}
 		}
 		if f.Attributes.ExpiresMillis != e.Millis {

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // The restored file is text (text.go). It exists once restored coordinators have read this node's records. It contains
@@ -35,26 +37,26 @@ func readRestored(fs vfs.FS, dir string) (uint64, error) {
 	}
 	above, err := decodeRestored(b)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, restoredFile), err, corruptAdvice)
+		return 0, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, restoredFile), err, diskio.Advice)
 	}
 	return above, nil
 }
 
-func (d *disk) TablesAbove() uint64 {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.above
+func (m *membership) TablesAbove() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.above
 }
 
-func (d *disk) RaiseTablesAbove(version uint64) error {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	if version <= d.above {
+func (m *membership) RaiseTablesAbove(version uint64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if version <= m.above {
 		return nil
 	}
-	if err := writeText(d.options.FS, d.dir, restoredFile, encodeRestored(version)); err != nil {
+	if err := writeText(m.fs, m.dir, restoredFile, encodeRestored(version)); err != nil {
 		return err
 	}
-	d.above = version
+	m.above = version
 	return nil
 }

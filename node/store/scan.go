@@ -10,6 +10,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
+	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -74,9 +77,9 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		share: scanAllBytes / max(len(partitions), 1),
 	}
 	out, err := s.run(prefixes)
-	d.sweeper.noteWaste(s.wasted, s.wasteful)
+	d.reclaimer.noteWaste(s.wasted, s.wasteful)
 	err = view.check(err)
-	switch err = firstError(dataError(view.Close()), err); {
+	switch err = firstError(diskio.DataError(view.Close()), err); {
 	case errors.Is(err, context.Canceled):
 		return Scanned{}, err
 	case err != nil:
@@ -114,14 +117,14 @@ type view struct {
 	files  *valueFiles
 	number uint64
 
-	excisions *excisions
+	excisions *tablerepair.Excisions
 	excised   uint64 // their count when the view began
 }
 
 // newView returns a view. applying must be held, so that no excision is in progress.
 func (d *disk) newView() *view {
 	number := d.files.beginView()
-	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number, excisions: &d.excisions, excised: d.excisions.count.Load()}
+	return &view{Snapshot: d.db.NewSnapshot(), files: &d.files, number: number, excisions: &d.excisions, excised: d.excisions.Count()}
 }
 
 func (v *view) Close() error {
@@ -146,15 +149,15 @@ type scan struct {
 	heads        []scanHead // a heap of the partitions that have a key left, ordered by that key
 	arena        []byte
 
-	visited  int    // keys
-	wasted   int    // steps over tombstones and overwritten values
-	wasteful []span // the ranges with many of those steps
+	visited  int            // keys
+	wasted   int            // steps over tombstones and overwritten values
+	wasteful []keyspan.Span // the ranges with many of those steps
 }
 
 // scanSource is one partition of a scan.
 type scanSource struct {
 	prefix []byte
-	rest   span // in Pebble: the part of the range that is not read yet
+	rest   keyspan.Span // in Pebble: the part of the range that is not read yet
 	keys   []ScannedKey
 	at     int // in keys
 	done   bool
@@ -194,16 +197,16 @@ func (s *scan) concat(a, b []byte) []byte {
 func (s *scan) run(prefixes [][]byte) (out Scanned, err error) {
 	s.iter, err = s.view.NewIter(nil) // each sets the bounds
 	if err != nil {
-		return out, dataError(err)
+		return out, diskio.DataError(err)
 	}
-	defer func() { err = firstError(err, dataError(s.iter.Close())) }()
+	defer func() { err = firstError(err, diskio.DataError(s.iter.Close())) }()
 	sources, read := make([]scanSource, len(prefixes)), 0
 	s.heads = make([]scanHead, 0, len(prefixes))
 	for i, prefix := range prefixes {
 		src := &sources[i]
-		*src = scanSource{prefix: prefix, rest: span{s.concat(prefix, s.From), prefixEnd(prefix)}}
+		*src = scanSource{prefix: prefix, rest: keyspan.Span{From: s.concat(prefix, s.From), To: prefixEnd(prefix)}}
 		if s.To != nil {
-			src.rest.to = s.concat(prefix, s.To)
+			src.rest.To = s.concat(prefix, s.To)
 		}
 		if s.Count {
 			if err := s.each(src, func() (bool, error) { out.Count++; return true, nil }); err != nil {
@@ -261,11 +264,11 @@ func (s *scan) advance(src *scanSource) error {
 // those of other prefixes and partitions.
 func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
 	src.done = true
-	if src.rest.empty() {
+	if src.rest.Empty() {
 		return nil
 	}
 	read, visited := src.rest, s.visited
-	s.iter.SetBounds(read.from, read.to)
+	s.iter.SetBounds(read.From, read.To)
 	s.iter.ResetStats()
 	defer func() {
 		if wasted := int(s.iter.Stats().InternalStats.PointCount) - (s.visited - visited); wasted > wasteOfRange+s.visited-visited {
@@ -290,16 +293,16 @@ func (s *scan) each(src *scanSource, visit func() (bool, error)) error {
 		if more, err := visit(); err != nil || !more {
 			src.done = false
 			if s.Reverse {
-				src.rest.to = s.concat(s.iter.Key(), nil)
-				read.from = src.rest.to
+				src.rest.To = s.concat(s.iter.Key(), nil)
+				read.From = src.rest.To
 			} else {
-				src.rest.from = s.concat(s.iter.Key(), []byte{0})
-				read.to = src.rest.from
+				src.rest.From = s.concat(s.iter.Key(), []byte{0})
+				read.To = src.rest.From
 			}
 			return err
 		}
 	}
-	return dataError(s.iter.Error())
+	return diskio.DataError(s.iter.Error())
 }
 
 func (s *scan) abandoned() bool {
@@ -327,7 +330,7 @@ func (s *scan) fill(src *scanSource) error {
 	return s.each(src, func() (bool, error) {
 		b, err := s.iter.ValueAndErr()
 		if err != nil {
-			return false, dataError(err)
+			return false, diskio.DataError(err)
 		}
 		var f found
 		if err := f.decode(s.iter.Key(), b); err != nil {
@@ -361,12 +364,22 @@ func (s *scan) complete(src *scanSource, k *ScannedKey) error {
 func (v *view) get(dataKey []byte, k *ScannedKey) error {
 	b, closer, err := v.Get(dataKey)
 	if err != nil {
-		return dataError(err)
+		return diskio.DataError(err)
 	}
 	var f found
 	if err = f.decode(dataKey, b); err == nil {
 		k.Value, k.Size = f.Value, f.length
 		k.Value.Value, err = v.valueOf(&f)
 	}
-	return firstError(err, dataError(closer.Close()))
+	return firstError(err, diskio.DataError(closer.Close()))
+}
+
+var errViewOutdated = confined(errors.New("store: a repair has replaced a table during the read"))
+
+// check returns err, which is the result of reading v, unless an excision may have made that result wrong.
+func (v *view) check(err error) error {
+	if v.excisions.Count() != v.excised {
+		return errViewOutdated
+	}
+	return err
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
 // The starts file is text (text.go). It contains a random number for the newest start of the store. It also contains
@@ -68,11 +70,11 @@ func newStart(fs vfs.FS, dir string, mustExist bool) (starts, error) {
 		return starts{}, err
 	}
 	if !found && mustExist {
-		return starts{}, fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), corruptAdvice)
+		return starts{}, fmt.Errorf("%w: %s is missing; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), diskio.Advice)
 	}
 	if found {
 		if s, err = decodeStarts(b); err != nil {
-			return starts{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), err, corruptAdvice)
+			return starts{}, fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, fs.PathJoin(dir, startsFile), err, diskio.Advice)
 		}
 		s.before = append(s.before, s.own)
 		if len(s.before) > maxStarts {
@@ -96,27 +98,28 @@ func (s *starts) accepted(fs vfs.FS, dir string) error {
 	return nil
 }
 
-func (d *disk) Starts() (own uint64, before []uint64) {
-	d.identityMu.Lock()
-	defer d.identityMu.Unlock()
-	return d.starts.own, slices.Clone(d.starts.before)
+func (m *membership) Starts() (own uint64, before []uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.starts.own, slices.Clone(m.starts.before)
 }
 
-// accept records that cluster id has accepted this start.
-func (d *disk) accept(id string) error {
-	if d.identity.ClusterID != "" && d.identity.ClusterID != id {
-		return fmt.Errorf("%w: %s is of cluster %q, not %q", ErrForeign, d.dir, d.identity.ClusterID, id)
+func (m *membership) SetClusterID(id string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.identity.ClusterID != "" && m.identity.ClusterID != id {
+		return fmt.Errorf("%w: %s is of cluster %q, not %q", ErrForeign, m.dir, m.identity.ClusterID, id)
 	}
 	if id == "" {
 		return errors.New("store: a cluster has an id")
 	}
-	if d.identity.ClusterID == "" {
-		next := d.identity
+	if m.identity.ClusterID == "" {
+		next := m.identity
 		next.ClusterID = id
-		if err := writeIdentity(d.options.FS, d.dir, next); err != nil {
+		if err := writeIdentity(m.fs, m.dir, next); err != nil {
 			return err
 		}
-		d.identity = next
+		m.identity = next
 	}
-	return d.starts.accepted(d.options.FS, d.dir)
+	return m.starts.accepted(m.fs, m.dir)
 }

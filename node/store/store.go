@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -20,12 +21,12 @@ var (
 	// ErrCorrupt means that synced data on disk is missing or does not match its checksum. If that concerns one value or
 	// table, only the reads of that piece fail, until the node has repaired it. Otherwise it is final (Damaged): the store
 	// stops (see Start), and the replica must be rebuilt from the other copies.
-	ErrCorrupt = errors.New("store: corrupt")
+	ErrCorrupt = diskio.ErrCorrupt
 	// ErrMalformed means that a snapshot item from another node is invalid. It does not mean that this disk is damaged.
 	ErrMalformed = errors.New("store: malformed")
 	// ErrClosed means that Close was called or that the store has stopped after an error. A failed sync is never
 	// retried.
-	ErrClosed = errors.New("store: closed")
+	ErrClosed = diskio.ErrClosed
 	// ErrForeign means the data directory belongs to another cluster or member, or holds unknown files.
 	ErrForeign = errors.New("store: data directory belongs to another cluster or member")
 )
@@ -121,9 +122,12 @@ type Store interface {
 	// RaiseTablesAbove stores version if it is higher than the stored one. It is durable on return.
 	RaiseTablesAbove(version uint64) error
 	// Recovered returns what New found of each partition, in partition order. Partitions without any record are absent.
+	// The entries that it reports stay readable until the caller has loaded them, even on a full disk. The caller says so
+	// with Start, or with its first Append.
 	Recovered() []entry.Recovered
 
-	// Start sets the callback that reports syncs. Call it at most once, before the first Append.
+	// Start sets the callback that reports syncs. Call it at most once, before the first Append. From then on, the
+	// store may trim the entries that Recovered has reported.
 	//
 	// onSynced(position, nil) means that every record up to position is durable. Positions rise. onSynced(0, err) means
 	// that the store has stopped permanently. It comes at most once and is the last call. One goroutine of the store
