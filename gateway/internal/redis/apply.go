@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -15,7 +16,7 @@ import (
 type operation struct {
 	spec   *command.Spec
 	args   []string
-	db     database
+	db     layout.Database
 	rights *access.Holder
 	uses   []use
 }
@@ -131,7 +132,7 @@ func (at *attempt) recount(uses []use) error {
 	for _, u := range uses {
 		s, bytes := at.slots[u.key], 0
 		if s.changed && s.entry != nil {
-			if u.key == emptyKey {
+			if u.key == layout.EmptyKey {
 				return errEmptyKey
 			}
 			if size := s.entry.Size(); size > at.env.MaxValue && !s.entry.Paged() {
@@ -165,34 +166,34 @@ func (at *attempt) operations() int {
 // keyspace shows one database of an attempt to a command.
 type keyspace struct {
 	at     *attempt
-	db     database
+	db     layout.Database
 	rights *access.Holder
 }
 
 func (k keyspace) Get(key string) *command.Entry {
-	s := k.at.slots[k.db.nameOf(key)]
+	s := k.at.slots[k.db.NameOf(key)]
 	s.used = s.used || !s.changed
 	return s.entry
 }
 
 func (k keyspace) Put(key string, e *command.Entry) {
-	stored := k.db.nameOf(key)
+	stored := k.db.NameOf(key)
 	s := k.at.slots[stored]
 	if e == nil && s.entry == nil && s.fetched && !s.changed { // the key stays absent, so WATCH must see no delete
 		s.used = true
 		return
 	}
 	s.entry, s.changed = e, true
-	if n := len(k.at.ready); (n == 0 || k.at.ready[n-1] != stored) && k.at.waiters.any(stored) {
+	if n := len(k.at.ready); (n == 0 || k.at.ready[n-1] != stored) && k.at.waiters.Any(stored) {
 		k.at.ready = append(k.at.ready, stored)
 	}
 }
 
 func (k keyspace) StoreCursor(key, name string) (uint64, error) {
-	cursor, err := k.at.cursors.store(k.at.ctx, memberCursor(k.db.nameOf(key), name), k.rights)
+	cursor, err := k.at.cursors.store(k.at.ctx, memberCursor(k.db.NameOf(key), name), k.rights)
 	return cursor, ofRead(err)
 }
 
 func (k keyspace) LoadCursor(key string, cursor uint64) (string, error) {
-	return k.at.cursors.loadMember(k.at.ctx, cursor, k.db.nameOf(key), k.rights)
+	return k.at.cursors.loadMember(k.at.ctx, cursor, k.db.NameOf(key), k.rights)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -250,7 +251,7 @@ func TestFailuresOfTheCluster(t *testing.T) {
 	p := d.dial()
 	fail := func(code kverr.Code) {
 		d.store.intercept(func(_ context.Context, ops []client.Op) error {
-			if slices.ContainsFunc(ops, func(op client.Op) bool { return string(op.Key) == "bad" || string(op.Key) == messagesKey }) {
+			if slices.ContainsFunc(ops, func(op client.Op) bool { return string(op.Key) == "bad" || string(op.Key) == layout.MessagesKey }) {
 				return kverr.New(code, "why")
 			}
 			return nil

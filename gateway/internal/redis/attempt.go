@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -23,10 +24,10 @@ type attempt struct {
 	lessons   *lessons
 	env       command.Env
 	keyLimit  int
-	shared    bool    // it runs several tasks
-	mayBeBulk bool    // it runs one task, which is no bulk task yet
-	writes    bool    // a task may write
-	first     receipt // of the first message, after the commit
+	shared    bool           // it runs several tasks
+	mayBeBulk bool           // it runs one task, which is no bulk task yet
+	writes    bool           // a task may write
+	first     pubsub.Receipt // of the first message, after the commit
 	memory    allowance
 	began     time.Time
 	waited    time.Duration // for the reads of keys
@@ -37,7 +38,7 @@ type attempt struct {
 // pass is one run of an attempt's tasks. It holds the keys that they have used, with their changes.
 type pass struct {
 	slots        map[string]*slot
-	messages     []message
+	messages     []pubsub.Message
 	bytes        int                          // of the transaction that would commit the attempt
 	pageOps      int                          // of that transaction
 	covered      int                          // the most of those bytes that the gateway has counted; see room
@@ -117,7 +118,7 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 	at.storeCached(tasks[0])
 	for _, t := range tasks {
 		if t.published > 0 {
-			t.receipt = receipt{at.first.parcel, at.first.index + t.published - 1}
+			t.receipt = at.first.Plus(t.published - 1)
 		}
 	}
 	for _, t := range slices.Backward(tasks) {
@@ -178,7 +179,7 @@ func (at *attempt) runPass(tasks []*task, uses []use) error {
 	}
 	for _, u := range uses {
 		// A waiter before an EXEC could change a watched key, and the condition of WATCH would still hold.
-		if at.writes && !at.headOnly && tasks[0].watched == nil && at.slots[u.key].fetched && at.waiters.any(u.key) {
+		if at.writes && !at.headOnly && tasks[0].watched == nil && at.slots[u.key].fetched && at.waiters.Any(u.key) {
 			at.ready = append(at.ready, u.key)
 		}
 	}

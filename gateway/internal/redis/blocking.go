@@ -2,11 +2,14 @@ package redis
 
 import (
 	"errors"
+	"net"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/gateway/internal/redis/waiters"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -15,44 +18,58 @@ import (
 // expects to wait, and an unknown outcome could lose a job.
 const blockingPatience = 10 * time.Second
 
+// retryPause separates the tries of such a command.
+const retryPause = 50 * time.Millisecond
+
+// blocked is what an attempt needs to run the command of a waiter.
+type blocked struct {
+	*command.Wait
+	spec   *command.Spec
+	db     layout.Database
+	caller *core.Caller
+	socket *net.TCPConn
+}
+
+type waiter = waiters.Waiter[blocked]
+
 // runBlocking runs a blocking command outside of a MULTI, and answers it.
 func (c *conn) runBlocking(t *task, bytes int) {
 	c.runPipeline()
 	began := time.Now()
 	o, seen := c.tryBlocking(t, bytes)
 	took, gone := time.Since(began), c.late()
-	if o.err == nil && o.Wait != nil {
+	if o.Err == nil && o.Wait != nil {
 		o, took, gone = c.await(t.single(), o.Wait, seen), core.NoLatency, true
 		c.backlog.began = time.Now()
 	}
 	switch {
-	case o.err != nil:
-		t.answer = answerOf(o.err)
+	case o.Err != nil:
+		t.answer = answerOf(o.Err)
 	case gone && o.Undo != nil && socket.Finished(c.tcp):
 		c.giveBack(o.Undo)
-		c.closing, o.served = true, false
+		c.closing, o.Served = true, false
 	default:
 		t.answer = o.Answer
 	}
-	if c.closing && !o.served {
+	if c.closing && !o.Served {
 		c.Answers.Release(int64(t.held))
 		return
 	}
 	c.finish(t, took)
 }
 
-// tryBlocking runs a command as if it did not block. seen is the argument for waiters.join.
-func (c *conn) tryBlocking(t *task, bytes int) (o outcome, seen uint64) {
+// tryBlocking runs a command as if it did not block. seen is the argument for waiters.Join.
+func (c *conn) tryBlocking(t *task, bytes int) (o waiters.Outcome, seen uint64) {
 	tasks := []*task{t}
 	defer c.leave()
-	o.err = c.mayBegin()
-	if o.err == nil {
-		o.err = c.enter(tasks, len(t.uses), bytes)
+	o.Err = c.mayBegin()
+	if o.Err == nil {
+		o.Err = c.enter(tasks, len(t.uses), bytes)
 	}
-	for began := time.Now(); o.err == nil; o.err = nil {
-		seen = c.waiters.changes.Load()
-		o.err = awaitCommit(c.perform(tasks))
-		if !passing(o.err) || kverr.CodeOf(o.err) == kverr.Busy || time.Since(began) > blockingPatience-c.config.commandTimeout ||
+	for began := time.Now(); o.Err == nil; o.Err = nil {
+		seen = c.waiters.Changes()
+		o.Err = awaitCommit(c.perform(tasks))
+		if !passing(o.Err) || kverr.CodeOf(o.Err) == kverr.Busy || time.Since(began) > blockingPatience-c.config.commandTimeout ||
 			socket.Finished(c.tcp) {
 			break
 		}
@@ -64,17 +81,21 @@ func (c *conn) tryBlocking(t *task, bytes int) (o outcome, seen uint64) {
 		}
 	}
 	o.Result = command.Result{Answer: t.answer, Wait: t.wait, Undo: t.undo}
-	o.served = o.err != nil || t.wait == nil
+	o.Served = o.Err != nil || t.wait == nil
 	return o, seen
 }
 
 // await waits until an attempt serves the command, or its time is over. If the client leaves or the gateway stops, it sets closing.
 // A client then connects again, which it would not do after an error.
-func (c *conn) await(s *step, wait *command.Wait, seen uint64) outcome {
-	w := &waiter{Wait: wait, spec: s.spec, db: s.db, caller: c.caller, socket: c.tcp, outcome: make(chan outcome, 1)}
+func (c *conn) await(s *step, wait *command.Wait, seen uint64) waiters.Outcome {
+	keys := make([]string, len(wait.Keys))
+	for i, name := range wait.Keys {
+		keys[i] = s.db.NameOf(name)
+	}
+	w := waiters.NewWaiter(blocked{Wait: wait, spec: s.spec, db: s.db, caller: c.caller, socket: c.tcp}, keys, wait.EndsWithKey)
 	var timeout <-chan time.Time
-	if w.Timeout > 0 {
-		timer := time.NewTimer(w.Timeout)
+	if wait.Timeout > 0 {
+		timer := time.NewTimer(wait.Timeout)
 		defer timer.Stop()
 		timeout = timer.C
 	}
@@ -84,13 +105,13 @@ func (c *conn) await(s *step, wait *command.Wait, seen uint64) outcome {
 	left, stopListening := c.listen()
 	defer stopListening()
 	for ; !c.closing; seen = 0 {
-		if err := c.waiters.join(w, seen); err != nil {
-			return outcome{served: true, err: err}
+		if err := c.waiters.Join(w, seen); err != nil {
+			return waiters.Outcome{Served: true, Err: err}
 		}
-		var o outcome
+		var o waiters.Outcome
 		over := true
 		select {
-		case o = <-w.outcome:
+		case o = <-w.Done():
 			over = false
 		case <-timeout:
 		case <-left:
@@ -99,18 +120,18 @@ func (c *conn) await(s *step, wait *command.Wait, seen uint64) outcome {
 			c.closing = true
 		}
 		if over {
-			o = c.waiters.leave(w)
+			o = c.waiters.Leave(w)
 		}
-		_, late := errors.AsType[*lateCommit](o.err)
-		o.err = awaitCommit(o.err)
-		if o.served && (!late || o.err == nil || uncertain(o.err)) {
+		_, late := errors.AsType[*lateCommit](o.Err)
+		o.Err = awaitCommit(o.Err)
+		if o.Served && (!late || o.Err == nil || uncertain(o.Err)) {
 			return o
 		}
 		if over {
 			break
 		}
 	}
-	return outcome{Result: command.Result{Answer: resp.NullArray}}
+	return waiters.Outcome{Result: command.Result{Answer: resp.NullArray}}
 }
 
 // listen returns a channel that is closed when the client leaves. The connection must not read until stop has returned.

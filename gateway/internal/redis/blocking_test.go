@@ -21,7 +21,7 @@ import (
 // block returns a new client that waits in a command.
 func (d *door) block(command string) *peer {
 	d.t.Helper()
-	p, before := d.dial(), d.waiters.count.Load()
+	p, before := d.dial(), d.waiters.Len()
 	p.send(strings.Fields(command))
 	d.awaitWaiters(before + 1)
 	return p
@@ -29,7 +29,7 @@ func (d *door) block(command string) *peer {
 
 func (d *door) awaitWaiters(n int64) {
 	d.t.Helper()
-	await.Until(d.t, fmt.Sprint(n, " waiters"), func() bool { return d.waiters.count.Load() == n })
+	await.Until(d.t, fmt.Sprint(n, " waiters"), func() bool { return d.waiters.Len() == n })
 }
 
 func (p *peer) requireNext(want string) {
@@ -124,11 +124,7 @@ func TestElementOfAClientThatHasLeftReturns(t *testing.T) {
 	pusher.send(strings.Fields("rpush l a b c"))
 	<-writing
 	require.NoError(t, late.Close())
-	await.Until(t, "the gateway to see the end", func() bool {
-		d.waiters.mu.Lock()
-		defer d.waiters.mu.Unlock()
-		return d.waiters.keys["l"].queue.Front().Value.(*waiter).leaving
-	})
+	await.Until(t, "the gateway to see the end", func() bool { return d.waiters.Leaving("l") == 1 })
 	release()
 	pusher.requireNext(":3")
 	await.Until(t, "the elements to return", func() bool { return pusher.do("lrange", "l", "0", "-1") == "*[$a $b $c]" })

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/ring/access"
 )
 
@@ -15,7 +16,7 @@ type census struct {
 	ofKeys, ofExpiry survey
 
 	mu        sync.Mutex
-	keys      [databases]int64 // of the last complete count
+	keys      [layout.Databases]int64 // of the last complete count
 	expired   uint64
 	expiredAt map[string]uint64 // the last number of each node
 }
@@ -61,8 +62,8 @@ func (v *survey) refresh(s *Server, renew func(context.Context) error) {
 // lines returns the section Keyspace, with the databases that the caller may list. Kring does not count keys with an expiry.
 func (c *census) lines(rights *access.Holder) (lines []string) {
 	var visible []int
-	for n := range databases {
-		if _, err := databaseOf(n).ranges("", rights); err == nil {
+	for n := range layout.Databases {
+		if _, err := rangesOf(layout.DatabaseOf(n), "", rights); err == nil {
 			visible = append(visible, n)
 		}
 	}
@@ -81,9 +82,9 @@ func (c *census) lines(rights *access.Holder) (lines []string) {
 }
 
 func (c *census) countKeys(ctx context.Context) (err error) {
-	var keys [databases]int64
+	var keys [layout.Databases]int64
 	for n := range keys {
-		if keys[n], err = c.server.countKeys(ctx, databaseOf(n), nil); err != nil {
+		if keys[n], err = c.server.countKeys(ctx, layout.DatabaseOf(n), nil); err != nil {
 			return fmt.Errorf("count the keys of database %d: %w", n, err)
 		}
 	}

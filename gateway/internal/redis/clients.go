@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 )
 
@@ -21,10 +23,10 @@ type profile struct {
 	caller           *core.Caller
 	name, command    string
 	library, version string
-	db               database
+	db               layout.Database
 	protocol, queued int // queued is -1 outside of a MULTI
 	blocked          bool
-	subscriber       *subscriber
+	subscriber       *pubsub.Subscriber
 	active           time.Time
 }
 
@@ -62,11 +64,11 @@ func (c *conn) describe(p *profile) string {
 			flags += "Pxb"[i : i+1]
 		}
 	}
-	channels, patterns := c.broker.countTopics(p.subscriber)
+	channels, patterns := p.subscriber.Count()
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s db=%s sub=%d psub=%d ssub=0 multi=%d qbuf=0 qbuf-free=0 "+
 		"argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.socket.RemoteAddr(), c.socket.LocalAddr(), p.name, int(time.Since(c.shown.opened).Seconds()), int(time.Since(p.active).Seconds()),
-		cmp.Or(flags, "N"), cmp.Or(strings.Trim(strings.TrimPrefix(string(p.db), reservedPrefix), "/"), "0"), channels, patterns, p.queued,
+		cmp.Or(flags, "N"), cmp.Or(strings.Trim(strings.TrimPrefix(string(p.db), layout.ReservedPrefix), "/"), "0"), channels, patterns, p.queued,
 		p.command, cmp.Or(strings.Join(strings.Fields(p.caller.Name()), "_"), "default"), p.protocol, p.library, p.version)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -26,11 +27,10 @@ func (at *attempt) commit(watched map[string]client.Condition) error {
 	ops = pages.operations(ops)
 	switch {
 	case len(at.messages) > 0 && len(ops) == 0:
-		at.first, err = at.publisher.publish(at.messages, at.bytes)
+		at.first, err = at.broker.Publish(at.messages, at.bytes)
 	case len(at.messages) > 0:
-		at.first = newParcel().add(at.messages)
 		// The first key's partition decides the transaction, and locks none of its keys. So publishers do not wait for each other.
-		err = at.broker.send(at.first.parcel, func(op client.Op) error { return at.writeIf(slices.Insert(ops, 0, op), watched) })
+		at.first, err = at.broker.Send(at.messages, func(op client.Op) error { return at.writeIf(slices.Insert(ops, 0, op), watched) })
 	case len(ops) == 0 || !writes && at.reads <= 1 && len(watched) == 0:
 	default:
 		err = at.writeIf(ops, watched)
@@ -54,7 +54,7 @@ func (at *attempt) changes(watched map[string]client.Condition, f *flushed) (ops
 	}
 	guarded := at.guardConditions()
 	for key, s := range at.slots {
-		if key == emptyKey {
+		if key == layout.EmptyKey {
 			continue
 		}
 		op := s.operation(key, f)

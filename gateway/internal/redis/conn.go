@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/output"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
@@ -29,7 +32,7 @@ type conn struct {
 	reader   *resp.Reader
 	patience time.Duration // of the next read from the socket; 0: none
 	timed    bool          // the socket has a read deadline
-	out      *output
+	out      *output.Queue
 	answers  []byte // encoded, and not yet passed to out
 	memory   allowance
 	arriving int // the memory of the command that is being read
@@ -37,13 +40,12 @@ type conn struct {
 	caller     *core.Caller
 	trusted    bool // the caller was valid at the last look
 	protocol   int
-	db         database
+	db         layout.Database
 	name       string
 	multi      *multi
 	watch      watch
-	subscriber *subscriber // nil: no subscription
-	subscribed int         // the memory of its subscriptions
-	caughtUp   bool        // it has the messages that were published before its current commands arrived
+	subscriber *pubsub.Subscriber // nil: no subscription
+	caughtUp   bool               // it has the messages that were published before its current commands arrived
 	pipeline   pipeline
 	backlog    backlog
 	closing    bool
@@ -61,7 +63,8 @@ type request struct {
 
 func newConn(s *Server, accepted net.Conn) *conn {
 	c := &conn{
-		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted), out: newOutput(s, accepted),
+		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted),
+		out:    output.New(accepted, s.Answers, s.config.clientTimeout, &s.stats.sent),
 		memory: allowance{budget: s.Bodies}, caller: s.Caller(""), protocol: 2,
 	}
 	c.address, c.gone = accepted.RemoteAddr().String(), c.hasLeft
@@ -159,7 +162,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.socket.Read(p)
 	if n > 0 {
 		c.stats.received.Add(int64(n))
-		c.out.extend()
+		c.out.Extend()
 	}
 	return n, err
 }
@@ -167,7 +170,7 @@ func (c *conn) Read(p []byte) (int, error) {
 // interrupt ends a read that waits.
 func (c *conn) interrupt() {
 	if c.socket.SetReadDeadline(time.Now()) != nil {
-		c.out.abort()
+		c.out.Abort()
 	}
 }
 
@@ -241,22 +244,22 @@ func (c *conn) flush() {
 	if len(c.answers) == 0 {
 		return
 	}
-	kept := c.out.send(c.answers)
+	kept := c.out.Send(c.answers)
 	c.answers = c.answers[:0]
 	if kept || cap(c.answers) > keptBytes {
 		c.answers = nil
 	}
-	if !c.out.awaitRoom() {
+	if !c.out.AwaitRoom() {
 		c.closing = true
 	}
 }
 
 func (c *conn) close() {
-	c.broker.leave(c.subscriber)
+	c.subscriber.Leave()
 	c.memory.unreserve()
 	c.memory.release(c.memory.used)
 	defer c.socket.Close()
-	if !c.out.finish() {
+	if !c.out.Finish() {
 		return
 	}
 	// Closing a socket with unread input resets the connection. The client could then lose the last answers.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -35,7 +36,7 @@ func newCursors(s *Server) *cursors {
 	return &cursors{server: s, seed: maphash.MakeSeed(), recent: newLedger(maxCursorBytes, cursorTTL)}
 }
 
-func cursorKey(cursor uint64) string { return cursorsPrefix + strconv.FormatUint(cursor, 10) }
+func cursorKey(cursor uint64) string { return layout.CursorsPrefix + strconv.FormatUint(cursor, 10) }
 
 func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder) (uint64, error) {
 	cursor := 1 + maphash.Comparable(c.seed, [2]string{rights.Name(), string(next)})%maxCursor

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -56,7 +57,7 @@ func TestUnknownCursorRestartsTheScan(t *testing.T) {
 		_, second := page(other, scan, cursor)
 		require.NotEqual(t, first, second)
 
-		_, err := d.store.Delete(t.Context(), []byte(cursorsPrefix+cursor)) // as its TTL does
+		_, err := d.store.Delete(t.Context(), []byte(layout.CursorsPrefix+cursor)) // as its TTL does
 		require.NoError(t, err)
 		for _, unknown := range []string{cursor, "12345", "18446744073709551615"} {
 			next, items := page(other, scan, unknown)
@@ -70,7 +71,7 @@ func TestUnknownCursorRestartsTheScan(t *testing.T) {
 
 	// A cursor that cannot be read may still exist.
 	d.store.intercept(func(_ context.Context, ops []client.Op) error {
-		if ops[0].Kind == client.OpGet && strings.HasPrefix(string(ops[0].Key), cursorsPrefix) {
+		if ops[0].Kind == client.OpGet && strings.HasPrefix(string(ops[0].Key), layout.CursorsPrefix) {
 			return kverr.New(kverr.Unavailable, "offline")
 		}
 		return nil

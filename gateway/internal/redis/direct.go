@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -13,7 +14,7 @@ import (
 // nothing was written and the tasks need an attempt.
 func (s *Server) direct(ctx context.Context, tasks []*task) (done bool, err error) {
 	first := tasks[0].single()
-	if first == nil || len(first.uses) != 1 || !tasks[0].writes || first.uses[0].key == emptyKey {
+	if first == nil || len(first.uses) != 1 || !tasks[0].writes || first.uses[0].key == layout.EmptyKey {
 		return false, nil
 	}
 	key := resp.Bytes(first.uses[0].key)

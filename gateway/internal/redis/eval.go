@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/proto/kverr"
@@ -66,8 +67,8 @@ type scriptHost struct {
 	at    *attempt
 	task  *task
 	step  *step
-	db    database    // SELECT changes it for the script only
-	limit *limitError // the last one that the script was given to catch
+	db    layout.Database // SELECT changes it for the script only
+	limit *limitError     // the last one that the script was given to catch
 }
 
 func (h *scriptHost) Take(bytes int) error { return h.at.take(bytes) }
@@ -161,12 +162,12 @@ func (h *scriptHost) list(args []string) (resp.Value, error) {
 		return resp.Null, ofRead(err)
 	}
 	keys := slices.DeleteFunc(m.keys, func(key string) bool {
-		s := h.at.slots[h.db.nameOf(key)]
+		s := h.at.slots[h.db.NameOf(key)]
 		return s != nil && s.changed && (s.entry == nil || next == 0)
 	})
 	for stored, s := range h.at.slots {
 		key, ok := strings.CutPrefix(stored, string(h.db))
-		if ok && next == 0 && s.changed && s.entry != nil && (h.db != "" || !strings.HasPrefix(key, reservedPrefix)) &&
+		if ok && next == 0 && s.changed && s.entry != nil && (h.db != "" || !strings.HasPrefix(key, layout.ReservedPrefix)) &&
 			command.Match(o.Pattern, key) && (o.Type == "" || o.Type == s.entry.Type.String()) {
 			keys = append(keys, key)
 		}

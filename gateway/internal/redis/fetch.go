@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -73,7 +74,7 @@ func (at *attempt) prefetch(tasks []*task, lessons *lessons) ([]use, error) {
 	}
 	var wanted []use
 	for _, u := range uses {
-		if u.access&command.Looks != 0 && u.key != emptyKey {
+		if u.access&command.Looks != 0 && u.key != layout.EmptyKey {
 			wanted = append(wanted, u)
 		}
 	}
@@ -108,7 +109,7 @@ func (at *attempt) fetch(uses []use) error {
 			s = &slot{access: u.access}
 			at.slots[u.key], at.bytes, added = s, at.bytes+len(u.key)+opBytes, append(added, u.key)
 		}
-		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != emptyKey {
+		if u.access&command.Looks != 0 && !s.fetched && !s.changed && u.key != layout.EmptyKey {
 			s.fetched, missing = true, append(missing, u.key)
 			if at.known[u.key] == nil && at.lessons.bulk == nil {
 				at.undeclared = append(at.undeclared, u)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
@@ -20,11 +21,11 @@ func (c *conn) flushKeys(call *call) resp.Value {
 	if !validFlushMode(call.args[1:]) {
 		return errSyntax
 	}
-	targets, err := []database{c.db}, call.rights.Write([]byte(c.db))
+	targets, err := []layout.Database{c.db}, call.rights.Write([]byte(c.db))
 	if call.name == "flushall" {
-		targets, err = make([]database, databases), call.rights.Admin()
+		targets, err = make([]layout.Database, layout.Databases), call.rights.Admin()
 		for n := range targets {
-			targets[n] = databaseOf(n)
+			targets[n] = layout.DatabaseOf(n)
 		}
 	}
 	switch {
@@ -47,11 +48,11 @@ func (c *conn) flushKeys(call *call) resp.Value {
 }
 
 // flushDatabases deletes the keys of one database or of all, and then those that were written meanwhile (flush_moves.go).
-func (c *conn) flushDatabases(targets []database) (deleted uint64, err error) {
+func (c *conn) flushDatabases(targets []layout.Database) (deleted uint64, err error) {
 	const tries = 3
 	flushes := func(key []byte) bool {
-		return slices.ContainsFunc(targets, func(db database) bool {
-			return bytes.HasPrefix(key, []byte(db)) && (db != "" || !bytes.HasPrefix(key, []byte(reservedPrefix)))
+		return slices.ContainsFunc(targets, func(db layout.Database) bool {
+			return bytes.HasPrefix(key, []byte(db)) && (db != "" || !bytes.HasPrefix(key, []byte(layout.ReservedPrefix)))
 		})
 	}
 	for try := range tries {
@@ -83,7 +84,7 @@ func (c *conn) mayFlushMore() error {
 	return nil
 }
 
-func (c *conn) flushDatabase(db database, deleted *uint64) error {
+func (c *conn) flushDatabase(db layout.Database, deleted *uint64) error {
 	if db != "" {
 		if err := c.mayFlushMore(); err != nil {
 			return err
@@ -93,7 +94,7 @@ func (c *conn) flushDatabase(db database, deleted *uint64) error {
 		return err
 	}
 	// Database 0 has no prefix. So delete the shortest prefix of its first key that spares the reserved keys, and repeat.
-	ranges, err := db.ranges("", nil)
+	ranges, err := rangesOf(db, "", nil)
 	if err != nil {
 		return err
 	}
@@ -121,14 +122,14 @@ func (c *conn) flushDatabase(db database, deleted *uint64) error {
 // flushFrom deletes key, with as many of the following keys as one call can. It returns the first key that may remain,
 // or nil if none can.
 func (s *Server) flushFrom(key []byte, deleted *uint64) (next []byte, err error) {
-	if strings.HasPrefix(reservedPrefix, string(key)) { // such as "." itself
+	if strings.HasPrefix(layout.ReservedPrefix, string(key)) { // such as "." itself
 		if _, err = s.Client.Delete(s.ctx, key); err == nil {
 			*deleted++
 		}
 		return append(key, 0), err
 	}
 	length := 1
-	for key[length-1] == reservedPrefix[length-1] {
+	for key[length-1] == layout.ReservedPrefix[length-1] {
 		length++
 	}
 	n, err := s.Client.DeletePrefix(s.ctx, key[:length], nil)

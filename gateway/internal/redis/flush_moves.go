@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -26,7 +27,7 @@ var errHistoryLost = kverr.New(kverr.Unavailable, "the history of a partition do
 // written is the keys that clients have written during a flush.
 type written struct {
 	*conn
-	prefix   database              // of all these keys
+	prefix   layout.Database       // of all these keys
 	flushes  func(key []byte) bool // reports whether a key with that prefix belongs to the flush
 	position client.Position
 	keys     map[string]bool

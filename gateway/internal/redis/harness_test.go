@@ -61,8 +61,8 @@ func openAt(t *testing.T, l net.Listener, store *memory, change ...func(*core.Co
 		require.Zero(t, testutil.ToFloat64(d.Panics))
 		require.Equal(t, []int64{0, 0, 0}, []int64{d.Requests.Used(), d.Bodies.Used(), d.Answers.Used()}, "requests, bodies, answers")
 		require.Empty(t, d.turns.queues)
-		require.Empty(t, d.broker.watches)
-		require.Zero(t, d.waiters.count.Load())
+		require.Zero(t, d.broker.Stats().Watches)
+		require.Zero(t, d.waiters.Len())
 	}
 	t.Cleanup(d.stop)
 	return d

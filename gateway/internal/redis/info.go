@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 )
@@ -71,7 +73,7 @@ func (c *conn) serverInfo(*call) []string {
 
 func (c *conn) clientsInfo(*call) []string {
 	return []string{
-		field("connected_clients", c.connections()), field("maxclients", c.maxConnections()), field("blocked_clients", c.waiters.count.Load()),
+		field("connected_clients", c.connections()), field("maxclients", c.maxConnections()), field("blocked_clients", c.waiters.Len()),
 	}
 }
 
@@ -85,13 +87,13 @@ func (c *conn) memoryInfo(*call) []string {
 
 func (c *conn) statsInfo(*call) []string {
 	s := c.stats
-	channels, patterns := c.broker.countNames()
+	topics := c.broker.Stats()
 	return []string{
 		field("total_connections_received", c.lastID.Load()), field("total_commands_processed", s.calls()),
 		field("total_net_input_bytes", s.received.Load()), field("total_net_output_bytes", s.sent.Load()),
 		field("rejected_connections", s.refused.Load()), field("expired_keys", c.census.expiredKeys()), "evicted_keys:0",
 		field("keyspace_hits", s.lookups.hits.Load()), field("keyspace_misses", s.lookups.misses.Load()),
-		field("pubsub_channels", channels), field("pubsub_patterns", patterns), field("total_error_replies", s.errors.Load()),
+		field("pubsub_channels", topics.Channels), field("pubsub_patterns", topics.Patterns), field("total_error_replies", s.errors.Load()),
 	}
 }
 
@@ -121,7 +123,7 @@ func heapBytes() uint64 {
 // settings is CONFIG. It has the settings of Redis that describe Kring's behaviour. Only that of notifications can change.
 func (c *conn) settings(call *call) resp.Value {
 	switch word, n := call.word(1), len(call.args); {
-	case word == "set" && n == 4 && call.word(2) == settingName:
+	case word == "set" && n == 4 && call.word(2) == pubsub.SettingName:
 		return c.selectEvents(call, call.args[3])
 	case word != "get" || n < 3:
 		return unknownSubcommand(call.args)
@@ -129,20 +131,20 @@ func (c *conn) settings(call *call) resp.Value {
 	wanted := func(name string) bool {
 		return slices.ContainsFunc(call.args[2:], func(pattern string) bool { return command.Match(strings.ToLower(pattern), name) })
 	}
-	var selected selection
-	if wanted(settingName) {
+	var selected pubsub.Selection
+	if wanted(pubsub.SettingName) {
 		ctx, cancel := c.command()
 		defer cancel()
 		var err error
-		if selected, err = c.readSelection(ctx); err != nil {
-			return answerOf(err)
+		if selected, err = c.broker.ReadSetting(ctx); err != nil {
+			return answerOf(ofRead(err))
 		}
 	}
 	out := resp.Map()
 	for _, setting := range [][2]string{
-		{"appendfsync", "always"}, {"appendonly", "yes"}, {"cluster-enabled", "no"}, {"databases", strconv.Itoa(databases)},
+		{"appendfsync", "always"}, {"appendonly", "yes"}, {"cluster-enabled", "no"}, {"databases", strconv.Itoa(layout.Databases)},
 		{"maxclients", strconv.Itoa(c.maxConnections())}, {"maxmemory", "0"}, {"maxmemory-policy", "noeviction"},
-		{settingName, string(selected)}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
+		{pubsub.SettingName, string(selected)}, {"proto-max-bulk-len", strconv.FormatInt(c.Limits.MaxValueBytes, 10)}, {"save", ""}, {"timeout", "0"},
 	} {
 		if wanted(setting[0]) {
 			out.Items = append(out.Items, resp.Bulk(setting[0]), resp.Bulk(setting[1]))

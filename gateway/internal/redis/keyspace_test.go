@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -44,7 +45,7 @@ func TestKeysOfRESTClients(t *testing.T) {
 	attributes := client.Attributes{ContentType: "text/plain", Metadata: map[string]string{"by": "rest"}, Expires: time.UnixMilli(4e12)}
 	d.store.set(t, "page", "a", client.WithAttributes(attributes))
 	d.store.set(t, "broken", "*9\r\n", client.WithAttributes(client.Attributes{ContentType: "application/vnd.kring.hash"}))
-	d.store.set(t, scriptsPrefix+strings.Repeat("0", 40), "return 'not my hash'")
+	d.store.set(t, layout.ScriptsPrefix+strings.Repeat("0", 40), "return 'not my hash'")
 	p := d.dial()
 	p.expect("append page b => :2", "rename page moved => +OK", "hget broken f => -ERR the value has the content type…", "del broken => :1",
 		"evalsha "+strings.Repeat("0", 40)+" 0 => -NOSCRIPT…")

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
@@ -24,17 +25,17 @@ const (
 	maxScanKeys = 10_000
 )
 
-// ranges returns the stored keys of a database that begin with prefix, in order. The caller must be allowed to read all of them.
-func (db database) ranges(prefix string, rights *access.Holder) ([]client.Range, error) {
+// rangesOf returns the stored keys of a database that begin with prefix, in order. The caller must be allowed to read all of them.
+func rangesOf(db layout.Database, prefix string, rights *access.Holder) ([]client.Range, error) {
 	stored := []byte(string(db) + prefix)
 	if err := rights.List(stored, nil, nil); err != nil {
 		return nil, err
 	}
 	switch {
-	case db == "" && strings.HasPrefix(prefix, reservedPrefix):
+	case db == "" && strings.HasPrefix(prefix, layout.ReservedPrefix):
 		return nil, nil
-	case db == "" && strings.HasPrefix(reservedPrefix, prefix):
-		return []client.Range{{Prefix: stored, End: []byte(reservedPrefix)}, {Prefix: stored, Start: []byte(afterReserved)}}, nil
+	case db == "" && strings.HasPrefix(layout.ReservedPrefix, prefix):
+		return []client.Range{{Prefix: stored, End: []byte(layout.ReservedPrefix)}, {Prefix: stored, Start: []byte(layout.AfterReserved)}}, nil
 	}
 	return []client.Range{{Prefix: stored}}, nil
 }
@@ -61,7 +62,7 @@ func (s *Server) list(ctx context.Context, ranges []client.Range, start []byte, 
 
 // matches collects the answer of SCAN or KEYS.
 type matches struct {
-	db      database
+	db      layout.Database
 	pattern string
 	keys    []string
 	memory  allowance
@@ -93,7 +94,7 @@ func (c *conn) keys(call *call) resp.Value {
 
 // listAll collects all keys that match.
 func (s *Server) listAll(ctx context.Context, rights *access.Holder, m *matches) error {
-	ranges, err := m.db.ranges(command.LiteralPrefix(m.pattern), rights)
+	ranges, err := rangesOf(m.db, command.LiteralPrefix(m.pattern), rights)
 	if err != nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *ac
 }
 
 func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
-	ranges, err := m.db.ranges(command.LiteralPrefix(o.Pattern), rights)
+	ranges, err := rangesOf(m.db, command.LiteralPrefix(o.Pattern), rights)
 	if err != nil {
 		return 0, err
 	}
@@ -194,8 +195,8 @@ func (c *conn) size(call *call) resp.Value {
 	return resp.Int(n)
 }
 
-func (s *Server) countKeys(ctx context.Context, db database, rights *access.Holder) (total int64, err error) {
-	ranges, err := db.ranges("", rights)
+func (s *Server) countKeys(ctx context.Context, db layout.Database, rights *access.Holder) (total int64, err error) {
+	ranges, err := rangesOf(db, "", rights)
 	if err != nil {
 		return 0, err
 	}

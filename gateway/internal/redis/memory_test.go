@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/internal/ownkeys"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -131,7 +132,7 @@ func (m *memory) put(key, value []byte, asked *client.Asked) {
 		m.guards[i] = nil
 	}
 	change := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: bytes.Clone(key), Version: m.version}}
-	if string(key) == messagesKey || string(key) == settingKey {
+	if string(key) == layout.MessagesKey || string(key) == layout.SettingKey {
 		change.Value = v.Value
 	}
 	if !strings.HasPrefix(string(key), ownkeys.Pages) {
@@ -316,7 +317,7 @@ func (m *memory) DeletePrefix(ctx context.Context, prefix []byte, _ func(uint64)
 	return deleted, nil
 }
 
-// WatchBatches watches one key, or a prefix without an end. Only messagesKey and settingKey have values. A change without a key reaches all watches.
+// WatchBatches watches one key, or a prefix without an end. Only messages and their setting have values. A change without a key reaches all watches.
 func (m *memory) WatchBatches(ctx context.Context, r client.Range, o client.WatchOptions) iter.Seq2[[]*client.Change, error] {
 	since := func(i int) []*client.Change {
 		return slices.DeleteFunc(slices.Clone(m.changes[i:]), func(c *client.Change) bool {

@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/ring/client"
@@ -59,7 +61,7 @@ func TestSubscriberThatWouldMissMessagesIsDisconnected(t *testing.T) {
 
 func TestLimitOfChannels(t *testing.T) {
 	p := open(t, newMemory()).dial()
-	p.requireAnswer("-LIMIT this gateway has reached its limit of 50000 subscribed channels…", p.do(numbered("subscribe", maxTopics+1, "c#")...))
+	p.requireAnswer("-LIMIT this gateway has reached its limit of 50000 subscribed channels…", p.do(numbered("subscribe", pubsub.MaxTopics+1, "c#")...))
 	p.expect("get k => $nil")
 }
 
@@ -67,7 +69,7 @@ func TestMessagesCommitWithTheirWrites(t *testing.T) {
 	d := open(t, newMemory())
 	p, other := d.dial(), d.dial()
 	stored := func() []string {
-		texts, _ := resp.ParseStrings(string(d.store.items(client.OneKey([]byte(messagesKey)))[0].Value))
+		texts, _ := resp.ParseStrings(string(d.store.items(client.OneKey([]byte(layout.MessagesKey)))[0].Value))
 		return texts[1:]
 	}
 	p.expect("publish c 1 => :0", "set k 1 => +OK", "multi => +OK", "publish c 2 => +QUEUED", "incr k => +QUEUED", "exec => *[:0 :2]")
@@ -97,11 +99,11 @@ func TestAnswerFollowsEarlierMessages(t *testing.T) {
 	p := d.dial()
 	p.expect("subscribe c => *[$subscribe $c :1]")
 	// The message is stored, and reaches the gateway only when the gateway asks for it.
-	late := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: []byte(messagesKey), Version: 100, Value: resp.AppendStrings(nil, []string{"id", "c", "m"})}}
+	late := &client.Change{Kind: client.ChangePut, Item: client.Item{Key: []byte(layout.MessagesKey), Version: 100, Value: resp.AppendStrings(nil, []string{"id", "c", "m"})}}
 	d.store.mu.Lock()
-	d.store.values[messagesKey] = client.Value{Result: client.Result{Version: late.Version}}
+	d.store.values[layout.MessagesKey] = client.Value{Result: client.Result{Version: late.Version}}
 	d.store.mu.Unlock()
-	d.store.once(func(ops []client.Op) bool { return string(ops[0].Key) == messagesKey }, func() {
+	d.store.once(func(ops []client.Op) bool { return string(ops[0].Key) == layout.MessagesKey }, func() {
 		d.store.mu.Lock()
 		defer d.store.mu.Unlock()
 		d.store.announce(late)

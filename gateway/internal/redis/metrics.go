@@ -21,9 +21,9 @@ func newMetrics(s *Server) *metrics {
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "connections", Help: "Open Redis connections."},
 		func() float64 { return float64(s.connections()) })
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "subscribers", Help: "Redis connections with a subscription."},
-		func() float64 { return float64(s.broker.size()) })
+		func() float64 { return float64(s.broker.Stats().Subscribers) })
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "blocked_clients", Help: "Redis connections that wait in a blocking command."},
-		func() float64 { return float64(s.waiters.count.Load()) })
+		func() float64 { return float64(s.waiters.Len()) })
 	return &metrics{
 		pageReads: register.NewCounter(counter("page_reads_total", "Pages of large collections that the gateway's cache did not have.")),
 		swept:     register.NewCounter(counter("swept_pages_total", "Pages of deleted or trimmed collections that the gateway has deleted.")),

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -13,9 +14,9 @@ import (
 // multi holds the commands between MULTI and EXEC.
 type multi struct {
 	steps  []step
-	db     database // of the next command: a queued SELECT changes it
-	bytes  int      // of the connection's memory
-	doomed bool     // a command was refused
+	db     layout.Database // of the next command: a queued SELECT changes it
+	bytes  int             // of the connection's memory
+	doomed bool            // a command was refused
 }
 
 // stepBytes is the memory of a queued command without its arguments.

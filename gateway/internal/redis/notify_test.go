@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/internal/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -21,7 +23,7 @@ import (
 
 func (p *peer) selectEvents(letters string) {
 	p.t.Helper()
-	require.Equal(p.t, "+OK", p.do("config", "set", settingName, letters))
+	require.Equal(p.t, "+OK", p.do("config", "set", pubsub.SettingName, letters))
 }
 
 // listen returns a subscriber of channels, or of patterns if the names have a star.
@@ -141,8 +143,8 @@ func TestRefusalsOfTheSetting(t *testing.T) {
 	d := open(t, newMemory())
 	p = d.dial()
 	p.expect("config set notify-keyspace-events KEAn => -LIMIT Kring sends no events for…", "config set maxmemory 1 => -ERR unknown…")
-	p.requireAnswer("-LIMIT this gateway has reached its limit of 4096 keys…", p.do(numbered("subscribe", maxScopes+1, "__keyspace@0__:#")...))
-	d.store.set(t, settingKey, "KEA?")
+	p.requireAnswer("-LIMIT this gateway has reached its limit of 4096 keys…", p.do(numbered("subscribe", pubsub.MaxScopes+1, "__keyspace@0__:#")...))
+	d.store.set(t, layout.SettingKey, "KEA?")
 	p.expect("config get notify-keyspace-events => *[$notify-keyspace-events $]")
 }
 
@@ -200,23 +202,4 @@ func TestSubscriptionThatCannotBeginEndsItsConnection(t *testing.T) {
 		p.requireClosed()
 	}
 	d.dial().expect("config get maxmemory => *[$maxmemory $0]", "config get notify* => -UNAVAILABLE…")
-}
-
-// FuzzScope checks that a topic's watch has every key whose notification matches the topic.
-func FuzzScope(f *testing.F) {
-	for _, pattern := range []string{"*", "_?key*", "__keyspace@1*", "__keyspace@1__:k", `__keyspace@12__:\k*`, "__keyevent@1[2]__:del", "__keyevent@0__:del"} {
-		for _, db := range []uint8{0, 1, 12} {
-			f.Add(pattern, true, db, "k")
-			f.Add(pattern, false, db, "k")
-		}
-	}
-	f.Fuzz(func(t *testing.T, name string, pattern bool, db uint8, key string) {
-		space, topic := spaces[db%databases], topic{name, pattern}
-		if key != "" && (topic.matches(space.keyspace+key) || topic.matches(space.keyevent+"del")) {
-			s, ok := topic.scope()
-			stored := space.db.nameOf(key)
-			require.True(t, ok && (s.stored == stored || s.prefix && strings.HasPrefix(stored, s.stored)), "%+v", s)
-			require.True(t, selection("KEg").serves(topic))
-		}
-	})
 }

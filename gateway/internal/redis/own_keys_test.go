@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/internal/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -38,7 +40,7 @@ func TestScriptsOfAReaderAreBounded(t *testing.T) {
 		shas = append(shas, p.do("script", "load", fmt.Sprintf("return %d --%s", i, strings.Repeat("x", 200_000)))[1:])
 		p.expect(fmt.Sprintf("evalsha %s 0 => :%d", shas[i], i))
 	}
-	require.LessOrEqual(t, d.store.bytesUnder(scriptsPrefix), maxReaderScriptBytes)
+	require.LessOrEqual(t, d.store.bytesUnder(layout.ScriptsPrefix), maxReaderScriptBytes)
 	other.expect("evalsha "+shas[0]+" 0 => :0", "evalsha "+shas[29]+" 0 => -NOSCRIPT…")
 
 	writes := d.store.writeCount()
@@ -61,7 +63,7 @@ func TestCursorsOfAReaderAreBounded(t *testing.T) {
 	for count := 1000; count < 1300; count++ {
 		last = scan(count)
 	}
-	require.LessOrEqual(t, d.store.bytesUnder(cursorsPrefix), maxCursorBytes)
+	require.LessOrEqual(t, d.store.bytesUnder(layout.CursorsPrefix), maxCursorBytes)
 	open(t, d.store).dial().expect("scan " + last + " => *[$0 *[$k1299…")
 }
 
@@ -72,7 +74,7 @@ func TestCountsOfSubscribersAreBounded(t *testing.T) {
 	p.send(command)
 	all := append([]string{"pubsub", "numsub"}, command[1:]...)
 	await.Until(t, "NUMSUB to count all channels", func() bool { return strings.Count(other.do(all...), " :1") == 1000 })
-	require.Less(t, d.store.bytesUnder(countsPrefix), 2*maxLongNameBytes)
+	require.Less(t, d.store.bytesUnder(layout.CountsPrefix), 2*pubsub.MaxLongNameBytes)
 	p.Close()
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/proto/kverr"
@@ -115,7 +116,7 @@ func (s *Server) scriptOf(sha string) (*script.Script, error) {
 	}
 	ctx, cancel := s.command()
 	defer cancel()
-	value, err := s.Client.Get(ctx, []byte(scriptsPrefix+sha))
+	value, err := s.Client.Get(ctx, []byte(layout.ScriptsPrefix+sha))
 	text := resp.Text(value.Value)
 	switch {
 	case kverr.CodeOf(err) == kverr.NotFound || err == nil && script.SHA(text) != sha: // a REST client can write this key too
@@ -149,7 +150,7 @@ func (c *conn) script(call *call) resp.Value {
 		if err := call.rights.Admin(); err != nil {
 			return answerOf(c.explain(err))
 		}
-		if _, err := c.Client.DeletePrefix(c.ctx, []byte(scriptsPrefix), nil); err != nil {
+		if _, err := c.Client.DeletePrefix(c.ctx, []byte(layout.ScriptsPrefix), nil); err != nil {
 			return answerOf(err)
 		}
 		c.scripts.clear()
@@ -175,7 +176,7 @@ func (s *Server) storeScript(compiled *script.Script, rights *access.Holder) err
 	const renewAfter = 24 * time.Hour // clients load their scripts on each connection
 	ctx, cancel := s.command()
 	defer cancel()
-	key := scriptsPrefix + compiled.SHA
+	key := layout.ScriptsPrefix + compiled.SHA
 	switch old, err := s.Client.Get(ctx, []byte(key)); {
 	case err != nil && kverr.CodeOf(err) != kverr.NotFound:
 		return err

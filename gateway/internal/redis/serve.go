@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/waiters"
 	"github.com/kringdb/kring/internal/socket"
 )
 
@@ -13,7 +14,7 @@ import (
 
 // service is the command of a waiter that has ended in an attempt.
 type service struct {
-	*waiter
+	waiter *waiter
 	key    string
 	result command.Result
 }
@@ -23,6 +24,11 @@ const maxServed = 256
 
 // errServeFewer says that an attempt has failed, perhaps because of a waiter's command. Nothing was written.
 var errServeFewer = errors.New("the attempt must run again with fewer waiters")
+
+// serveWaiters runs an attempt that only serves the waiters of a key.
+func (s *Server) serveWaiters(key string) error {
+	return s.perform([]*task{{uses: []use{{key, command.Looks | command.Opens}}, writes: true}})
+}
 
 // serveAll serves the waiters of the keys in at.ready. Their commands can add more keys.
 func (at *attempt) serveAll() error {
@@ -40,16 +46,16 @@ func (at *attempt) serve(key string) (err error) {
 	for served := false; ; {
 		var next *waiter
 		if err == nil {
-			next = at.waiters.claim(at, key, last, at.slots[key].entry == nil)
+			next = at.waiters.Claim(at, key, last, at.slots[key].entry == nil)
 		}
 		if last != nil && !served {
-			at.waiters.release(last)
+			at.waiters.Release(last)
 		}
 		switch {
 		case next == nil:
 			return err
 		case len(at.served) >= at.lessons.mostServed || at.memory.used > at.maxAnswer()/4 && len(at.served) > 0:
-			at.waiters.release(next)
+			at.waiters.Release(next)
 			at.unserved = append(at.unserved, key)
 			return nil
 		}
@@ -65,32 +71,33 @@ func (at *attempt) serve(key string) (err error) {
 
 // resume runs the command of a waiter, and reports whether that ends the wait.
 func (at *attempt) resume(s *service) (served bool, err error) {
-	if socket.Finished(s.socket) {
+	b := &s.waiter.Command
+	if socket.Finished(b.socket) {
 		return false, nil
 	}
-	rights, err := s.caller.Rights()
+	rights, err := b.caller.Rights()
 	var uses []use
 	if err == nil {
-		uses, err = usesOf(s.spec, s.Args, s.db, rights)
+		uses, err = usesOf(b.spec, b.Args, b.db, rights)
 	}
 	if err != nil {
 		s.result.Answer = answerOf(err)
 		return true, nil
 	}
 	uses = slices.DeleteFunc(uses, func(u use) bool { // the other keys for which it waits
-		return u.key != s.key && slices.ContainsFunc(s.Keys, func(name string) bool { return s.db.nameOf(name) == u.key })
+		return u.key != s.key && slices.ContainsFunc(b.Keys, func(name string) bool { return b.db.NameOf(name) == u.key })
 	})
 	if target := uses[len(uses)-1].key; at.slots[target] == nil && at.anyOffline([]string{target}) {
 		at.unserved = append(at.unserved, s.key)
 		at.delayed = true
 		return false, nil
 	}
-	s.result, err = at.apply(operation{s.spec, s.Args, s.db, rights, uses}, new(s.key[len(s.db):]))
+	s.result, err = at.apply(operation{b.spec, b.Args, b.db, rights, uses}, new(s.key[len(b.db):]))
 	if limit, ok := errors.AsType[*limitError](err); ok && !limit.ofAttempt {
 		s.result, err = command.Result{Answer: answerOf(err)}, nil
 	}
 	if err == nil && s.result.Wait == nil {
-		at.takes = at.takes || s.spec.Writes()
+		at.takes = at.takes || b.spec.Writes()
 		err = at.take(s.result.Answer.Size())
 	}
 	return err != nil || s.result.Wait == nil, err
@@ -99,7 +106,7 @@ func (at *attempt) resume(s *service) (served bool, err error) {
 // releaseServed lets the waiters of a pass that does not count continue to wait.
 func (at *attempt) releaseServed() {
 	for i := range at.served {
-		at.waiters.release(at.served[i].waiter)
+		at.waiters.Release(at.served[i].waiter)
 	}
 	at.served = nil
 }
@@ -117,21 +124,21 @@ func (at *attempt) endService(tasks []*task, err error) error {
 		at.lessons.mostServed, err = 1, errServeFewer
 	case err == nil || uncertain(err) || lasting:
 		for i := range served {
-			at.waiters.end(served[i].waiter, outcome{true, served[i].result, err})
+			at.waiters.End(served[i].waiter, waiters.Outcome{Served: true, Result: served[i].result, Err: err})
 		}
 		at.served = nil
 	}
 	at.releaseServed()
 	if err != nil {
 		for i := range served {
-			at.waiters.poke(served[i].key)
+			at.waiters.Poke(served[i].key)
 		}
 	}
 	if at.delayed && !own && err == nil {
 		return errWaitedTooLong // so that the next attempt follows after a pause
 	}
 	for _, key := range at.unserved {
-		at.waiters.poke(key)
+		at.waiters.Poke(key)
 	}
 	return err
 }

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/sweep"
+	"github.com/kringdb/kring/gateway/internal/redis/waiters"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
@@ -53,9 +55,8 @@ type Server struct {
 	readersScripts *ledger
 	census         census
 	cursors        *cursors
-	publisher      publisher
-	broker         *broker
-	waiters        waiters
+	broker         *pubsub.Broker
+	waiters        *waiters.Set[blocked]
 	pages          pageCache
 	sweeper        *sweep.Sweeper
 	hot            recent[string]           // keys whose attempts have conflicted
@@ -88,9 +89,12 @@ func New(c *core.Core, config Config) *Server {
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(context.Background()))
-	s.broker, s.cursors, s.publisher.server = newBroker(s), newCursors(s), s
-	s.census.server, s.metrics, s.stats = s, newMetrics(s), newStats()
-	s.waiters.server, s.waiters.keys = s, map[string]*awaited{}
+	s.cursors, s.census.server, s.metrics, s.stats = newCursors(s), s, newMetrics(s), newStats()
+	s.broker = pubsub.New(s.ctx, pubsub.Config{
+		Cluster: c.Client, Gateway: c.ID, Log: c.Log, Timeout: config.commandTimeout, MaxValueBytes: int(c.Limits.MaxValueBytes),
+		Dropped: s.metrics.dropped.Inc,
+	})
+	s.waiters = waiters.New[blocked](s.ctx, c.Client, s.serveWaiters, c.Log)
 	s.sweeper = sweep.New(c.Client, s.metrics.swept.Add)
 	return s
 }
@@ -162,12 +166,13 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for c := range s.conns {
-			c.out.abort()
+			c.out.Abort()
 		}
 	})
 	s.running.Wait()
-	s.broker.close()
+	s.broker.Close()
 	s.cancel()
+	s.waiters.Close() // first, because its attempts can start goroutines of background
 	s.background.Wait()
 	if !stop() {
 		return ctx.Err()

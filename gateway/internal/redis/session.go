@@ -31,7 +31,7 @@ func (c *conn) logIn(secret string) resp.Value {
 		return answerOf(err)
 	}
 	c.caller, c.trusted = caller, true
-	c.broker.update(c)
+	c.subscriber.Update(c.caller, c.protocol)
 	return resp.OK
 }
 
@@ -71,7 +71,7 @@ func (c *conn) hello(call *call) resp.Value {
 		return answer
 	}
 	c.protocol = int(protocol)
-	c.broker.update(c)
+	c.subscriber.Update(c.caller, c.protocol)
 	return resp.Map(
 		resp.Bulk("server"), resp.Bulk("redis"), resp.Bulk("version"), resp.Bulk(script.RedisVersion),
 		resp.Bulk("proto"), resp.Int(protocol), resp.Bulk("id"), resp.Int(c.id), resp.Bulk("mode"), resp.Bulk("standalone"),

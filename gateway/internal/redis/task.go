@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/internal/admission"
@@ -26,17 +28,17 @@ type task struct {
 
 	// The results of the last run.
 	answer    resp.Value
-	wait      *command.Wait // of a blocking command that has found nothing
-	undo      []string      // see command.Result
-	published int           // the number of its last message in the attempt, from 1; 0: it has none
-	receipt   receipt       // of that message, once the attempt is committed
-	held      int           // of the gateway's budget for answers, until the answer is encoded
+	wait      *command.Wait  // of a blocking command that has found nothing
+	undo      []string       // see command.Result
+	published int            // the number of its last message in the attempt, from 1; 0: it has none
+	receipt   pubsub.Receipt // of that message, once the attempt is committed
+	held      int            // of the gateway's budget for answers, until the answer is encoded
 }
 
 // step is one command of a task.
 type step struct {
 	call
-	db     database
+	db     layout.Database
 	uses   []use
 	script *script.Script
 	wrote  map[scriptWrite]bool // by the last run of the script
@@ -67,7 +69,7 @@ func (c *conn) newTask(call call) *task {
 }
 
 // newStep checks the keys of a command, and the caller's rights to them.
-func (c *conn) newStep(call call, db database) (s step, refusal resp.Value) {
+func (c *conn) newStep(call call, db layout.Database) (s step, refusal resp.Value) {
 	s = step{call: call, db: db}
 	var err error
 	switch {
@@ -84,7 +86,7 @@ func (c *conn) newStep(call call, db database) (s step, refusal resp.Value) {
 	return s, resp.Null
 }
 
-func usesOf(spec *command.Spec, args []string, db database, rights *access.Holder) (uses []use, err error) {
+func usesOf(spec *command.Spec, args []string, db layout.Database, rights *access.Holder) (uses []use, err error) {
 	for key, how := range spec.Keys(args) {
 		u, err := useOf(key, how, db, rights)
 		if err != nil {
@@ -95,12 +97,12 @@ func usesOf(spec *command.Spec, args []string, db database, rights *access.Holde
 	return uses, nil
 }
 
-func useOf(key string, how command.Access, db database, rights *access.Holder) (use, error) {
-	stored, err := db.storedKey(key)
+func useOf(key string, how command.Access, db layout.Database, rights *access.Holder) (use, error) {
+	stored, err := storedKey(db, key)
 	switch {
 	case err != nil:
 		return use{}, err
-	case stored == emptyKey: // is always absent, so it needs no right
+	case stored == layout.EmptyKey: // is always absent, so it needs no right
 		return use{stored, how}, nil
 	case how&command.Writes != 0: // the right to write includes the right to read
 		return use{stored, how}, rights.Write(resp.Bytes(stored))

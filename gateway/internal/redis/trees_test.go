@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
@@ -91,7 +92,7 @@ func TestPagesHaveNoDefaultTTL(t *testing.T) {
 	p := open(t, store, smallPages).dial()
 	p.do(numbered("sadd s", 100, "member #")...)
 	require.False(t, store.stored(t, "s").Attributes.Expires.IsZero())
-	for _, item := range store.items(client.Range{Prefix: []byte(reservedPrefix)}) {
+	for _, item := range store.items(client.Range{Prefix: []byte(layout.ReservedPrefix)}) {
 		require.Zero(t, item.Attributes.Expires, "%s", item.Key)
 	}
 }

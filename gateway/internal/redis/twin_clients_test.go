@@ -138,7 +138,7 @@ func (w *twinClients) settle() {
 		}
 	}
 	await.Until(w.t, "the same clients wait", func() bool {
-		return int(w.doors[0].waiters.count.Load()+w.doors[1].waiters.count.Load()) == len(w.waiting())
+		return int(w.doors[0].waiters.Len()+w.doors[1].waiters.Len()) == len(w.waiting())
 	})
 }
 
@@ -148,7 +148,7 @@ func TestWatchSeesWhatAWaiterTakes(t *testing.T) {
 	p, waiter, producer := d.dial(), d.dial(), d.dial()
 	wait := func() {
 		waiter.send([]string{"blpop", "q", "0"})
-		await.Until(t, "the client waits", func() bool { return d.waiters.count.Load() == 1 })
+		await.Until(t, "the client waits", func() bool { return d.waiters.Len() == 1 })
 	}
 	wait()
 	p.expect("watch q => +OK")

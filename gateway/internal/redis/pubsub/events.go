@@ -1,4 +1,4 @@
-package redis
+package pubsub
 
 import (
 	"slices"
@@ -6,14 +6,15 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // This file has the names of keyspace notifications: the letters of their setting, their events, and their channels.
 
-// selection is a value of the setting notify-keyspace-events, in the form that Redis prints.
-type selection string
+// Selection is a value of the setting notify-keyspace-events, in the form that Redis prints.
+type Selection string
 
 const (
 	allClasses = "g$lshzxetd" // what the letter A stands for
@@ -23,15 +24,18 @@ const (
 	unknownClasses = "mn"
 )
 
-// parseSelection reports whether Redis knows all letters of text.
-func parseSelection(text string) (selection, bool) {
+// ParseSelection returns the selection of text. It reports whether Redis knows all letters of text.
+func ParseSelection(text string) (Selection, bool) {
 	const letters = allClasses + "nKEm"
 	text = strings.ReplaceAll(text, "A", allClasses)
 	given := slices.DeleteFunc([]byte(letters), func(letter byte) bool { return strings.IndexByte(text, letter) < 0 })
-	return selection(strings.Replace(string(given), allClasses, "A", 1)), strings.Trim(text, letters) == ""
+	return Selection(strings.Replace(string(given), allClasses, "A", 1)), strings.Trim(text, letters) == ""
 }
 
-func (s selection) hasAny(letters string) bool { return strings.ContainsAny(string(s), letters) }
+func (s Selection) hasAny(letters string) bool { return strings.ContainsAny(string(s), letters) }
+
+// Supported reports whether Kring can send all classes of events that s selects.
+func (s Selection) Supported() bool { return !s.hasAny(unknownClasses) }
 
 // event is a kind of change.
 type event struct{ name, classes string }
@@ -55,25 +59,25 @@ func eventOf(change *client.Change) event {
 
 // space is a database with the beginnings of its channels. A key follows keyspace, and an event follows keyevent.
 type space struct {
-	db                 database
+	db                 layout.Database
 	keyspace, keyevent string
 }
 
 const eventChannels = "__key" // all of them begin so
 
-var spaces = func() (all [databases]space) {
+var spaces = func() (all [layout.Databases]space) {
 	for n := range all {
-		all[n] = space{databaseOf(n), "__keyspace@" + strconv.Itoa(n) + "__:", "__keyevent@" + strconv.Itoa(n) + "__:"}
+		all[n] = space{layout.DatabaseOf(n), "__keyspace@" + strconv.Itoa(n) + "__:", "__keyevent@" + strconv.Itoa(n) + "__:"}
 	}
 	return all
 }()
 
 // spaceOf returns the database of a stored key, or nil for a key of the gateways.
 func spaceOf(stored string) *space {
-	if !strings.HasPrefix(stored, reservedPrefix) {
+	if !strings.HasPrefix(stored, layout.ReservedPrefix) {
 		return &spaces[0]
 	}
-	for n := 1; n < databases; n++ {
+	for n := 1; n < layout.Databases; n++ {
 		if strings.HasPrefix(stored, string(spaces[n].db)) {
 			return &spaces[n]
 		}
@@ -103,24 +107,24 @@ func (s scope) check(rights *access.Holder) error {
 }
 
 // literal returns the text with which all channels of the topic begin.
-func (t topic) literal() string {
-	if t.pattern {
-		return command.LiteralPrefix(t.name)
+func (t Topic) literal() string {
+	if t.Pattern {
+		return command.LiteralPrefix(t.Name)
 	}
-	return t.name
+	return t.Name
 }
 
-func (t topic) matches(channel string) bool {
-	return t.pattern && command.Match(t.name, channel) || !t.pattern && t.name == channel
+func (t Topic) matches(channel string) bool {
+	return t.Pattern && command.Match(t.Name, channel) || !t.Pattern && t.Name == channel
 }
 
 // reaches reports whether a channel that has this beginning may match the topic.
-func (t topic) reaches(literal, beginning string) bool {
-	return strings.HasPrefix(literal, beginning) || t.pattern && strings.HasPrefix(beginning, literal)
+func (t Topic) reaches(literal, beginning string) bool {
+	return strings.HasPrefix(literal, beginning) || t.Pattern && strings.HasPrefix(beginning, literal)
 }
 
 // scope reports whether the topic can match notifications, and of which keys.
-func (t topic) scope() (s scope, ok bool) {
+func (t Topic) scope() (s scope, ok bool) {
 	literal := t.literal()
 	if !t.reaches(literal, eventChannels) {
 		return scope{}, false
@@ -129,10 +133,10 @@ func (t topic) scope() (s scope, ok bool) {
 		space := &spaces[i]
 		key, named := strings.CutPrefix(literal, space.keyspace)
 		switch {
-		case named && t.pattern:
+		case named && t.Pattern:
 			return scope{string(space.db) + key, true}, true
 		case named:
-			return scope{space.db.nameOf(key), false}, true
+			return scope{space.db.NameOf(key), false}, true
 		case !t.reaches(literal, space.keyspace) && !t.reaches(literal, space.keyevent):
 		case ok: // several databases have no common prefix
 			return scope{"", true}, true
@@ -144,13 +148,13 @@ func (t topic) scope() (s scope, ok bool) {
 }
 
 // forEvents reports whether the topic is meant for notifications. A pattern such as * matches them only among other channels.
-func (t topic) forEvents() bool {
+func (t Topic) forEvents() bool {
 	_, ok := t.scope()
 	return ok && strings.HasPrefix(t.literal(), eventChannels)
 }
 
 // serves reports whether the selection may have notifications that match a topic.
-func (s selection) serves(t topic) bool {
+func (s Selection) serves(t Topic) bool {
 	literal := t.literal()
 	for i := range spaces {
 		for _, e := range events {
@@ -164,4 +168,4 @@ func (s selection) serves(t topic) bool {
 }
 
 // active reports whether the selection has any notification.
-func (s selection) active() bool { return s.serves(topic{"*", true}) }
+func (s Selection) active() bool { return s.serves(Topic{"*", true}) }

@@ -1,4 +1,4 @@
-package redis
+package pubsub
 
 import (
 	"context"
@@ -25,8 +25,8 @@ type feed struct {
 }
 
 // start runs a feed, and returns it. The caller holds the mutex.
-func (b *broker) start(f *feed) *feed {
-	ctx, cancel := context.WithCancel(b.server.ctx)
+func (b *Broker) start(f *feed) *feed {
+	ctx, cancel := context.WithCancel(b.ctx)
 	f.cancel, f.changed = cancel, make(chan struct{})
 	b.running.Go(func() {
 		defer cancel()
@@ -55,8 +55,8 @@ func (f *feed) notify() {
 	f.changed = make(chan struct{})
 }
 
-func (b *broker) follow(ctx context.Context, f *feed) error {
-	for changes, err := range b.server.Client.WatchBatches(ctx, f.keys, client.WatchOptions{Initial: f.initial}) {
+func (b *Broker) follow(ctx context.Context, f *feed) error {
+	for changes, err := range b.config.Cluster.WatchBatches(ctx, f.keys, client.WatchOptions{Initial: f.initial}) {
 		if err != nil {
 			return err
 		}
@@ -94,22 +94,22 @@ func (f *feed) apply(change *client.Change) error {
 
 // catchUp waits until a feed of one key has received every put that preceded the call. A subscription that begins
 // afterwards gets no earlier message.
-func (b *broker) catchUp(ctx context.Context, f *feed) error {
+func (b *Broker) catchUp(ctx context.Context, f *feed) error {
 	if err := b.await(ctx, f, 0); err != nil {
 		return err
 	}
-	last, err := b.server.Client.Head(ctx, f.keys.Prefix)
+	last, err := b.config.Cluster.Head(ctx, f.keys.Prefix)
 	switch {
 	case kverr.CodeOf(err) == kverr.NotFound:
 		return nil
 	case err != nil:
-		return ofRead(err)
+		return err
 	}
 	return b.await(ctx, f, last.Version)
 }
 
 // await waits until a feed has begun, and has reached a version.
-func (b *broker) await(ctx context.Context, f *feed, version uint64) error {
+func (b *Broker) await(ctx context.Context, f *feed, version uint64) error {
 	for {
 		b.mu.Lock()
 		reached, err, changed := f.synced && f.version >= version, f.err, f.changed

@@ -1,7 +1,8 @@
-package redis
+package pubsub
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"slices"
 	"strconv"
@@ -9,17 +10,19 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // counts stores how many subscribers each channel has at this gateway, so that PUBSUB NUMSUB counts those of all gateways.
 // Socket.IO learns from NUMSUB how many servers must answer a request.
 //
-// The keys are countsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
+// The keys are layout.CountsPrefix, the gateway's ID, a slash and the number of a part. A value is a RESP array of channels and
 // counts in turns. Any subscriber causes these writes, so both their size and their rate are bounded.
 type counts struct {
-	broker  *broker
+	broker  *Broker
 	started sync.Once
 	changed chan struct{}
 	stop    chan struct{}
@@ -30,9 +33,11 @@ const (
 	countsTTL       = 10 * time.Second // the counts of a dead gateway last this long
 	countsPause     = 50 * time.Millisecond
 	countsPerSecond = 1 << 20 // bytes
-	// After maxLongNameBytes of long names, the counts have a digest in place of each further one.
-	longName, maxLongNameBytes = 32, 1 << 20
+	longName        = 32      // bytes
 )
+
+// MaxLongNameBytes bounds the long names of channels that a gateway stores. It stores a digest in place of each further one.
+const MaxLongNameBytes = 1 << 20
 
 func (c *counts) notify() {
 	select {
@@ -60,7 +65,7 @@ func (c *counts) run() {
 		}
 		parts, size := c.encode()
 		if err := c.store(parts); err != nil {
-			c.broker.server.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
+			c.broker.config.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
 		}
 		select {
 		case <-time.After(countsPause + time.Duration(size)*time.Second/countsPerSecond):
@@ -69,7 +74,7 @@ func (c *counts) run() {
 	}
 }
 
-func (b *broker) dropEndedTokens() {
+func (b *Broker) dropEndedTokens() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for s := range b.subscribers {
@@ -79,19 +84,19 @@ func (b *broker) dropEndedTokens() {
 	}
 }
 
-func (s *Server) ownCountsPrefix() string { return countsPrefix + s.ID + "/" }
+func (b *Broker) ownCountsPrefix() string { return layout.CountsPrefix + b.config.Gateway + "/" }
 
 func (c *counts) store(parts [][]string) error {
-	s := c.broker.server
-	ctx, cancel := s.command()
+	b := c.broker
+	ctx, cancel := context.WithTimeout(b.ctx, b.config.Timeout)
 	defer cancel()
 	c.parts = max(c.parts, len(parts))
 	for i := range c.parts {
 		var err error
-		if key := []byte(s.ownCountsPrefix() + strconv.Itoa(i)); i < len(parts) {
-			_, err = s.Client.Put(ctx, key, resp.AppendStrings(nil, parts[i]), client.TTL(countsTTL))
+		if key := []byte(b.ownCountsPrefix() + strconv.Itoa(i)); i < len(parts) {
+			_, err = b.config.Cluster.Put(ctx, key, resp.AppendStrings(nil, parts[i]), client.TTL(countsTTL))
 		} else {
-			_, err = s.Client.Delete(ctx, key)
+			_, err = b.config.Cluster.Delete(ctx, key)
 		}
 		if err != nil {
 			return err
@@ -104,17 +109,17 @@ func (c *counts) store(parts [][]string) error {
 // encode returns the texts of each part, and their size.
 func (c *counts) encode() (parts [][]string, total int) {
 	const maxPartBytes = 256 << 10
-	h := c.broker
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	b := c.broker
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	size, long := maxPartBytes, 0
-	for channel, subscribers := range h.channels {
+	for channel, subscribers := range b.channels {
 		if size >= maxPartBytes {
 			parts, size = append(parts, nil), 0
 		}
 		if len(channel) > longName {
 			long += len(channel)
-			if long > maxLongNameBytes {
+			if long > MaxLongNameBytes {
 				channel = digestOf(channel)
 			}
 		}
@@ -130,25 +135,8 @@ func digestOf(channel string) string {
 	return "\x00" + string(sum[:longName-1])
 }
 
-func (c *conn) pubsub(call *call) resp.Value {
-	switch word, args := call.word(1), call.args[2:]; {
-	case word == "numsub":
-		return c.numSub(call, args)
-	case word == "numpat" && len(args) == 0:
-		return resp.Int(len(c.broker.names(true, "*", call)))
-	case word == "channels" && len(args) == 0:
-		return resp.Bulks(c.broker.names(false, "*", call))
-	case word == "channels" && len(args) == 1:
-		if refusal := command.CheckPattern(args[0]); refusal.Failed() {
-			return refusal
-		}
-		return resp.Bulks(c.broker.names(false, args[0], call))
-	}
-	return unknownSubcommand(call.args)
-}
-
-// names returns this gateway's channels or patterns that match filter, if the caller could subscribe to them.
-func (b *broker) names(patterns bool, filter string, call *call) []string {
+// Names returns this gateway's channels or patterns that match filter, in order. It omits those to which rights allow no subscription.
+func (b *Broker) Names(patterns bool, filter string, rights *access.Holder) []string {
 	var names []string
 	b.mu.Lock()
 	for name := range b.topicsOf(patterns) {
@@ -157,29 +145,25 @@ func (b *broker) names(patterns bool, filter string, call *call) []string {
 	b.mu.Unlock()
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(name string) bool {
-		return !command.Match(filter, name) || topic{name, patterns}.check(call.rights) != nil
+		return !command.Match(filter, name) || Topic{name, patterns}.Check(rights) != nil
 	})
 }
 
-func (c *conn) numSub(call *call, channels []string) resp.Value {
+// CountSubscribers returns the number of subscribers of each channel, at all gateways.
+func (b *Broker) CountSubscribers(ctx context.Context, channels []string) ([]int64, error) {
 	totals := map[string]int64{}
 	for _, channel := range channels {
-		if err := call.rights.Read(resp.Bytes(channel)); err != nil {
-			return answerOf(c.explain(err))
-		}
-		c.broker.mu.Lock()
-		totals[channel] = int64(len(c.broker.channels[channel]))
-		c.broker.mu.Unlock()
+		b.mu.Lock()
+		totals[channel] = int64(len(b.channels[channel]))
+		b.mu.Unlock()
 		totals[digestOf(channel)] = 0
 	}
-	ctx, cancel := c.command()
-	defer cancel()
-	for item, err := range c.Client.Scan(ctx, client.Range{Prefix: []byte(countsPrefix), Values: true}) {
+	for item, err := range b.config.Cluster.Scan(ctx, client.Range{Prefix: []byte(layout.CountsPrefix), Values: true}) {
 		if err != nil {
-			return answerOf(ofRead(err))
+			return nil, err
 		}
 		texts, ok := resp.ParseStrings(resp.Text(item.Value))
-		if !ok || bytes.HasPrefix(item.Key, []byte(c.ownCountsPrefix())) {
+		if !ok || bytes.HasPrefix(item.Key, []byte(b.ownCountsPrefix())) {
 			continue
 		}
 		for i := 0; i+1 < len(texts); i += 2 {
@@ -189,9 +173,9 @@ func (c *conn) numSub(call *call, channels []string) resp.Value {
 			}
 		}
 	}
-	out := resp.Array()
-	for _, channel := range channels {
-		out.Items = append(out.Items, resp.Bulk(channel), resp.Int(totals[channel]+totals[digestOf(channel)]))
+	numbers := make([]int64, len(channels))
+	for i, channel := range channels {
+		numbers[i] = totals[channel] + totals[digestOf(channel)]
 	}
-	return out
+	return numbers, nil
 }

@@ -1,0 +1,40 @@
+// Package layout names the keys under which the cluster stores the data of Redis's port. The names are a stored format:
+// docs/internals/redis.md describes them.
+package layout
+
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/kringdb/kring/internal/ownkeys"
+)
+
+// The keys that database 0 hides.
+const (
+	ReservedPrefix = ".redis/"
+	AfterReserved  = ".redis0" // the first key after all reserved ones
+	ScriptsPrefix  = ReservedPrefix + "scripts/"
+	CursorsPrefix  = ownkeys.Cursors
+	EmptyKey       = ReservedPrefix + "0/" // stands for the empty key of database 0, and is never written
+	MessagesKey    = ownkeys.Messages + "messages"
+	CountsPrefix   = ownkeys.Messages + "gateways/"
+	// SettingKey has the hash tag of MessagesKey, so a subscriber needs no further partition. Unlike that key, a restore brings it back.
+	SettingKey = ReservedPrefix + "settings/{pubsub}notify-keyspace-events"
+)
+
+// Databases is the number of databases.
+const Databases = 16
+
+// Database is the prefix of the stored keys of a Redis database. That of database 0 is empty.
+type Database string
+
+// DatabaseOf returns database n. The caller checks that n is below Databases.
+func DatabaseOf(n int) Database {
+	if n == 0 {
+		return ""
+	}
+	return Database(ReservedPrefix + strconv.Itoa(n) + "/")
+}
+
+// NameOf returns the name under which the cluster stores a valid key.
+func (db Database) NameOf(key string) string { return cmp.Or(string(db)+key, EmptyKey) }

@@ -1,0 +1,167 @@
+package pubsub
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// Messages travel as versions of layout.MessagesKey. Each version is a RESP array: an ID, then channels and messages in turns.
+// Every gateway with subscribers watches that key. So all subscribers see one order, also through failovers.
+//
+// An attempt that uses keys writes its messages in its own transaction. So they have the order of the writes, and exist only
+// if the writes do. All other attempts give their messages to the publisher, which joins them.
+const (
+	messagesTTL         = 10 * time.Second
+	maxUnpublishedBytes = 16 << 20
+	// ParcelBytes is what a stored value has besides its messages: the array's header and the ID.
+	ParcelBytes = 64
+)
+
+// Message is the arguments of PUBLISH.
+type Message struct{ Channel, Text string }
+
+// Bytes returns the stored size of the message.
+func (m Message) Bytes() int { return resp.BulkSize(len(m.Channel)) + resp.BulkSize(len(m.Text)) }
+
+// parcel is one version of layout.MessagesKey.
+type parcel struct {
+	texts []string // as stored
+	bytes int
+
+	// counted is closed when counts has the number of this gateway's receivers for each message. It is nil if none had any.
+	counted chan struct{}
+	counts  []int
+}
+
+func newParcel() *parcel { return &parcel{texts: []string{rand.Text()}, bytes: ParcelBytes} }
+
+// add appends messages, and returns the receipt of the first.
+func (p *parcel) add(messages []Message) Receipt {
+	first := Receipt{p, len(p.texts) / 2}
+	for _, m := range messages {
+		p.texts, p.bytes = append(p.texts, m.Channel, m.Text), p.bytes+m.Bytes()
+	}
+	return first
+}
+
+// Receipt names a message that was sent. The zero Receipt names none.
+type Receipt struct {
+	parcel *parcel
+	index  int
+}
+
+// Plus returns the receipt of the nth message after r. That message must have been sent in the same call.
+func (r Receipt) Plus(n int) Receipt { return Receipt{r.parcel, r.index + n} }
+
+// Await waits until this gateway has delivered the message, and returns the number of its receivers. If no message of the parcel had a
+// receiver when it was sent, Await returns at once, and counted is false.
+func (r Receipt) Await() (receivers int, counted bool) {
+	if r.parcel == nil || r.parcel.counted == nil {
+		return 0, false
+	}
+	<-r.parcel.counted
+	return r.parcel.counts[r.index], true
+}
+
+// Send passes write the operation that stores messages, so that write can add it to a transaction. Send returns the receipt of the
+// first message, and the error of write.
+func (b *Broker) Send(messages []Message, write func(client.Op) error) (Receipt, error) {
+	first := newParcel().add(messages)
+	return first, b.send(first.parcel, write)
+}
+
+// send passes the operation that stores a parcel to write. Meanwhile, the broker waits for the parcel to count its receivers.
+func (b *Broker) send(p *parcel, write func(client.Op) error) error {
+	b.expect(p)
+	err := write(client.Op{
+		Kind: client.OpPut, Key: []byte(layout.MessagesKey), Value: resp.AppendStrings(make([]byte, 0, p.bytes), p.texts),
+		Options: []client.Option{client.TTL(messagesTTL)},
+	})
+	switch {
+	case p.counted == nil:
+	case err != nil:
+		b.stopExpecting(p)
+	default:
+		const lateDelivery = time.Second
+		time.AfterFunc(lateDelivery, func() { b.stopExpecting(p) })
+	}
+	return err
+}
+
+// publisher writes one parcel at a time. The messages that arrive meanwhile form the next one.
+type publisher struct {
+	broker *Broker
+
+	mu      sync.Mutex
+	queue   []*shipment
+	bytes   int
+	running bool
+}
+
+// shipment is a parcel in the publisher's queue.
+type shipment struct {
+	*parcel
+	deadline time.Time
+	written  chan struct{}
+	err      error // valid once written is closed
+}
+
+// Publish stores messages in one write, which other callers may share. bytes is at least their stored size. Publish returns the receipt of
+// the first message. If too many messages wait, it fails with kverr.Busy.
+func (b *Broker) Publish(messages []Message, bytes int) (Receipt, error) {
+	p := &b.publisher
+	p.mu.Lock()
+	if p.bytes > maxUnpublishedBytes {
+		p.mu.Unlock()
+		return Receipt{}, kverr.New(kverr.Busy, "too many messages wait to be published: try again")
+	}
+	if n := len(p.queue); n == 0 || p.queue[n-1].bytes+bytes > b.config.MaxValueBytes {
+		deadline := time.Now().Add(b.config.Timeout)
+		p.queue = append(p.queue, &shipment{parcel: newParcel(), deadline: deadline, written: make(chan struct{})})
+		p.bytes += ParcelBytes
+	}
+	last := p.queue[len(p.queue)-1]
+	before := last.bytes
+	first := last.add(messages)
+	p.bytes += last.bytes - before
+	if !p.running {
+		p.running = true
+		go p.run() // the connections wait for its parcels, so it ends with them
+	}
+	p.mu.Unlock()
+	<-last.written
+	return first, last.err
+}
+
+func (p *publisher) run() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for len(p.queue) > 0 {
+		next := p.queue[0]
+		p.queue[0] = nil
+		p.queue = p.queue[1:]
+		p.mu.Unlock()
+		p.write(next)
+		p.mu.Lock()
+		p.bytes -= next.bytes
+	}
+	p.running = false
+}
+
+func (p *publisher) write(next *shipment) {
+	defer close(next.written)
+	b := p.broker
+	ctx, cancel := context.WithDeadline(b.ctx, next.deadline)
+	defer cancel()
+	next.err = b.send(next.parcel, func(op client.Op) error {
+		_, err := b.config.Cluster.Put(ctx, op.Key, op.Value, op.Options...)
+		return err
+	})
+}
