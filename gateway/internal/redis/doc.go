@@ -5,7 +5,7 @@
 //
 // The way of a command:
 //
-//   - conn.go reads all commands that have arrived, and output.go sends the answers.
+//   - conn.go reads all commands that have arrived, and package output sends the answers.
 //   - dispatch.go checks a command and its rights. A command on keys, a script or a MULTI becomes a task (task.go).
 //   - pipeline.go joins the consecutive tasks of a connection into a job. backlog.go drops them after a timeout, or if the
 //     client has left.
@@ -15,11 +15,13 @@
 //   - fetch.go reads the keys of an attempt, and pages.go the pages of large collections. Package sweep deletes unused pages.
 //   - bulk.go gives a task with thousands of keys or pages more time, and keeps its absent keys out of the transaction.
 //   - direct.go skips the attempt where one call of the client does the same.
-//   - blocking.go makes a command that has found nothing a waiter (waiters.go). A later attempt runs it again (serve.go).
+//   - blocking.go makes a command that has found nothing a waiter (package waiters). A later attempt runs it again (serve.go).
 //
-// broker.go delivers messages to subscribers, and notify.go keyspace notifications. Both read watches (feed.go).
+// messages.go has the commands for messages and keyspace notifications. Package pubsub stores and delivers them.
 //
-// Only the condition of the commit makes a task atomic. Rounds and reservations just make conflicts rare.
+// Only the condition of the commit makes a task atomic. Rounds and reservations just make conflicts rare. TestAblations
+// counts what each such tactic saves.
 //
-// Package command has the meaning of each command, package script runs Lua, and package resp is the wire format.
+// Package command has the meaning of each command, and package script runs Lua. Package resp is the wire format, and package
+// layout names the stored keys.
 package redis
