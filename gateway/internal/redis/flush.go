@@ -122,7 +122,7 @@ func (c *conn) flushDatabase(db layout.Database, deleted *uint64) error {
 // flushFrom deletes key, with as many of the following keys as one call can. It returns the first key that may remain,
 // or nil if none can.
 func (s *Server) flushFrom(key []byte, deleted *uint64) (next []byte, err error) {
-	if strings.HasPrefix(layout.ReservedPrefix, string(key)) { // such as "." itself
+	if layout.CoversReserved(string(key)) { // such as "." itself
 		if _, err = s.Client.Delete(s.ctx, key); err == nil {
 			*deleted++
 		}

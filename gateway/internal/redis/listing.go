@@ -34,7 +34,7 @@ func rangesOf(db layout.Database, prefix string, rights *access.Holder) ([]clien
 	switch {
 	case db == "" && strings.HasPrefix(prefix, layout.ReservedPrefix):
 		return nil, nil
-	case db == "" && strings.HasPrefix(layout.ReservedPrefix, prefix):
+	case db == "" && layout.CoversReserved(prefix):
 		return []client.Range{{Prefix: stored, End: []byte(layout.ReservedPrefix)}, {Prefix: stored, Start: []byte(layout.AfterReserved)}}, nil
 	}
 	return []client.Range{{Prefix: stored}}, nil

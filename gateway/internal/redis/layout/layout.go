@@ -5,6 +5,7 @@ package layout
 import (
 	"cmp"
 	"strconv"
+	"strings"
 
 	"github.com/kringdb/kring/internal/ownkeys"
 )
@@ -21,6 +22,9 @@ const (
 	// SettingKey has the hash tag of MessagesKey, so a subscriber needs no further partition. Unlike that key, a restore brings it back.
 	SettingKey = ReservedPrefix + "settings/{pubsub}notify-keyspace-events"
 )
+
+// CoversReserved reports whether all reserved keys begin with prefix.
+func CoversReserved(prefix string) bool { return strings.HasPrefix(ReservedPrefix, prefix) }
 
 // Databases is the number of databases.
 const Databases = 16
