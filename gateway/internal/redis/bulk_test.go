@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
@@ -164,7 +165,8 @@ func TestRemovalOfScatteredElementsStagesPages(t *testing.T) {
 	}
 	p.expect(fmt.Sprint("zcard z => :", members*3/4), fmt.Sprint("zremrangebyrank z 0 -2 => :", members*3/4-1))
 	sweep()
-	require.Less(t, d.store.ofTrees(), 10)
+	// If the door's own sweeper has condemned the tree first, it may still be deleting.
+	await.Until(t, "the pages are deleted", func() bool { return d.store.ofTrees() < 10 })
 }
 
 // TestFlushLeavesNoOldData writes before each of the flush's first deletes.
