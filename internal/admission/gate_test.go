@@ -232,6 +232,8 @@ func TestBudgetIsShared(t *testing.T) {
 		assert.Equal(t, 8, slices.Index(order, 60), "small requests do not starve a large one")
 		assert.Zero(t, b.Used())
 		<-time.After(2 * tickEvery)
+		b.mu.Lock()
+		defer b.mu.Unlock()
 		assert.Empty(t, b.clients)
 	})
 }
