@@ -32,7 +32,12 @@ const (
 	agedAccounts   = 8
 	agedJobs       = 600 // pass through the queue in an age
 	agedRequests   = 200 // idempotent ones, in an age
+	agedReads      = 50  // of each kind, in a measurement
 )
+
+// stepsOfTable is what one more table adds to a read. Flushes come at random times, so at any age the last one may have left a
+// table that no compaction has taken yet.
+const stepsOfTable = 2
 
 // countingFS counts the reads of tables. Without a block cache, each is a step of a request to another block.
 type countingFS struct {
@@ -113,7 +118,11 @@ func TestVirtualAgeing(t *testing.T) {
 		}
 		for name, figure := range a.measure() {
 			t.Logf("%s: %d, then %d", name, first[name], figure)
-			assert.LessOrEqual(t, float64(figure), 1.2*float64(first[name]), name)
+			most := 1.2 * float64(first[name])
+			if strings.HasPrefix(name, "steps") {
+				most = max(most, float64(first[name]+stepsOfTable*agedReads))
+			}
+			assert.LessOrEqual(t, float64(figure), most, name)
 		}
 	})
 }
@@ -231,7 +240,7 @@ func (a *ageing) measure() map[string]int64 {
 		"count":              func(int) error { _, err := a.cl.CountKeys(ctx, client.Range{}); return err },
 	} {
 		before := a.reads.Load()
-		for i := range 50 {
+		for i := range agedReads {
 			require.NoError(a.t, read(i))
 		}
 		figures["steps of "+name] = a.reads.Load() - before
