@@ -38,8 +38,9 @@ var loadPatterns = []struct {
 	}},
 }
 
-// usualCells run in make test-all.
-const usualCells = `^(burst,100,256,tls|loop,100,256,plain|failover,100,4096,plain)$`
+// usualCells run in make test-all. The cells with a flood are not among them: if the flood shares two cores with the gateway, their
+// result depends on the machine's speed. bench/results/overload.md says how they fail.
+const usualCells = `^(burst,100,256,tls|loop,100,256,plain|bursts,100,4096,plain)$`
 
 // TestLoadPatterns runs the cells whose names match KRING_E2E_CELLS. With KRING_E2E_CELLS=. it runs all.
 func TestLoadPatterns(t *testing.T) {
