@@ -29,18 +29,23 @@ var loadPatterns = []struct {
 	{"burst", 1, func(c *cell) { c.patient(1500, 1, 0) }},
 	{"bursts", 1, func(c *cell) { c.patient(1500, 3, 0) }},
 	{"loop", 1, func(c *cell) { c.patient(4000, 1, 3*time.Second) }},
-	{"flood", 1, func(c *cell) { c.besideModest(c.flood, time.Second) }},
-	{"retries", 1, func(c *cell) { c.besideModest(c.retryAtOnce, time.Second) }},
+	{"flood", 1, func(c *cell) { c.besideModest(flood{Callers: 6000, Times: 3}, time.Second) }},
+	{"retries", 1, func(c *cell) {
+		callers := 4000
+		if len(c.value) > 100 {
+			callers = 400
+		}
+		c.besideModest(flood{Callers: callers}, time.Second)
+	}},
 	// The modest client's own writes wait for the new primary.
 	{"failover", 3, func(c *cell) {
-		defer time.AfterFunc(floodFor/2, func() { assert.NoError(c.t, c.Kill("n2")) }).Stop()
-		c.besideModest(c.flood, 4*time.Second)
+		defer time.AfterFunc(gaugeFor+floodFor/2, func() { assert.NoError(c.t, c.Kill("n2")) }).Stop()
+		c.besideModest(flood{Callers: 6000, Times: 3}, 4*time.Second)
 	}},
 }
 
-// usualCells run in make test-all. The cells with a flood are not among them: if the flood shares two cores with the gateway, their
-// result depends on the machine's speed. bench/results/overload.md says how they fail.
-const usualCells = `^(burst,100,256,tls|loop,100,256,plain|bursts,100,4096,plain)$`
+// usualCells run in make test-all.
+const usualCells = `^(burst,100,256,tls|loop,100,256,plain|failover,100,256,plain)$`
 
 // TestLoadPatterns runs the cells whose names match KRING_E2E_CELLS. With KRING_E2E_CELLS=. it runs all.
 func TestLoadPatterns(t *testing.T) {
@@ -182,42 +187,10 @@ func (c *cell) patient(callers, rounds int, length time.Duration) {
 	a.requireSuccess("patient callers")
 }
 
-const floodFor = 5 * time.Second
-
-// flood offers three times what 32 callers reach. Each caller gives up after 1 s.
-func (c *cell) flood(a *application) {
-	const most, step = 6000, 10 * time.Millisecond
-	gauge := c.application("flood", time.Minute)
-	loop(32, time.Second, gauge.put)
-	rate, places := 3*float64(len(gauge.latencies)), make(chan struct{}, most)
-	var all sync.WaitGroup
-	ticker, began := time.NewTicker(step), time.Now()
-	defer ticker.Stop()
-	for sent := 0; time.Since(began) < floodFor; <-ticker.C {
-		for due := int(rate * time.Since(began).Seconds()); sent < due; sent++ {
-			select {
-			case places <- struct{}{}:
-				all.Go(func() { a.put(); <-places })
-			default:
-			}
-		}
-	}
-	all.Wait()
-}
-
-// retryAtOnce has many callers that give up after 1 s, and ignore Retry-After.
-func (c *cell) retryAtOnce(a *application) {
-	callers := 4000
-	if len(c.value) > 100 {
-		callers = 400
-	}
-	loop(callers, floodFor, a.put)
-}
-
 // besideModest runs a flood, a modest client and probes. After that, the flood's own client must be served again.
-func (c *cell) besideModest(flood func(*application), slowest time.Duration) {
+func (c *cell) besideModest(f flood, slowest time.Duration) {
 	const pause, recovery = 50 * time.Millisecond, 3 * time.Second
-	flooder, modest, probes := c.application("flood", time.Second), c.application("modest", time.Minute), c.application("flood", time.Minute)
+	modest, probes := c.application("modest", time.Minute), c.application("flood", time.Minute)
 	probes.client.Transport.(*http.Transport).DisableKeepAlives = true
 	ended := make(chan struct{})
 	var beside sync.WaitGroup
@@ -235,12 +208,12 @@ func (c *cell) besideModest(flood func(*application), slowest time.Duration) {
 			}
 		})
 	}
-	flood(flooder)
+	statuses := f.run(c)
 	recovered := time.After(recovery)
 	close(ended)
 	beside.Wait()
-	c.t.Logf("the flood: %v", flooder.statuses)
-	assert.Positive(c.t, flooder.statuses[http.StatusOK])
+	c.t.Logf("the flood: %v", statuses)
+	assert.Positive(c.t, statuses[http.StatusOK])
 	modest.requireSuccess("the modest client")
 	assert.Less(c.t, modest.p99(), slowest)
 	probes.requireSuccess("the probes")

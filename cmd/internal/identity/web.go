@@ -200,9 +200,10 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 // NewListener returns a listener for TLS with these certificates. It offers protocols with ALPN, such as "http/1.1". Clients
 // cannot resume sessions: that would skip the check of the certificate, also after it was replaced.
 func NewListener(l net.Listener, w *WebCertificates, protocols ...string) net.Listener {
-	return webListener{hidden{tls.NewListener(l, &tls.Config{
+	turns := make(handshakes, runnableHandshakes)
+	return webListener{hidden{tls.NewListener(inTurns{l, turns}, &tls.Config{
 		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: protocols,
-		GetConfigForClient: make(handshakes, runnableHandshakes).begin,
+		GetConfigForClient: turns.begin,
 	})}, w}
 }
 
@@ -222,6 +223,20 @@ func (turns handshakes) begin(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return nil, net.ErrClosed
 	}
 	return nil, nil //nolint:nilnil // crypto/tls then keeps its configuration
+}
+
+// inTurns accepts no connection while handshakes wait for their turn. So their queue stands in the kernel, where it takes none of
+// the gateway's memory. In the gateway, a connection that waits for its handshake would look like one whose client is silent.
+type inTurns struct {
+	net.Listener
+	turns handshakes
+}
+
+// Accept implements net.Listener.
+func (l inTurns) Accept() (net.Conn, error) {
+	l.turns <- struct{}{}
+	<-l.turns
+	return l.Listener.Accept()
 }
 
 // Listener returns a listener for HTTPS with the member's own certificate.

@@ -86,7 +86,7 @@ func TestLobby(t *testing.T) {
 		require.Nil(t, slots.Try("other"))
 		for _, client := range []string{"flood", "flood", "flood", "modest"} {
 			go func() {
-				slot, err := slots.Await(t.Context(), "proxy", func(context.Context) (string, error) { return client, nil })
+				slot, err := slots.Await(t.Context(), "proxy", func(context.Context) (string, error) { return client, nil }, nil)
 				results <- fmt.Sprint(client, " ", err == nil)
 				if err == nil {
 					slot.Release()

@@ -61,8 +61,9 @@ func (s *Slots) Try(client string) *Slot {
 }
 
 // Await waits in the lobby for a slot. identify returns the connection's client, and must return soon after its context has
-// ended. If the lobby is full, a guest of the largest group must leave, with ErrOverload.
-func (s *Slots) Await(ctx context.Context, host string, identify func(context.Context) (client string, err error)) (*Slot, error) {
+// ended. gone is the admission.Request.Gone of the wait after that. If the lobby is full, a guest of the largest group must
+// leave, with ErrOverload.
+func (s *Slots) Await(ctx context.Context, host string, identify func(context.Context) (client string, err error), gone func() bool) (*Slot, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	leave := s.join(group{host, true}, cancel)
@@ -71,7 +72,7 @@ func (s *Slots) Await(ctx context.Context, host string, identify func(context.Co
 	slot := &Slot{slots: s, caller: admission.Caller{Client: client}}
 	if err == nil && ctx.Err() == nil {
 		defer s.join(group{client, false}, cancel)()
-		slot.ticket, err = s.budget.Enter(ctx, admission.Request{Caller: slot.caller, Cost: 1})
+		slot.ticket, err = s.budget.Enter(ctx, admission.Request{Caller: slot.caller, Cost: 1, Gone: gone})
 	}
 	if ctx.Err() != nil {
 		slot.Release()

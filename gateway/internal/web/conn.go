@@ -39,7 +39,7 @@ type conn struct {
 	renewable core.Renewable // the connection below, if it can become outdated
 
 	server  *Server
-	place   *place
+	place   *place      // nil in the lobby
 	ahead   []byte      // what was read in the lobby, and not yet by net/http
 	between atomic.Bool // nothing has been read since the last answer
 	address string      // of the client; empty until it is needed
@@ -104,7 +104,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if status == http.StatusBadRequest && c.slow.Load() {
 		status = http.StatusRequestTimeout
 	}
-	if _, err := c.Conn.Write(ownRefusal(status, text, c.server.config.MaxHeaderBytes)); err != nil {
+	if _, err := c.writeAnswer(ownRefusal(status, text, c.server.config.MaxHeaderBytes)); err != nil {
 		return 0, err
 	}
 	return len(p), nil

@@ -67,11 +67,23 @@ func (c *conn) goneBehindBody(began time.Time) func() bool {
 	}
 }
 
+// goneInLobby returns an admission.Request.Gone for a connection whose first request waits for a slot.
+func (c *conn) goneInLobby() func() bool {
+	tcp, probed := socketOf(c), false
+	return func() bool {
+		if !probed && socket.Finished(tcp) {
+			probed = true
+			c.probe() // it cannot block, because nothing else was written
+		}
+		return probed && socket.Broken(tcp)
+	}
+}
+
 // probe makes sure that data reaches the client. It reports whether the client may still be there.
 func (c *conn) probe() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.begun || c.endless || !c.answering.Load() || c.probed == len(answerStart) {
+	if c.begun || c.endless || c.place != nil && !c.answering.Load() || c.probed == len(answerStart) {
 		return !c.endless
 	}
 	n, err := io.WriteString(c.Conn, answerStart[c.probed:c.probed+1])

@@ -95,21 +95,29 @@ func (l *listener) acceptAll() {
 		}
 		host := core.ClientName("", c.RemoteAddr().String())
 		if slot := l.server.core.Connections.Try(host); slot != nil {
-			l.pass(c, slot, nil)
+			l.pass(l.wrap(c), slot)
 		} else {
-			l.running.Go(func() { l.await(c, host) })
+			l.running.Go(func() { l.await(l.wrap(c), host) })
 		}
 	}
 }
 
-// pass gives a connection to net/http. It does not wrap a *tls.Conn, because net/http recognizes it by its type.
-func (l *listener) pass(inner net.Conn, slot *core.Slot, ahead []byte) {
-	c, p := inner, &place{slot: slot, opened: time.Now()}
-	if _, ok := inner.(*tls.Conn); !ok {
-		own := &conn{Conn: inner, server: l.server, place: p, ahead: ahead}
-		own.between.Store(true)
-		own.renewable, _ = inner.(core.Renewable)
-		c = own
+// wrap returns a *conn. It does not wrap a *tls.Conn, because net/http recognizes it by its type.
+func (l *listener) wrap(inner net.Conn) net.Conn {
+	if _, ok := inner.(*tls.Conn); ok {
+		return inner
+	}
+	own := &conn{Conn: inner, server: l.server}
+	own.between.Store(true)
+	own.renewable, _ = inner.(core.Renewable)
+	return own
+}
+
+// pass gives a connection to net/http.
+func (l *listener) pass(c net.Conn, slot *core.Slot) {
+	p := &place{slot: slot, opened: time.Now()}
+	if own, ok := c.(*conn); ok {
+		own.place = p
 	}
 	l.mu.Lock()
 	l.open[c] = p
@@ -124,20 +132,24 @@ func (l *listener) pass(inner net.Conn, slot *core.Slot, ahead []byte) {
 
 // await lets a connection wait in the lobby.
 func (l *listener) await(c net.Conn, host string) {
-	var ahead []byte
+	own, _ := c.(*conn)
+	var gone func() bool
+	if own != nil {
+		gone = own.goneInLobby()
+	}
 	slot, err := l.server.core.Connections.Await(l.ctx, host, func(ctx context.Context) (client string, err error) {
-		if _, ok := c.(*tls.Conn); ok {
+		if own == nil {
 			return host, nil // net/http must get it unread
 		}
-		client, ahead, err = l.server.identify(ctx, c, host)
+		client, own.ahead, err = l.server.identify(ctx, own.Conn, host)
 		return client, err
-	})
+	}, gone)
 	if err == nil {
-		l.pass(c, slot, ahead)
+		l.pass(c, slot)
 		return
 	}
 	defer c.Close()
-	if len(ahead) == 0 || c.SetDeadline(time.Now().Add(abortTime)) != nil {
+	if own == nil || len(own.ahead) == 0 || c.SetDeadline(time.Now().Add(abortTime)) != nil {
 		return
 	}
 	e := kverr.As(err)
@@ -145,8 +157,8 @@ func (l *listener) await(c net.Conn, host string) {
 		Title: renderings[e.Code].title, Status: http.StatusServiceUnavailable, Detail: e.Message, Code: kverr.Name(e.Code),
 		Retryable: true, Outcome: kverr.OutcomeNone,
 	}
-	if _, err := c.Write(closingAnswer(&problem)); err == nil {
-		linger(c)
+	if _, err := own.writeAnswer(closingAnswer(&problem)); err == nil {
+		linger(own.Conn)
 	}
 }
 

@@ -90,6 +90,10 @@ func TestConnectionsAreShared(t *testing.T) {
 	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"k", []byte("v"), "X-Forwarded-For: 10.0.0.2").StatusCode)
 	require.Less(t, len(began), slots)
 
+	for _, c := range flood[callers-2:] { // they are refused, and go on sending
+		_, err := io.WriteString(c, "\r\n")
+		require.NoError(t, err)
+	}
 	release() // the served connections stay open, so the gateway must end them
 	refused := 0
 	for _, c := range flood {
@@ -101,6 +105,30 @@ func TestConnectionsAreShared(t *testing.T) {
 	}
 	require.EqualValues(t, stats().Refused, refused)
 	require.InDelta(t, callers-slots*7/8-lobby, refused, 4)
+}
+
+// TestTheLobbyKeepsOnlyClientsThatWait: otherwise, each slot would go to a caller that has given up, and no flood would show.
+func TestTheLobbyKeepsOnlyClientsThatWait(t *testing.T) {
+	h := start(t, func(c *settings) { c.MaxConnections = 1 })
+	began, release := h.hold()
+	h.send("DELETE /v1/kv/held", "Connection: close")
+	<-began
+	waiting := func(n int) {
+		await.Until(t, fmt.Sprint(n, " connections to wait"), func() bool { return h.server.core.Connections.Stats().Waiting == n })
+	}
+	leaves := h.send("DELETE /v1/kv/held")
+	waiting(1)
+	stays := h.send("DELETE /v1/kv/k")
+	waiting(2)
+	require.NoError(t, leaves.Close())
+	require.NoError(t, stays.CloseWrite())
+	in := newReader(stays)
+	_, err := in.Peek(1) // the gateway has seen the end
+	require.NoError(t, err)
+	waiting(1)
+	release()
+	require.Equal(t, 204, h.readAnswer(in, http.MethodDelete).StatusCode)
+	require.Empty(t, began)
 }
 
 func TestBodiesAreShared(t *testing.T) {
