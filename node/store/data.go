@@ -11,10 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
-	"github.com/kringdb/kring/ring"
 )
 
 // filterBitsPerKey gives a false positive rate of about 1%.
@@ -130,23 +128,6 @@ type fatalError struct {
 
 func (e fatalError) Error() string { return "pebble: " + e.what }
 func (e fatalError) Unwrap() error { return e.cause }
-
-// addIndexes adds to b what e writes besides its values: the answer to an idempotent request, and the lock or decision of a
-// transaction. now is Applied.Millis.
-func addIndexes(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.Entry, now uint64, scratch *[]byte) error {
-	if e.Idempotency != nil {
-		if err := addAnswer(b, p, generation, e, now, scratch); err != nil {
-			return err
-		}
-	}
-	if e.Run == nil {
-		return nil
-	}
-	return addPending(b, p, generation, e, scratch)
-}
-
-// hasIndexes reports whether addIndexes adds anything for e.
-func hasIndexes(e *entry.Entry) bool { return e.Idempotency != nil || e.Run != nil }
 
 // countData counts the applied records of a partition and computes their digest. It checks each record.
 func (d *disk) countData(iter *pebble.Iterator, c *Copy) error {

@@ -99,8 +99,10 @@ func (d *disk) reapplyOne(p *partition, id ring.PartitionID, encoded [][]byte) e
 		if err := entry.Decode(bytes, &e); err != nil {
 			return firstError(fmt.Errorf("%w: entry of partition %d before a jump: %w; %s", ErrCorrupt, id, err, diskio.Advice), b.Close())
 		}
-		if err := addIndexes(b, id, p.generation, &e, 0, scratch); err != nil {
-			return firstError(diskio.DataError(err), b.Close())
+		if e.Idempotency != nil {
+			if err := addAnswer(b, id, p.generation, &e, 0, scratch); err != nil {
+				return firstError(diskio.DataError(err), b.Close())
+			}
 		}
 		d.staged.put(id, p.generation, &e, origin{})
 		p.hybrid = max(p.hybrid, e.HybridTime)

@@ -180,9 +180,19 @@ func applyToPatch(p *tablerepair.Patch, db *pebble.DB, e *entry.Entry) (err erro
 	for i := range e.Parts {
 		change(&e.Parts[i])
 	}
+	for slot, record := range slotChanges(id, generation, e) {
+		if key := appendPendingKey(nil, id, generation, slot); record != nil && p.Span.Has(key) {
+			p.Records[string(key)] = record
+		} else {
+			delete(p.Records, string(key))
+		}
+	}
+	if e.Idempotency == nil {
+		return nil
+	}
 	b := db.NewBatch()
 	defer func() { err = firstError(err, b.Close()) }()
-	if err := addIndexes(b, id, generation, e, 0, new([]byte)); err != nil {
+	if err := addAnswer(b, id, generation, e, 0, new([]byte)); err != nil {
 		return err
 	}
 	for reader := b.Reader(); ; {

@@ -1,9 +1,11 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
+	"iter"
+	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -24,8 +26,8 @@ const (
 // PendingKeeper is a Store that keeps the locks and decisions of transactions over several partitions. New and NewMemory
 // return PendingKeepers.
 type PendingKeeper interface {
-	// Pending returns the applied entries that fill a partition's slots, in the order of the slots. After a crash, the
-	// result is exact only once the log has been applied again.
+	// Pending returns the applied entries that fill a partition's slots, in the order of the slots. Nothing may be applied
+	// to the partition meanwhile. After a crash, the result is exact only once the log has been applied again.
 	Pending(p ring.PartitionID) ([]*entry.Entry, error)
 }
 
@@ -35,24 +37,38 @@ func appendPendingKey(dst []byte, p ring.PartitionID, generation, slot uint32) [
 	return binary.BigEndian.AppendUint32(appendPrefix(dst, spacePending, p, generation), slot)
 }
 
-// addPending adds to b what e does to the slots of its partition.
-func addPending(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.Entry, scratch *[]byte) error {
-	for _, slot := range e.Emptied() {
-		*scratch = appendPendingKey((*scratch)[:0], p, generation, slot)
-		if err := b.Delete(*scratch, nil); err != nil {
-			return err
+// slotChanges yields the slots that e changes, with their new records; nil: the slot is empty.
+func slotChanges(p ring.PartitionID, generation uint32, e *entry.Entry) iter.Seq2[uint32, []byte] {
+	return func(yield func(uint32, []byte) bool) {
+		for _, slot := range e.Emptied() {
+			if !yield(slot, nil) {
+				return
+			}
+		}
+		if kept := e.Pending(); kept != nil {
+			var key [dataKeyPrefixBytes + slotBytes]byte
+			record := make([]byte, 1+kept.EncodedBytes()+crcBytes)
+			entry.Encode(append(record[:0], formatPending), kept)
+			resum(appendPendingKey(key[:0], p, generation, kept.Run.Slot), record)
+			yield(kept.Run.Slot, record)
 		}
 	}
-	kept := e.Pending()
-	if kept == nil {
-		return nil
+}
+
+// addSlots adds the staged slots of a partition to b.
+func addSlots(b *pebble.Batch, id ring.PartitionID, p *stagedPartition) (err error) {
+	var key []byte
+	for slot, record := range p.slots {
+		if key = appendPendingKey(key[:0], id, p.generation, slot); record == nil {
+			err = b.Delete(key, nil)
+		} else {
+			err = b.Set(key, record, nil)
+		}
+		if err != nil {
+			return diskio.DataError(err)
+		}
 	}
-	*scratch = appendPendingKey((*scratch)[:0], p, generation, kept.Run.Slot)
-	op := b.SetDeferred(len(*scratch), 1+kept.EncodedBytes()+crcBytes)
-	copy(op.Key, *scratch)
-	entry.Encode(append(op.Value[:0], formatPending), kept)
-	resum(op.Key, op.Value)
-	return op.Finish()
+	return nil
 }
 
 // decodePending decodes b, which was found under key. The entry aliases b. The error wraps ErrCorrupt.
@@ -85,22 +101,36 @@ func (d *disk) Pending(p ring.PartitionID) ([]*entry.Entry, error) {
 	return entries, nil
 }
 
+// readPending lays the staged slots over those in Pebble. It does not flush them, because a flush can wait for Pebble's memtables.
 func (d *disk) readPending(p ring.PartitionID) (entries []*entry.Entry, err error) {
-	prefix := appendPrefix(nil, spacePending, p, d.generation(p))
-	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	generation := d.generation(p)
+	records := d.staged.slots(p, generation) // first, because a record reaches Pebble before it leaves the stage
+	prefix := appendPrefix(nil, spacePending, p, generation)
+	stored, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return nil, diskio.DataError(err)
 	}
-	for valid := iter.First(); valid; valid = iter.Next() {
-		value, err := iter.ValueAndErr()
+	for valid := stored.First(); valid; valid = stored.Next() {
+		record, err := stored.ValueAndErr()
 		if err != nil {
-			return nil, firstError(diskio.DataError(err), iter.Close())
+			return nil, firstError(diskio.DataError(err), stored.Close())
 		}
-		e, err := decodePending(iter.Key(), bytes.Clone(value))
+		if _, staged := records[string(stored.Key())]; !staged {
+			records[string(stored.Key())] = append([]byte{}, record...)
+		}
+	}
+	if err := firstError(diskio.DataError(stored.Error()), diskio.DataError(stored.Close())); err != nil {
+		return nil, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(records)) {
+		if records[key] == nil {
+			continue
+		}
+		e, err := decodePending([]byte(key), records[key])
 		if err != nil {
-			return nil, firstError(fmt.Errorf("%w; %s", err, diskio.Advice), iter.Close())
+			return nil, fmt.Errorf("%w; %s", err, diskio.Advice)
 		}
 		entries = append(entries, e)
 	}
-	return entries, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
+	return entries, nil
 }

@@ -120,7 +120,7 @@ func (d *disk) Apply(batch []Applied) error {
 	if err := d.limitStaged(); err != nil {
 		return err
 	}
-	indexes, err := d.indexes(batch)
+	answers, err := d.answers(batch)
 	if err != nil {
 		return err
 	}
@@ -128,8 +128,8 @@ func (d *disk) Apply(batch []Applied) error {
 	defer d.applying.RUnlock()
 	origins := d.locate(batch)
 	d.stage(batch, origins)
-	if indexes != nil {
-		if err := firstError(diskio.DataError(indexes.Commit(pebble.NoSync)), diskio.DataError(indexes.Close())); err != nil {
+	if answers != nil {
+		if err := firstError(diskio.DataError(answers.Commit(pebble.NoSync)), diskio.DataError(answers.Close())); err != nil {
 			return err
 		}
 	}
@@ -137,9 +137,9 @@ func (d *disk) Apply(batch []Applied) error {
 	return nil
 }
 
-// indexes returns a batch with what the entries write besides their values; nil: nothing, as for most entries.
-func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
-	if !slices.ContainsFunc(batch, func(a Applied) bool { return hasIndexes(a.Entry) }) {
+// answers returns a batch with the answers to idempotent requests; nil: the entries have none, as is usual.
+func (d *disk) answers(batch []Applied) (*pebble.Batch, error) {
+	if !slices.ContainsFunc(batch, func(a Applied) bool { return a.Entry.Idempotency != nil }) {
 		return nil, nil
 	}
 	b := d.db.NewBatch()
@@ -150,10 +150,11 @@ func (d *disk) indexes(batch []Applied) (*pebble.Batch, error) {
 	}
 	for i := range batch {
 		a := &batch[i]
-		if a.Entry.Idempotency != nil {
-			d.answerFloors.lower(a.Partition, answeredAt(a.Entry, a.Millis))
+		if a.Entry.Idempotency == nil {
+			continue
 		}
-		if err := addIndexes(b, a.Partition, d.generation(a.Partition), a.Entry, a.Millis, scratch); err != nil {
+		d.answerFloors.lower(a.Partition, answeredAt(a.Entry, a.Millis))
+		if err := addAnswer(b, a.Partition, d.generation(a.Partition), a.Entry, a.Millis, scratch); err != nil {
 			return nil, firstError(diskio.DataError(err), b.Close())
 		}
 	}

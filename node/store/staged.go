@@ -28,8 +28,9 @@ import (
 //   - A flush of the store (flush.go) first notes how far each partition is applied. Then it flushes all staged data,
 //     and only then does it write the M records. The deletion of old generations comes last.
 //   - A value's record in the index of expiries goes to Pebble together with the value (expiry.go).
-//   - Answers, locks and decisions are not staged. The same apply writes them to Pebble, after it has staged the data that
-//     they refer to.
+//   - Locks and decisions are staged with the values (pending.go). Most end before a flush, and then cost Pebble nothing but
+//     one deletion for their slot.
+//   - Answers are not staged. The same apply writes them to Pebble, after it has staged the data that they refer to.
 type staged struct {
 	flushing   sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
 	mu         sync.RWMutex
@@ -41,6 +42,7 @@ type staged struct {
 
 type stagedPartition struct {
 	values      map[string][]byte // by key; nil: deleted
+	slots       map[uint32][]byte // P records; nil: emptied
 	generation  uint32            // that the values belong to
 	expected    uint32            // number of values at the last flush
 	readHere    bool              // Applied.ReadHere was set for at least one value
@@ -56,6 +58,9 @@ const stagedChunkBytes = 64 << 10
 // put adds an applied entry.
 func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
 	o.offset += int64(e.ValueOffset())
+	if e.Run != nil {
+		s.putSlots(id, generation, e)
+	}
 	if e.Op.ChangesKey() {
 		s.putChange(id, generation, e, o)
 	}
@@ -67,8 +72,19 @@ func (s *staged) put(id ring.PartitionID, generation uint32, e *entry.Entry, o o
 	}
 }
 
-// putChange adds the change of one key. The offset of o is that of the value.
-func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
+func (s *staged) putSlots(id ring.PartitionID, generation uint32, e *entry.Entry) {
+	p := s.partition(id, generation)
+	if p.slots == nil {
+		p.slots = make(map[uint32][]byte)
+	}
+	for slot, record := range slotChanges(id, generation, e) {
+		s.bytes += int64(len(record) + entryOverhead)
+		p.slots[slot] = record
+	}
+}
+
+// partition returns the place for new data of a partition.
+func (s *staged) partition(id ring.PartitionID, generation uint32) *stagedPartition {
 	for int(id) >= len(s.partitions) {
 		s.partitions = append(s.partitions, stagedPartition{})
 	}
@@ -80,6 +96,12 @@ func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entr
 	if p.values == nil {
 		p.values, p.generation = make(map[string][]byte, p.expected), generation
 	}
+	return p
+}
+
+// putChange adds the change of one key. The offset of o is that of the value.
+func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entry, o origin) {
+	p := s.partition(id, generation)
 	if e.Op != entry.OpPut {
 		b := append(s.alloc(len(e.Key)), e.Key...)
 		p.values[unsafe.String(unsafe.SliceData(b), len(b))] = nil
@@ -130,6 +152,25 @@ func (s *staged) get(id ring.PartitionID, generation uint32, key []byte) (value 
 		}
 	}
 	return nil, false
+}
+
+// slots returns copies of the staged P records of a partition, by their keys in Pebble; nil: the slot was emptied.
+func (s *staged) slots(id ring.PartitionID, generation uint32) map[string][]byte {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	records := make(map[string][]byte)
+	if int(id) >= len(s.partitions) {
+		return records
+	}
+	for p := &s.partitions[id]; p != nil; p = p.older {
+		for slot, record := range p.slots {
+			key := string(appendPendingKey(nil, id, generation, slot))
+			if _, newer := records[key]; !newer && p.generation == generation {
+				records[key] = slices.Clone(record)
+			}
+		}
+	}
+	return records
 }
 
 // expiresFrom returns the earliest expiry of a partition's staged values, or an earlier time; 0: none expires. flushing must be held.
@@ -284,7 +325,7 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 			return firstError(diskio.DataError(err), b.Close())
 		}
 	}
-	if err := firstError(d.notePointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
+	if err := firstError(addSlots(b, id, p), d.notePointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
 		return firstError(err, b.Close())
 	}
 	return d.commitStaged(b)
