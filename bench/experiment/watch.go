@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"runtime/debug"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -18,6 +20,10 @@ const (
 	watchPrefix    = "watched/"
 	watchesReady   = 2 * time.Minute  // until all watchers have begun
 	deliveryWithin = 10 * time.Second // after its acknowledgement, or the write has failed
+
+	// delayGarbage is GOGC while a step measures the delay. All watchers share this process, so each of its collections would delay
+	// them all. With the default, those collections were the p99: 30 ms, and 17 ms without them.
+	delayGarbage = 1000
 )
 
 // WatchClient is a client with connections of its own.
@@ -69,6 +75,10 @@ func (r *Running) measureWatching(ctx context.Context, d *Data, s Step) (result 
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
+	}
+	if s.Rate > 0 {
+		defer debug.SetGCPercent(debug.SetGCPercent(delayGarbage))
+		runtime.GC()
 	}
 	result, err = d.run(ctx, s.Workload, r.Processes, bench.Config{Target: target, Pace: bench.Pace{Rate: s.Rate, Workers: s.Workers}})
 	if err != nil {
