@@ -20,13 +20,14 @@ import (
 const (
 	// maxUsageCalls run at a time. Each holds up to 20 MB, and all share the time of one.
 	maxUsageCalls = 4
-	// After each turn of work, the calls pause usagePause times as long. So they take a quarter of one core at most.
-	usagePause = 3
-	// A turn that needs a longer pause has mostly waited for the CPU or the disk. Tripling that time left a busy node too
-	// little for a sample.
+	// After each turn of work, the calls pause usagePause times as long. So they take a seventh of one core at most. With a quarter,
+	// three nodes on two cores more than doubled the clients' p99. With a tenth, an estimate was wrong by 17%.
+	usagePause = 6
+	// A turn that needs a longer pause has mostly waited for the CPU or the disk. Multiplying that time left a busy node
+	// too little for a sample.
 	longestUsagePause = 10 * time.Millisecond
 	// usageTurn is the work between two pauses. A shorter pause would last longer than it should, because timers are coarse.
-	usageTurn = 500 * time.Microsecond
+	usageTurn = 200 * time.Microsecond
 )
 
 // usageServer tells gateways which keys take the space.

@@ -139,14 +139,17 @@ func TestUsageFigures(t *testing.T) {
 		requireUsage(t, d, prefix, truth)
 	}
 
-	var alone, beside []time.Duration
-	for range 8 {
-		alone = append(alone, latenciesDuring(t, c, n, func() { <-time.After(3 * time.Second) })...)
-		beside = append(beside, latenciesDuring(t, c, n, func() { requireUsage(t, d, "", truth) })...)
+	p99 := func(work func()) time.Duration {
+		all := slices.Sorted(slices.Values(latenciesDuring(t, c, n, work)))
+		return all[len(all)*99/100].Round(10 * time.Microsecond)
 	}
-	for name, all := range map[string][]time.Duration{"without kring du": alone, "with kring du": beside} {
-		slices.Sort(all)
-		t.Logf("%s: %d requests, p50 %v, p99 %v, p99.9 %v", name, len(all), all[len(all)/2], all[len(all)*99/100], all[len(all)*999/1000])
+	var alone, beside []time.Duration
+	for range 11 {
+		alone = append(alone, p99(func() { <-time.After(3 * time.Second) }))
+		beside = append(beside, p99(func() { requireUsage(t, d, "", truth) }))
+	}
+	for name, rounds := range map[string][]time.Duration{"without kring du": alone, "with kring du": beside} {
+		t.Logf("p99 %s: %v in the median of %v", name, slices.Sorted(slices.Values(rounds))[len(rounds)/2], rounds)
 	}
 	d.stop(t)
 }

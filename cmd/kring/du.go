@@ -27,7 +27,7 @@ const duHelp = `Show which keys take the space: keys and bytes for each next par
 Sizes are the lengths of keys and values in one copy, before compression. A Redis collection is one key, with all its
 elements. Only keys that your token may read count.
 
-Each node reads for about half of --timeout, with at most a quarter of one core. If that is too short for all keys, it
+Each node reads for most of --timeout, with at most a seventh of one core. If that is too short for all keys, it
 estimates the rest, and ~ marks those figures. If no replica answers for some partitions, the exit code is 1.`
 
 // duTimeout is the default of --timeout.

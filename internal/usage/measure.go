@@ -20,17 +20,20 @@ const (
 	// enough for 15 large parts. The further parts of a partition become one mixed rest.
 	firstPassWork = 1 << 19
 	// The steps of the first pass end at these shares of the time, so that a slow node keeps some for the second pass. The
-	// sizes of the partitions get the most: with 0.25, a node with cold caches missed a hash tag with 8% of all keys.
-	sizesTime, anchorsTime, keysTime = 0.5, 0.6, 0.75
+	// sizes of the partitions get the most: with 0.25, a node with cold caches missed a hash tag with 8% of all keys. A
+	// partition that the first pass does not reach is the largest error: with 0.75 for the keys, it was up to 12%.
+	sizesTime, anchorsTime, keysTime = 0.5, 0.6, 0.85
 	// Until oddTime, up to oddSurveys rests that stand out get oddWork more. That passes the ordinary keys of a partition in a
 	// cluster of 30 million keys.
-	oddTime, oddSurveys, oddWork = 0.85, 8, 32 << 10
+	oddTime, oddSurveys, oddWork = 0.92, 8, 32 << 10
 	// leastWork is for each partition of a node that has thousands. It is enough for two large parts.
 	leastWork = 256
 	// seekWork is the work of a seek, or of reading one value.
 	seekWork = 32
-	// turnWork is done between two pauses. It takes about half a millisecond, so requests never wait long for the CPU.
+	// turnWork is what a stratum or a partition reads at a time. Each turn begins with a seek.
 	turnWork = 1024
+	// pauseWork is done between two offers of a pause. It takes about 0.1 ms, so requests never wait long for the CPU.
+	pauseWork = 256
 	// maxDistant bounds the memory for distant collections, in bytes of their names.
 	maxDistant = 64 << 10
 )
@@ -99,7 +102,7 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 
 // continues pauses if that is due, and reports whether time is left.
 func (m *measurement) continues() bool {
-	if m.used < 1 && m.work-m.pausedAt >= turnWork {
+	if m.used < 1 && m.work-m.pausedAt >= pauseWork {
 		m.used, m.pausedAt = m.source.Pause(), m.work
 	}
 	return m.used < 1

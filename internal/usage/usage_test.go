@@ -286,7 +286,7 @@ func TestShortTimeAndErrorsAreReported(t *testing.T) {
 		require.True(t, r.Estimate)
 	}
 
-	m.failure = errors.New("broken disk")
+	m.failure, m.time = errors.New("broken disk"), unlimited
 	_, err := Measure(m, req, 64, rand.New(rand.NewPCG(0, 0)))
 	require.ErrorIs(t, err, m.failure)
 }

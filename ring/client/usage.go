@@ -16,9 +16,9 @@ import (
 
 const (
 	// A node may read for usageReads of the time that is left. If it has not answered after usageWaits, another replica gets
-	// the rest of the time.
-	usageReads = 0.6
-	usageWaits = 0.75
+	// the rest of the time. With 0.6, nodes that pause for clients read too little for an error under 10%.
+	usageReads = 0.7
+	usageWaits = 0.8
 	// The parts in the answers of all nodes take about usageBytes, within the bounds for one node.
 	usageBytes                      = 4 << 20
 	leastUsageBytes, mostUsageBytes = 16 << 10, 1 << 20
