@@ -3,8 +3,10 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"regexp"
@@ -108,9 +110,22 @@ type application struct {
 
 func (c *cell) application(token string, patience time.Duration) *application {
 	a := &application{cell: c, token: token, patience: patience, statuses: map[int]int{}}
-	a.client.Transport = &http.Transport{MaxIdleConnsPerHost: 4000, TLSClientConfig: anyCertificate()}
+	a.client.Transport = &http.Transport{MaxIdleConnsPerHost: 4000, TLSClientConfig: anyCertificate(), DialContext: dialWithSmallBuffer}
 	c.t.Cleanup(a.client.CloseIdleConnections)
 	return a
+}
+
+// dialWithSmallBuffer keeps the values of waiting callers out of the kernel. Thousands of them would exceed its memory for TCP,
+// and that stalls all connections of the machine, also those between the members.
+func dialWithSmallBuffer(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.(*net.TCPConn).SetWriteBuffer(64 << 10); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
 }
 
 func (a *application) put() {

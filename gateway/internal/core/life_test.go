@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"testing"
@@ -79,6 +80,26 @@ func TestAFailedListenerStopsAllDoors(t *testing.T) {
 	})
 }
 
+func TestLobbyEvictsTheQuietestOfItsSilentGuests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slots, evicted := NewSlots(1, 3), make(chan time.Duration, 4)
+		for _, quiet := range []time.Duration{time.Millisecond, time.Minute, time.Second, 0} {
+			go func() {
+				_, err := slots.Await(t.Context(), Guest{
+					Host: "proxy", Quiet: func() time.Duration { return quiet },
+					Identify: func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() },
+				})
+				if errors.Is(err, ErrOverload) {
+					evicted <- quiet
+				}
+			}()
+			synctest.Wait()
+		}
+		require.Equal(t, time.Minute, <-evicted)
+		require.Empty(t, evicted)
+	})
+}
+
 func TestLobby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slots, results := NewSlots(1, 3), make(chan string, 4)
@@ -86,7 +107,7 @@ func TestLobby(t *testing.T) {
 		require.Nil(t, slots.Try("other"))
 		for _, client := range []string{"flood", "flood", "flood", "modest"} {
 			go func() {
-				slot, err := slots.Await(t.Context(), "proxy", func(context.Context) (string, error) { return client, nil }, nil)
+				slot, err := slots.Await(t.Context(), Guest{Host: "proxy", Identify: func(context.Context) (string, error) { return client, nil }})
 				results <- fmt.Sprint(client, " ", err == nil)
 				if err == nil {
 					slot.Release()

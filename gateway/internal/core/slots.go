@@ -25,8 +25,20 @@ type Slots struct {
 	groups map[group]*list.List // of guest, the oldest first
 }
 
+// Guest is a connection that asks for a slot. Only Host is required.
+type Guest struct {
+	Host string
+	// Identify returns the connection's client. It must return soon after its context has ended.
+	Identify func(context.Context) (client string, err error)
+	// Quiet returns how long no data has passed in either direction.
+	Quiet func() time.Duration
+	// Gone is the admission.Request.Gone of the wait after Identify.
+	Gone func() bool
+}
+
 type guest struct {
 	evict context.CancelCauseFunc
+	quiet func() time.Duration // may be nil
 	since time.Time
 }
 
@@ -60,19 +72,20 @@ func (s *Slots) Try(client string) *Slot {
 	return slot
 }
 
-// Await waits in the lobby for a slot. identify returns the connection's client, and must return soon after its context has
-// ended. gone is the admission.Request.Gone of the wait after that. If the lobby is full, a guest of the largest group must
-// leave, with ErrOverload.
-func (s *Slots) Await(ctx context.Context, host string, identify func(context.Context) (client string, err error), gone func() bool) (*Slot, error) {
+// Await waits in the lobby for a slot. If the lobby is full, a guest of the largest group must leave, with ErrOverload.
+func (s *Slots) Await(ctx context.Context, g Guest) (_ *Slot, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	leave := s.join(group{host, true}, cancel)
-	client, err := identify(ctx)
-	leave()
+	client := g.Host
+	if g.Identify != nil {
+		leave := s.join(group{g.Host, true}, cancel, g.Quiet)
+		client, err = g.Identify(ctx)
+		leave()
+	}
 	slot := &Slot{slots: s, caller: admission.Caller{Client: client}}
 	if err == nil && ctx.Err() == nil {
-		defer s.join(group{client, false}, cancel)()
-		slot.ticket, err = s.budget.Enter(ctx, admission.Request{Caller: slot.caller, Cost: 1, Gone: gone})
+		defer s.join(group{client, false}, cancel, nil)()
+		slot.ticket, err = s.budget.Enter(ctx, admission.Request{Caller: slot.caller, Cost: 1, Gone: g.Gone})
 	}
 	if ctx.Err() != nil {
 		slot.Release()
@@ -85,7 +98,7 @@ func (s *Slots) Await(ctx context.Context, host string, identify func(context.Co
 	return slot, nil
 }
 
-func (s *Slots) join(g group, evict context.CancelCauseFunc) (leave func()) {
+func (s *Slots) join(g group, evict context.CancelCauseFunc, quiet func() time.Duration) (leave func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.guests >= s.most {
@@ -95,7 +108,7 @@ func (s *Slots) join(g group, evict context.CancelCauseFunc) (leave func()) {
 		s.groups[g] = list.New()
 	}
 	s.guests++
-	place := s.groups[g].PushBack(guest{evict, time.Now()})
+	place := s.groups[g].PushBack(guest{evict, quiet, time.Now()})
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -119,11 +132,26 @@ func (s *Slots) evict() {
 	}
 	place := s.groups[largest].Back()
 	if largest.silent {
-		place = s.groups[largest].Front()
+		place = quietest(s.groups[largest])
 	}
 	place.Value.(guest).evict(ErrOverload)
 	s.remove(largest, place)
 	s.evicted.Add(1)
+}
+
+// quietest returns the guest that has been quiet for the longest time, among the oldest few. Its age alone is not enough: a
+// TLS handshake may have waited for the gateway, and be about to end.
+func quietest(guests *list.List) *list.Element {
+	const few = 4 // each costs a system call
+	best, longest := guests.Front(), time.Duration(-1)
+	for e, i := best, 0; e != nil && i < few; e, i = e.Next(), i+1 {
+		if quiet := e.Value.(guest).quiet; quiet != nil {
+			if d := quiet(); d > longest {
+				best, longest = e, d
+			}
+		}
+	}
+	return best
 }
 
 func (s *Slots) remove(g group, place *list.Element) {

@@ -36,7 +36,7 @@ func (c *conn) takeSlot() (slot *core.Slot, ok bool) {
 		ctx, cancel := context.WithTimeout(c.ctx, c.config.commandTimeout)
 		defer cancel()
 		var err error
-		if slot, err = c.Connections.Await(ctx, host, func(context.Context) (string, error) { return host, nil }, nil); err != nil {
+		if slot, err = c.Connections.Await(ctx, core.Guest{Host: host}); err != nil {
 			return nil, false
 		}
 	}

@@ -28,7 +28,7 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 	srv := c.server
 	var renewed time.Time
 	for {
-		n, err := c.Conn.Read(p)
+		n, err := c.readBeginning(p)
 		if err == nil {
 			srv.core.Admission.NoteRead(c.Conn)
 		}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
@@ -43,6 +44,7 @@ type conn struct {
 	ahead   []byte      // what was read in the lobby, and not yet by net/http
 	between atomic.Bool // nothing has been read since the last answer
 	address string      // of the client; empty until it is needed
+	used    bool        // readBeginning has read from it
 	ending
 }
 
@@ -81,6 +83,23 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.slow.Store(true)
 	}
 	return n, err
+}
+
+// readBeginning reads the first bytes of a request. Pools open spare connections, so one without a request is idle, also before
+// its first request. net/http would end it after the time for a header, just when the next burst may want to use it.
+func (c *conn) readBeginning(p []byte) (int, error) {
+	if c.used || c.place.state.Load() != int32(http.StateNew) {
+		return c.Conn.Read(p)
+	}
+	c.used = true
+	if err := c.SetReadDeadline(time.Now().Add(c.server.config.IdleTimeout)); err != nil {
+		return 0, err
+	}
+	n, err := c.Conn.Read(p)
+	if err != nil {
+		return n, err
+	}
+	return n, c.SetReadDeadline(time.Now().Add(c.server.config.HeaderTimeout))
 }
 
 const (

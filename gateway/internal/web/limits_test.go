@@ -147,7 +147,8 @@ func TestMaxConnections(t *testing.T) {
 
 func TestSlowHeader(t *testing.T) {
 	h := start(t, func(c *settings) { c.HeaderTimeout = 50 * time.Millisecond })
-	c := h.dial()
+	spare, c := h.dial(), h.dial()
+	defer spare.Close()
 	defer c.Close()
 	_, err := io.WriteString(c, "GET /livez HTTP/1.1\r\nHo")
 	require.NoError(t, err)
@@ -155,10 +156,15 @@ func TestSlowHeader(t *testing.T) {
 	require.Equal(t, 408, a.StatusCode)
 	require.Equal(t, "slow_header", a.problem(t).Code)
 
-	// If a client sends nothing at all, the gateway closes the connection without an answer.
-	silent := h.dial()
+	_, err = io.WriteString(spare, "GET /livez HTTP/1.1\r\nHost: "+h.address+"\r\n\r\n")
+	require.NoError(t, err)
+	require.Equal(t, 200, h.readAnswer(newReader(spare), http.MethodGet).StatusCode, "a connection without a request is idle")
+}
+
+func TestSilentConnectionEndsWithoutAnAnswer(t *testing.T) {
+	silent := start(t, func(c *settings) { c.IdleTimeout = 50 * time.Millisecond }).dial()
 	defer silent.Close()
-	_, err = silent.Read(make([]byte, 1))
+	_, err := silent.Read(make([]byte, 1))
 	require.ErrorIs(t, err, io.EOF)
 }
 

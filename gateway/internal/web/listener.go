@@ -133,17 +133,15 @@ func (l *listener) pass(c net.Conn, slot *core.Slot) {
 // await lets a connection wait in the lobby.
 func (l *listener) await(c net.Conn, host string) {
 	own, _ := c.(*conn)
-	var gone func() bool
-	if own != nil {
-		gone = own.goneInLobby()
-	}
-	slot, err := l.server.core.Connections.Await(l.ctx, host, func(ctx context.Context) (client string, err error) {
-		if own == nil {
-			return host, nil // net/http must get it unread
+	guest := core.Guest{Host: host}
+	if own != nil { // net/http must get any other connection unread
+		guest.Identify = func(ctx context.Context) (client string, err error) {
+			client, own.ahead, err = l.server.identify(ctx, own.Conn, host)
+			return client, err
 		}
-		client, own.ahead, err = l.server.identify(ctx, own.Conn, host)
-		return client, err
-	}, gone)
+		guest.Quiet, guest.Gone = func() time.Duration { return socket.Quiet(socketOf(c)) }, own.goneInLobby()
+	}
+	slot, err := l.server.core.Connections.Await(l.ctx, guest)
 	if err == nil {
 		l.pass(c, slot)
 		return
@@ -201,7 +199,9 @@ func (l *listener) endIdle() {
 			continue
 		}
 		l.end(func(c net.Conn, p *place) bool {
-			return p.state.Load() == int32(http.StateIdle) && p.idleLooks.Add(1) > most && p.slot.Wanted() && !socket.Readable(socketOf(c))
+			state := http.ConnState(p.state.Load())
+			idle := state == http.StateIdle || state == http.StateNew && time.Since(p.opened) > l.server.config.HeaderTimeout
+			return idle && p.idleLooks.Add(1) > most && p.slot.Wanted() && !socket.Readable(socketOf(c))
 		})
 	}
 }
