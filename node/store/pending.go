@@ -59,7 +59,8 @@ func slotChanges(p ring.PartitionID, generation uint32, e *entry.Entry) iter.Seq
 func addSlots(b *pebble.Batch, id ring.PartitionID, p *stagedPartition) (err error) {
 	var key []byte
 	for slot, record := range p.slots {
-		if key = appendPendingKey(key[:0], id, p.generation, slot); record == nil {
+		key = appendPendingKey(key[:0], id, p.generation, slot)
+		if record == nil {
 			err = b.Delete(key, nil)
 		} else {
 			err = b.Set(key, record, nil)
