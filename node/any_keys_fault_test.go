@@ -276,7 +276,7 @@ func TestVirtualLastingLock(t *testing.T) {
 		require.ErrorContains(t, err, "waits for partition 0")
 		_, err = c.cl.Put(t.Context(), keyIn(otherPartition, "free"), nil)
 		require.NoError(t, err)
-		concerns := other.node.pulse(new(pulse)).GetConcerns()
+		concerns := c.coordinator.nextBeat(t, other).GetConcerns()
 		require.Len(t, concerns, 1)
 		require.EqualValues(t, concern.Locked, concerns[0].GetKind())
 		require.Equal(t, "has a key locked for more than 5s, by transactions that wait for partition 0", concerns[0].GetReason())
@@ -300,7 +300,7 @@ func TestVirtualLastingLock(t *testing.T) {
 		c.start(home)
 		require.NoError(t, <-done)
 		require.Equal(t, []string{"-1", "1"}, valuesOf(t, c.cl, c.a, c.b))
-		require.Empty(t, other.node.pulse(new(pulse)).GetConcerns())
+		require.Empty(t, c.coordinator.nextBeat(t, other).GetConcerns())
 	})
 }
 

@@ -133,7 +133,7 @@ func TestCheckNamesTheCopyThatDiffers(t *testing.T) {
 		}
 	}
 	require.Equal(t, []string{"n1-n2", "n1-n3", "n3-n1"}, found)
-	concerns := func() []*kringv1.Concern { return c.members[0].node.pulse(&pulse{}).GetConcerns() }
+	concerns := func() []*kringv1.Concern { return c.coordinator.nextBeat(t, c.members[0]).GetConcerns() }
 	require.EqualValues(t, concern.CopiesDiffer, concerns()[0].GetKind())
 
 	_, err := cl.Delete(t.Context(), []byte("77"))
@@ -162,7 +162,7 @@ func TestCheckResumes(t *testing.T) {
 	}}, func(c *Config) { c.CheckEvery = 100 * time.Millisecond })
 	m := c.members[0]
 	await.Until(t, "the only copy is reported as damaged", func() bool {
-		concerns := m.node.pulse(&pulse{}).GetConcerns()
+		concerns := c.coordinator.nextBeat(t, m).GetConcerns()
 		return stuck.Load() && len(concerns) == 1 && concerns[0].GetKind() == string(concern.Damaged)
 	})
 	c.stop(m) // it fails if the damage has stopped the node
@@ -170,7 +170,7 @@ func TestCheckResumes(t *testing.T) {
 	c.start(m)
 	await.Until(t, "checks follow the schedule", func() bool { return m.node.checker.state().GetCompleted() >= 2 })
 	require.EqualValues(t, 2, firstAfterRestart.Load())
-	beat := m.node.pulse(&pulse{})
+	beat := c.coordinator.nextBeat(t, m)
 	require.Empty(t, beat.GetConcerns())
 	require.NotZero(t, beat.GetLoad().GetCheckedUnixMillis())
 }

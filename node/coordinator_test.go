@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -182,6 +183,19 @@ func (m *coordinator) beat(id ring.NodeID) *kringv1.HeartbeatRequest {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.beats[id]
+}
+
+// nextBeat returns a heartbeat that a node has made after the call. Only the node's own goroutine may make them.
+func (m *coordinator) nextBeat(t testing.TB, of *member) (beat *kringv1.HeartbeatRequest) {
+	for range 2 { // the first may be on its way
+		before := m.beat(of.id)
+		await.Until(t, "a heartbeat", func() bool {
+			wake(of.node.beat)
+			beat = m.beat(of.id)
+			return beat != before
+		})
+	}
+	return beat
 }
 
 func (m *coordinator) ChangePartitions(

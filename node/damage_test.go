@@ -77,7 +77,7 @@ func TestAReadRepairsTheLog(t *testing.T) {
 }
 
 func (f *fragile) concerns(m *member, kind concern.Kind) (found []*kringv1.Concern) {
-	for _, c := range m.node.pulse(&pulse{}).GetConcerns() {
+	for _, c := range f.coordinator.nextBeat(f.t, m).GetConcerns() {
 		if c.GetKind() == string(kind) {
 			found = append(found, c)
 		}
