@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -18,13 +19,14 @@ type fabric struct {
 	listeners map[string]*memoryListener // by address
 	names     map[string]string          // address to host
 	cut       map[[2]string]bool         // from, to
-	changed   chan struct{}              // closed and replaced when cut changes
+	resets    map[string]int             // by host
+	changed   chan struct{}              // closed and replaced when cut or resets change
 }
 
 func newFabric() *fabric {
 	return &fabric{
 		listeners: make(map[string]*memoryListener), names: make(map[string]string), cut: make(map[[2]string]bool),
-		changed: make(chan struct{}),
+		resets: make(map[string]int), changed: make(chan struct{}),
 	}
 }
 
@@ -45,11 +47,12 @@ func (f *fabric) dialer(host string) func(context.Context, string) (net.Conn, er
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		f.mu.Lock()
 		l, to := f.listeners[address], f.names[address]
+		resets := f.resets[host] + f.resets[to]
 		f.mu.Unlock()
 		if l == nil {
 			return nil, fmt.Errorf("nothing was ever at %s", address)
 		}
-		c := &fabricConn{fabric: f, out: [2]string{host, to}, in: [2]string{to, host}, closed: make(chan struct{})}
+		c := &fabricConn{fabric: f, out: [2]string{host, to}, in: [2]string{to, host}, resets: resets, closed: make(chan struct{})}
 		if err := c.wait(ctx.Done(), c.out); err != nil {
 			return nil, err
 		}
@@ -64,6 +67,15 @@ func (f *fabric) setCut(from, to string, cut bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cut[[2]string{from, to}] = cut
+	close(f.changed)
+	f.changed = make(chan struct{})
+}
+
+// reset breaks all connections of a host. Data that waits behind a cut link never arrives.
+func (f *fabric) reset(host string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.resets[host]++
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
@@ -90,6 +102,7 @@ type fabricConn struct {
 	net.Conn
 	fabric  *fabric
 	out, in [2]string
+	resets  int // of both hosts, when it was dialled
 	once    sync.Once
 	closed  chan struct{}
 }
@@ -99,7 +112,11 @@ func (c *fabricConn) wait(done <-chan struct{}, direction [2]string) error {
 	for {
 		c.fabric.mu.Lock()
 		cut, changed := c.fabric.cut[direction], c.fabric.changed
+		broken := c.fabric.resets[direction[0]]+c.fabric.resets[direction[1]] != c.resets
 		c.fabric.mu.Unlock()
+		if broken {
+			return syscall.ECONNRESET
+		}
 		if !cut {
 			return nil
 		}

@@ -140,20 +140,18 @@ func TestVirtualTouches(t *testing.T) {
 		cl, key := v.client(), []byte("session")
 		mustPut(t, cl, "session", "value", client.TTL(time.Hour))
 		w := startWatch(t, cl, client.Range{Values: true}, client.WatchOptions{}).expect("synced")
-		primary := func() *member {
-			v.healthy()
-			id := cl.Table().Partitions[0].Primary.Node
-			return v.members[slices.IndexFunc(v.members, func(m *member) bool { return m.id == id })]
-		}
 		for _, ttl := range []time.Duration{9 * time.Hour, 0, 20 * time.Second} {
-			m := primary()
+			v.healthy()
+			caller := v.client() // the client of an earlier round may still reach the primary through a relay
+			found, err := caller.Head(t.Context(), key)
+			require.NoError(t, err)
+			m := v.members[slices.IndexFunc(v.members, func(m *member) bool { return m.id == found.Node })]
 			history := m.store.(store.Historian)
 			before := history.LastApplied(0)
 			v.fabric.setCut(string(m.id), clientHost, true) // the answer is lost, so the client asks the next primary
 			var touched client.Result
-			var err error
 			var call sync.WaitGroup
-			call.Go(func() { touched, err = cl.Touch(t.Context(), key, ttl) })
+			call.Go(func() { touched, err = caller.Touch(t.Context(), key, ttl) })
 			await.Until(t, "the touch is applied", func() bool { return history.LastApplied(0) > before })
 			v.powerCut(m, rng)
 			call.Wait()

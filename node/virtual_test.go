@@ -96,7 +96,31 @@ func (v *virtual) powerCut(m *member, rng *rand.Rand) {
 	left := v.disks[m.id].CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 	v.kill(m)
 	v.disks[m.id] = left
+	v.fabric.reset(string(m.id))
 	v.fabric.isolate(string(m.id), false)
+}
+
+func TestPowerCutLosesHeldData(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		v := newVirtual(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
+		m := v.members[0]
+		l := v.fabric.listen(t, string(m.id))
+		var sender sync.WaitGroup
+		sender.Go(func() {
+			c, err := l.Accept()
+			require.NoError(t, err)
+			_, err = c.Write([]byte("an answer"))
+			require.NoError(t, err)
+		})
+		c, err := v.fabric.dialer(clientHost)(t.Context(), l.Addr().String())
+		require.NoError(t, err)
+		v.fabric.setCut(string(m.id), clientHost, true)
+		sender.Wait()
+		v.powerCut(m, rand.New(rand.NewPCG(1, 1)))
+		n, err := c.Read(make([]byte, 16))
+		require.Error(t, err)
+		require.Zero(t, n)
+	})
 }
 
 // history contains the operations of the clients, with the results that they saw.
