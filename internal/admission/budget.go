@@ -47,7 +47,7 @@ func (b *Budget) fits(held, cost int) bool {
 	return used == 0 || free >= 0 && (held == 0 || int64(held+cost) <= mostPerFree*free)
 }
 
-func (b *Budget) take(_ time.Duration, t Ticket) Ticket {
+func (b *Budget) take(t Ticket) Ticket {
 	b.used.Add(int64(t.cost))
 	return t
 }

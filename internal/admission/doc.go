@@ -1,6 +1,6 @@
 // Package admission shares scarce things between clients, and refuses only what cannot be served in time.
 //
-// A Gate shares the capacity of the cluster, and finds that capacity from the latency (limit.go, slots.go). A Budget shares a
+// A Gate shares the capacity of the cluster, and finds that capacity from the latency (limit.go). A Budget shares a
 // fixed amount, such as memory. Both let requests wait in one queue for each client (queue.go), and both refuse by the same
 // rule (refuse.go).
 //

@@ -6,17 +6,21 @@ import "time"
 const leastInside = 8
 
 // Gate limits the work in progress, so that admitted requests are served quickly. It is safe for concurrent use.
+//
+// A request counts only during the lease in which it was admitted, and the next one. If it takes longer, it waits for
+// something of its own, such as a failover or a lock, and must not keep other requests out.
 type Gate struct {
 	queues
 	limit  limit
-	slots  slots
+	lease  int64         // its number
+	leased time.Duration // when it began
+	held   [2]int        // the cost in progress, of even and of odd leases
 	sample time.Duration // the last one of NoteLag
-	queued bool          // requests have waited at the last look
 }
 
 // NewGate returns an open gate.
 func NewGate() *Gate {
-	g := &Gate{limit: newLimit()}
+	g := &Gate{limit: limit{value: initialLimit, target: leastTarget, round: 1}}
 	g.init(g)
 	return g
 }
@@ -34,52 +38,48 @@ func (g *Gate) NoteLag(waited time.Duration) {
 	const long, lasts = 40 * time.Millisecond, 200 * time.Millisecond
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.lag, g.lagUntil = min(g.sample, waited), 0 // a single request may have waited behind another one of its connection
+	g.lag, g.lagUntil, g.sample = min(g.sample, waited), 0, waited // a single request may have waited behind another one of its connection
 	if g.lag >= long {
-		g.lagged = g.now()
-		g.lagUntil = g.lagged + lasts
+		g.lagUntil = g.now() + lasts
 	}
-	g.sample = waited
 }
+
+func (g *Gate) inside() int { return g.held[0] + g.held[1] }
 
 func (g *Gate) fits(_, _ int) bool {
 	if g.lagUntil != 0 && g.now() < g.lagUntil {
-		return g.slots.held < max(g.limit.value/8, leastLimit)
+		return g.inside() < max(g.limit.value/8, leastLimit)
 	}
-	return g.slots.held < g.limit.value
+	return g.inside() < g.limit.value
 }
 
-func (g *Gate) take(now time.Duration, t Ticket) Ticket {
-	g.slots.expire(now, g.limit.lease())
-	t.cost = min(t.cost, g.limit.value/leastInside)
-	t.step = g.slots.take(now, t.cost)
-	g.limit.peak = max(g.limit.peak, g.slots.held)
-	if t.waiter != nil && g.slots.held >= g.limit.value*9/10 { // others do not show what the limit does
+func (g *Gate) take(t Ticket) Ticket {
+	t.cost, t.lease = min(t.cost, g.limit.value/leastInside), g.lease
+	g.held[t.lease%2] += t.cost
+	g.limit.peak = max(g.limit.peak, g.inside())
+	if t.waiter != nil && g.inside() >= g.limit.value*9/10 { // others do not show what the limit does
 		t.waiter.round = g.limit.round
 	}
 	return t
 }
 
 func (g *Gate) give(now time.Duration, t Ticket, served bool) {
-	g.slots.release(t.step, t.cost)
+	if t.lease >= g.lease-1 {
+		g.held[t.lease%2] -= t.cost
+	}
 	if !served {
 		return
 	}
 	g.limit.served += t.cost
 	if w := t.waiter; w != nil && w.round == g.limit.round {
-		g.limit.samples.add(now - w.admitted)
+		g.limit.samples = append(g.limit.samples, now-w.admitted)
 	}
 }
 
 func (g *Gate) advance(now time.Duration, queued bool) {
-	switch {
-	case !queued:
-		g.limit.rest(now)
-	case !g.queued && g.limit.samples.count == 0:
-		g.limit.begin(now, g.limit.value)
-	default:
-		g.limit.adjust(now)
+	g.limit.advance(now, queued)
+	if now-g.leased >= g.limit.patience()*2/3 {
+		g.lease, g.leased = g.lease+1, now
+		g.held[g.lease%2] = 0
 	}
-	g.queued = queued
-	g.slots.expire(now, g.limit.lease())
 }

@@ -192,6 +192,29 @@ func TestCallersThatNeverLeaveAreRefused(t *testing.T) {
 	})
 }
 
+// TestStragglersDoNotShortenAFloodsQueue has a few callers whose earlier wait the gate has not seen, and then many.
+func TestStragglersDoNotShortenAFloodsQueue(t *testing.T) {
+	virtual(t, "1 s, then 150 ms", func(t *testing.T) {
+		c, all := newCluster(1000), sync.WaitGroup{}
+		pause := func() time.Duration {
+			pause, refused := c.gate.Refuses(Caller{}, true)
+			assert.True(t, refused)
+			return pause
+		}
+		all.Go(func() { c.open(Caller{}, 3000, 4*time.Second, time.Second) })
+		all.Go(func() {
+			<-time.After(4 * time.Second)
+			c.open(Caller{}, 3000, 5*time.Second, 150*time.Millisecond)
+		})
+		<-time.After(2 * time.Second)
+		c.open(Caller{}, 50, time.Second, 150*time.Millisecond)
+		assert.InDelta(t, 0.58, pause().Seconds(), 0.05)
+		<-time.After(5 * time.Second)
+		assert.Less(t, pause(), 300*time.Millisecond)
+		all.Wait()
+	})
+}
+
 // TestLoopOutlastsAFlood has a client that continues with a loop, and ignores Retry-After.
 func TestLoopOutlastsAFlood(t *testing.T) {
 	virtual(t, "200 callers", func(t *testing.T) {
@@ -291,7 +314,7 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 	virtual(t, "half full", func(t *testing.T) {
 		g := NewGate()
-		g.slots.held = initialLimit / 2
+		g.held[0] = initialLimit / 2
 		g.NoteLag(time.Second)
 		assert.True(t, g.fits(0, 1), "a single sample")
 		g.NoteLag(time.Second)
@@ -304,7 +327,7 @@ func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 func TestTheWaitInASocketCounts(t *testing.T) {
 	virtual(t, "callers leave as they reach the gate", func(t *testing.T) {
 		g := NewGate()
-		g.slots.take(0, initialLimit)
+		g.held[0] = initialLimit
 		g.NoteLag(time.Second)
 		g.NoteLag(time.Second)
 		left, cancel := context.WithCancel(t.Context())
@@ -333,7 +356,7 @@ func TestBacklog(t *testing.T) {
 	}
 	observe(0, 20*time.Millisecond)
 	assert.Zero(t, b.Wait(100*time.Millisecond, 5000), "many requests that are answered quickly")
-	observe(time.Second, 395*time.Millisecond)
+	observe(time.Second, 400*time.Millisecond)
 	assert.Equal(t, 800*time.Millisecond, b.Wait(1100*time.Millisecond, 2000))
 	assert.Zero(t, b.Wait(1100*time.Millisecond, 400), "few requests: the disk may be slow")
 	assert.Zero(t, b.Wait(3*time.Second, 2000), "no answers: the node is stuck")

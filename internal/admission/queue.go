@@ -12,7 +12,8 @@ import (
 // Request describes what wants to pass a Gate, or to take from a Budget.
 type Request struct {
 	Caller
-	Cost int
+	Cost   int
+	Waited time.Duration // in earlier queues
 	// Deadline is when the caller stops waiting. Zero: that of the context, if it has one.
 	Deadline time.Time
 	// Gone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
@@ -24,7 +25,7 @@ type resource interface {
 	// fits reports whether a client that holds so much may take cost more.
 	fits(held, cost int) bool
 	// take counts a ticket, and may lower its cost. give undoes that.
-	take(now time.Duration, t Ticket) Ticket
+	take(t Ticket) Ticket
 	give(now time.Duration, t Ticket, served bool)
 	// advance does what follows from the time alone.
 	advance(now time.Duration, ticking bool)
@@ -44,10 +45,9 @@ type queues struct {
 	active  list.List // of the *client that have waiters or flood, in the order of their last turn
 	served  uint64    // tickets
 	ticking bool
-	swept   time.Duration // when tick last looked at all waiters
+	ticked  time.Duration
 
 	lag, lagUntil time.Duration // until then, requests have waited so long in their sockets; see Gate.NoteLag
-	lagged        time.Duration // when that was last so
 }
 
 // client exists while it holds something, or is active.
@@ -57,10 +57,10 @@ type client struct {
 	held    int
 	waiters list.List     // of *waiter, the oldest first
 	turn    *list.Element // in queues.active
-	turns   int           // since the last sweep
+	turns   int           // since the last tick
 	pace    float64       // recent turns in a nanosecond
-	longest int           // of waiters at a sweep, since there were none
-	grows   int           // sweeps for which the last rise of longest still counts
+	longest int           // of waiters at a tick, since there were none
+	grows   int           // ticks for which the last rise of longest still counts
 }
 
 // first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind. If
@@ -83,10 +83,10 @@ type waiter struct {
 	Request
 	arrived, admitted, deadline time.Duration
 
-	served uint64          // of the queues, when it arrived
-	left   <-chan struct{} // of its context
-	place  *list.Element   // nil: it has left the queue
-	round  uint32          // of a gate's limit, if its latency is a sample; otherwise 0
+	served uint64        // of the queues, when it arrived
+	ended  func() error  // Err of its context
+	place  *list.Element // nil: it has left the queue
+	round  uint32        // of a gate's limit, if its latency is a sample; otherwise 0
 
 	done   chan struct{}
 	ticket Ticket
@@ -98,7 +98,7 @@ type Ticket struct {
 	queues *queues
 	client *client
 	cost   int
-	step   int64   // see slots
+	lease  int64   // of a Gate
 	waiter *waiter // nil: the request did not wait
 }
 
@@ -133,7 +133,7 @@ func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
 	var w *waiter
 	switch {
 	case q.passes(c, r.Cost):
-		t = q.admit(now, c, r.Cost, nil)
+		t = q.admit(c, r.Cost, nil)
 	case q.refuses(now, c):
 		err = ErrOverload
 		q.forget(c)
@@ -152,7 +152,6 @@ func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
 	q.mu.Lock()
 	if w.place != nil {
 		q.giveUp(q.now(), c, w, nil)
-		q.sweep(q.now(), c, false) // the next callers are about to give up, so their refusals must not wait for a tick
 	}
 	q.mu.Unlock()
 	w.ticket.Skip()
@@ -172,14 +171,14 @@ func (q *queues) passes(c *client, cost int) bool {
 	return true
 }
 
-func (q *queues) admit(now time.Duration, c *client, cost int, w *waiter) Ticket {
-	t := q.of.take(now, Ticket{queues: q, client: c, cost: cost, waiter: w})
+func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
+	t := q.of.take(Ticket{queues: q, client: c, cost: cost, waiter: w})
 	c.held += t.cost
 	return t
 }
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
-	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, served: q.served, left: ctx.Done(), done: make(chan struct{})}
+	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, served: q.served, ended: ctx.Err, done: make(chan struct{})}
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -217,11 +216,11 @@ func (q *queues) end(c *client, w *waiter, err error) {
 func (q *queues) fill(now time.Duration) {
 	for c := q.next(); c != nil; c = q.next() {
 		w := c.first()
-		if err := q.hopeless(now, w, true); err != nil {
+		if err := q.hopeless(now, c, w, true); err != nil {
 			q.giveUp(now, c, w, err)
 			continue
 		}
-		w.admitted, w.ticket = now, q.admit(now, c, w.Cost, w)
+		w.admitted, w.ticket = now, q.admit(c, w.Cost, w)
 		c.turns++
 		q.active.MoveToBack(c.turn)
 		q.end(c, w, nil)
@@ -268,7 +267,6 @@ func (t *Ticket) leave(served bool) {
 	now := q.now()
 	if w := t.waiter; served && w != nil && w.abandoned(now) {
 		q.noteInVain(now, c, w)
-		q.sweep(now, c, false)
 		w.round = 0 // the answer would have come later
 	} else if served {
 		q.served++

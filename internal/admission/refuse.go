@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -18,7 +17,7 @@ var (
 )
 
 const (
-	tickEvery = 25 * time.Millisecond
+	tickEvery = 50 * time.Millisecond
 	// shortWait is a wait that explains no failure.
 	shortWait = 100 * time.Millisecond
 	// longestWait is the wait of a request without a deadline. Many proxies give up after twice that.
@@ -43,6 +42,10 @@ type flood struct {
 	stand  time.Duration // how long the queue may stand; 0: the client does not flood
 }
 
+// pause returns how long a refusal takes: five eighths of the wait that was in vain, and at most of 1 s. With a half, as
+// little as 40% of the capacity succeeded at three times the capacity. With three quarters, up to 5% of the callers timed out.
+func (f *flood) pause() time.Duration { return min(4*f.stand, time.Second) * 5 / 8 }
+
 // unseen returns how long requests wait before they reach the queues. That counts as a part of their wait.
 func (q *queues) unseen(now time.Duration) time.Duration {
 	if now >= q.lagUntil {
@@ -54,26 +57,26 @@ func (q *queues) unseen(now time.Duration) time.Duration {
 // Floods reports whether Refuses may be true for any caller. It costs almost nothing.
 func (q *queues) Floods() bool { return q.floods.Load() }
 
-// Refuses reports whether Enter would refuse a request of this caller at once. That counts as a refusal. A server asks
-// before it spends anything on a request.
-func (q *queues) Refuses(caller Caller) bool {
-	if !q.Floods() {
-		return false
-	}
+// Refuses reports whether a new request is refused at once, and counts that. A server asks before it spends anything on the
+// request. If the request would first have to wait for something else, a flood is always refused.
+//
+// The refusal should follow the request by the pause. Otherwise, callers that retry at once use up the server's CPU time.
+func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, refused bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	c := q.clients[caller]
-	return c != nil && q.refuses(q.now(), c)
+	c, now := q.clients[caller], q.now()
+	if c != nil && wouldWait && c.stand > 0 {
+		q.refused.Add(1) // this queue is not the cause, so the flood may end
+	} else if c == nil || !q.refuses(now, c) {
+		return 0, false
+	}
+	return c.pause(), true
 }
 
-// refuses reports whether a new request of c might not get its turn in time, at its queue's present pace. A refusal by sweep
-// costs several times as much. So a server that has just lacked CPU time keeps a wide margin.
+// refuses reports whether a new request of c might not get its turn in time, at its queue's present pace. It keeps a
+// margin, because the refusal of a waiting request costs several times as much.
 func (q *queues) refuses(now time.Duration, c *client) bool {
-	stand := (c.stand - q.unseen(now)) * 3 / 4
-	if now < q.lagged+floodLasts && q.lagged > 0 {
-		stand /= 3
-	}
-	full := c.stand > 0 && float64(c.waiters.Len()) > max(c.pace*float64(stand), leastLimit)
+	full := c.stand > 0 && float64(c.waiters.Len()) > max(c.pace*float64(c.stand-q.unseen(now))*3/4, leastLimit)
 	if !full && (q.waiting.Load() < mostWaiting || c.waiters.Len() == 0) {
 		return false
 	}
@@ -83,20 +86,15 @@ func (q *queues) refuses(now time.Duration, c *client) bool {
 
 func (q *queues) refuse(now time.Duration, c *client) {
 	q.refused.Add(1)
-	c.until = now + max(floodLasts, c.stand)
+	c.until = now + max(c.pause()+floodLasts, c.stand)
 }
 
 // tick does what does not follow from a request's arrival or end.
 func (q *queues) tick() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now := q.now()
+	now, floods := q.now(), false
 	q.of.advance(now, true)
-	sinceSweep := now - q.swept
-	all, floods := sinceSweep >= shortWait, false
-	if all {
-		q.swept = now
-	}
 	for e := q.active.Front(); e != nil; {
 		c := e.Value.(*client)
 		e = e.Next()
@@ -106,14 +104,11 @@ func (q *queues) tick() {
 		if now >= c.until {
 			c.flood = flood{}
 		}
-		if n := c.waiters.Len(); all {
-			c.grows--
-			if n > c.longest && c.stand == 0 {
-				c.grows, c.longest = 3, n
-			}
-			c.pace, c.turns = (3*c.pace+float64(c.turns)/float64(sinceSweep))/4, 0
+		if n := c.waiters.Len(); n > c.longest && c.stand == 0 {
+			c.grows, c.longest = 6, n
 		}
-		q.sweep(now, c, all)
+		c.grows, c.pace, c.turns = c.grows-1, (7*c.pace+float64(c.turns)/float64(now-q.ticked))/8, 0
+		q.sweep(now, c)
 		floods = floods || c.stand > 0
 		if c.waiters.Len() == 0 && c.inVain == 0 {
 			q.active.Remove(c.turn)
@@ -123,32 +118,29 @@ func (q *queues) tick() {
 	}
 	q.floods.Store(floods)
 	q.fill(now)
-	q.ticking = q.active.Len() > 0
+	q.ticked, q.ticking = now, q.active.Len() > 0
 	if q.ticking {
 		time.AfterFunc(tickEvery, q.tick)
 	}
 }
 
-// sweep ends the waits of a client that may not continue. Unless all is set, it stops at the first request that may stay.
-func (q *queues) sweep(now time.Duration, c *client, all bool) {
+// sweep ends the waits of a client that may not continue.
+func (q *queues) sweep(now time.Duration, c *client) {
 	for e := c.waiters.Front(); e != nil; {
 		w, first := e.Value.(*waiter), e.Prev() == nil
 		e = e.Next()
-		if c.stand > 0 && now-w.arrived > max(c.stand-q.unseen(now), shortWait) {
-			q.refuse(now, c)
-			q.end(c, w, ErrOverload)
-		} else if err := q.hopeless(now, w, first); err != nil {
+		if err := q.hopeless(now, c, w, first); err != nil {
 			q.giveUp(now, c, w, err)
-		} else if !all {
-			return
 		}
 	}
 }
 
-// hopeless returns an error if no answer would reach the caller in time. Request.Gone may cost a system call, so it is
-// called only if ask is set.
-func (q *queues) hopeless(now time.Duration, w *waiter, ask bool) error {
+// hopeless returns an error if the request may wait no longer. Request.Gone may cost a system call, so it is called only
+// if ask is set.
+func (q *queues) hopeless(now time.Duration, c *client, w *waiter, ask bool) error {
 	switch {
+	case c.stand > 0 && now-w.arrived > max(c.stand-q.unseen(now), shortWait):
+		return ErrOverload
 	case q.served != w.served && now+min(answerTime, (w.deadline-w.arrived)/3) >= w.deadline:
 		return ErrLate
 	case now >= w.deadline: // nothing was served meanwhile, so the cluster is stuck and not overloaded
@@ -161,37 +153,35 @@ func (q *queues) hopeless(now time.Duration, w *waiter, ask bool) error {
 
 // abandoned reports whether the caller of an admitted request has left.
 func (w *waiter) abandoned(now time.Duration) bool {
-	select {
-	case <-w.left:
-		return true
-	default:
-		return now-w.arrived >= shortWait && w.Gone != nil && w.Gone()
-	}
+	return w.ended() != nil || now-w.arrived >= shortWait && w.Gone != nil && w.Gone()
 }
 
-// giveUp removes a request whose caller cannot wait for its turn.
+// giveUp removes a request that may wait no longer.
 func (q *queues) giveUp(now time.Duration, c *client, w *waiter, err error) {
 	w.admitted = now
 	q.end(c, w, err)
-	if errors.Is(err, ErrLate) {
-		q.refused.Add(1)
+	if errors.Is(err, ErrOverload) || errors.Is(err, ErrLate) {
+		q.refuse(now, c)
 	}
-	q.noteInVain(now, c, w)
+	if !errors.Is(err, ErrOverload) {
+		q.noteInVain(now, c, w)
+	}
 }
 
 // noteInVain learns from a request that ends without an answer. That counts only if the queue is the cause: the request has
 // spent most of its time there, while others were served. If the client's other callers wait far longer, it does not count.
 func (q *queues) noteInVain(now time.Duration, c *client, w *waiter) {
 	lag := q.unseen(now)
-	age := now - w.arrived + lag
+	age := now - w.arrived + w.Waited + lag
 	if c.Patient || age < shortWait || now-w.admitted > age/2 || lag == 0 && q.served == w.served ||
 		c.waiters.Len() > 0 && now-c.oldest().arrived > 2*age {
 		return
 	}
 	q.activate(c)
 	c.until, c.inVain = max(c.until, now+floodLasts), c.inVain+1
-	if c.inVain >= leastInVain {
-		c.stand = min(age/4, cmp.Or(c.stand, longestStand))
+	if c.inVain == leastInVain {
+		c.stand = min(age/4, longestStand)
 		q.floods.Store(true)
 	}
+	c.stand -= max(c.stand-age/4, 0) / 256 // slowly, because an age lacks the time in the kernel's queue of new connections
 }

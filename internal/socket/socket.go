@@ -41,6 +41,9 @@ func AwaitBroken(socket *net.TCPConn) error {
 // Readable reports whether a read would return at once. It is false for nil.
 func Readable(socket *net.TCPConn) bool { return has(socket, unix.POLLIN) }
 
+// Writable reports whether a short write would return at once. It is false for nil.
+func Writable(socket *net.TCPConn) bool { return has(socket, unix.POLLOUT) }
+
 // Finished reports whether the end of the peer's data has arrived, also behind data that is unread. It is false for nil.
 func Finished(socket *net.TCPConn) bool { return has(socket, pollFinished) }
 

@@ -96,9 +96,13 @@ func (a *Admission) Floods() bool {
 	return a.reads.Floods() || a.writes.Floods() || a.requests.Floods()
 }
 
-// Refuses reports whether a door should answer with ErrOverload, without reading the rest of the request.
-func (a *Admission) Refuses(writes bool, c admission.Caller) bool {
-	return a.gate(writes).Refuses(c) || a.requests.Refuses(c)
+// Refuses reports whether a door should answer with ErrOverload after a pause, without looking at the rest of the request.
+// wouldWait says that the request has no slot for its connection.
+func (a *Admission) Refuses(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
+	if pause, refused = a.gate(writes).Refuses(c, wouldWait); refused {
+		return pause, true
+	}
+	return a.requests.Refuses(c, wouldWait)
 }
 
 func (a *Admission) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/socket"
 )
 
 // A request waits for each scarce thing when it needs it: for a place among the requests in flight, for the memory of its
@@ -27,16 +29,25 @@ func (srv *Server) clientOf(r *http.Request) string {
 
 func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
 
+// turn describes the request to a gate or a budget.
+func (x *exchange) turn(caller admission.Caller, cost int) admission.Request {
+	r := admission.Request{Caller: caller, Cost: cost, Waited: x.inLobby + x.queued}
+	if x.conn != nil {
+		r.Gone = x.conn.gone
+	}
+	return r
+}
+
 // await waits until a budget has room for the request. The wait uses up a part of the request's timeout.
 func (x *exchange) await(b *core.Budget, caller admission.Caller, cost int) (ticket admission.Ticket, err error) {
 	if b.Resize(&ticket, caller, cost, false) {
 		return ticket, nil
 	}
-	r, began := admission.Request{Caller: caller, Cost: cost}, time.Now()
+	r, began := x.turn(caller, cost), time.Now()
 	if timeout := x.declaredTimeout(); timeout > 0 {
 		r.Deadline = began.Add(timeout - x.queued)
 	}
-	if x.conn != nil && x.body != bodyDone { // the context ends only after the body was read
+	if x.conn != nil && x.body != bodyDone { // the end of the client's data waits behind the body
 		r.Gone = x.conn.goneBehindBody(began)
 	}
 	ticket, err = b.Enter(x.request.Context(), r)
@@ -77,7 +88,7 @@ func (srv *Server) enter(x *exchange, r *http.Request, timeout time.Duration, co
 	}
 	ctx, cancel := srv.limit(r, timeout)
 	var err error
-	x.ticket, err = srv.core.Admission.Enter(ctx, isWrite(r), admission.Request{Caller: x.caller, Cost: cost})
+	x.ticket, err = srv.core.Admission.Enter(ctx, isWrite(r), x.turn(x.caller, cost))
 	if err != nil {
 		cancel()
 		return nil, nil, err
@@ -123,10 +134,18 @@ func (srv *Server) refuseEarly(x *exchange, r *http.Request) bool {
 		return false
 	}
 	forKey := strings.HasPrefix(r.URL.Path, keyPrefix) || strings.HasPrefix(r.URL.Path, keyBase64Prefix)
-	if !forKey || strings.Contains(r.URL.RawQuery, "wait=") || !srv.core.Admission.Refuses(isWrite(r), x.caller) {
+	if !forKey || strings.Contains(r.URL.RawQuery, "wait=") {
+		return false
+	}
+	pause, refused := srv.core.Admission.Refuses(isWrite(r), x.caller, false)
+	if !refused {
 		return false
 	}
 	x.dropBody(core.ErrOverload)
+	if x.conn != nil {
+		pause -= max(x.inLobby, socket.Age(socketOf(x.conn)))
+	}
+	backoff.Pause(r.Context(), pause)
 	x.fail(r, core.ErrOverload)
 	return true
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -13,53 +14,74 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
 // net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
 // capacity would have little time left for anything else. So while a client floods, its connections refuse plain requests
-// for keys themselves. They leave every other request to net/http, where refuseEarly gives the same answer.
+// for keys themselves, also in the lobby. They leave every other request to net/http, where refuseEarly gives the same answer.
 
 // requestBuffer is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
 const requestBuffer = 4 << 10
 
 // readOrRefuse is Read at the beginning of a request. It returns the first bytes that are not those of a refused request.
 func (c *conn) readOrRefuse(p []byte) (int, error) {
-	srv := c.server
-	var renewed time.Time
 	for {
 		n, err := c.readBeginning(p)
-		if err == nil {
-			srv.core.Admission.NoteRead(c.Conn)
-		}
-		if err != nil || len(p) < requestBuffer || !srv.core.Admission.Floods() || srv.core.Stopping() {
+		if err != nil {
 			return n, err
 		}
-		h, ok := parsePlainHead(p[:n])
-		if !ok || n > h.length+h.body || c.shouldEnd() {
+		c.server.core.Admission.NoteRead(c.Conn)
+		if len(p) < requestBuffer || !c.server.core.Admission.Floods() || c.shouldEnd() {
 			return n, nil
 		}
-		if c.address == "" {
-			c.address = c.RemoteAddr().String()
-		}
-		if !srv.core.Admission.Refuses(h.method != http.MethodGet, admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}) {
-			return n, nil
-		}
-		c.observeRefusal(&h)
 		c.place.idleLooks.Store(0)
-		if now := time.Now(); now.Sub(renewed) > time.Second {
-			renewed, err = now, c.SetDeadline(now.Add(srv.config.IdleTimeout))
-		}
-		if rest := h.length + h.body - n; err == nil && rest > 0 {
-			err = drop(c.Conn, rest)
-		}
-		if err == nil {
-			_, err = c.Conn.Write(srv.appendOverloaded(p[:0], h.method))
+		refused, err := c.refuse(context.Background(), p[:n])
+		if !refused {
+			return n, nil
 		}
 		if err != nil {
 			return 0, err
 		}
 	}
+}
+
+// refuse answers the request that begins with read, if it is plain and its client floods. If it has sent the answer, it
+// has overwritten read. If ctx ends first, it sends nothing.
+func (c *conn) refuse(ctx context.Context, read []byte) (refused bool, err error) {
+	srv := c.server
+	if !srv.core.Admission.Floods() {
+		return false, nil
+	}
+	h, ok := parsePlainHead(read)
+	if !ok || len(read) > h.length+h.body || srv.core.Stopping() {
+		return false, nil
+	}
+	if c.address == "" {
+		c.address = c.RemoteAddr().String()
+	}
+	caller := admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}
+	pause, refused := srv.core.Admission.Refuses(h.method != http.MethodGet, caller, c.place == nil)
+	if !refused {
+		return false, nil
+	}
+	c.observeRefusal(&h)
+	if err := c.SetDeadline(time.Now().Add(srv.config.IdleTimeout)); err != nil {
+		return true, err
+	}
+	if ctx.Err() != nil { // the new deadline may have replaced that of its end
+		return true, ctx.Err()
+	}
+	if err := drop(c.Conn, h.length+h.body-len(read)); err != nil {
+		return true, err
+	}
+	if !backoff.Pause(ctx, pause-socket.Age(socketOf(c))) {
+		return true, ctx.Err()
+	}
+	_, err = c.Conn.Write(srv.appendOverloaded(read[:0], h.method))
+	return true, err
 }
 
 var dropBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,26 @@ type pipePool struct {
 	net.Listener
 	accepted, idle chan net.Conn
 	closed         chan struct{}
+	opened         atomic.Int64
+}
+
+// startSlow starts a gateway on pipes. Its cluster serves so many requests a second.
+func startSlow(t *testing.T, capacity int, change func(*settings)) (*harness, *pipePool) {
+	p := &pipePool{accepted: make(chan net.Conn), idle: make(chan net.Conn, 10_000), closed: make(chan struct{})}
+	h := start(t, change, func(c *settings) { p.Listener, c.Listener = c.Listener, p })
+	turns := make(chan struct{}, 1)
+	h.twin.before = func(context.Context, string, []byte) error {
+		turns <- struct{}{}
+		<-time.After(time.Second / time.Duration(capacity))
+		<-turns
+		return nil
+	}
+	t.Cleanup(func() {
+		for len(p.idle) > 0 {
+			(<-p.idle).Close()
+		}
+	})
+	return h, p
 }
 
 func (p *pipePool) Accept() (net.Conn, error) {
@@ -52,6 +73,7 @@ func (p *pipePool) put(header string) *answer {
 	default:
 		var server net.Conn
 		c, server = net.Pipe()
+		p.opened.Add(1)
 		p.accepted <- server
 	}
 	defer time.AfterFunc(time.Second, func() { c.Close() }).Stop()
@@ -67,7 +89,11 @@ func (p *pipePool) put(header string) *answer {
 	if err != nil {
 		return nil
 	}
-	p.idle <- c
+	if response.Close {
+		c.Close()
+	} else {
+		p.idle <- c
+	}
 	return &answer{response, body}
 }
 
@@ -96,10 +122,8 @@ func (p *pipePool) offer(rate, seconds int, headers ...string) map[int][]*answer
 func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const capacity, seconds = 400, 5
-		p := &pipePool{accepted: make(chan net.Conn), idle: make(chan net.Conn, 10_000), closed: make(chan struct{})}
 		concerns := make(chan string, 1000)
-		h := start(t, func(c *settings) {
-			p.Listener, c.Listener = c.Listener, p
+		h, p := startSlow(t, capacity, func(c *settings) {
 			c.Heartbeat = func(_ context.Context, r *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 				for _, concern := range r.GetConcerns() {
 					concerns <- concern.GetKind()
@@ -107,13 +131,6 @@ func TestOverload(t *testing.T) {
 				return &kringv1.HeartbeatResponse{ClusterId: r.GetClusterId()}, nil
 			}
 		})
-		turns := make(chan struct{}, 1)
-		h.twin.before = func(context.Context, string, []byte) error {
-			turns <- struct{}{}
-			<-time.After(time.Second / capacity)
-			<-turns
-			return nil
-		}
 		modest := make(chan map[int][]*answer)
 		go func() { modest <- p.offer(20, seconds, "Authorization: Bearer modest\r\n") }()
 		flood := p.offer(3*capacity, seconds, "", "Request-Id: mine\r\n")
@@ -142,10 +159,55 @@ func TestOverload(t *testing.T) {
 		assert.Equal(t, "overload", <-concerns)
 
 		assert.Len(t, p.offer(capacity/2, 1, "")[204], capacity/2, "it has recovered")
-		for len(p.idle) > 0 {
-			(<-p.idle).Close()
-		}
 	})
+}
+
+// TestCallersThatRetryAtOnceCostLittle counts what costs a gateway its CPU time: refusals and new connections.
+func TestCallersThatRetryAtOnceCostLittle(t *testing.T) {
+	const capacity, callers, seconds = 400, 800, 4
+	for name, test := range map[string]struct {
+		slots  int
+		header string
+	}{
+		"plain requests":              {2 * callers, ""},
+		"requests through net/http":   {2 * callers, "Request-Id: mine\r\n"},
+		"more connections than slots": {callers * 3 / 4, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, p := startSlow(t, capacity, func(c *settings) { c.MaxConnections = test.slots })
+				var served, refused, unknown atomic.Int64
+				var all sync.WaitGroup
+				begin := time.Now().Add(4 * time.Second) // the gateway has recognized the flood
+				for i := range callers {
+					all.Go(func() {
+						<-time.After(time.Duration(i) * time.Millisecond)
+						for time.Since(begin) < seconds*time.Second {
+							switch a := p.put(test.header); {
+							case time.Now().Before(begin):
+							case a == nil:
+								unknown.Add(1)
+							case a.StatusCode == http.StatusServiceUnavailable:
+								refused.Add(1)
+							default:
+								served.Add(1)
+							}
+							<-time.After(time.Millisecond)
+						}
+					})
+				}
+				<-time.After(time.Until(begin))
+				opened := p.opened.Load()
+				all.Wait()
+				t.Log(served.Load(), refused.Load(), unknown.Load(), p.opened.Load()-opened)
+				assert.Greater(t, int(served.Load()), capacity*seconds*8/10)
+				assert.Positive(t, refused.Load())
+				assert.Less(t, int(refused.Load()), 2*callers*seconds)
+				assert.Zero(t, unknown.Load())
+				assert.Less(t, int(p.opened.Load()-opened), callers/10)
+			})
+		})
+	}
 }
 
 // FuzzPlainHead checks that net/http ends each plain request at the same byte, or refuses it.

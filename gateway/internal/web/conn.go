@@ -40,11 +40,13 @@ type conn struct {
 	renewable core.Renewable // the connection below, if it can become outdated
 
 	server  *Server
-	place   *place      // nil in the lobby
-	ahead   []byte      // what was read in the lobby, and not yet by net/http
-	between atomic.Bool // nothing has been read since the last answer
-	address string      // of the client; empty until it is needed
-	used    bool        // readBeginning has read from it
+	place   *place        // nil in the lobby
+	ahead   []byte        // what was read in the lobby, and not yet by net/http
+	waited  time.Duration // of that request, for a slot
+	between atomic.Bool   // nothing has been read since the last answer
+	address string        // of the client; empty until it is needed
+	used    bool          // readBeginning has read from it
+	gone    func() bool   // hasLeft
 	ending
 }
 

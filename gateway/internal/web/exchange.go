@@ -34,6 +34,7 @@ type exchange struct {
 	body      bodyState
 	conn      *conn // nil: another server has the connection
 	caller    admission.Caller
+	inLobby   time.Duration    // for the slot of its connection
 	queued    time.Duration    // in the queues of budgets
 	ticket    admission.Ticket // of a gate
 	answer    admission.Ticket // of Core.Answers

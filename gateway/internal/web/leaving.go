@@ -67,22 +67,30 @@ func (c *conn) goneBehindBody(began time.Time) func() bool {
 	}
 }
 
-// goneInLobby returns an admission.Request.Gone for a connection whose first request waits for a slot.
-func (c *conn) goneInLobby() func() bool {
-	tcp, probed := socketOf(c), false
-	return func() bool {
-		if !probed && socket.Finished(tcp) {
-			probed = true
-			c.probe() // it cannot block, because nothing else was written
-		}
-		return probed && socket.Broken(tcp)
+// hasLeft is the admission.Request.Gone of a request that has arrived. The request's context shows the same, but a gateway
+// without spare CPU time ends it up to half a second later. By then, the callers behind it have left too.
+func (c *conn) hasLeft() bool {
+	tcp := socketOf(c)
+	if !socket.Finished(tcp) {
+		return false
 	}
+	if c.mu.TryLock() { // otherwise, another probe is under way
+		defer c.mu.Unlock()
+		if c.probed == 0 && socket.Writable(tcp) {
+			c.probeLocked()
+		}
+	}
+	return socket.Broken(tcp)
 }
 
 // probe makes sure that data reaches the client. It reports whether the client may still be there.
 func (c *conn) probe() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.probeLocked()
+}
+
+func (c *conn) probeLocked() bool {
 	if c.begun || c.endless || c.place != nil && !c.answering.Load() || c.probed == len(answerStart) {
 		return !c.endless
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -108,6 +109,7 @@ func (l *listener) wrap(inner net.Conn) net.Conn {
 		return inner
 	}
 	own := &conn{Conn: inner, server: l.server}
+	own.gone = own.hasLeft
 	own.between.Store(true)
 	own.renewable, _ = inner.(core.Renewable)
 	return own
@@ -134,15 +136,20 @@ func (l *listener) pass(c net.Conn, slot *core.Slot) {
 func (l *listener) await(c net.Conn, host string) {
 	own, _ := c.(*conn)
 	guest := core.Guest{Host: host}
+	var identified time.Time
 	if own != nil { // net/http must get any other connection unread
 		guest.Identify = func(ctx context.Context) (client string, err error) {
-			client, own.ahead, err = l.server.identify(ctx, own.Conn, host)
+			client, own.ahead, err = own.identify(ctx, host)
+			identified = time.Now()
 			return client, err
 		}
-		guest.Quiet, guest.Gone = func() time.Duration { return socket.Quiet(socketOf(c)) }, own.goneInLobby()
+		guest.Quiet, guest.Gone = func() time.Duration { return socket.Quiet(socketOf(c)) }, own.gone
 	}
 	slot, err := l.server.core.Connections.Await(l.ctx, guest)
 	if err == nil {
+		if own != nil {
+			own.waited = time.Since(identified)
+		}
 		l.pass(c, slot)
 		return
 	}
@@ -160,19 +167,33 @@ func (l *listener) await(c net.Conn, host string) {
 	}
 }
 
-// identify reads the header of a connection's first request. It returns the request's client, and all that it has read.
-// If the header is long, malformed or has an invalid token, the client is the host.
-func (srv *Server) identify(ctx context.Context, c net.Conn, host string) (client string, ahead []byte, err error) {
+// identify reads the header of a connection's first request that is not refused. It returns the request's client, and all
+// that it has read of it. If the header is long, malformed or has an invalid token, the client is the host.
+func (c *conn) identify(ctx context.Context, host string) (client string, ahead []byte, err error) {
 	const step = 512 // most headers need one or two
+	srv := c.server
 	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
 		return "", nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.SetReadDeadline(time.Now()) })() // after an error, the read has ended
-	var read bytes.Buffer
-	r, err := http.ReadRequest(bufio.NewReaderSize(io.TeeReader(io.LimitReader(c, requestBuffer), &read), step))
-	if read.Len() == 0 {
-		return "", nil, err
+	first := make([]byte, step)
+	for refused := true; refused; {
+		n, err := c.Conn.Read(first[:step])
+		if n == 0 {
+			return "", nil, err
+		}
+		first = first[:n]
+		refused, err = c.refuse(ctx, first)
+		if errors.Is(err, context.Canceled) { // the request has no answer yet
+			return "", first, err
+		}
+		if err != nil {
+			return "", nil, err
+		}
 	}
+	read := bytes.NewBuffer(first)
+	rest := io.TeeReader(io.LimitReader(c.Conn, int64(requestBuffer-len(first))), read)
+	r, err := http.ReadRequest(bufio.NewReaderSize(io.MultiReader(bytes.NewReader(first), rest), step))
 	client = host
 	if err == nil && (tokenOf(r) == "" || srv.core.Caller(tokenOf(r)).Check() == nil) {
 		r.RemoteAddr = c.RemoteAddr().String()

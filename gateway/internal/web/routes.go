@@ -130,6 +130,9 @@ func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ResponseWriter: w, server: srv, request: r, started: now, waits: now, requestID: incomingRequestID(r.Header),
 		number: srv.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], conn: c,
 	}
+	if c != nil {
+		x.inLobby, c.waited = c.waited, 0
+	}
 	if r.ContentLength != 0 {
 		x.body = bodyUnread
 	}
