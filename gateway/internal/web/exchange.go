@@ -1,9 +1,11 @@
 package web
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,7 +20,7 @@ import (
 // nothing may keep one after ServeHTTP returns.
 //
 // Header values that differ between answers are appended to text, one after the other. field marks the end of each. So
-// all of them together cost one string and one slice.
+// they cost almost no allocation.
 type exchange struct {
 	http.ResponseWriter
 	server  *Server
@@ -65,9 +67,8 @@ var exchanges = sync.Pool{New: func() any {
 func (x *exchange) field(name string) { x.fields = append(x.fields, field{name, len(x.text)}) }
 
 var (
-	valuesNoSniff = []string{"nosniff"}
-	valuesJSON    = []string{"application/json"}
-	valuesClose   = []string{"close"}
+	valuesJSON  = []string{"application/json"}
+	valuesClose = []string{"close"}
 )
 
 // WriteHeader sends the header, with the fields that every answer has.
@@ -88,7 +89,8 @@ func (x *exchange) WriteHeader(status int) {
 	if x.conn != nil && x.conn.shouldEnd() {
 		header["Connection"] = valuesClose
 	}
-	header["X-Content-Type-Options"] = valuesNoSniff
+	x.text = append(x.text, "nosniff"...)
+	x.field("X-Content-Type-Options")
 	if x.requestID != "" {
 		x.text = append(x.text, x.requestID...)
 	} else {
@@ -110,19 +112,43 @@ func (x *exchange) WriteHeader(status int) {
 	}
 	x.server.core.Observe(took, status >= http.StatusInternalServerError)
 
+	if x.conn != nil {
+		x.passFields(header)
+	} else {
+		x.setFields(header)
+	}
+	x.ResponseWriter.WriteHeader(status)
+}
+
+// setFields puts the fields into the header.
+func (x *exchange) setFields(header http.Header) {
 	text, values, from := string(x.text), make([]string, len(x.fields)), 0
 	for i, f := range x.fields {
 		values[i] = text[from:f.end]
 		header[f.name] = values[i : i+1 : i+1]
 		from = f.end
 	}
-	if tag, there := header["Etag"]; there && x.conn != nil { // only net/http reads the header
-		// Scripts search for this spelling, which RFC 9110 uses. A program that mounts the handler needs the canonical
-		// one, because Header().Get finds no other.
-		delete(header, "Etag")
-		header["ETag"] = tag
+}
+
+// passFields gives the fields to the connection, which sends them behind the status line. net/http would copy and sort
+// them, in a map that has to grow. It gets only the one that it must know.
+func (x *exchange) passFields(header http.Header) {
+	lines, from := x.conn.lines[:0], 0
+	for i, f := range x.fields {
+		name, value := f.name, x.text[from:f.end]
+		from = f.end
+		switch {
+		case slices.ContainsFunc(x.fields[i+1:], func(later field) bool { return later.name == name }):
+			continue
+		case name == "Content-Length" || bytes.IndexByte(value, '\n') >= 0: // net/http replaces line breaks
+			header[name] = []string{string(value)}
+			continue
+		case name == "Etag": // scripts search for the spelling of RFC 9110. Header().Get of a mounted handler finds only ours
+			name = "ETag"
+		}
+		lines = append(append(append(append(lines, name...), ": "...), value...), crlf...)
 	}
-	x.ResponseWriter.WriteHeader(status)
+	x.conn.lines = lines
 }
 
 // Write counts the bytes that it sends. If no header was sent, it first sends one with status 200, as net/http does.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"runtime/debug"
@@ -17,13 +18,13 @@ import (
 // URL.
 func (srv *Server) routes() *chi.Mux {
 	mux := chi.NewRouter()
-	for _, path := range []string{keyPrefix + "*", keyBase64Prefix + "*"} {
-		mux.Get(path, srv.handle(srv.getKey))
-		mux.Head(path, srv.handle(srv.headKey))
-		mux.Put(path, srv.handle(srv.putKey))
-		mux.Post(path, srv.handle(srv.postKey))
-		mux.Patch(path, srv.handle(srv.touchKey))
-		mux.Delete(path, srv.handle(srv.deleteKey))
+	srv.forKeys = map[string]http.HandlerFunc{
+		http.MethodGet: srv.handle(srv.getKey), http.MethodHead: srv.handle(srv.headKey), http.MethodPut: srv.handle(srv.putKey),
+		http.MethodPost: srv.handle(srv.postKey), http.MethodPatch: srv.handle(srv.touchKey), http.MethodDelete: srv.handle(srv.deleteKey),
+	}
+	for method, h := range srv.forKeys {
+		mux.Method(method, keyPrefix+"*", h)
+		mux.Method(method, keyBase64Prefix+"*", h)
 	}
 	get := func(path string, h http.HandlerFunc) {
 		mux.Get(path, h)
@@ -171,6 +172,10 @@ func (srv *Server) serve(x *exchange, r *http.Request) {
 			return
 		}
 		defer ticket.Leave()
+	}
+	if h := srv.forKeys[r.Method]; h != nil && strings.HasPrefix(cmp.Or(r.URL.RawPath, r.URL.Path), keyPrefix) {
+		h(x, r) // the router would copy the request, and allocate a map for the wildcard
+		return
 	}
 	srv.mux.ServeHTTP(x, r)
 }

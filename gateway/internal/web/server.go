@@ -65,6 +65,7 @@ type Server struct {
 	config      Config
 	metrics     *metrics
 	mux         *chi.Mux
+	forKeys     map[string]http.HandlerFunc // by method
 	http        *http.Server
 	connections *connections
 	hosts       *hostCheck
