@@ -12,10 +12,13 @@ func Age(socket *net.TCPConn) time.Duration {
 	return time.Duration(info(socket).Last_data_recv) * time.Millisecond
 }
 
-// Quiet is Age for the data of both directions.
-func Quiet(socket *net.TCPConn) time.Duration {
+// quiet is Quiet for a reader that has dealt with so many bytes.
+func quiet(socket *net.TCPConn, done uint64) time.Duration {
 	i := info(socket)
-	return time.Duration(min(i.Last_data_recv, i.Last_data_sent)) * time.Millisecond
+	if i.Bytes_received > done {
+		return 0
+	}
+	return time.Duration(i.Last_data_sent) * time.Millisecond
 }
 
 func info(socket *net.TCPConn) (i unix.TCPInfo) {

@@ -3,6 +3,7 @@
 package socket
 
 import (
+	"math"
 	"net"
 	"time"
 )
@@ -10,5 +11,4 @@ import (
 // Age returns 0: only Linux says how long ago the last data has arrived.
 func Age(*net.TCPConn) time.Duration { return 0 }
 
-// Quiet returns 0, as Age does.
-func Quiet(*net.TCPConn) time.Duration { return 0 }
+func quiet(*net.TCPConn, uint64) time.Duration { return math.MaxInt64 }

@@ -11,13 +11,12 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 const (
@@ -200,43 +199,14 @@ func (w *WebCertificates) issue() (*tls.Certificate, error) {
 // NewListener returns a listener for TLS with these certificates. It offers protocols with ALPN, such as "http/1.1". Clients
 // cannot resume sessions: that would skip the check of the certificate, also after it was replaced.
 func NewListener(l net.Listener, w *WebCertificates, protocols ...string) net.Listener {
-	turns := make(handshakes, runnableHandshakes)
-	return webListener{hidden{tls.NewListener(inTurns{l, turns}, &tls.Config{
+	return newListener(l, w, handshakes{admission.NewBudget(runnableHandshakes)}, protocols)
+}
+
+func newListener(l net.Listener, w *WebCertificates, turns handshakes, protocols []string) net.Listener {
+	return webListener{hidden{tls.NewListener(counting{l}, &tls.Config{
 		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: w.get, NextProtos: protocols,
 		GetConfigForClient: turns.begin,
 	})}, w}
-}
-
-// handshakes lets the costly parts of TLS handshakes take turns with all other work. Go runs goroutines in order, so thousands
-// of new connections would delay the requests of all others by seconds.
-type handshakes chan struct{}
-
-// runnableHandshakes take about 20 ms together.
-const runnableHandshakes = 32
-
-// begin follows the client's hello. It ends the handshake of a client that has given up meanwhile.
-func (turns handshakes) begin(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	turns <- struct{}{}
-	runtime.Gosched()
-	<-turns
-	if socket.Finished(socket.Of(hello.Conn)) {
-		return nil, net.ErrClosed
-	}
-	return nil, nil //nolint:nilnil // crypto/tls then keeps its configuration
-}
-
-// inTurns accepts no connection while handshakes wait for their turn. So their queue stands in the kernel, where it takes none of
-// the gateway's memory. In the gateway, a connection that waits for its handshake would look like one whose client is silent.
-type inTurns struct {
-	net.Listener
-	turns handshakes
-}
-
-// Accept implements net.Listener.
-func (l inTurns) Accept() (net.Conn, error) {
-	l.turns <- struct{}{}
-	<-l.turns
-	return l.Listener.Accept()
 }
 
 // Listener returns a listener for HTTPS with the member's own certificate.

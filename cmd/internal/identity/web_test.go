@@ -6,11 +6,9 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -80,24 +78,4 @@ func TestOwnCertificateBesideAFile(t *testing.T) {
 	w, err = Web(nil, files, nil, quiet)
 	require.NoError(t, err)
 	require.ErrorContains(t, w.IssueFor([]string{"kring-gateway"}), "needs --identity")
-}
-
-type eagerListener struct{ net.Listener }
-
-func (eagerListener) Accept() (net.Conn, error) { return nil, net.ErrClosed }
-
-func TestNoConnectionIsAcceptedWhileHandshakesWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		turns, returned := make(handshakes, 1), make(chan error, 1)
-		turns <- struct{}{}
-		go func() {
-			_, err := inTurns{eagerListener{}, turns}.Accept()
-			returned <- err
-		}()
-		synctest.Wait()
-		require.Empty(t, returned)
-		<-turns
-		require.ErrorIs(t, <-returned, net.ErrClosed)
-		require.Empty(t, turns)
-	})
 }

@@ -2,8 +2,6 @@ package core
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -77,51 +75,5 @@ func TestAFailedListenerStopsAllDoors(t *testing.T) {
 		other := &stuckDoor{core: c, closed: make(chan struct{})}
 		require.ErrorIs(t, c.Run(t.Context(), Port{failed, waiting{}}, Port{other, waiting{}}), net.ErrClosed)
 		require.Zero(t, other.shutdown.Sub(c.Started))
-	})
-}
-
-func TestLobbyEvictsTheQuietestOfItsSilentGuests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		slots, evicted := NewSlots(1, 3), make(chan time.Duration, 4)
-		for _, quiet := range []time.Duration{time.Millisecond, time.Minute, time.Second, 0} {
-			go func() {
-				_, err := slots.Await(t.Context(), Guest{
-					Host: "proxy", Quiet: func() time.Duration { return quiet },
-					Identify: func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() },
-				})
-				if errors.Is(err, ErrOverload) {
-					evicted <- quiet
-				}
-			}()
-			synctest.Wait()
-		}
-		require.Equal(t, time.Minute, <-evicted)
-		require.Empty(t, evicted)
-	})
-}
-
-func TestLobby(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		slots, results := NewSlots(1, 3), make(chan string, 4)
-		first := slots.Try("flood")
-		require.Nil(t, slots.Try("other"))
-		for _, client := range []string{"flood", "flood", "flood", "modest"} {
-			go func() {
-				slot, err := slots.Await(t.Context(), Guest{Host: "proxy", Identify: func(context.Context) (string, error) { return client, nil }})
-				results <- fmt.Sprint(client, " ", err == nil)
-				if err == nil {
-					slot.Release()
-				}
-			}()
-			synctest.Wait()
-		}
-		require.Equal(t, "flood false", <-results)
-		require.False(t, first.Wanted())
-		<-time.After(SlotTurn)
-		require.True(t, first.Wanted())
-		first.Release()
-		require.ElementsMatch(t, []string{"flood true", "flood true", "modest true"}, []string{<-results, <-results, <-results})
-		<-time.After(time.Second) // the timer of the queues ends
-		require.Empty(t, slots.groups)
 	})
 }

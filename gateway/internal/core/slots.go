@@ -2,10 +2,8 @@ package core
 
 import (
 	"container/list"
-	"context"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
@@ -16,41 +14,16 @@ import (
 // The doors accept every connection, because only then can they tell a probe from a flood. A connection without a slot
 // waits in the lobby, where it takes little memory.
 type Slots struct {
-	budget  *Budget
-	most    int // guests
-	evicted atomic.Uint64
-
-	mu     sync.Mutex
-	guests int
-	groups map[group]*list.List // of guest, the oldest first
-}
-
-// Guest is a connection that asks for a slot. Only Host is required.
-type Guest struct {
-	Host string
-	// Identify returns the connection's client. It must return soon after its context has ended.
-	Identify func(context.Context) (client string, err error)
-	// Quiet returns how long no data has passed in either direction.
-	Quiet func() time.Duration
-	// Gone is the admission.Request.Gone of the wait after Identify.
-	Gone func() bool
-}
-
-type guest struct {
-	evict context.CancelCauseFunc
-	quiet func() time.Duration // may be nil
-	since time.Time
-}
-
-// group has the guests of one client.
-type group struct {
-	client string
-	silent bool // they have not said who they are, so client is their host
+	budget *Budget
+	lobby  lobby
 }
 
 // NewSlots returns slots for so many open connections, and a lobby for so many more.
 func NewSlots(open, waiting int) *Slots {
-	return &Slots{budget: newBudget(int64(open), "connections"), most: waiting, groups: map[group]*list.List{}}
+	return &Slots{
+		budget: newBudget(int64(open), "connections"),
+		lobby:  lobby{most: waiting, left: make(chan struct{}, 1), groups: map[group]*list.List{}},
+	}
 }
 
 // Slot is the place of one connection. It is safe for concurrent use.
@@ -72,104 +45,10 @@ func (s *Slots) Try(client string) *Slot {
 	return slot
 }
 
-// Await waits in the lobby for a slot. If the lobby is full, a guest of the largest group must leave, with ErrOverload.
-func (s *Slots) Await(ctx context.Context, g Guest) (_ *Slot, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	client := g.Host
-	if g.Identify != nil {
-		leave := s.join(group{g.Host, true}, cancel, g.Quiet)
-		client, err = g.Identify(ctx)
-		leave()
-	}
-	slot := &Slot{slots: s, caller: admission.Caller{Client: client}}
-	if err == nil && ctx.Err() == nil {
-		defer s.join(group{client, false}, cancel, nil)()
-		slot.ticket, err = s.budget.Enter(ctx, admission.Request{Caller: slot.caller, Cost: 1, Gone: g.Gone})
-	}
-	if ctx.Err() != nil {
-		slot.Release()
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	slot.taken = time.Now()
-	return slot, nil
-}
-
-func (s *Slots) join(g group, evict context.CancelCauseFunc, quiet func() time.Duration) (leave func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.guests >= s.most {
-		s.evict()
-	}
-	if s.groups[g] == nil {
-		s.groups[g] = list.New()
-	}
-	s.guests++
-	place := s.groups[g].PushBack(guest{evict, quiet, time.Now()})
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.remove(g, place)
-	}
-}
-
-// evict removes the newest guest of the largest group. Pools open spare connections, so a guest that has been silent for a
-// whole turn goes first.
-func (s *Slots) evict() {
-	var largest group
-	size := 0
-	for g, guests := range s.groups {
-		if g.silent && time.Since(guests.Front().Value.(guest).since) > SlotTurn {
-			largest = g
-			break
-		}
-		if guests.Len() > size {
-			largest, size = g, guests.Len()
-		}
-	}
-	place := s.groups[largest].Back()
-	if largest.silent {
-		place = quietest(s.groups[largest])
-	}
-	place.Value.(guest).evict(ErrOverload)
-	s.remove(largest, place)
-	s.evicted.Add(1)
-}
-
-// quietest returns the guest that has been quiet for the longest time, among the oldest few. Its age alone is not enough: a
-// TLS handshake may have waited for the gateway, and be about to end.
-func quietest(guests *list.List) *list.Element {
-	const few = 4 // each costs a system call
-	best, longest := guests.Front(), time.Duration(-1)
-	for e, i := best, 0; e != nil && i < few; e, i = e.Next(), i+1 {
-		if quiet := e.Value.(guest).quiet; quiet != nil {
-			if d := quiet(); d > longest {
-				best, longest = e, d
-			}
-		}
-	}
-	return best
-}
-
-func (s *Slots) remove(g group, place *list.Element) {
-	if place.Value == nil {
-		return // it was evicted
-	}
-	s.groups[g].Remove(place)
-	place.Value = nil
-	s.guests--
-	if s.groups[g].Len() == 0 {
-		delete(s.groups, g)
-	}
-}
-
 // Stats counts the connections that wait for a slot, and those that were refused.
 func (s *Slots) Stats() admission.Stats {
 	stats := s.budget.Stats()
-	stats.Refused += s.evicted.Load()
+	stats.Refused += s.lobby.evicted.Load()
 	return stats
 }
 

@@ -35,8 +35,11 @@ func (c *conn) takeSlot() (slot *core.Slot, ok bool) {
 	if slot = c.Connections.Try(host); slot == nil {
 		ctx, cancel := context.WithTimeout(c.ctx, c.config.commandTimeout)
 		defer cancel()
-		var err error
-		if slot, err = c.Connections.Await(ctx, core.Guest{Host: host}); err != nil {
+		guest, err := c.Connections.Join(ctx, host, nil)
+		if err != nil {
+			return nil, false
+		}
+		if slot, err = guest.Await(host, nil); err != nil {
 			return nil, false
 		}
 	}

@@ -38,7 +38,7 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 			return n, nil
 		}
 		c.place.idleLooks.Store(0)
-		refused, err := c.refuse(context.Background(), p[:n])
+		refused, err := c.refuse(context.Background(), p[:n], nil)
 		if !refused {
 			return n, nil
 		}
@@ -49,8 +49,8 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 }
 
 // refuse answers the request that begins with read, if it is plain and its client floods. If it has sent the answer, it
-// has overwritten read. If ctx ends first, it sends nothing.
-func (c *conn) refuse(ctx context.Context, read []byte) (refused bool, err error) {
+// has overwritten read. If ctx ends first, it sends nothing. guest is nil if the connection has a slot.
+func (c *conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refused bool, err error) {
 	srv := c.server
 	if !srv.core.Admission.Floods() {
 		return false, nil
@@ -63,9 +63,12 @@ func (c *conn) refuse(ctx context.Context, read []byte) (refused bool, err error
 		c.address = c.RemoteAddr().String()
 	}
 	caller := admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}
-	pause, refused := srv.core.Admission.Refuses(h.method != http.MethodGet, caller, c.place == nil)
+	pause, refused := srv.core.Admission.Refuses(h.method != http.MethodGet, caller, guest != nil)
 	if !refused {
 		return false, nil
+	}
+	if guest != nil {
+		defer guest.CountFor(caller.Client)()
 	}
 	c.observeRefusal(&h)
 	if err := c.SetDeadline(time.Now().Add(srv.config.IdleTimeout)); err != nil {

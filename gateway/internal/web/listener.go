@@ -98,7 +98,7 @@ func (l *listener) acceptAll() {
 		if slot := l.server.core.Connections.Try(host); slot != nil {
 			l.pass(l.wrap(c), slot)
 		} else {
-			l.running.Go(func() { l.await(l.wrap(c), host) })
+			l.join(l.wrap(socket.Count(c)), host)
 		}
 	}
 }
@@ -132,24 +132,31 @@ func (l *listener) pass(c net.Conn, slot *core.Slot) {
 	}
 }
 
-// await lets a connection wait in the lobby.
-func (l *listener) await(c net.Conn, host string) {
-	own, _ := c.(*conn)
-	guest := core.Guest{Host: host}
-	var identified time.Time
-	if own != nil { // net/http must get any other connection unread
-		guest.Identify = func(ctx context.Context) (client string, err error) {
-			client, own.ahead, err = own.identify(ctx, host)
-			identified = time.Now()
-			return client, err
-		}
-		guest.Quiet, guest.Gone = func() time.Duration { return socket.Quiet(socketOf(c)) }, own.gone
+// join puts a connection into the lobby. While it waits for room there, further connections wait in the kernel.
+func (l *listener) join(c net.Conn, host string) {
+	var quiet func() time.Duration
+	if own, ok := c.(*conn); ok {
+		quiet = func() time.Duration { return socket.Quiet(own.Conn) }
 	}
-	slot, err := l.server.core.Connections.Await(l.ctx, guest)
+	guest, err := l.server.core.Connections.Join(l.ctx, host, quiet)
+	if err != nil {
+		_ = c.Close() // the gateway stops, and no request has begun
+		return
+	}
+	l.running.Go(func() { l.await(c, guest, host) })
+}
+
+// await passes a guest on once it has a slot, or refuses it.
+func (l *listener) await(c net.Conn, guest *core.Guest, host string) {
+	var slot *core.Slot
+	var err error
+	own, _ := c.(*conn)
+	if own == nil { // net/http must get any other connection unread
+		slot, err = guest.Await(host, nil)
+	} else {
+		slot, err = own.awaitSlot(guest, host)
+	}
 	if err == nil {
-		if own != nil {
-			own.waited = time.Since(identified)
-		}
 		l.pass(c, slot)
 		return
 	}
@@ -167,11 +174,24 @@ func (l *listener) await(c net.Conn, host string) {
 	}
 }
 
+// awaitSlot waits for a slot of the connection's client.
+func (c *conn) awaitSlot(guest *core.Guest, host string) (slot *core.Slot, err error) {
+	client := ""
+	if client, c.ahead, err = c.identify(guest, host); err != nil {
+		guest.Leave()
+		return nil, err
+	}
+	identified := time.Now()
+	slot, err = guest.Await(client, c.gone)
+	c.waited = time.Since(identified)
+	return slot, err
+}
+
 // identify reads the header of a connection's first request that is not refused. It returns the request's client, and all
 // that it has read of it. If the header is long, malformed or has an invalid token, the client is the host.
-func (c *conn) identify(ctx context.Context, host string) (client string, ahead []byte, err error) {
+func (c *conn) identify(guest *core.Guest, host string) (client string, ahead []byte, err error) {
 	const step = 512 // most headers need one or two
-	srv := c.server
+	srv, ctx := c.server, guest.Context()
 	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
 		return "", nil, err
 	}
@@ -183,9 +203,9 @@ func (c *conn) identify(ctx context.Context, host string) (client string, ahead 
 			return "", nil, err
 		}
 		first = first[:n]
-		refused, err = c.refuse(ctx, first)
+		refused, err = c.refuse(ctx, first, guest)
 		if errors.Is(err, context.Canceled) { // the request has no answer yet
-			return "", first, err
+			return "", first, context.Cause(ctx)
 		}
 		if err != nil {
 			return "", nil, err
