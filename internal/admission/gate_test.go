@@ -342,6 +342,10 @@ func TestTheWaitInASocketCounts(t *testing.T) {
 			<-time.After(shortWait)
 		}
 		assert.True(t, g.Floods(), "the gate is empty, but the flood's queue stands in its sockets")
+		g.NoteLag(time.Second)
+		pause, refused := g.Refuses(Caller{}, true)
+		assert.True(t, refused)
+		assert.Negative(t, pause, "the request has had its pause in its socket")
 		<-time.After(2 * floodLasts)
 		assert.False(t, g.Floods())
 	})

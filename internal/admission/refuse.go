@@ -60,7 +60,7 @@ func (q *queues) Floods() bool { return q.floods.Load() }
 // Refuses reports whether a new request is refused at once, and counts that. A server asks before it spends anything on the
 // request. If the request would first have to wait for something else, a flood is always refused.
 //
-// The refusal should follow the request by the pause. Otherwise, callers that retry at once use up the server's CPU time.
+// The server should send the refusal after the pause. Otherwise, callers that retry at once use up the server's CPU time.
 func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, refused bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -70,7 +70,7 @@ func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, re
 	} else if c == nil || !q.refuses(now, c) {
 		return 0, false
 	}
-	return c.pause(), true
+	return c.pause() - q.unseen(now), true
 }
 
 // refuses reports whether a new request of c might not get its turn in time, at its queue's present pace. It keeps a

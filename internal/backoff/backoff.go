@@ -40,6 +40,10 @@ func Phase(period time.Duration) time.Duration { return period - rand.N(period) 
 
 // Pause waits for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
+	if ctx.Done() == nil { // a flood's refusals pause, and a timer with a channel costs them a tenth more
+		time.Sleep(d)
+		return true
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

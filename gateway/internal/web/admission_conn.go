@@ -59,7 +59,8 @@ func (c *conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 	if !ok || len(read) > h.length+h.body || srv.core.Stopping() {
 		return false, nil
 	}
-	if c.address == "" {
+	first := c.address == ""
+	if first {
 		c.address = c.RemoteAddr().String()
 	}
 	caller := admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}
@@ -80,7 +81,10 @@ func (c *conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 	if err := drop(c.Conn, h.length+h.body-len(read)); err != nil {
 		return true, err
 	}
-	if !backoff.Pause(ctx, pause-socket.Age(socketOf(c))) {
+	if first { // the connection may have waited to be accepted. Asking costs an eighth of a refusal
+		pause -= socket.Age(socketOf(c))
+	}
+	if !backoff.Pause(ctx, pause) {
 		return true, ctx.Err()
 	}
 	_, err = c.Conn.Write(srv.appendOverloaded(read[:0], h.method))

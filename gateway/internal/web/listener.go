@@ -176,7 +176,7 @@ func (l *listener) await(c net.Conn, guest *core.Guest, host string) {
 
 // awaitSlot waits for a slot of the connection's client.
 func (c *conn) awaitSlot(guest *core.Guest, host string) (slot *core.Slot, err error) {
-	client := ""
+	var client string
 	if client, c.ahead, err = c.identify(guest, host); err != nil {
 		guest.Leave()
 		return nil, err
