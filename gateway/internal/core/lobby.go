@@ -28,13 +28,20 @@ type lobby struct {
 // group has the guests of one client.
 type group struct {
 	client string
-	silent bool // they have not said who they are, so client is their host
+	state  guestState
 }
+
+type guestState uint8
+
+const (
+	silent  guestState = iota // it has not said who it is, so its client is its host
+	refused                   // its client floods, and it may send another request
+	queued                    // it waits for a slot
+)
 
 // Guest is a connection in the lobby.
 type Guest struct {
 	slots *Slots
-	host  string
 	quiet func() time.Duration
 	ctx   context.Context
 	end   context.CancelCauseFunc
@@ -50,9 +57,13 @@ type Guest struct {
 //
 // quiet returns how long the gateway has waited for the connection's client. If it is nil, the client is the host.
 func (s *Slots) Join(ctx context.Context, host string, quiet func() time.Duration) (*Guest, error) {
-	g := &Guest{slots: s, host: host, quiet: quiet}
+	g := &Guest{slots: s, quiet: quiet}
 	g.ctx, g.end = context.WithCancelCause(ctx)
-	for !s.lobby.admit(g) {
+	to := group{host, silent}
+	if quiet == nil {
+		to.state = queued
+	}
+	for !s.lobby.admit(g, to) {
 		select {
 		case <-s.lobby.left:
 		case <-time.After(leastQuiet / 8): // no event shows that a guest has become quiet
@@ -64,7 +75,7 @@ func (s *Slots) Join(ctx context.Context, host string, quiet func() time.Duratio
 	return g, nil
 }
 
-func (l *lobby) admit(g *Guest) bool {
+func (l *lobby) admit(g *Guest, to group) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.guests >= l.most {
@@ -76,7 +87,7 @@ func (l *lobby) admit(g *Guest) bool {
 		l.remove(victim)
 		l.evicted.Add(1)
 	}
-	l.add(g, group{g.host, g.quiet != nil})
+	l.add(g, to)
 	return true
 }
 
@@ -86,7 +97,7 @@ func (l *lobby) victim() *Guest {
 	var largest group
 	size := 0
 	for name, guests := range l.groups {
-		if name.silent {
+		if name.state != queued {
 			if spare := quietFor(guests, SlotTurn); spare != nil {
 				return spare
 			}
@@ -95,7 +106,7 @@ func (l *lobby) victim() *Guest {
 			largest, size = name, guests.Len()
 		}
 	}
-	if largest.silent {
+	if largest.state == silent {
 		return quietFor(l.groups[largest], leastQuiet)
 	}
 	return l.groups[largest].Back().Value.(*Guest)
@@ -151,16 +162,13 @@ func (g *Guest) move(to group) {
 // Context ends when the guest must leave. If it was evicted, the cause is ErrOverload.
 func (g *Guest) Context() context.Context { return g.ctx }
 
-// CountFor counts a silent guest for a client while the gateway answers one of its requests in the lobby.
-func (g *Guest) CountFor(client string) (answered func()) {
-	g.move(group{client, false})
-	return func() { g.move(group{g.host, true}) }
-}
+// Refused counts the guest for a client whose request the gateway refuses in the lobby. Such a guest may never be quiet.
+func (g *Guest) Refused(client string) { g.move(group{client, refused}) }
 
 // Await waits for a slot, and leaves the lobby. gone is the admission.Request.Gone of the wait.
 func (g *Guest) Await(client string, gone func() bool) (_ *Slot, err error) {
 	defer g.Leave()
-	g.move(group{client, false})
+	g.move(group{client, queued})
 	slot := &Slot{slots: g.slots, caller: admission.Caller{Client: client}}
 	slot.ticket, err = g.slots.budget.Enter(g.ctx, admission.Request{Caller: slot.caller, Cost: 1, Gone: gone})
 	if g.ctx.Err() != nil {

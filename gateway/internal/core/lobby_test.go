@@ -60,18 +60,16 @@ func TestAFullLobbyEvictsSpareConnectionsAndThenTheFlood(t *testing.T) {
 		<-time.After(SlotTurn / 2)
 		distant := joinQuietFrom(t, slots, "distant", 0)
 		guests := []*Guest{spare, distant}
-		var answered func()
 		for range 3 {
 			guests = append(guests, joinQuietFrom(t, slots, "proxy", time.Hour))
-			answered = guests[len(guests)-1].CountFor("flood")
+			guests[len(guests)-1].Refused("flood")
 		}
 		<-time.After(SlotTurn / 2)
 		began := time.Now()
 		joinQuietFrom(t, slots, "first", 0)
 		require.Equal(t, []bool{true, false, false, false, false}, evicted(guests...))
-		answered()
 		joinQuietFrom(t, slots, "second", 0)
-		require.Equal(t, []bool{true, false, false, true, false}, evicted(guests...))
+		require.Equal(t, []bool{true, false, false, false, true}, evicted(guests...))
 		require.Zero(t, time.Since(began))
 	})
 }

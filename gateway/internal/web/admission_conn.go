@@ -69,7 +69,7 @@ func (c *conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 		return false, nil
 	}
 	if guest != nil {
-		defer guest.CountFor(caller.Client)()
+		guest.Refused(caller.Client)
 	}
 	c.observeRefusal(&h)
 	if err := c.SetDeadline(time.Now().Add(srv.config.IdleTimeout)); err != nil {
