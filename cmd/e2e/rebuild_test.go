@@ -86,12 +86,12 @@ func (a *absence) restart(t *testing.T) restarted {
 
 // rebuilt is the result of a long absence.
 type rebuilt struct {
-	took    time.Duration // from the start of the first copy until the last was in sync
-	copies  int           // re-replicated copies
-	bytes   float64       // bytes that nodes received
-	senders []string      // nodes that sent copies, with the amount
-	takers  []string
-	atOnce  int // maximum number of joiners at a time
+	took    time.Duration       // from the start of the first copy until the last was in sync
+	copies  int                 // re-replicated copies
+	bytes   float64             // bytes that nodes received
+	senders []string            // nodes that sent copies, with the amount
+	takers  map[ring.NodeID]int // copies, by the map: a node counts no bytes of the log before it has learned that it joins
+	atOnce  int                 // maximum number of joiners at a time
 }
 
 // lose kills the node and waits until other nodes hold all its copies.
@@ -108,13 +108,10 @@ func (a *absence) lose(t *testing.T) rebuilt {
 	tally := a.watch.take()
 	require.Equal(t, held, tally.total(), "each copy is made once: %v", tally.began)
 	sent := a.transfers(t).since(before)
-	r := rebuilt{took: tally.took(), copies: held, bytes: sent.sum("in "), atOnce: tally.most}
+	r := rebuilt{took: tally.took(), copies: held, bytes: sent.sum("in "), takers: tally.began, atOnce: tally.most}
 	for _, id := range others {
 		if bytes := sent[id].sum("out "); bytes > 0 {
 			r.senders = append(r.senders, fmt.Sprintf("%s %s", id, mib(bytes)))
-		}
-		if bytes := sent[id].sum("in "); bytes > 0 {
-			r.takers = append(r.takers, fmt.Sprintf("%s %s", id, mib(bytes)))
 		}
 	}
 	return r
