@@ -79,7 +79,8 @@ func (c *conn) Read(p []byte) (int, error) {
 		if errors.Is(err, io.EOF) { // TLS reports the end early. The next read reports it again
 			err = nil
 		}
-	case len(p) == 1 && c.answering.Load() && errors.Is(err, io.EOF): // net/http reads one byte while a handler runs
+	case len(p) == 1 && errors.Is(err, io.EOF): // net/http reads one byte while a handler runs, or is about to
+		c.answering.Store(true)
 		err = c.awaitLeaving()
 	}
 	if err != nil && !c.answering.Load() && errors.Is(err, os.ErrDeadlineExceeded) {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync"
 	"syscall"
@@ -67,6 +68,27 @@ func TestAClientThatHasFinishedSendingGetsItsAnswer(t *testing.T) {
 	require.NoError(t, err)
 	release()
 	require.Equal(t, 204, h.readAnswer(in, http.MethodDelete).StatusCode)
+}
+
+// TestTheEndOfTheDataMayPrecedeTheHandler: net/http begins to read one byte before it calls the handler.
+func TestTheEndOfTheDataMayPrecedeTheHandler(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	peer, err := net.Dial("tcp", l.Addr().String())
+	require.NoError(t, err)
+	defer peer.Close()
+	server, err := l.Accept()
+	require.NoError(t, err)
+	defer server.Close()
+	require.NoError(t, peer.(*net.TCPConn).CloseWrite())
+	go func() { // it ends the read once the probe has arrived, as net/http does after the answer
+		if _, err := peer.Read(make([]byte, 1)); err == nil {
+			assert.NoError(t, server.SetReadDeadline(time.Now()))
+		}
+	}()
+	_, err = (&conn{Conn: server, place: &place{}}).Read(make([]byte, 1))
+	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
 func TestFieldsFollowTheStatusLine(t *testing.T) {
