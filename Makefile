@@ -33,6 +33,9 @@ SCRATCH := $(BIN)/proto-check
 BEFORE  := $(BIN)/proto-before
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
+# With the same flags, `make build`, the tests and the tools share each compiled package.
+export GOFLAGS += -trimpath
+
 # Budgets on 2 cores: 5 minutes for `make test`, and 25 for `make lint test test-all`.
 TEST_FLAGS  ?=
 TEST_TIMEOUT ?= 20m
@@ -51,7 +54,7 @@ run: build
 	$(BIN)/kring dev --demo
 
 build:
-	$(GO) build -trimpath -ldflags '-X main.version=$(VERSION)' -o $(BIN)/kring ./cmd/kring
+	$(GO) build -ldflags '-X main.version=$(VERSION)' -o $(BIN)/kring ./cmd/kring
 
 # The replication protocol's simulator: 20,000 seeds with the tests, a million at leisure (`make sim`, from seed FIRST on). What
 # fails is printed with the command that replays it.
@@ -131,9 +134,9 @@ PEERS := bench/peers
 MODULES := . $(PEERS) $(PEERS)/servers/etcd $(PEERS)/servers/nats
 
 bench-peers:
-	cd $(PEERS) && $(GO) build -trimpath -o $(BIN)/peers/kring-bench-peer .
-	cd $(PEERS)/servers/etcd && $(GO) build -trimpath -o $(BIN)/peers/etcd go.etcd.io/etcd/server/v3
-	cd $(PEERS)/servers/nats && $(GO) build -trimpath -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
+	cd $(PEERS) && $(GO) build -o $(BIN)/peers/kring-bench-peer .
+	cd $(PEERS)/servers/etcd && $(GO) build -o $(BIN)/peers/etcd go.etcd.io/etcd/server/v3
+	cd $(PEERS)/servers/nats && $(GO) build -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
 	-@$(BIN)/peers/kring-bench-peer check --binaries $(BIN)/peers etcd redis nats
 
 bench-peers-test: build bench-peers
@@ -155,7 +158,7 @@ package: $(TOOLS)/nfpm
 	rm -rf $(PACKAGE)
 	mkdir -p $(FILES)/bin $(FILES)/lib/systemd/system $(SHARE)/bash-completion/completions $(SHARE)/zsh/site-functions \
 		$(SHARE)/fish/vendor_completions.d $(SHARE)/doc/kring
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o $(FILES)/bin/kring ./cmd/kring
+	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -o $(FILES)/bin/kring ./cmd/kring
 	$(FILES)/bin/kring manual $(SHARE)/man/man1 && gzip -9n $(SHARE)/man/man1/*
 	$(FILES)/bin/kring completion bash > $(SHARE)/bash-completion/completions/kring
 	$(FILES)/bin/kring completion zsh > $(SHARE)/zsh/site-functions/_kring
@@ -183,7 +186,7 @@ image:
 	mkdir -p $(CONTEXT)/$(IMAGE_ARCH) $(CONTEXT)/writable/data $(CONTEXT)/writable/tmp
 	chmod 1777 $(CONTEXT)/writable/tmp
 	chmod 775 $(CONTEXT)/writable/data
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(IMAGE_ARCH) $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' \
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(IMAGE_ARCH) $(GO) build -ldflags '-s -w -X main.version=$(VERSION)' \
 		-o $(CONTEXT)/$(IMAGE_ARCH)/kring ./cmd/kring
 	cp deploy/container/kring.yaml $(CONTEXT)
 	BUILDAH_FORMAT=docker $(ENGINE) build --platform linux/$(IMAGE_ARCH) --build-arg TARGETARCH=$(IMAGE_ARCH) \
@@ -271,7 +274,7 @@ $(STAMPS)/$(1)@$(3):
 	@mkdir -p $(STAMPS)
 	@if [ ! -x $(TOOLS)/$(1) ] || ! $(GO) version -m $(TOOLS)/$(1) | grep -Eq '^[[:space:]]+mod[[:space:]].*[[:space:]]$(3)([[:space:]]|$$$$)'; then \
 		echo 'installing $(1) $(3)'; \
-		GOBIN=$(TOOLS) GOFLAGS= $(GO) install $(2)@$(3); \
+		GOBIN=$(TOOLS) GOFLAGS=-trimpath $(GO) install $(2)@$(3); \
 	fi
 	@rm -f $(STAMPS)/$(1)@*
 	@touch $$@
