@@ -15,7 +15,8 @@ package ring
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
-const NewestLevel = 8
+//	9  coordinators keep the weights of heavy partitions, and report what operations have moved
+const NewestLevel = 9
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5
@@ -75,3 +76,6 @@ const StreamLevel = 8
 
 // BusyLevel is the cluster level from which gateways, and no longer nodes, count the keys of the gateways' clients.
 const BusyLevel = 8
+
+// WeightLevel is the cluster level from which coordinators keep the weights of heavy partitions.
+const WeightLevel = 9
