@@ -8,15 +8,24 @@ import (
 // dropSurplus removes copies from partitions that have too many, joiners included. This is the last step of a move. A
 // plan removes at most one copy with data from a partition, and never the last one.
 func (p *placer) dropSurplus() {
+	for _, part := range p.large.parts { // first, because the bounds of the others follow from them
+		p.dropSurplusOf(part)
+	}
+	if len(p.large.parts) > 0 {
+		p.setBounds()
+	}
 	for i := range p.partitions {
-		part := &p.partitions[i]
-		for !part.offline && part.enough && len(part.holders) > p.copies {
-			h := p.mostDispensable(part)
-			if h.data && (!p.mayEvict(part, h) || part.withData() == 1) {
-				break
-			}
-			p.remove(part, h.node, ReasonBalance)
+		p.dropSurplusOf(&p.partitions[i])
+	}
+}
+
+func (p *placer) dropSurplusOf(part *placedPartition) {
+	for !part.offline && part.enough && len(part.holders) > p.copies {
+		h := p.mostDispensable(part)
+		if h.data && (!p.mayEvict(part, h) || part.withData() == 1) {
+			return
 		}
+		p.remove(part, h.node, ReasonBalance)
 	}
 }
 
@@ -60,12 +69,21 @@ func (p *placer) lessNeeded(part *placedPartition, a, b holder) bool {
 	if !x.counts && !x.drains && x.load != y.load {
 		return x.load > y.load
 	}
+	if lx, ly := x.largeRatio(0), y.largeRatio(0); part.large > 0 && lx != ly {
+		return lx > ly
+	}
+	if (part.lead == a.node) != (part.lead == b.node) {
+		return part.lead != a.node
+	}
 	// A copy dropped from a node at its lower bound would be sent there again. A copy on a node above its cap has to
 	// leave sooner or later, so it goes first.
 	if ox, oy := x.load > x.high && y.load <= y.low, y.load > y.high && x.load <= x.low; ox != oy {
 		return ox
 	}
 	if p.copies > 1 && (part.primary == a.node) != (part.primary == b.node) {
+		if sx, sy := x.load > x.low, y.load > y.low; sx != sy {
+			return sx // fillNode takes a primary's copy too
+		}
 		return part.primary != a.node
 	}
 	// Compare with the caps first, as drainHigh does. With small shares, a node at its cap may be fuller, relative to
@@ -165,7 +183,7 @@ func (p *placer) fillNode(node int32) {
 	}
 	var candidates []candidate
 	for i := range p.partitions {
-		if part := &p.partitions[i]; !part.offline && !part.holds(node) {
+		if part := &p.partitions[i]; !part.offline && part.large == 0 && !part.holds(node) {
 			candidates = append(candidates, candidate{part, p.cost(part, node)})
 		}
 	}
@@ -175,8 +193,10 @@ func (p *placer) fillNode(node int32) {
 	})
 	n := &p.nodes[node]
 	// The first round takes partitions that prefer the node, from every holder that can spare them. Each later round
-	// accepts less loaded givers, so that taking copies also levels the other nodes.
-	for round := range giverRounds {
+	// accepts less loaded givers, so that taking copies also levels the other nodes. If the followers' copies are not enough, as in
+	// a preferred zone, the rounds repeat with the primaries' copies.
+	for turn := range 2 * giverRounds {
+		round, primaries := turn%giverRounds, turn >= giverRounds || p.copies == 1
 		for _, c := range candidates {
 			if n.load >= n.low {
 				return
@@ -187,7 +207,7 @@ func (p *placer) fillNode(node int32) {
 			if !n.fits(c.part) {
 				continue
 			}
-			if from := p.giver(c.part, node, round); from != none {
+			if from := p.giver(c.part, node, round, primaries); from != none {
 				p.replace(c.part, from, node, ReasonBalance)
 			}
 		}
@@ -197,7 +217,7 @@ func (p *placer) fillNode(node int32) {
 const giverRounds = 5
 
 // giver returns the most loaded holder of part that can give its copy to node in this round, or none.
-func (p *placer) giver(part *placedPartition, node int32, round int) int32 {
+func (p *placer) giver(part *placedPartition, node int32, round int, primaries bool) int32 {
 	best := none
 	if part.holds(node) {
 		return none
@@ -205,7 +225,8 @@ func (p *placer) giver(part *placedPartition, node int32, round int) int32 {
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
 		limits := [giverRounds]int{n.low, n.high, n.tight, int(n.share), n.low}
-		if h.node == part.primary && p.copies > 1 || n.load <= limits[round] || !p.movable(part, h) || !p.keepsSpread(part, h.node, node) {
+		if h.node == part.primary && !primaries || n.load <= limits[round] || part.pinned(h.node) || !p.movable(part, h) ||
+			!p.keepsSpread(part, h.node, node) {
 			continue
 		}
 		if best == none || n.ratio(0) > p.nodes[best].ratio(0) {

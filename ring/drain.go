@@ -40,7 +40,7 @@ func (p *placer) drainCopy(part *placedPartition, node int32, round int) {
 			continue
 		}
 		added, led := !h.data || p.initial, part.primary == node
-		if round == drainAdded && !added || round != drainLed && led || !p.movable(part, h) {
+		if round == drainAdded && !added || round != drainLed && led || part.pinned(node) || !p.movable(part, h) {
 			return
 		}
 		if to := p.taker(part, node, round >= drainToHigh); to != none {
@@ -153,15 +153,11 @@ func (p *placer) noteCopy(id PartitionID, node int32, has bool) {
 // canGive reports whether node holds a copy of part that may move. The primary's copy may move only if partitions have
 // a single copy.
 func (p *placer) canGive(part *placedPartition, node int32) bool {
-	if part.offline || part.primary == node && p.copies > 1 {
+	if part.offline || part.primary == node && p.copies > 1 || part.pinned(node) {
 		return false
 	}
-	for _, h := range part.holders {
-		if h.node == node {
-			return p.movable(part, h)
-		}
-	}
-	return false
+	h, holds := part.holder(node)
+	return holds && p.movable(part, h)
 }
 
 // onChain reports whether the chain to node already moves part. A partition may move only once.

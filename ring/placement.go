@@ -43,6 +43,8 @@ type Placement struct {
 	Holders []Replica
 	// Primary is one of Holders that is in sync today, so it may take over at once.
 	Primary Replica
+	// Lead is one of Holders that should be primary once all of them are in sync. It is zero unless the partition is hot.
+	Lead Replica
 	// Preferred is the choice of the consistent-hash ring.
 	Preferred NodeID
 	// Reason says why the partition should change.
@@ -71,10 +73,14 @@ func without(set, other []Replica) []Replica {
 // NodeTarget is what one node should end up with.
 type NodeTarget struct {
 	Node      NodeID
-	Share     float64 // of all copies; 0 for a node that is draining, yielding or out
+	Share     float64 // copies that it should hold; 0 for a node that is draining, yielding or out
 	Copies    int
 	Primaries int
 	Cramped   bool // a copy did not fit on it
+	Off       int  // copies by which it stays short of Share, or above it; 0: it is within the slack
+	// BytesShare is the part of all partitions' bytes of which it should hold a copy. LoadShare is the part of all requests that it
+	// should serve. Both are from 0 to 1.
+	BytesShare, LoadShare float64
 }
 
 // Target is where every partition should be. It depends on the partition map and the options alone.
@@ -107,6 +113,8 @@ type PlanOptions struct {
 	// Preferred is the result of the function Preferred for the members that are neither draining nor out. If it is
 	// nil, Plan computes it.
 	Preferred []NodeID
+	// Weights name the heavy partitions.
+	Weights Weights
 }
 
 // Plan returns where every partition should be, and moves as little as it can. It is pure and does not depend on the
@@ -125,6 +133,8 @@ type PlanOptions struct {
 //     prefer the node come first. A node above ceil(share·1.05) is drained down to that number.
 //  6. Only the in-sync replicas of the best Settings.PrimaryRank are primaries. A primary stays, or moves to the preferred
 //     owner within the same slack.
+//  7. Heavy partitions are evened out by their weights: the copies of large ones, and the primaries of hot ones. Rules 5 and 6
+//     count only the ordinary partitions, and the shares make up for what the heavy ones leave uneven.
 //
 // A node gets only copies that fit. A node that stands aside gets one only by rules 2 and 3, if no better node can.
 //
@@ -157,6 +167,7 @@ func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
 		return nil, err
 	}
 	p.load(t.Partitions)
+	p.levelHot()
 	p.choosePrimaries()
 	leaders := make([]Replica, len(t.Partitions))
 	for i := range leaders {

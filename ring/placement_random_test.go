@@ -30,13 +30,34 @@ func TestRandomHistories(t *testing.T) {
 	}
 }
 
+// TestRandomHistoriesWithWeights also changes the weights of partitions. The cluster must come to rest with spread copies.
+func TestRandomHistoriesWithWeights(t *testing.T) {
+	for seed := range uint64(*histories) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, seed)
+			for i := range 12 {
+				if i%4 == 0 {
+					h.weights = randomWeights(h.random, len(h.table.Partitions))
+				}
+				h.happen()
+				h.plan()
+			}
+			if h.rest() {
+				require.Zero(t, zoneViolations(h.table))
+			}
+		})
+	}
+}
+
 type history struct {
-	t      *testing.T
-	random *rand.Rand
-	table  *Table
-	out    map[NodeID]bool
-	next   int
-	zones  []string
+	weights Weights
+	t       *testing.T
+	random  *rand.Rand
+	table   *Table
+	out     map[NodeID]bool
+	next    int
+	zones   []string
 }
 
 func newHistory(t *testing.T, seed uint64) *history {
@@ -95,7 +116,7 @@ func (h *history) happen() {
 }
 
 func (h *history) options() PlanOptions {
-	var options PlanOptions
+	options := PlanOptions{Weights: h.weights}
 	for id := range h.out { // in random order, which must not change the plan
 		options.Out = append(options.Out, id)
 	}
@@ -133,6 +154,6 @@ func (h *history) rest() bool {
 			lost++
 		}
 	}
-	h.table, _ = settle(h.t, h.table, PlanOptions{}, 40)
+	h.table, _ = settle(h.t, h.table, h.options(), 40)
 	return lost == 0
 }

@@ -24,21 +24,40 @@ type placedNode struct {
 	room    Room // after the copies that the plan has added so far
 	cramped bool
 
-	share            float64 // copies it should hold
-	low, tight, high int     // filled up to low; refilled up to tight, if necessary to high; drained down to high
-	load             int     // copies it holds in the plan so far
+	fair        float64 // copies it would hold if all partitions were equal
+	large       float64 // weight of its large copies in the plan so far
+	largeCopies int
 
-	primaryShare            float64 // partitions of which it should be primary
+	// These count ordinary copies.
+	offset           float64 // that its large copies stand for
+	share            float64 // that it should hold
+	low, tight, high int     // filled up to low; refilled up to tight, if necessary to high; drained down to high
+	load             int     // that it holds in the plan so far
+
+	primaryFair  float64 // partitions of which it would be primary if all were equal
+	hotPrimaries int
+
+	// These count ordinary primaries.
+	primaryShare            float64 // that it should have
 	primaryLow, primaryHigh int     // hands primaries over down to primaryLow, takes them up to primaryHigh
 	primaries               int
 }
 
 // ratio is the node's load after adding more copies, relative to its share.
 func (n *placedNode) ratio(more int) float64 {
-	if n.share == 0 {
+	if n.share+n.offset == 0 {
 		return math.Inf(1)
 	}
-	return float64(n.load+more) / n.share
+	return (float64(n.load+more) + n.offset) / (n.share + n.offset)
+}
+
+// count notes that n has gained (1) or lost (-1) a copy of part.
+func (n *placedNode) count(part *placedPartition, change int) {
+	if part.large == 0 {
+		n.load += change
+		return
+	}
+	n.large, n.largeCopies = n.large+float64(change)*part.large, n.largeCopies+change
 }
 
 // takes reports whether n may get a copy of part for any reason.
@@ -72,6 +91,9 @@ type placedPartition struct {
 	evicted  bool  // a copy with data has moved in this plan
 	offline  bool
 	reason   Reason
+
+	hot, large float64 // its weights; 0: it is ordinary
+	lead       int32   // of a hot partition, or none; see hot.go
 }
 
 const none = int32(-1)
@@ -90,10 +112,15 @@ type placer struct {
 	rendezvous *rendezvous
 	initial    bool // nothing is stored yet, so every copy counts as caught up
 	costs      []float64
+
+	replicas     int  // Settings.Replicas
+	prefersZones bool // Settings.PrimaryZones has a zone
+	hot, large   heavySet
+	movableBytes int64
 }
 
 func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
-	p := &placer{preferred: options.Preferred, initial: initial}
+	p := &placer{preferred: options.Preferred, initial: initial, replicas: int(settings.Replicas), prefersZones: settings.PrimaryZones != ""}
 	if err := p.addNodes(settings, members, options); err != nil {
 		return nil, err
 	}
@@ -119,20 +146,26 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 			settings.Partitions)
 	}
 	p.copies = min(int(settings.Replicas), keeping)
-	p.setShares(int(settings.Replicas), int(settings.Partitions))
+	p.partitions = make([]placedPartition, settings.Partitions)
+	p.setBounds()
+	for i := range p.nodes {
+		p.nodes[i].fair = p.nodes[i].share
+	}
 	p.rendezvous = newRendezvous(p.nodes)
 	p.costs = make([]float64, len(p.nodes))
-	p.partitions = make([]placedPartition, settings.Partitions)
 	for i := range p.partitions {
 		owner := none
 		if p.preferred != nil {
 			owner = p.find(p.preferred[i])
 		}
-		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, owner: owner, enough: true, complete: true}
+		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, lead: none, owner: owner, enough: true, complete: true}
 		if options.Bytes != nil && len(options.Rooms) > 0 {
 			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
 		}
 	}
+	p.hot = p.newHeavySet(options.Weights.Load, 1, func(part *placedPartition) *float64 { return &part.hot })
+	p.large = p.newHeavySet(options.Weights.Bytes, p.copies, func(part *placedPartition) *float64 { return &part.large })
+	p.movableBytes = int64(min(options.Weights.MovableBytes, math.MaxInt64))
 	return p, nil
 }
 
@@ -217,20 +250,29 @@ func (p *placer) find(id NodeID) int32 {
 	return none
 }
 
-// setShares derives the bounds of every node from its share.
-func (p *placer) setShares(copies, partitions int) {
-	fillMachineShares(p.nodes, p.zones, p.machines, copies, partitions)
+// setBounds derives the bounds of every node from its share of the ordinary copies. A node with more than its share of the large copies
+// gets fewer ordinary ones.
+func (p *placer) setBounds() {
+	for i := range p.nodes {
+		p.nodes[i].offset = p.large.inUnits(p.nodes[i].large)
+	}
+	fillMachineShares(p.nodes, p.zones, p.machines, p.replicas, len(p.partitions)-len(p.large.parts))
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		n.low, n.tight, n.high = bounds(n.share, slack)
+		n.low, n.tight, n.high = bounds(n.share, n.offset, slack)
 		if p.initial { // an even layout costs no transfers
-			n.low, n.tight, n.high = bounds(n.share, 0)
+			n.low, n.tight, n.high = bounds(n.share, n.offset, 0)
 		}
 	}
 }
 
-func bounds(share, slack float64) (low, tight, high int) {
-	return int(math.Floor(share * (1 - slack))), int(math.Ceil(share)), int(math.Ceil(share * (1 + slack)))
+// bounds returns the bounds of a share. The slack applies to the share and the offset together.
+func bounds(share, offset, slack float64) (low, tight, high int) {
+	if share == 0 {
+		return 0, 0, 0
+	}
+	whole := share + offset
+	return int(math.Floor(float64(whole*(1-slack)) - offset)), int(math.Ceil(share)), int(math.Ceil(float64(whole*(1+slack)) - offset))
 }
 
 // load reads the surviving copies and the joiners of all partitions into the plan.
@@ -264,18 +306,27 @@ func (p *placer) load(partitions []Partition) {
 			}
 		}
 		for _, h := range to.holders {
-			p.nodes[h.node].load++
+			p.nodes[h.node].count(to, 1)
 		}
+		if to.hot > 0 {
+			to.lead = to.primary
+		}
+	}
+	if len(p.large.parts) > 0 {
+		p.setBounds()
 	}
 }
 
 // run takes the steps of a plan. Each step builds on the results of the earlier ones.
 func (p *placer) run() {
 	p.refill()
+	p.levelHot() // before copies are dropped, so that a copy stays that has come for its load
 	p.dropSurplus()
 	p.moveOff(ReasonDrain)
 	p.spreadZones()
 	p.moveOff(ReasonBalance) // after the zones, so that it takes no place that would add one
+	p.levelLarge()
+	p.moveHot()
 	p.fillLow()
 	p.drainHigh()
 	p.choosePrimaries()
@@ -301,6 +352,9 @@ func (p *placer) target(now []Partition) *Target {
 		}
 		to.Holders = arena[start:len(arena):len(arena)]
 		to.Primary = p.nodes[from.primary].replica
+		if from.lead != none {
+			to.Lead = p.nodes[from.lead].replica
+		}
 		to.Reason = from.reason
 		if to.Reason == ReasonNone && now != nil && to.Primary != now[i].Primary {
 			to.Reason = ReasonLead
@@ -308,7 +362,14 @@ func (p *placer) target(now []Partition) *Target {
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		t.Nodes[i] = NodeTarget{Node: n.replica.Node, Share: n.share, Copies: n.load, Primaries: n.primaries, Cramped: n.cramped}
+		t.Nodes[i] = NodeTarget{
+			Node: n.replica.Node, Share: n.share + float64(n.largeCopies), Copies: n.load + n.largeCopies,
+			Primaries: n.primaries + n.hotPrimaries, Cramped: n.cramped,
+			BytesShare: n.fair / float64(len(p.partitions)), LoadShare: n.primaryFair / float64(len(p.partitions)),
+		}
+		if n.load < n.low || n.load > n.high {
+			t.Nodes[i].Off = int(math.Ceil(math.Abs(float64(n.load) - n.share)))
+		}
 	}
 	return t
 }

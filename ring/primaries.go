@@ -13,8 +13,11 @@ func (p *placer) choosePrimaries() {
 		if part.primary != none && p.nodes[part.primary].rank > part.rank && p.fewestPrimaries(part) != none {
 			part.primary = none // another holder is better
 		}
+		if part.lead != none && p.canBePrimary(part, part.lead) {
+			part.primary = part.lead
+		}
 		if part.primary != none {
-			p.nodes[part.primary].primaries++
+			p.nodes[part.primary].countPrimary(part, 1)
 		}
 	}
 	p.eachWithoutPrimary(func(part *placedPartition) {
@@ -36,31 +39,72 @@ func (p *placer) choosePrimaries() {
 	})
 	p.returnToOwners()
 	p.levelPrimaries()
+	if p.prefersZones {
+		p.fillPrimaries()
+	}
 }
 
-// setPrimaryShares finds the best rank of each partition. The nodes of a rank share its partitions.
-func (p *placer) setPrimaryShares() {
+// setRanks finds the best rank of each partition, among the holders that count. The nodes of a rank share its partitions.
+func (p *placer) setRanks(counts func(holder) bool) {
 	partitions, shares := map[int]float64{}, map[int]float64{}
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		part.rank = math.MaxInt
 		for _, h := range part.holders {
-			if h.data {
+			if counts(h) {
 				part.rank = min(part.rank, p.nodes[h.node].rank)
 			}
 		}
 		partitions[part.rank]++
 	}
-	shareOf := func(n *placedNode) float64 { return cmp.Or(n.share, 1) } // a node without a share may still have copies
+	shareOf := func(n *placedNode) float64 { return cmp.Or(n.fair, 1) } // a node without a share may still have copies
 	for i := range p.nodes {
 		shares[p.nodes[i].rank] += shareOf(&p.nodes[i])
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		n.primaryShare = shareOf(n) / shares[n.rank] * partitions[n.rank]
-		low, tight, high := bounds(n.primaryShare, slack)
+		n.primaryFair = shareOf(n) / shares[n.rank] * partitions[n.rank]
+	}
+}
+
+// setPrimaryShares sets how many ordinary primaries each node should have.
+func (p *placer) setPrimaryShares() {
+	p.setRanks(func(h holder) bool { return h.data })
+	shares := make([]placedNode, len(p.nodes))
+	for i := range p.nodes {
+		shares[i].weight, shares[i].share = p.nodes[i].primaryFair, p.nodes[i].primaryFair
+	}
+	if len(p.hot.parts)+len(p.large.parts) > 0 {
+		p.makeUpForHeavy(shares)
+	}
+	for i := range p.nodes {
+		n, share, offset := &p.nodes[i], shares[i].share, shares[i].offset
+		low, tight, high := bounds(share, offset, slack)
 		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
-		n.primaryLow, n.primaryHigh = low, min(high, max(tight, int(n.primaryShare*(1+2*slack))))
+		n.primaryShare, n.primaryLow, n.primaryHigh = share, low, min(high, max(tight, int(float64((share+offset)*(1+2*slack))-offset)))
+	}
+}
+
+// makeUpForHeavy corrects the shares of ordinary primaries. A node with hot partitions gets fewer. So does one that has few ordinary
+// copies beside its large ones.
+func (p *placer) makeUpForHeavy(shares []placedNode) {
+	ordinary, able, ofRank := map[int]float64{}, make([]float64, len(p.nodes)), map[int][]int{}
+	for i := range p.partitions {
+		switch part := &p.partitions[i]; {
+		case part.lead != none:
+			shares[part.lead].offset += p.hot.inUnits(part.hot)
+		case part.hot == 0:
+			ordinary[part.rank]++
+			for _, h := range part.holders {
+				able[h.node] += float64(oneIf(h.data && p.nodes[h.node].rank == part.rank))
+			}
+		}
+	}
+	for i := range p.nodes {
+		ofRank[p.nodes[i].rank] = append(ofRank[p.nodes[i].rank], i)
+	}
+	for rank, nodes := range ofRank {
+		pourOver(shares, nodes, ordinary[rank], func(node int) float64 { return able[node] })
 	}
 }
 
@@ -74,23 +118,23 @@ func (p *placer) eachWithoutPrimary(f func(*placedPartition)) {
 
 func (p *placer) setPrimary(part *placedPartition, node int32) {
 	if part.primary != none {
-		p.nodes[part.primary].primaries--
+		p.nodes[part.primary].countPrimary(part, -1)
 	}
 	part.primary = node
-	p.nodes[node].primaries++
+	p.nodes[node].countPrimary(part, 1)
+}
+
+func (n *placedNode) countPrimary(part *placedPartition, change int) {
+	if part.hot > 0 {
+		n.hotPrimaries += change
+	} else {
+		n.primaries += change
+	}
 }
 
 // canBePrimary reports whether node has part's data in the plan and may become primary.
 func (p *placer) canBePrimary(part *placedPartition, node int32) bool {
-	if !p.nodes[node].mayLead(part) {
-		return false
-	}
-	for _, h := range part.holders {
-		if h.node == node {
-			return h.data
-		}
-	}
-	return false
+	return p.nodes[node].mayLead(part) && part.hasData(node)
 }
 
 // mayLead reports whether n answers, and no holder of part has a better rank.
@@ -122,7 +166,7 @@ func (p *placer) returnToOwners() {
 		returned = false
 		for i := range p.partitions {
 			part := &p.partitions[i]
-			if part.offline || part.owner == none || part.owner == part.primary || !p.canBePrimary(part, part.owner) {
+			if part.offline || part.hot > 0 || part.owner == none || part.owner == part.primary || !p.canBePrimary(part, part.owner) {
 				continue
 			}
 			giver, taker := &p.nodes[part.primary], &p.nodes[part.owner]
@@ -134,12 +178,26 @@ func (p *placer) returnToOwners() {
 	}
 }
 
+// fillPrimaries fills nodes up to their lower bound of primaries. Without a preferred zone, the ring does that, because it names
+// each node as the owner of about its share. With one, most owners are in other zones.
+func (p *placer) fillPrimaries() {
+	for i := range p.partitions {
+		part := &p.partitions[i]
+		for _, h := range part.holders {
+			giver, taker := &p.nodes[part.primary], &p.nodes[h.node]
+			if part.hot == 0 && taker.primaries < taker.primaryLow && giver.primaries > giver.primaryLow && p.canBePrimary(part, h.node) {
+				p.setPrimary(part, h.node)
+			}
+		}
+	}
+}
+
 // levelPrimaries moves primaries away from nodes that have more than their cap. If necessary it does so over several
 // nodes: a hands b a partition that b also holds, and b hands another one to c.
 func (p *placer) levelPrimaries() {
 	primaryOf := make([][]*placedPartition, len(p.nodes))
 	for i := range p.partitions {
-		if part := &p.partitions[i]; !part.offline {
+		if part := &p.partitions[i]; !part.offline && part.hot == 0 {
 			primaryOf[part.primary] = append(primaryOf[part.primary], part)
 		}
 	}

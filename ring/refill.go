@@ -50,7 +50,7 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) suits(part *placedPartition, node int32) bool {
-	if node == none || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
+	if node == none || part.large > 0 || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
 		return false
 	}
 	crowding, full := p.crowding(part, node, none), p.nodes[node].ratio(0)-slack
@@ -118,6 +118,9 @@ func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
 		if tier == 3 {
 			cost = n.ratio(1)
 		}
+		if part.large > 0 {
+			tier, cost = 0, n.largeRatio(part.large)
+		}
 		order := [5]int{oneIf(tight), oneIf(why == ReasonRepair && !n.receives), p.crowding(part, int32(i), leaving), oneIf(!n.receives), tier}
 		if best == none || cmp.Or(slices.Compare(order[:], bestOrder[:]), cmpFloat(cost, bestCost)) < 0 {
 			best, bestOrder, bestCost = int32(i), order, cost
@@ -176,7 +179,7 @@ func (p *placer) crowding(part *placedPartition, node, except int32) int {
 func (p *placer) add(part *placedPartition, node int32, why Reason) {
 	part.holders = append(part.holders, holder{node: node, data: p.initial})
 	p.noteCopy(part.id, node, true)
-	p.nodes[node].load++
+	p.nodes[node].count(part, 1)
 	p.nodes[node].reserve(part.bytes)
 	part.because(why)
 }
@@ -186,7 +189,7 @@ func (p *placer) add(part *placedPartition, node int32, why Reason) {
 func (p *placer) replace(part *placedPartition, from, to int32, why Reason) {
 	if p.copies == 1 && !p.initial && part.hasData(from) {
 		part.evicted = true
-		p.nodes[from].load--
+		p.nodes[from].count(part, -1)
 	} else {
 		p.remove(part, from, why)
 	}
@@ -194,12 +197,17 @@ func (p *placer) replace(part *placedPartition, from, to int32, why Reason) {
 }
 
 func (part *placedPartition) hasData(node int32) bool {
+	h, _ := part.holder(node)
+	return h.data
+}
+
+func (part *placedPartition) holder(node int32) (h holder, found bool) {
 	for _, h := range part.holders {
 		if h.node == node {
-			return h.data
+			return h, true
 		}
 	}
-	return false
+	return holder{}, false
 }
 
 func (p *placer) remove(part *placedPartition, node int32, why Reason) {
@@ -214,9 +222,12 @@ func (p *placer) remove(part *placedPartition, node int32, why Reason) {
 			break
 		}
 	}
-	p.nodes[node].load--
+	p.nodes[node].count(part, -1)
 	if part.primary == node {
 		part.primary = none
+	}
+	if part.lead == node {
+		part.lead = none
 	}
 	part.because(why)
 }

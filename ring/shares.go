@@ -60,7 +60,7 @@ func fillShares(nodes []placedNode, zones, copies, partitions int) {
 	zoneTotal := func(z int, level float64) float64 {
 		sum := 0.0
 		for _, i := range weights[z] {
-			sum += min(perNode, float64(level*nodes[i].weight))
+			sum += nodes[i].shareAt(level, perNode)
 		}
 		return min(max(sum, float64(low[z]*partitions)), float64(high[z]*partitions))
 	}
@@ -94,7 +94,7 @@ func fillMachineShares(nodes []placedNode, zones, machines, copies, partitions i
 		if !m.counts {
 			counting++
 		}
-		m.counts, m.zone, m.weight = true, n.zone, m.weight+n.weight
+		m.counts, m.zone, m.weight, m.offset = true, n.zone, m.weight+n.weight, m.offset+n.offset
 		parts[n.machine] = append(parts[n.machine], i)
 	}
 	if counting >= copies {
@@ -114,8 +114,17 @@ func fillMachineShares(nodes []placedNode, zones, machines, copies, partitions i
 	}
 }
 
-// pour divides amount among the listed nodes by weight. No node gets more than limit.
+// shareAt returns what n gets if the water has this level. Its offset lies beneath.
+func (n *placedNode) shareAt(level, limit float64) float64 {
+	return min(limit, max(float64(level*n.weight)-n.offset, 0))
+}
+
+// pour divides amount among the listed nodes by weight, as far as their offsets allow. No node gets more than limit.
 func pour(nodes []placedNode, list []int, amount, limit float64) {
+	if slices.ContainsFunc(list, func(i int) bool { return nodes[i].offset > 0 }) {
+		pourOver(nodes, list, amount, func(int) float64 { return limit })
+		return
+	}
 	heaviest := slices.Clone(list)
 	slices.SortStableFunc(heaviest, func(a, b int) int { return cmpFloat(nodes[b].weight, nodes[a].weight) })
 	weight := 0.0
@@ -128,6 +137,23 @@ func pour(nodes []placedNode, list []int, amount, limit float64) {
 		n.share = math.Round(min(limit, amount*n.weight/weight)*1e6) / 1e6
 		amount -= n.share
 		weight -= n.weight
+	}
+}
+
+// pourOver is pour for nodes with offsets, and with a limit for each.
+func pourOver(nodes []placedNode, list []int, amount float64, limit func(node int) float64) {
+	if len(list) == 1 {
+		nodes[list[0]].share = min(amount, limit(list[0]))
+		return
+	}
+	level := bisect(amount, func(level float64) (sum float64) {
+		for _, i := range list {
+			sum += nodes[i].shareAt(level, limit(i))
+		}
+		return sum
+	})
+	for _, i := range list {
+		nodes[i].share = math.Round(nodes[i].shareAt(level, limit(i))*1e6) / 1e6
 	}
 }
 
