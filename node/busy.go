@@ -98,8 +98,9 @@ func (s *session) observe(r *request) {
 	n, req := s.node, r.asked
 	r.asked = nil
 	writes, bytes := isMutation(req.Op), sizeOf(req)+r.size
+	n.surveyor.Count(req.Partition, traffic.Requests(bytes))
 	if weight := n.partitionMeter.Sample(bytes); weight > 0 {
-		n.partitionMeter.CountPartition(req.Partition, writes, bytes, weight, time.Now())
+		n.partitionMeter.CountPartition(req.Partition, req.Key, writes, bytes, weight, time.Now())
 	}
 	if s.ofGateway && n.level() >= ring.BusyLevel {
 		return

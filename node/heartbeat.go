@@ -77,7 +77,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		Stalls:                n.stalls(),
 		Standbys:              n.standbys(),
 		RefusingPeers:         n.refusingPeers(),
-		CopySizes:             n.surveyor.report(),
+		CopySizes:             n.surveyor.Report(),
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {
@@ -117,7 +117,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	if resp.GetEmptyStorePermitted() {
 		n.repairer.permitted()
 	}
-	n.surveyor.request(resp.GetSurvey())
+	n.surveyor.Request(resp.GetSurvey(), resp.GetSurveyIsRoutine())
 	n.handOver(resp.GetHandovers())
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -72,7 +73,8 @@ type Node struct {
 	pacer     *pacer
 	checker   *checker
 	repairer  *repairer
-	surveyor  *surveyor
+	surveyor  *survey.Surveyor
+	usage     *usageServer
 	arrivals  arrivals
 	catchUp   catchUp
 	pins      pins
@@ -126,7 +128,8 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
-	n.checker, n.repairer, n.surveyor = newChecker(n), newRepairer(n), newSurveyor(n)
+	n.checker, n.repairer, n.usage = newChecker(n), newRepairer(n), &usageServer{node: n}
+	n.surveyor = newSurveyor(n)
 	var err error
 	n.fullPeers.table = &n.table
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
@@ -209,7 +212,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterRecordsServiceServer(server, n)
 	kringv1.RegisterBackupServiceServer(server, backupServer{node: n})
 	kringv1.RegisterRelayServiceServer(server, n)
-	kringv1.RegisterUsageServiceServer(server, &usageServer{node: n})
+	kringv1.RegisterUsageServiceServer(server, n.usage)
 	kringv1.RegisterCheckServiceServer(server, checkServer{checker: n.checker})
 
 	var tasks sync.WaitGroup
@@ -238,7 +241,7 @@ func (n *Node) Run(ctx context.Context) error {
 	run(n.thawStates)
 	forever(n.checker.run)
 	forever(n.repairer.run)
-	forever(n.surveyor.run)
+	forever(n.surveyor.Run)
 	run(n.join)
 
 	var err error

@@ -101,11 +101,24 @@ func (m *Meter) Count(r *Request, writes bool, bytes int, weight float64, now ti
 }
 
 // CountPartition is Count for a meter of partitions.
-func (m *Meter) CountPartition(partition uint32, writes bool, bytes int, weight float64, now time.Time) {
+func (m *Meter) CountPartition(partition uint32, key []byte, writes bool, bytes int, weight float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.take(bytes, weight, now).add(partitions, binary.BigEndian.AppendUint32(nil, partition), amountOf(writes, weight, weight*float64(bytes)))
+	p, a := m.take(bytes, weight, now), amountOf(writes, weight, weight*float64(bytes))
+	p.add(partitions, binary.BigEndian.AppendUint32(nil, partition), a)
+	p.add(keys, key, a)
 }
+
+// Keys returns the keys that the meter knows, the busiest first.
+func (m *Meter) Keys(now time.Time) []*Row {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advance(now)
+	return Busiest(m.rows(keys, 0, 0, now), 2*sketchEntries)
+}
+
+// Requests returns for how many small requests one of this size counts.
+func Requests(bytes int) uint32 { return 1 + uint32(bytes/bytesPerRequest) }
 
 // take returns the period for a sample. If a flood begins within a window, take halves the share of the counted requests.
 func (m *Meter) take(bytes int, weight float64, now time.Time) *period {

@@ -93,12 +93,13 @@ func TestMeterCountsFewRequestsExactly(t *testing.T) {
 func TestMeterOfPartitions(t *testing.T) {
 	var m Meter
 	for i := range 3000 {
-		m.CountPartition(uint32(max(7, i*(i%2))), true, 0, 1, start.Add(time.Duration(i)*time.Millisecond))
+		m.CountPartition(uint32(max(7, i*(i%2))), fmt.Append(nil, i%2*i), true, 0, 1, start.Add(time.Duration(i)*time.Millisecond))
 	}
 	rows := m.Report(20, start.Add(3*time.Second)).GetPartitions()
 	require.Len(t, rows, 1)
 	require.Equal(t, uint32(7), rows[0].GetPartition())
 	require.InEpsilon(t, 500, rows[0].GetWritesPerSecond(), 0.01)
+	require.Equal(t, "0", string(m.Keys(start.Add(3 * time.Second))[0].GetKey()))
 }
 
 func BenchmarkObserve(b *testing.B) {

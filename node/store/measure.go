@@ -1,95 +1,227 @@
 package store
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
-	"github.com/kringdb/kring/node/store/internal/tablerepair"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/ring"
 )
 
-// recordWork is the work of reading one record, in bytes, in addition to its length.
-const recordWork = 256
+// Measurer is a Store that can measure its copies. New returns one.
+type Measurer interface {
+	// Size estimates the space of a partition on disk, without reading it.
+	Size(id ring.PartitionID) uint64
+	// Churn returns counters that tell how much a partition has changed. It does no I/O.
+	Churn(id ring.PartitionID) Churn
+	// MeasureCopy returns what a snapshot of the partition would contain now. It reads about exactBytes of records in order, and at
+	// most 16 MiB of samples from the rest. It reads no value file. It calls pause between two short turns, without any lock. If pause
+	// returns false, it fails with context.Canceled.
+	MeasureCopy(id ring.PartitionID, exactBytes uint64, pause func() bool) (Measured, error)
+}
 
-// MeasureCopy returns the bytes of the keys and values that a snapshot of the partition would contain now. It reads the records,
-// because sizes on disk lack unflushed data, include overwritten data, and are compressed. It reads no value file. work is
-// what it has read, in bytes. From maxWork on, it extrapolates.
-func (d *disk) MeasureCopy(id ring.PartitionID, maxWork int) (bytes uint64, work int, err error) {
-	if err := d.enter(); err != nil {
-		return 0, 0, err
+// Churn describes the changes of a partition since the store was opened.
+type Churn struct {
+	Generation uint32 // changes when a snapshot replaces the data
+	Changes    uint64 // applied entries and their parts
+	Written    uint64 // bytes of their keys and values
+	Separated  uint64 // present bytes in value files; too high until the collector has seen the overwritten values
+}
+
+// Measured is the size of a copy.
+type Measured struct {
+	Bytes   uint64 // of keys, attributes and values, before compression
+	Records uint64
+}
+
+const (
+	recordWork = 64 // the work of reading one record, in bytes, in addition to its length
+	turnWork   = 64 << 10
+	// A stretch covers enough of Pebble's blocks to tell how much their records are compressed.
+	stretchWork, stretches = 1 << 20, 16
+)
+
+func (d *disk) Churn(id ring.PartitionID) Churn {
+	c := Churn{Generation: d.generation(id)}
+	c.Separated = d.sizes.of(place(id, c.Generation))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p := d.partitions.get(id); p != nil {
+		c.Changes, c.Written = p.changes, p.written
 	}
-	defer d.open.RUnlock()
-	d.staged.flushing.Lock()
-	err = d.flushPartition(id)
-	d.staged.flushing.Unlock()
-	if err != nil {
-		return 0, 0, err
-	}
-	m := measurement{db: d.db, excisions: &d.excisions, maxWork: maxWork}
+	return c
+}
+
+func (d *disk) MeasureCopy(id ring.PartitionID, exactBytes uint64, pause func() bool) (Measured, error) {
+	m, generation := &measurement{disk: d, id: id, pause: pause}, d.generation(id)
+	err := m.turn(func() error {
+		d.staged.flushing.Lock()
+		defer d.staged.flushing.Unlock()
+		return d.flushPartition(id)
+	})
 	for _, space := range itemSpaces {
-		if err := m.add(appendPrefix(nil, space, id, d.generation(id))); err != nil {
-			return 0, 0, d.distrust(fmt.Errorf("partition %d: %w", id, err))
+		rest := spanOf(appendPrefix(nil, space, id, generation))
+		if err == nil && exactBytes > 0 {
+			rest, _, err = m.read(rest, exactBytes)
+		}
+		if err == nil {
+			err = m.sample(rest, stretches)
 		}
 	}
-	return m.bytes, m.work, nil
+	if m.sampled { // pointers are small, so samples can miss most of them
+		expansion := float64(m.separated+1) / float64(m.stored+1)
+		m.separated = max(m.separated, uint64(expansion*float64(d.sizes.of(place(id, generation)))))
+	}
+	return Measured{Bytes: m.Bytes + m.separated, Records: m.Records}, err
 }
 
-// measurement sums the sizes of records, with their separated values.
+// measurement sums the sizes of records.
 type measurement struct {
-	db        *pebble.DB
-	excisions *tablerepair.Excisions
-	maxWork   int // for each prefix
+	disk  *disk
+	id    ring.PartitionID
+	pause func() bool
 
-	bytes uint64
-	work  int
+	Measured                 // without separated values
+	separated, stored uint64 // of the separated values that were read, before and after compression
+	sampled           bool   // some records were not read
 }
 
-// add adds the records that begin with prefix.
-func (m *measurement) add(prefix []byte) (err error) {
-	end := prefixEnd(prefix)
-	iter, err := m.excisions.NewIter(m.db, &pebble.IterOptions{LowerBound: prefix, UpperBound: end})
-	if err != nil {
-		return diskio.DataError(err)
+// turn runs f while the store is open, and then pauses.
+func (m *measurement) turn(f func() error) error {
+	if err := m.disk.enter(); err != nil {
+		return err
 	}
-	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
-	var bytes uint64
-	limit := m.work + m.maxWork
-	for valid := iter.First(); valid; valid = iter.Next() {
-		if m.work >= limit {
-			factor, err := m.restFactor(prefix, iter.Key(), end)
-			if err != nil || factor > 0 {
-				m.bytes += bytes + uint64(factor*float64(bytes))
-				return err
-			}
-			limit += m.maxWork // one part is only in the memtables, whose size limits this
-		}
-		record, err := iter.ValueAndErr()
+	err := f()
+	if err != nil {
+		err = m.disk.distrust(fmt.Errorf("partition %d: %w", m.id, err))
+	}
+	m.disk.open.RUnlock()
+	if err == nil && !m.pause() {
+		return context.Canceled
+	}
+	return err
+}
+
+// iterate runs f on an iterator over s, in one turn.
+func (m *measurement) iterate(s keyspan.Span, f func(*pebble.Iterator) error) error {
+	return m.turn(func() error {
+		iter, err := m.disk.excisions.NewIter(m.disk.db, &pebble.IterOptions{LowerBound: s.From, UpperBound: s.To})
 		if err != nil {
 			return diskio.DataError(err)
 		}
-		length := len(iter.Key()) - len(prefix) + len(record)
-		bytes, m.work = bytes+uint64(length), m.work+length+recordWork
-		if isSeparated(record) {
-			var f found
-			if err := f.decode(iter.Key(), record); err != nil {
-				return err
-			}
-			bytes += uint64(f.length)
-		}
-	}
-	m.bytes += bytes
-	return diskio.DataError(iter.Error())
+		return firstError(f(iter), diskio.DataError(iter.Close()))
+	})
 }
 
-// restFactor returns the size of the tables from next to end, as a multiple of those from begin to next. It returns 0 if
-// either range has no tables.
-func (m *measurement) restFactor(begin, next, end []byte) (float64, error) {
-	read, err := m.db.EstimateDiskUsage(begin, next)
-	if err != nil || read == 0 {
+// read adds the first records of s, for about so much work. It returns the rest of s, and what it has added.
+func (m *measurement) read(s keyspan.Span, work uint64) (rest keyspan.Span, added Measured, err error) {
+	for done := uint64(0); err == nil && done < work && !s.Empty(); {
+		err = m.iterate(s, func(iter *pebble.Iterator) error {
+			for end, valid := done+turnWork, iter.First(); valid; valid = iter.Next() {
+				if done >= end {
+					s.From = bytes.Clone(iter.Key())
+					return nil
+				}
+				length, err := m.count(iter)
+				if err != nil {
+					return err
+				}
+				added.Bytes, added.Records, done = added.Bytes+length, added.Records+1, done+length+recordWork
+			}
+			s.From = s.To
+			return nil
+		})
+	}
+	m.Bytes, m.Records = m.Bytes+added.Bytes, m.Records+added.Records
+	return s, added, err
+}
+
+// count returns the length of the present record, and adds its separated value.
+func (m *measurement) count(iter *pebble.Iterator) (length uint64, err error) {
+	record, err := iter.ValueAndErr()
+	if err != nil {
 		return 0, diskio.DataError(err)
 	}
-	rest, err := m.db.EstimateDiskUsage(next, end)
-	return float64(rest) / float64(read), diskio.DataError(err)
+	if iter.Key()[0] == spaceData && isSeparated(record) {
+		at, err := decodeRecord(iter.Key(), record, new(Value))
+		if err != nil {
+			return 0, err
+		}
+		m.separated, m.stored = m.separated+uint64(at.length), m.stored+uint64(at.stored)
+	}
+	return uint64(len(iter.Key()) - dataKeyPrefixBytes + len(record)), nil
+}
+
+// sample adds s by reading about so many stretches. The keys of a hash tag lie together, and may differ much from all others. So after the
+// first stretch, sample halves the rest, and divides the stretches between the halves by their space on disk. The last stretch of a range
+// predicts the rest of that range.
+func (m *measurement) sample(s keyspan.Span, count int) error {
+	rest, added, err := m.read(s, stretchWork)
+	if err != nil || rest.Empty() {
+		return err
+	}
+	var middle []byte
+	err = m.iterate(rest, func(iter *pebble.Iterator) error {
+		if iter.Last() {
+			middle = between(rest.From, iter.Key())
+		}
+		return nil
+	})
+	if err != nil || middle == nil {
+		return err
+	}
+	lower, upper := keyspan.Span{From: rest.From, To: middle}, keyspan.Span{From: middle, To: rest.To}
+	space, err := m.spaceOf(s, rest, upper)
+	switch all, unread, inUpper := space[0], space[1], space[2]; {
+	case err != nil:
+		return err
+	case unread == 0 || all <= unread: // the memtables have that part, and their size limits this
+		return m.sample(rest, count)
+	case count > 1:
+		forUpper := int(min(inUpper/unread, 1)*float64(count-1) + 0.5)
+		if err := m.sample(lower, count-1-forUpper); err != nil {
+			return err
+		}
+		return m.sample(upper, forUpper)
+	default:
+		factor := unread / (all - unread)
+		m.Bytes, m.Records = m.Bytes+uint64(factor*float64(added.Bytes)), m.Records+uint64(factor*float64(added.Records))
+		m.sampled = true
+		return nil
+	}
+}
+
+// spaceOf returns the space of each range in Pebble's tables.
+func (m *measurement) spaceOf(ranges ...keyspan.Span) (space []float64, err error) {
+	space = make([]float64, len(ranges))
+	return space, m.turn(func() error {
+		for i, s := range ranges {
+			bytes, err := m.disk.db.EstimateDiskUsage(s.From, s.To)
+			if err != nil {
+				return diskio.DataError(err)
+			}
+			space[i] = float64(bytes)
+		}
+		return nil
+	})
+}
+
+// between returns a key from first up to last, near the middle of both in byte order.
+func between(first, last []byte) []byte {
+	at := 0
+	for at < len(first) && at < len(last) && first[at] == last[at] {
+		at++
+	}
+	if at == len(last) {
+		return bytes.Clone(last)
+	}
+	low := 0
+	if at < len(first) {
+		low = int(first[at])
+	}
+	return append(bytes.Clone(last[:at]), byte((low+int(last[at])+1)/2))
 }

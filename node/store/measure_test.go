@@ -1,23 +1,23 @@
 package store_test
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
-	"github.com/kringdb/kring/ring"
 )
 
-func (l *large) measure(maxWork int) (bytes uint64, work int) {
+func (l *large) measure(exactBytes uint64) (m store.Measured, turns int) {
 	l.t.Helper()
-	bytes, work, err := l.Store.(interface {
-		MeasureCopy(ring.PartitionID, int) (uint64, int, error)
-	}).MeasureCopy(5, maxWork)
+	m, err := l.Store.(store.Measurer).MeasureCopy(5, exactBytes, func() bool { turns++; return true })
 	require.NoError(l.t, err)
-	return bytes, work
+	return m, turns
 }
 
 // The size of a copy is that of its present values, wherever the store keeps them.
@@ -31,8 +31,9 @@ func TestMeasureCopy(t *testing.T) {
 			options.SeparateBytes = 2000
 			l := newLarge(t, options)
 			check := func(values int, when string) {
-				bytes, _ := l.measure(1 << 20)
-				require.InEpsilon(t, values*len(value), bytes, 0.1, when)
+				m, _ := l.measure(0)
+				require.InEpsilon(t, values*len(value), m.Bytes, 0.1, when)
+				require.EqualValues(t, keys, m.Records)
 			}
 			for range 3 {
 				for i := range keys {
@@ -42,22 +43,34 @@ func TestMeasureCopy(t *testing.T) {
 				require.NoError(t, l.Flush())
 				check(keys, "after a flush")
 			}
+			churn := l.Store.(store.Measurer).Churn(5)
+			require.EqualValues(t, 3*keys, churn.Changes)
+			require.InEpsilon(t, 3*keys*len(value), churn.Written, 0.1)
 			for i := range keys / 2 {
 				l.put(largeKey(i), "")
 			}
 			check(keys/2, "after half of the values were emptied")
+
+			_, err := l.Store.(store.Measurer).MeasureCopy(5, 0, func() bool { return false })
+			require.ErrorIs(t, err, context.Canceled)
 		})
 	}
 }
 
-func TestMeasureCopyExtrapolates(t *testing.T) {
-	l := newLarge(t, largeOptions(vfs.NewMem()))
-	for i := range 1000 {
-		l.put(largeKey(i), storetest.Noise(uint64(i), 200))
+// Hash tags lie behind the ordinary keys. One compresses well, and the other has few records with large values.
+func TestSamplesFindHashTags(t *testing.T) {
+	l := newLarge(t, store.Options{FS: vfs.NewMem(), SeparateBytes: 32 << 10})
+	for i := range 1500 {
+		l.put(fmt.Sprint("key/", i), storetest.Noise(uint64(i), 16<<10))
+		l.put(fmt.Sprint("{text}/", i), strings.Repeat(storetest.Noise(uint64(i), 4<<10), 6))
+		if i%30 == 0 {
+			l.put(fmt.Sprint("l", i), storetest.Noise(uint64(i), 512<<10))
+		}
 	}
 	require.NoError(t, l.Flush())
 	exact, all := l.measure(1 << 30)
-	bytes, work := l.measure(all / 4)
-	require.Less(t, work, all/2)
-	require.InEpsilon(t, exact, bytes, 0.3)
+	require.InEpsilon(t, 1500*40<<10+50*512<<10, exact.Bytes, 0.01)
+	sampled, turns := l.measure(0)
+	require.Less(t, turns, all/2)
+	require.InEpsilon(t, exact.Bytes, sampled.Bytes, 0.15)
 }

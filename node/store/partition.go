@@ -16,15 +16,16 @@ const firstGeneration = 1
 //
 // Invariants: run.trim <= applied <= run.last(); promised never falls.
 type partition struct {
-	promised      ring.Epoch
-	configuration []byte
-	generation    uint32
-	applied       uint64
-	hybrid        uint64 // highest hybrid time applied, in any generation; never falls
-	run           run
-	next          uint32 // generation that is open and neither flipped to nor dropped; 0: none
-	used          uint32 // highest generation ever used or found in the log
-	complete      uint32 // generation whose snapshot is complete and durable; 0: none
+	promised         ring.Epoch
+	configuration    []byte
+	generation       uint32
+	applied          uint64
+	hybrid           uint64 // highest hybrid time applied, in any generation; never falls
+	run              run
+	next             uint32 // generation that is open and neither flipped to nor dropped; 0: none
+	used             uint32 // highest generation ever used or found in the log
+	complete         uint32 // generation whose snapshot is complete and durable; 0: none
+	changes, written uint64 // see Churn
 }
 
 func newPartition() *partition { return &partition{generation: firstGeneration} }
@@ -136,6 +137,10 @@ func (p *partition) mayApply(seq uint64) error {
 // noteApplied records that e was applied. mayApply must have allowed it.
 func (p *partition) noteApplied(e *entry.Entry) {
 	p.applied, p.hybrid = e.Seq, max(p.hybrid, e.HybridTime)
+	p.changes, p.written = p.changes+1+uint64(len(e.Parts)), p.written+uint64(len(e.Key)+len(e.Value))
+	for i := range e.Parts {
+		p.written += uint64(len(e.Parts[i].Key) + len(e.Parts[i].Value))
+	}
 }
 
 // recovered returns the state of p for Recovered.

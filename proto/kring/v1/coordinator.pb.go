@@ -586,12 +586,19 @@ func (x *Standby) GetPartitions() []uint32 {
 
 // CopySizes answers HeartbeatResponse.survey. It is empty while the node has no answer to the requested survey.
 type CopySizes struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Survey        uint64                 `protobuf:"varint,1,opt,name=survey,proto3" json:"survey,omitempty"`
-	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // of which the node is the primary
-	Bytes         []uint64               `protobuf:"varint,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`           // of the keys and values of each of them, uncompressed; estimated if there are many keys
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Survey     uint64                 `protobuf:"varint,1,opt,name=survey,proto3" json:"survey,omitempty"`
+	Partitions []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // of which the node is the primary
+	Bytes      []uint64               `protobuf:"varint,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`           // of the keys and values of each of them, uncompressed; estimated if there are many keys
+	// Further partitions of which the node is the primary. It has not read them yet, and knows only their space on disk.
+	UnreadPartitions []uint32    `protobuf:"varint,4,rep,packed,name=unread_partitions,json=unreadPartitions,proto3" json:"unread_partitions,omitempty"`
+	UnreadBytes      []uint64    `protobuf:"varint,5,rep,packed,name=unread_bytes,json=unreadBytes,proto3" json:"unread_bytes,omitempty"`
+	LoadedPartitions []uint32    `protobuf:"varint,6,rep,packed,name=loaded_partitions,json=loadedPartitions,proto3" json:"loaded_partitions,omitempty"` // that have had requests at this node since its last answer to a survey
+	Loads            []uint64    `protobuf:"varint,7,rep,packed,name=loads,proto3" json:"loads,omitempty"`                                               // those requests, as Balance counts them
+	BusiestKeys      []*HeavyKey `protobuf:"bytes,8,rep,name=busiest_keys,json=busiestKeys,proto3" json:"busiest_keys,omitempty"`                        // of its busiest partitions
+	LargestKeys      []*HeavyKey `protobuf:"bytes,9,rep,name=largest_keys,json=largestKeys,proto3" json:"largest_keys,omitempty"`                        // of its largest partition, if that stands out
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CopySizes) Reset() {
@@ -641,6 +648,48 @@ func (x *CopySizes) GetPartitions() []uint32 {
 func (x *CopySizes) GetBytes() []uint64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return nil
+}
+
+func (x *CopySizes) GetUnreadPartitions() []uint32 {
+	if x != nil {
+		return x.UnreadPartitions
+	}
+	return nil
+}
+
+func (x *CopySizes) GetUnreadBytes() []uint64 {
+	if x != nil {
+		return x.UnreadBytes
+	}
+	return nil
+}
+
+func (x *CopySizes) GetLoadedPartitions() []uint32 {
+	if x != nil {
+		return x.LoadedPartitions
+	}
+	return nil
+}
+
+func (x *CopySizes) GetLoads() []uint64 {
+	if x != nil {
+		return x.Loads
+	}
+	return nil
+}
+
+func (x *CopySizes) GetBusiestKeys() []*HeavyKey {
+	if x != nil {
+		return x.BusiestKeys
+	}
+	return nil
+}
+
+func (x *CopySizes) GetLargestKeys() []*HeavyKey {
+	if x != nil {
+		return x.LargestKeys
 	}
 	return nil
 }
@@ -827,6 +876,7 @@ type HeartbeatResponse struct {
 	EmptyStorePermitted bool        `protobuf:"varint,41,opt,name=empty_store_permitted,json=emptyStorePermitted,proto3" json:"empty_store_permitted,omitempty"` // nodes with wants_empty_store: stop now, and register with an empty store
 	Access              *AccessList `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                         // absent: access_version is current
 	Survey              uint64      `protobuf:"varint,90,opt,name=survey,proto3" json:"survey,omitempty"`                                                        // nodes: measure the copies, and report CopySizes with this number; 0: nothing is requested
+	SurveyIsRoutine     bool        `protobuf:"varint,91,opt,name=survey_is_routine,json=surveyIsRoutine,proto3" json:"survey_is_routine,omitempty"`             // no move depends on it, so the node may report older sizes of small partitions
 	Behind              []string    `protobuf:"bytes,100,rep,name=behind,proto3" json:"behind,omitempty"`                                                        // nodes: IDs of the nodes with a standby that is not known to follow the log closely
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -937,6 +987,13 @@ func (x *HeartbeatResponse) GetSurvey() uint64 {
 		return x.Survey
 	}
 	return 0
+}
+
+func (x *HeartbeatResponse) GetSurveyIsRoutine() bool {
+	if x != nil {
+		return x.SurveyIsRoutine
+	}
+	return false
 }
 
 func (x *HeartbeatResponse) GetBehind() []string {
@@ -1421,6 +1478,7 @@ type GetClusterResponse struct {
 	Concerns             []*Concern                           `protobuf:"bytes,90,rep,name=concerns,proto3" json:"concerns,omitempty"`                                                     // those that degrade the cluster come first
 	Waits                []*Wait                              `protobuf:"bytes,91,rep,name=waits,proto3" json:"waits,omitempty"`                                                           // for every problem other than KIND_UNDER_REPLICATED
 	Sidelining           *Sidelining                          `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                                 // only the nodes that are sidelined now
+	Balance              *Balance                             `protobuf:"bytes,100,opt,name=balance,proto3" json:"balance,omitempty"`                                                      // absent: no leader answers, it has not measured yet, or the cluster level is below 9
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1577,6 +1635,13 @@ func (x *GetClusterResponse) GetWaits() []*Wait {
 func (x *GetClusterResponse) GetSidelining() *Sidelining {
 	if x != nil {
 		return x.Sidelining
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetBalance() *Balance {
+	if x != nil {
+		return x.Balance
 	}
 	return nil
 }
@@ -2831,7 +2896,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x14kring/v1/error.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xc5\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xc5\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -2883,13 +2948,19 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
-	"partitions\"Y\n" +
+	"partitions\"\xda\x02\n" +
 	"\tCopySizes\x12\x16\n" +
 	"\x06survey\x18\x01 \x01(\x04R\x06survey\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05bytes\x18\x03 \x03(\x04R\x05bytes\"\xd8\x04\n" +
+	"\x05bytes\x18\x03 \x03(\x04R\x05bytes\x12+\n" +
+	"\x11unread_partitions\x18\x04 \x03(\rR\x10unreadPartitions\x12!\n" +
+	"\funread_bytes\x18\x05 \x03(\x04R\vunreadBytes\x12+\n" +
+	"\x11loaded_partitions\x18\x06 \x03(\rR\x10loadedPartitions\x12\x14\n" +
+	"\x05loads\x18\a \x03(\x04R\x05loads\x125\n" +
+	"\fbusiest_keys\x18\b \x03(\v2\x12.kring.v1.HeavyKeyR\vbusiestKeys\x125\n" +
+	"\flargest_keys\x18\t \x03(\v2\x12.kring.v1.HeavyKeyR\vlargestKeys\"\xd8\x04\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -2909,7 +2980,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
 	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
 	"\bchecking\x18\x15 \x01(\bR\bchecking\x12!\n" +
-	"\fexpired_keys\x18\x1e \x01(\x04R\vexpiredKeys\"\xef\x03\n" +
+	"\fexpired_keys\x18\x1e \x01(\x04R\vexpiredKeys\"\x9b\x04\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +
@@ -2922,7 +2993,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x06clocks\x18( \x01(\v2\x10.kring.v1.ClocksR\x06clocks\x122\n" +
 	"\x15empty_store_permitted\x18) \x01(\bR\x13emptyStorePermitted\x12,\n" +
 	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x12\x16\n" +
-	"\x06survey\x18Z \x01(\x04R\x06survey\x12\x16\n" +
+	"\x06survey\x18Z \x01(\x04R\x06survey\x12*\n" +
+	"\x11survey_is_routine\x18[ \x01(\bR\x0fsurveyIsRoutine\x12\x16\n" +
 	"\x06behind\x18d \x03(\tR\x06behind\"\x8a\x01\n" +
 	"\x06Clocks\x12\x1b\n" +
 	"\twall_from\x18\x01 \x01(\x03R\bwallFrom\x12\x17\n" +
@@ -2953,7 +3025,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ffrom_version\x18\x01 \x01(\x04R\vfromVersion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\x13\n" +
-	"\x11GetClusterRequest\"\xff\a\n" +
+	"\x11GetClusterRequest\"\xac\b\n" +
 	"\x12GetClusterResponse\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12#\n" +
 	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\x12\x16\n" +
@@ -2978,7 +3050,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x05waits\x18[ \x03(\v2\x0e.kring.v1.WaitR\x05waits\x124\n" +
 	"\n" +
 	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
-	"sidelining\x1a@\n" +
+	"sidelining\x12+\n" +
+	"\abalance\x18d \x01(\v2\x11.kring.v1.BalanceR\abalance\x1a@\n" +
 	"\x0eMemberIdentity\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x1aQ\n" +
@@ -3154,15 +3227,17 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*Concern)(nil),                           // 39: kring.v1.Concern
 	(*Stall)(nil),                             // 40: kring.v1.Stall
 	(*Delays)(nil),                            // 41: kring.v1.Delays
-	(*AccessList)(nil),                        // 42: kring.v1.AccessList
-	(*Replica)(nil),                           // 43: kring.v1.Replica
-	(*Partition)(nil),                         // 44: kring.v1.Partition
-	(*Settings)(nil),                          // 45: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 46: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 47: kring.v1.Wait
-	(*Sidelining)(nil),                        // 48: kring.v1.Sidelining
-	(ErrorCode)(0),                            // 49: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 50: kring.v1.WatchRingResponse
+	(*HeavyKey)(nil),                          // 42: kring.v1.HeavyKey
+	(*AccessList)(nil),                        // 43: kring.v1.AccessList
+	(*Replica)(nil),                           // 44: kring.v1.Replica
+	(*Partition)(nil),                         // 45: kring.v1.Partition
+	(*Settings)(nil),                          // 46: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 47: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 48: kring.v1.Wait
+	(*Sidelining)(nil),                        // 49: kring.v1.Sidelining
+	(*Balance)(nil),                           // 50: kring.v1.Balance
+	(ErrorCode)(0),                            // 51: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 52: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	36, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -3175,66 +3250,69 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	41, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
 	6,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
 	5,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	11, // 10: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	10, // 11: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	9,  // 12: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	42, // 13: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	43, // 14: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	44, // 15: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	36, // 16: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	45, // 17: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	20, // 18: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	21, // 19: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	22, // 20: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	23, // 21: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	17, // 22: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	30, // 23: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	31, // 24: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	46, // 25: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	39, // 26: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	47, // 27: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	48, // 28: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	17, // 29: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	36, // 30: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	7,  // 31: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 32: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	44, // 33: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	43, // 34: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	44, // 35: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	43, // 36: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	32, // 37: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	33, // 38: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	34, // 39: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	35, // 40: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	44, // 41: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	44, // 42: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	49, // 43: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	43, // 44: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	44, // 45: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	49, // 46: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 47: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 48: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	12, // 49: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	14, // 50: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	15, // 51: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	24, // 52: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	26, // 53: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	28, // 54: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	18, // 55: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 56: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	8,  // 57: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	13, // 58: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	50, // 59: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	16, // 60: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	25, // 61: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	27, // 62: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	29, // 63: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	19, // 64: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	56, // [56:65] is the sub-list for method output_type
-	47, // [47:56] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	42, // 10: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	42, // 11: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	11, // 12: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	10, // 13: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	9,  // 14: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	43, // 15: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	44, // 16: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	45, // 17: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	36, // 18: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	46, // 19: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	20, // 20: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	21, // 21: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	22, // 22: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	23, // 23: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	17, // 24: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	30, // 25: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	31, // 26: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	47, // 27: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	39, // 28: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	48, // 29: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	49, // 30: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	50, // 31: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	17, // 32: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	36, // 33: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	7,  // 34: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 35: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	45, // 36: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	44, // 37: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	45, // 38: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	44, // 39: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	32, // 40: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	33, // 41: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	34, // 42: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	35, // 43: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	45, // 44: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	45, // 45: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	51, // 46: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	44, // 47: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	45, // 48: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	51, // 49: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 50: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 51: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	12, // 52: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	14, // 53: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	15, // 54: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	24, // 55: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	26, // 56: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	28, // 57: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	18, // 58: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 59: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	8,  // 60: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	13, // 61: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	52, // 62: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	16, // 63: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	25, // 64: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	27, // 65: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	29, // 66: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	19, // 67: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	59, // [59:68] is the sub-list for method output_type
+	50, // [50:59] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3244,6 +3322,7 @@ func file_kring_v1_coordinator_proto_init() {
 	}
 	file_kring_v1_access_proto_init()
 	file_kring_v1_backup_proto_init()
+	file_kring_v1_balance_proto_init()
 	file_kring_v1_error_proto_init()
 	file_kring_v1_health_proto_init()
 	file_kring_v1_operations_proto_init()

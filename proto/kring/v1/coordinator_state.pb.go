@@ -102,6 +102,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_SetDefaultTtl
 	//	*CoordinatorCommand_Sideline
 	//	*CoordinatorCommand_SetPrimaryZones
+	//	*CoordinatorCommand_SetWeights
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -356,6 +357,15 @@ func (x *CoordinatorCommand) GetSetPrimaryZones() *SetPrimaryZonesRequest {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetSetWeights() *Weights {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_SetWeights); ok {
+			return x.SetWeights
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -448,6 +458,10 @@ type CoordinatorCommand_SetPrimaryZones struct {
 	SetPrimaryZones *SetPrimaryZonesRequest `protobuf:"bytes,52,opt,name=set_primary_zones,json=setPrimaryZones,proto3,oneof"` // from cluster level 8 on
 }
 
+type CoordinatorCommand_SetWeights struct {
+	SetWeights *Weights `protobuf:"bytes,80,opt,name=set_weights,json=setWeights,proto3,oneof"` // from cluster level 9 on; an absent part stays as it is
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -491,6 +505,8 @@ func (*CoordinatorCommand_SetDefaultTtl) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_Sideline) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_SetPrimaryZones) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_SetWeights) isCoordinatorCommand_Command() {}
 
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
@@ -1449,6 +1465,7 @@ type CoordinatorSnapshot struct {
 	Access                   *AccessList                               `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                      // absent: no token was ever made
 	Backups                  *BackupNotes                              `protobuf:"bytes,60,opt,name=backups,proto3" json:"backups,omitempty"`                                                    // from cluster level 4 on
 	Sidelining               *Sidelining                               `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                              // from cluster level 7 on
+	Weights                  *Weights                                  `protobuf:"bytes,80,opt,name=weights,proto3" json:"weights,omitempty"`                                                    // from cluster level 9 on
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
@@ -1598,6 +1615,13 @@ func (x *CoordinatorSnapshot) GetBackups() *BackupNotes {
 func (x *CoordinatorSnapshot) GetSidelining() *Sidelining {
 	if x != nil {
 		return x.Sidelining
+	}
+	return nil
+}
+
+func (x *CoordinatorSnapshot) GetWeights() *Weights {
+	if x != nil {
+		return x.Weights
 	}
 	return nil
 }
@@ -2030,7 +2054,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xdb\f\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x91\r\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2059,7 +2083,9 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"noteEvents\x12H\n" +
 	"\x0fset_default_ttl\x18F \x01(\v2\x1e.kring.v1.SetDefaultTTLRequestH\x00R\rsetDefaultTtl\x127\n" +
 	"\bsideline\x183 \x01(\v2\x19.kring.v1.SidelineCommandH\x00R\bsideline\x12N\n" +
-	"\x11set_primary_zones\x184 \x01(\v2 .kring.v1.SetPrimaryZonesRequestH\x00R\x0fsetPrimaryZonesB\t\n" +
+	"\x11set_primary_zones\x184 \x01(\v2 .kring.v1.SetPrimaryZonesRequestH\x00R\x0fsetPrimaryZones\x124\n" +
+	"\vset_weights\x18P \x01(\v2\x11.kring.v1.WeightsH\x00R\n" +
+	"setWeightsB\t\n" +
 	"\acommand\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
@@ -2140,7 +2166,7 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vstops_older\x18\x02 \x01(\bR\n" +
 	"stopsOlder\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\x9f\v\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xcc\v\n" +
 	"\x13CoordinatorSnapshot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12%\n" +
 	"\x05table\x18\x02 \x01(\v2\x0f.kring.v1.TableR\x05table\x12L\n" +
@@ -2162,7 +2188,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\abackups\x18< \x01(\v2\x15.kring.v1.BackupNotesR\abackups\x124\n" +
 	"\n" +
 	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
-	"sidelining\x1aQ\n" +
+	"sidelining\x12+\n" +
+	"\aweights\x18P \x01(\v2\x11.kring.v1.WeightsR\aweights\x1aQ\n" +
 	"\bRestored\x12\x1a\n" +
 	"\brestores\x18\x01 \x01(\rR\brestores\x12)\n" +
 	"\x10accepted_missing\x18\x02 \x03(\tR\x0facceptedMissing\x1a:\n" +
@@ -2227,21 +2254,22 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*SetDefaultTTLRequest)(nil),                     // 29: kring.v1.SetDefaultTTLRequest
 	(*SidelineCommand)(nil),                          // 30: kring.v1.SidelineCommand
 	(*SetPrimaryZonesRequest)(nil),                   // 31: kring.v1.SetPrimaryZonesRequest
-	(*Event)(nil),                                    // 32: kring.v1.Event
-	(*Settings)(nil),                                 // 33: kring.v1.Settings
-	(*Token)(nil),                                    // 34: kring.v1.Token
-	(*Member)(nil),                                   // 35: kring.v1.Member
-	(*Partition)(nil),                                // 36: kring.v1.Partition
-	(*Replica)(nil),                                  // 37: kring.v1.Replica
-	(*Operation)(nil),                                // 38: kring.v1.Operation
-	(OperationState)(0),                              // 39: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 40: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 41: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 42: kring.v1.Table
-	(*AccessList)(nil),                               // 43: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 44: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 45: kring.v1.Sidelining
-	(MemberState)(0),                                 // 46: kring.v1.MemberState
+	(*Weights)(nil),                                  // 32: kring.v1.Weights
+	(*Event)(nil),                                    // 33: kring.v1.Event
+	(*Settings)(nil),                                 // 34: kring.v1.Settings
+	(*Token)(nil),                                    // 35: kring.v1.Token
+	(*Member)(nil),                                   // 36: kring.v1.Member
+	(*Partition)(nil),                                // 37: kring.v1.Partition
+	(*Replica)(nil),                                  // 38: kring.v1.Replica
+	(*Operation)(nil),                                // 39: kring.v1.Operation
+	(OperationState)(0),                              // 40: kring.v1.OperationState
+	(*Rebalance)(nil),                                // 41: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 42: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 43: kring.v1.Table
+	(*AccessList)(nil),                               // 44: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 45: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 46: kring.v1.Sidelining
+	(MemberState)(0),                                 // 47: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2266,44 +2294,46 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	29, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
 	30, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
 	31, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
-	32, // 22: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	33, // 23: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	34, // 24: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	35, // 25: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	36, // 26: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	36, // 27: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	37, // 28: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	7,  // 29: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 30: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 31: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	38, // 32: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	39, // 33: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	40, // 34: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 35: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	33, // 36: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	35, // 37: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	36, // 38: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	41, // 39: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	42, // 40: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 41: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 42: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	38, // 43: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 44: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	40, // 45: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	41, // 46: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	32, // 47: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 48: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 49: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	43, // 50: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	44, // 51: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	45, // 52: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	37, // 53: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	46, // 54: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	32, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
+	33, // 23: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	34, // 24: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	35, // 25: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	36, // 26: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	37, // 27: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	37, // 28: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	38, // 29: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	7,  // 30: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 31: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 32: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	39, // 33: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	40, // 34: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	41, // 35: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	0,  // 36: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	34, // 37: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	36, // 38: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	37, // 39: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	42, // 40: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	43, // 41: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 42: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 43: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	39, // 44: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 45: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	41, // 46: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	42, // 47: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	33, // 48: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 49: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 50: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	44, // 51: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	45, // 52: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	46, // 53: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	32, // 54: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	38, // 55: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	47, // 56: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2313,6 +2343,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 	}
 	file_kring_v1_access_proto_init()
 	file_kring_v1_backup_proto_init()
+	file_kring_v1_balance_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
@@ -2339,6 +2370,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_SetDefaultTtl)(nil),
 		(*CoordinatorCommand_Sideline)(nil),
 		(*CoordinatorCommand_SetPrimaryZones)(nil),
+		(*CoordinatorCommand_SetWeights)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

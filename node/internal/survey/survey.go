@@ -1,0 +1,254 @@
+// Package survey answers the coordinators' surveys: it reports the size and the load of a node's partitions.
+//
+// A size comes from reading the partition, because sizes on disk are compressed, include overwritten data, and lack recent data. The
+// surveyor reads a partition again only when the writes since could have changed its size by an eighth. So the work is in proportion to the
+// writes, and an idle node does none. It reads in short turns, and takes a tenth of a core at most.
+package survey
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	driftShare = 8 // a size may be wrong by one part in so many
+	// A routine survey leaves a change of less than smallDrift alone for smallDriftFor. Small partitions are many, and weigh nothing.
+	smallDrift, smallDriftFor = 1 << 20, time.Minute
+	// The store reads exactFactor times the written bytes in order, and only samples the rest. Samples cannot see what is not flushed.
+	exactFactor, mostExact = 4, 256 << 20
+
+	// After each turn of work, the surveyor pauses pauseFactor times as long. A longer turn has mostly waited for the CPU or the disk.
+	turn, pauseFactor, longestPause = 200 * time.Microsecond, 9, 10 * time.Millisecond
+	// answerAfter is when the surveyor answers with the sizes that it has. The start of an operation waits a little longer.
+	answerAfter = 1500 * time.Millisecond
+
+	// The node names the largest key of its largest partition from this size on, if that has twice the mean size.
+	leastLarge   = 32 << 20
+	busiestKeys  = 4 // partitions for which it names the busiest key
+	heavyKeyText = 256
+)
+
+// Config is what a Surveyor needs of its node.
+type Config struct {
+	Store      store.Measurer // nil: the node reports nothing
+	Log        *slog.Logger
+	Primaries  func() []ring.PartitionID  // sorted
+	BusyKeys   func() []*kringv1.HeavyKey // the busiest first
+	LargestKey func(context.Context, ring.PartitionID) ([]byte, error)
+	Answered   func() // called when Report has a new answer
+}
+
+// Surveyor measures the partitions of which its node is the primary.
+type Surveyor struct {
+	cfg    Config
+	due    chan struct{} // capacity 1
+	wanted atomic.Pointer[request]
+	result atomic.Pointer[kringv1.CopySizes]
+	loads  [ring.MaxPartitions]atomic.Uint32 // since the last answer
+
+	// Only Run uses these.
+	sizes     map[ring.PartitionID]*size
+	turnBegan time.Time
+}
+
+type request struct {
+	survey  uint64 // 0: none
+	routine bool
+	at      time.Time
+}
+
+// size is the last measurement of a partition.
+type size struct {
+	store.Measured
+	churn   store.Churn // before it
+	at      time.Time
+	largest []byte // key; nil: not looked for
+}
+
+// New returns a Surveyor. It starts nothing.
+func New(cfg Config) *Surveyor {
+	s := &Surveyor{cfg: cfg, due: make(chan struct{}, 1), sizes: map[ring.PartitionID]*size{}}
+	s.wanted.Store(&request{})
+	return s
+}
+
+// Count adds the load of an answered request.
+func (s *Surveyor) Count(partition, load uint32) {
+	if partition < ring.MaxPartitions {
+		s.loads[partition].Add(load)
+	}
+}
+
+// Request takes the survey that an answer to a heartbeat names. Only one goroutine may call it.
+func (s *Surveyor) Request(survey uint64, routine bool) {
+	if s.wanted.Load().survey == survey {
+		return
+	}
+	s.wanted.Store(&request{survey, routine, time.Now()})
+	if survey != 0 && s.cfg.Store != nil {
+		select {
+		case s.due <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Report returns the answer for a heartbeat. It repeats the answer until the coordinators stop requesting it.
+func (s *Surveyor) Report() *kringv1.CopySizes {
+	if s.cfg.Store == nil {
+		return nil
+	}
+	if result := s.result.Load(); result != nil && result.GetSurvey() == s.wanted.Load().survey {
+		return result
+	}
+	return &kringv1.CopySizes{}
+}
+
+// Run measures on request until ctx ends.
+func (s *Surveyor) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.due:
+		}
+		wanted := s.wanted.Load()
+		if wanted.survey == 0 {
+			continue
+		}
+		s.turnBegan = time.Now()
+		if err := s.measure(ctx, wanted); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Warn("could not measure a copy, so the coordinators keep its earlier size", "error", err)
+		}
+		s.answer(wanted)
+		if err := s.findLargestKey(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Warn("could not find the largest key of a large partition", "error", err)
+		}
+	}
+}
+
+// measure reads the partitions whose sizes may be wrong, the most doubtful first. It stops early for another survey, which may be more
+// urgent. It returns the last error.
+func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error) {
+	ids, drifts := s.cfg.Primaries(), map[ring.PartitionID]uint64{}
+	maps.DeleteFunc(s.sizes, func(id ring.PartitionID, _ *size) bool { _, found := slices.BinarySearch(ids, id); return !found })
+	for _, id := range ids {
+		old, churn := s.sizes[id], s.cfg.Store.Churn(id)
+		if old == nil || old.churn.Generation != churn.Generation {
+			delete(s.sizes, id)
+			drifts[id] = s.cfg.Store.Size(id) + churn.Written
+			s.pause(ctx)
+		} else if drift := old.drift(churn); drift > old.Bytes/driftShare && (!wanted.routine || drift >= smallDrift || time.Since(old.at) >= smallDriftFor) {
+			drifts[id] = drift
+		}
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(drifts), func(a, b ring.PartitionID) int { return cmp.Compare(drifts[b], drifts[a]) }) {
+		if ctx.Err() != nil || len(s.due) > 0 {
+			break
+		}
+		next := &size{churn: s.cfg.Store.Churn(id), at: time.Now()}
+		written := next.churn.Written
+		if old := s.sizes[id]; old != nil {
+			written -= old.churn.Written
+		}
+		var err error
+		if next.Measured, err = s.cfg.Store.MeasureCopy(id, min(exactFactor*written, mostExact), func() bool { return s.pause(ctx) }); err != nil {
+			failure = err
+			continue
+		}
+		s.sizes[id] = next
+	}
+	return failure
+}
+
+// drift returns by how many bytes a size may be wrong now. Each change may have replaced or deleted an average record.
+func (s *size) drift(now store.Churn) uint64 {
+	separated := max(now.Separated, s.churn.Separated) - min(now.Separated, s.churn.Separated)
+	return max(now.Written-s.churn.Written, (now.Changes-s.churn.Changes)*(s.Bytes/max(s.Records, 1)), separated)
+}
+
+// pause lets requests pass, and answers a survey that has waited for long. It returns false if ctx has ended.
+func (s *Surveyor) pause(ctx context.Context) bool {
+	worked := time.Since(s.turnBegan)
+	if worked < turn {
+		return true
+	}
+	if wanted := s.wanted.Load(); time.Since(wanted.at) >= answerAfter {
+		s.answer(wanted)
+	}
+	continues := backoff.Pause(ctx, min(pauseFactor*worked, longestPause))
+	s.turnBegan = time.Now()
+	return continues
+}
+
+// findLargestKey looks for the largest key of a partition that stands out, once for each measurement.
+func (s *Surveyor) findLargestKey(ctx context.Context) (err error) {
+	var largest ring.PartitionID
+	var most, sum uint64
+	for id, size := range s.sizes {
+		sum += size.Bytes
+		if size.Bytes > most {
+			largest, most = id, size.Bytes
+		}
+	}
+	others := uint64(max(len(s.sizes)-1, 1))
+	if size := s.sizes[largest]; most >= leastLarge && most > 2*(sum-most)/others && size.largest == nil {
+		size.largest, err = s.cfg.LargestKey(ctx, largest)
+		size.largest = append([]byte{}, size.largest...)
+	}
+	return err
+}
+
+// answer answers a survey, unless it has an answer or is no longer wanted.
+func (s *Surveyor) answer(wanted *request) {
+	if wanted.survey == 0 || wanted != s.wanted.Load() || s.result.Load().GetSurvey() == wanted.survey {
+		return
+	}
+	out := &kringv1.CopySizes{Survey: wanted.survey}
+	for _, id := range s.cfg.Primaries() {
+		size := s.sizes[id]
+		if size == nil {
+			out.UnreadPartitions, out.UnreadBytes = append(out.UnreadPartitions, uint32(id)), append(out.UnreadBytes, s.cfg.Store.Size(id))
+			continue
+		}
+		out.Partitions, out.Bytes = append(out.Partitions, uint32(id)), append(out.Bytes, size.Bytes)
+		if len(size.largest) > 0 {
+			out.LargestKeys = append(out.LargestKeys, heavyKey(uint32(id), size.largest))
+		}
+	}
+	s.addLoads(out)
+	s.result.Store(out)
+	s.cfg.Answered()
+}
+
+// addLoads adds the load since the last answer, and the busiest keys of the busiest partitions.
+func (s *Surveyor) addLoads(out *kringv1.CopySizes) {
+	loads := map[uint32]uint64{}
+	for id := range uint32(len(s.loads)) {
+		if s.loads[id].Load() > 0 {
+			loads[id] = uint64(s.loads[id].Swap(0))
+			out.LoadedPartitions, out.Loads = append(out.LoadedPartitions, id), append(out.Loads, loads[id])
+		}
+	}
+	busiest := slices.SortedFunc(maps.Keys(loads), func(a, b uint32) int { return cmp.Compare(loads[b], loads[a]) })
+	keys := s.cfg.BusyKeys()
+	for _, id := range busiest[:min(len(busiest), busiestKeys)] {
+		if at := slices.IndexFunc(keys, func(k *kringv1.HeavyKey) bool { return k.GetPartition() == id }); at >= 0 {
+			out.BusiestKeys = append(out.BusiestKeys, heavyKey(id, keys[at].GetKey()))
+		}
+	}
+}
+
+func heavyKey(partition uint32, key []byte) *kringv1.HeavyKey {
+	return &kringv1.HeavyKey{Partition: partition, Key: key[:min(len(key), heavyKeyText)]}
+}

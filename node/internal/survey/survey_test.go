@@ -1,0 +1,133 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// node has partitions with records of 1 KiB. On disk they take a tenth. Reading 1 MiB takes 1 ms.
+type node struct {
+	*Surveyor
+	bytes    [50]uint64
+	churn    [50]store.Churn
+	broken   ring.PartitionID
+	read     []ring.PartitionID
+	worked   time.Duration
+	surveys  uint64
+	answered chan struct{}
+}
+
+func (n *node) Size(id ring.PartitionID) uint64       { return n.bytes[id] / 10 }
+func (n *node) Churn(id ring.PartitionID) store.Churn { return n.churn[id] }
+
+func (n *node) MeasureCopy(id ring.PartitionID, _ uint64, pause func() bool) (store.Measured, error) {
+	n.read = append(n.read, id)
+	for range n.bytes[id] >> 20 {
+		<-time.After(time.Millisecond)
+		n.worked += time.Millisecond
+		if !pause() {
+			return store.Measured{}, context.Canceled
+		}
+	}
+	if id == n.broken {
+		return store.Measured{}, errors.New("damaged")
+	}
+	return store.Measured{Bytes: n.bytes[id], Records: n.bytes[id] >> 10}, nil
+}
+
+func (n *node) write(id ring.PartitionID, bytes uint64) {
+	n.bytes[id], n.churn[id].Written, n.churn[id].Changes = n.bytes[id]+bytes, n.churn[id].Written+bytes, n.churn[id].Changes+bytes>>10
+}
+
+func start(t *testing.T) *node {
+	n := &node{broken: 99, answered: make(chan struct{}, 1)}
+	var ids []ring.PartitionID
+	for id := range ring.PartitionID(len(n.bytes)) {
+		n.bytes[id], ids = 1<<20, append(ids, id)
+	}
+	n.Surveyor = New(Config{
+		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, Answered: func() { n.answered <- struct{}{} },
+		BusyKeys: func() []*kringv1.HeavyKey {
+			return []*kringv1.HeavyKey{{Partition: 7, Key: []byte("hot")}, {Partition: 7, Key: []byte("warm")}}
+		},
+		LargestKey: func(context.Context, ring.PartitionID) ([]byte, error) { return []byte("queue"), nil },
+	})
+	go n.Run(t.Context())
+	return n
+}
+
+func (n *node) survey(routine bool) *kringv1.CopySizes {
+	n.surveys, n.read = n.surveys+1, nil
+	n.Request(n.surveys, routine)
+	<-n.answered
+	synctest.Wait()
+	return n.Report()
+}
+
+func TestLargePartitionAmongManySmallOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, began := start(t), time.Now()
+		n.bytes[49] = 60 << 20
+		require.Equal(t, n.bytes[:], n.survey(false).GetBytes())
+		require.LessOrEqual(t, 10*n.worked, time.Since(began))
+		require.Equal(t, "queue", string(n.survey(true).GetLargestKeys()[0].GetKey()))
+		require.Empty(t, n.read, "an idle node reads nothing")
+	})
+}
+
+func TestOnlyDoubtfulSizesAreReadAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t)
+		n.survey(true)
+		n.write(1, 100<<10)
+		n.write(2, 500<<10)
+		n.write(3, 5<<20)
+		n.churn[4].Changes += 1024 // deletes
+		n.churn[5].Separated += 2 << 20
+		n.churn[6].Generation++
+		n.survey(true)
+		require.ElementsMatch(t, []ring.PartitionID{3, 4, 5, 6}, n.read)
+		n.survey(false)
+		require.Equal(t, []ring.PartitionID{2}, n.read)
+	})
+}
+
+func TestSlowOrDamagedPartitionsDelayNoAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, began := start(t), time.Now()
+		n.bytes[9], n.broken = 400<<20, 3
+		first := n.survey(false)
+		require.Less(t, time.Since(began), 2*time.Second)
+		require.Empty(t, first.GetPartitions())
+		require.EqualValues(t, 40<<20, first.GetUnreadBytes()[9])
+		<-time.After(time.Minute)
+		synctest.Wait()
+		second := n.survey(true)
+		require.Equal(t, []uint32{3}, second.GetUnreadPartitions())
+		require.Contains(t, second.GetBytes(), uint64(400<<20))
+	})
+}
+
+func TestEachRequestIsReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t)
+		n.Count(7, 3)
+		n.Count(7, 1)
+		n.Count(ring.MaxPartitions, 1)
+		answer := n.survey(true)
+		require.Equal(t, []uint32{7}, answer.GetLoadedPartitions())
+		require.Equal(t, []uint64{4}, answer.GetLoads())
+		require.Equal(t, "hot", string(answer.GetBusiestKeys()[0].GetKey()))
+		require.Empty(t, n.survey(true).GetLoads())
+	})
+}
