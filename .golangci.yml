@@ -130,9 +130,17 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/plan$
             - github.com/kringdb/kring/coordinator/internal/slow$
+            - github.com/kringdb/kring/internal/wording$
           deny: *decides
         coordinator-slow-is-pure:
           files: ["${base-path}/coordinator/internal/slow/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/proto
+            - github.com/kringdb/kring/ring$
+          deny: *decides
+        coordinator-weigh-is-pure:
+          files: ["${base-path}/coordinator/internal/weigh/*.go", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/proto
@@ -296,7 +304,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt|coordinator/internal/slow)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt|coordinator/internal/slow|coordinator/internal/weigh)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

@@ -82,7 +82,7 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 		Clashes: clashes(c.cfg.Gossip.Clashes()), Sidelining: currentSidelines(s),
 	}
 	if leader != "" {
-		resp.Level = c.level(s.Table, now)
+		resp.Level, resp.Balance = c.level(s.Table, now), verdict.balance
 		resp.Backups = publicNotes(c.machine.backups())
 	}
 	if s.Restored != nil {

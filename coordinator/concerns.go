@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/health"
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -54,6 +55,7 @@ type verdict struct {
 	problems []*kringv1.PartitionProblem
 	waits    []*kringv1.Wait
 	concerns []*kringv1.Concern
+	balance  *kringv1.Balance
 }
 
 // judge returns the health of the cluster. Only the leader knows of concerns.
@@ -69,6 +71,10 @@ func (c *Coordinator) judge(s *state.State, now time.Time) (v verdict) {
 	offset := c.beats.wall(s.Table, now).Sub(wallNow(now))
 	in.Nodes, in.Gateways = c.beats.reports(s.Table, oldVersion, offset, now)
 	in.Slow = c.slow.Slow()
+	if sample := c.sizes.lastSample(); sample != nil {
+		v.balance = weigh.Balance(s.Table, s.Weights, sample, c.planner.Targets())
+		in.Balance, in.BusiestKeys, in.LargestKeys = v.balance, sample.BusiestKeys, sample.LargestKeys
+	}
 	if c.started.Load() {
 		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), clashes(c.cfg.Gossip.Clashes()), c.level(s.Table, now)
 	}

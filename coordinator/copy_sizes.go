@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -17,15 +18,24 @@ const (
 	surveySilence  = time.Second      // it does not wait for a node that has been silent for this long
 )
 
-// copySizes holds the size of each partition, for estimates. Measuring costs the nodes some work, so they do it only for a
-// survey. The leader requests one in its answers to heartbeats, and each primary reports its partitions.
+// copySizes holds the size and the load of each partition. It is the only source of both. The leader requests a survey in its answers
+// to heartbeats, and each primary reports its partitions. From ring.WeightLevel on, a routine survey precedes each sample of the
+// weights. Below it, the leader requests one only for moves, because it costs older nodes much more.
 type copySizes struct {
-	mu      sync.Mutex
-	survey  uint64 // the newest; 0: none
-	begun   time.Time
-	nodes   map[ring.NodeID]surveyed    // those that can measure
-	bytes   map[ring.PartitionID]uint64 // replaced, never modified
-	changed chan struct{}               // closed by the next report; nil: no caller waits
+	mu       sync.Mutex
+	survey   uint64                   // the newest; 0: none
+	thorough uint64                   // the newest that is no routine
+	begun    time.Time                // of that one
+	nodes    map[ring.NodeID]surveyed // those that can measure
+	changed  chan struct{}            // closed by the next report; nil: no caller waits
+
+	bytes  map[ring.PartitionID]uint64
+	read   map[ring.PartitionID]bool   // a primary has read the partition, so its size is no guess from the disk
+	shared map[ring.PartitionID]uint64 // a copy of bytes for callers; nil: bytes have changed since
+
+	gathering weigh.Sample  // with the number of requests since gathered
+	gathered  time.Time     // when the last routine survey began
+	sample    *weigh.Sample // the last complete one; never modified
 }
 
 type surveyed struct {
@@ -37,31 +47,65 @@ type surveyed struct {
 func (s *copySizes) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.survey, s.begun, s.nodes, s.bytes = 0, time.Time{}, nil, nil
+	s.survey, s.thorough, s.begun, s.nodes, s.bytes, s.read, s.shared = 0, 0, time.Time{}, nil, nil, nil, nil
+	s.gathering, s.gathered, s.sample = weigh.Sample{}, time.Time{}, nil
 }
 
-// begin starts a survey, unless the last one is younger than age. Its number comes from the clock, so that it differs from
-// those of earlier leaders.
+// begin starts a thorough survey, unless the last one is younger than age.
 func (s *copySizes) begin(age time.Duration, now time.Time) (survey uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.survey == 0 || now.Sub(s.begun) >= age {
-		s.survey, s.begun = max(s.survey+1, uint64(now.UnixNano())), now
-		maps.DeleteFunc(s.nodes, func(_ ring.NodeID, n surveyed) bool { return now.Sub(n.heard) > surveyEvery })
+	if s.thorough == 0 || now.Sub(s.begun) >= age {
+		s.next(now)
+		s.thorough, s.begun = s.survey, now
 	}
-	return s.survey
+	return s.thorough
+}
+
+// next starts a survey. Its number comes from the clock, so that it differs from those of earlier leaders. mu must be held.
+func (s *copySizes) next(now time.Time) {
+	s.survey = max(s.survey+1, uint64(now.UnixNano()))
+	maps.DeleteFunc(s.nodes, func(_ ring.NodeID, n surveyed) bool { return now.Sub(n.heard) > surveyEvery })
+}
+
+// takeSample starts a routine survey if one is due. It then returns what the nodes have reported since the last one; nil: nothing.
+func (s *copySizes) takeSample(partitions int, now time.Time) *weigh.Sample {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.gathered) < weigh.SampleEvery {
+		return nil
+	}
+	sample, seconds := s.gathering, now.Sub(s.gathered).Seconds()
+	s.gathering, s.gathered = weigh.NewSample(partitions), now
+	s.next(now)
+	if sample.Load == nil || len(s.bytes) == 0 {
+		return nil
+	}
+	size := sizeIn(s.bytes, nil)
+	for i := range sample.Load {
+		sample.Load[i], sample.Bytes[i] = sample.Load[i]/seconds, float64(size(ring.PartitionID(i)))
+	}
+	s.sample = &sample
+	return s.sample
+}
+
+// lastSample returns the last result of takeSample; nil: there is none.
+func (s *copySizes) lastSample() *weigh.Sample {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sample
 }
 
 // heard takes the sizes from a node's heartbeat. It returns the survey that the node has yet to answer; 0: none.
-func (s *copySizes) heard(t *ring.Table, id ring.NodeID, told *kringv1.CopySizes, now time.Time) (survey uint64) {
+func (s *copySizes) heard(t *ring.Table, id ring.NodeID, told *kringv1.CopySizes, now time.Time) (survey uint64, routine bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if told == nil {
 		delete(s.nodes, id)
-		return 0
+		return 0, false
 	}
 	if s.nodes == nil {
-		s.nodes = map[ring.NodeID]surveyed{}
+		s.nodes, s.bytes, s.read = map[ring.NodeID]surveyed{}, map[ring.PartitionID]uint64{}, map[ring.PartitionID]bool{}
 	}
 	n := surveyed{heard: now, answered: s.nodes[id].answered}
 	if told.GetSurvey() > n.answered && told.GetSurvey() <= s.survey {
@@ -70,32 +114,46 @@ func (s *copySizes) heard(t *ring.Table, id ring.NodeID, told *kringv1.CopySizes
 	}
 	s.nodes[id] = n
 	if n.answered == s.survey {
-		return 0
+		return 0, false
 	}
-	return s.survey
+	return s.survey, n.answered >= s.thorough
 }
 
-// take stores reported sizes. mu must be held.
+// take stores a report. A guess never replaces a size that an earlier primary has read, so a handover changes no size. mu must be held.
 func (s *copySizes) take(t *ring.Table, told *kringv1.CopySizes) {
-	next := make(map[ring.PartitionID]uint64, len(s.bytes))
-	maps.Copy(next, s.bytes)
-	for i, id := range told.GetPartitions() {
-		if i < len(told.GetBytes()) && int(id) < len(t.Partitions) {
-			next[ring.PartitionID(id)] = told.GetBytes()[i]
+	each := func(ids []uint32, values []uint64, f func(ring.PartitionID, uint64)) {
+		for i, id := range ids[:min(len(ids), len(values))] {
+			if int(id) < len(t.Partitions) {
+				f(ring.PartitionID(id), values[i])
+			}
 		}
 	}
-	s.bytes = next
+	set := func(id ring.PartitionID, bytes uint64) {
+		if old, known := s.bytes[id]; !known || old != bytes {
+			s.bytes[id], s.shared = bytes, nil
+		}
+	}
+	each(told.GetPartitions(), told.GetBytes(), func(id ring.PartitionID, bytes uint64) { set(id, bytes); s.read[id] = true })
+	each(told.GetUnreadPartitions(), told.GetUnreadBytes(), func(id ring.PartitionID, bytes uint64) {
+		if !s.read[id] {
+			set(id, bytes)
+		}
+	})
+	if s.gathering.Load != nil {
+		each(told.GetLoadedPartitions(), told.GetLoads(), func(id ring.PartitionID, load uint64) { s.gathering.Load[id] += float64(load) })
+		s.gathering.NoteKeys(told)
+	}
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
 	}
 }
 
-// younger reports whether the last survey began less than age ago.
+// younger reports whether the last thorough survey began less than age ago.
 func (s *copySizes) younger(age time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.survey != 0 && now.Sub(s.begun) < age
+	return s.thorough != 0 && now.Sub(s.begun) < age
 }
 
 // refresh starts a survey and waits for the nodes, at most for surveyPatience. Late nodes keep their earlier sizes.
@@ -139,13 +197,19 @@ func (s *copySizes) awaited(survey uint64, begun time.Time) <-chan struct{} {
 func (s *copySizes) measured() map[ring.PartitionID]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.bytes
+	if s.shared == nil {
+		s.shared = maps.Clone(s.bytes)
+	}
+	return s.shared
 }
 
 // estimator returns a function that estimates the size of one copy of a partition. If no primary has measured the partition,
 // that is the mean of the measured ones. Without any, it is the result of onDisk.
 func (s *copySizes) estimator(onDisk func() uint64) func(ring.PartitionID) uint64 {
-	measured := s.measured()
+	return sizeIn(s.measured(), onDisk)
+}
+
+func sizeIn(measured map[ring.PartitionID]uint64, onDisk func() uint64) func(ring.PartitionID) uint64 {
 	usual := sync.OnceValue(func() uint64 {
 		if len(measured) == 0 {
 			return onDisk()

@@ -15,7 +15,10 @@ func TestSurveyOfCopySizes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s copySizes
 		table := &ring.Table{Partitions: make([]ring.Partition, 3)}
-		beat := func(id ring.NodeID, told *kringv1.CopySizes) uint64 { return s.heard(table, id, told, time.Now()) }
+		beat := func(id ring.NodeID, told *kringv1.CopySizes) uint64 {
+			survey, _ := s.heard(table, id, told, time.Now())
+			return survey
+		}
 		sizes := func() []uint64 {
 			of := s.estimator(func() uint64 { return 7 })
 			return []uint64{of(0), of(1), of(2)}
@@ -48,4 +51,32 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		s.refresh(t.Context(), true)
 		require.Greater(t, s.survey, before, "an old survey is not shared")
 	})
+}
+
+func TestSamplesSurviveAHandover(t *testing.T) {
+	var s copySizes
+	table, now := &ring.Table{Partitions: make([]ring.Partition, 2)}, time.Unix(1e9, 0)
+	answer := func(id ring.NodeID, told *kringv1.CopySizes) {
+		survey, routine := s.heard(table, id, &kringv1.CopySizes{}, now)
+		require.True(t, routine)
+		told.Survey = survey
+		s.heard(table, id, told, now)
+		s.heard(table, id, told, now) // a repeat counts once
+	}
+	require.Nil(t, s.takeSample(2, now))
+	answer("n1", &kringv1.CopySizes{Partitions: []uint32{0}, Bytes: []uint64{900}, LoadedPartitions: []uint32{0, 7}, Loads: []uint64{30, 1}})
+	answer("n2", &kringv1.CopySizes{
+		UnreadPartitions: []uint32{0, 1}, UnreadBytes: []uint64{5, 50}, LoadedPartitions: []uint32{0}, Loads: []uint64{70},
+		BusiestKeys: []*kringv1.HeavyKey{{Partition: 0, Key: []byte("hot")}},
+	})
+	require.Nil(t, s.takeSample(2, now.Add(time.Second)))
+	sample := s.takeSample(2, now.Add(10*time.Second))
+	require.Equal(t, []float64{10, 0}, sample.Load)
+	require.Equal(t, []float64{900, 50}, sample.Bytes)
+	require.Equal(t, map[ring.PartitionID]string{0: "hot"}, sample.BusiestKeys)
+
+	s.begin(0, now)
+	s.takeSample(2, now.Add(20*time.Second))
+	_, routine := s.heard(table, "n1", &kringv1.CopySizes{}, now)
+	require.False(t, routine, "a routine survey does not replace a thorough one")
 }

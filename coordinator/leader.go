@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/plan"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -78,6 +79,7 @@ type leader struct {
 	concernsLooked time.Time // when noteConcerns last judged the cluster
 	endsLooked     time.Time // when endOperations last looked at the operations
 	starvation     starvation
+	weigher        weigh.Weigher
 }
 
 // lead does the work of the leader until ctx ends.
@@ -168,7 +170,8 @@ func (l *leader) lookAround(ctx context.Context, now time.Time) {
 		do   func(time.Time) error
 	}{{"give the cluster its id", l.mint}, {"create the first token", l.createFirstToken},
 		{"lay the cluster out", l.form}, {"fail over", l.failOver},
-		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
+		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"weigh partitions", l.weighPartitions},
+		{"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
 		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
 			l.complain(step.name, err)

@@ -76,7 +76,7 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
 		resp.Handovers = c.handovers.Of(ring.Replica{Node: ring.NodeID(req.GetId()), Store: ring.StoreID(req.GetStoreId())})
 		resp.TransferLimits = c.moves.Limits(ring.NodeID(req.GetId()))
-		resp.Survey = c.sizes.heard(t, ring.NodeID(req.GetId()), req.GetCopySizes(), now)
+		resp.Survey, resp.SurveyIsRoutine = c.sizes.heard(t, ring.NodeID(req.GetId()), req.GetCopySizes(), now)
 		resp.NobodyStays = req.GetLeaving() && c.beats.nobodyStays(t, time.Now())
 		resp.Clocks = c.beats.clocks(t, time.Now())
 		resp.Behind = c.beats.behind(t)

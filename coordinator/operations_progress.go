@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/movecost"
@@ -46,6 +47,7 @@ func (c *Coordinator) planFrom(s *state.State, now time.Time) (*plan.Input, erro
 	return &plan.Input{
 		Table: s.Table, View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)), Preferred: owners,
 		Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk), Measured: c.sizes.measured(),
+		Weights: weigh.ForPlan(s.Weights, c.beats.wall(s.Table, now)),
 	}, nil
 }
 

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/plan"
 )
 
@@ -19,6 +20,7 @@ func (l *leader) planMoves(now time.Time) error {
 		Table: t, View: v, Preferred: l.preferredOf(t),
 		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
 		Rebalance: control.Rebalance, Held: held, Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
+		Weights: weigh.ForPlan(control.Weights, l.beats.wall(t, now)),
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {

@@ -53,6 +53,8 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 		l.addReported("gateway "+in.Gateways[i].ID, &in.Gateways[i])
 	}
 	l.addShared(in.State.Table)
+	l.addHeavy(in)
+	l.addOutgrown(in.State.Table)
 	l.addStream(in)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",

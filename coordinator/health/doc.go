@@ -26,6 +26,9 @@ type Input struct {
 	Clashes      []*kringv1.GetClusterResponse_Clash
 	Level        *kringv1.Level
 	Slow         map[ring.NodeID]string // why each node that holds up the others is slow
+	Balance      *kringv1.Balance       // nil: not measured
+	// The busiest and the largest key of some heavy partitions.
+	BusiestKeys, LargestKeys map[ring.PartitionID]string
 }
 
 // Member is what any member reports.

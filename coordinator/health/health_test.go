@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -161,7 +162,8 @@ func TestEveryKindOfConcern(t *testing.T) {
 			t.Run(fmt.Sprint(kind, i), func(t *testing.T) {
 				c := healthy()
 				change(c)
-				found := find(c)
+				// The one partition of these clusters is too few for a fourth node.
+				found := slices.DeleteFunc(find(c), func(c *kringv1.Concern) bool { return c.GetKind() == string(concern.FewPartitions) })
 				require.Len(t, found, 1)
 				require.EqualValues(t, kind, found[0].GetKind())
 				require.Equal(t, kind.Degrades(), found[0].GetDegrades())

@@ -156,7 +156,7 @@ func (m *Plan) planningTable(t *ring.Table) (*ring.Table, map[ring.PartitionID]b
 
 // options returns what ring.Plan must know beside the planning table.
 func (m *Plan) options(in *Input) ring.PlanOptions {
-	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes}
+	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes, Weights: in.Weights}
 	for i := range m.members {
 		c := &m.members[i]
 		if c.gone {
@@ -207,6 +207,7 @@ func (m *Plan) aimPrimaries(planning *ring.Table, options ring.PlanOptions) erro
 	final.Partitions = slices.Clone(planning.Partitions)
 	for i := range final.Partitions {
 		final.Partitions[i].InSync, final.Partitions[i].Joining = m.targets[i].holders, nil
+		final.Partitions[i].Primary = cmp.Or(m.targets[i].primary, final.Partitions[i].Primary) // a hot partition has one already
 	}
 	leaders, err := ring.Leaders(&final, options)
 	if err != nil {

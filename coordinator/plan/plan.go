@@ -33,6 +33,7 @@ type Input struct {
 	Bytes func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
 	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.
 	Measured map[ring.PartitionID]uint64
+	Weights  ring.Weights
 }
 
 // Move is one copy that moves, is re-replicated, or is dropped.
@@ -67,6 +68,7 @@ type Plan struct {
 	stale   staleness         // whether the targets still fit
 
 	settings  ring.Settings
+	weights   ring.Weights // for which the targets were computed
 	members   []planMember
 	byNode    map[ring.NodeID]*planMember
 	answering int  // members that are neither away nor failed
@@ -106,7 +108,7 @@ const (
 
 // Make computes the target placement and the next steps towards it.
 func Make(in *Input) (*Plan, error) {
-	m := &Plan{version: in.Table.Version, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
+	m := &Plan{version: in.Table.Version, weights: in.Weights, byNode: make(map[ring.NodeID]*planMember, len(in.Table.Members))}
 	m.remember(in.Table.Settings, membersOf(in))
 	if err := m.aim(in); err != nil {
 		return nil, err
@@ -124,7 +126,7 @@ func (m *Plan) look(in *Input) {
 		m.stale, m.doubtful = outdated, true
 		m.remember(in.Table.Settings, members)
 	}
-	if m.doubtful {
+	if m.doubtful || !m.weights.Equal(&in.Weights) {
 		m.stale = outdated
 	}
 	m.judge(in)
@@ -173,7 +175,7 @@ func (m *Plan) aim(in *Input) error {
 	m.seen = make([]verdict, len(t.Partitions))
 	for i := range m.targets {
 		placed := &target.Placements[i]
-		m.targets[i] = partitionTarget{holders: placed.Holders, urgent: urgent[ring.PartitionID(i)]}
+		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, urgent: urgent[ring.PartitionID(i)]}
 	}
 	m.nodes = target.Nodes
 	m.cramped = slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Cramped })

@@ -43,6 +43,16 @@ func (p *Planner) Steps() ([]*kringv1.ChangePartitionCommand, []PrimaryWish, Cou
 	return p.plan.changes, p.plan.wishes, p.plan.state
 }
 
+// Targets returns what the plan leaves each node with, sorted by node; nil: there is no plan. The result must not be modified.
+func (p *Planner) Targets() []ring.NodeTarget {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.plan == nil {
+		return nil
+	}
+	return p.plan.nodes
+}
+
 // Tell adds the remaining steps of the plan to l. It adds nothing if there is no plan: on other coordinators and on a
 // new leader.
 func (p *Planner) Tell(l *Remaining) {
@@ -83,7 +93,7 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 // unchanged reports whether another look would have the same result.
 func (m *Plan) unchanged(before, in *Input) bool {
 	return before.Table == in.Table && proto.Equal(before.Rebalance, in.Rebalance) && sameNodes(before.Held, in.Held) &&
-		slices.Equal(m.members, membersOf(in)) &&
+		before.Weights.Equal(&in.Weights) && slices.Equal(m.members, membersOf(in)) &&
 		!slices.ContainsFunc(m.members, func(c planMember) bool { return before.View[c.Node].Follows != in.View[c.Node].Follows })
 }
 

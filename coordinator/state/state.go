@@ -40,6 +40,7 @@ type State struct {
 	Events   []*kringv1.Event     // the newest events, by rising ID; never modified
 	// Sidelining is nil until the first command about it. Never modified.
 	Sidelining *kringv1.Sidelining
+	Weights    *kringv1.Weights // nil: all partitions are equal; never modified
 	noting     noting
 }
 
@@ -104,6 +105,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.sideline(index, now, c.Sideline)
 	case *kringv1.CoordinatorCommand_SetPrimaryZones:
 		r.Err = s.setPrimaryZones(index, c.SetPrimaryZones)
+	case *kringv1.CoordinatorCommand_SetWeights:
+		r.Err = s.setWeights(c.SetWeights)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
@@ -261,7 +264,7 @@ func (s *State) Clone() *State {
 		PartitionShort: slices.Clone(s.PartitionShort), Retired: maps.Clone(s.Retired),
 		Operations: operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
 		rebalance:  s.rebalance, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
-		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining,
+		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights,
 		Events: s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
 	}
 }

@@ -53,6 +53,13 @@ const (
 	Slow      Kind = "slow"      // a node holds up the others and cannot be sidelined, or is sidelined and has no copies
 )
 
+// Warnings about a balance that no placement can reach.
+const (
+	HotPartition   Kind = "hot_partition"   // one partition has more requests than a node's share
+	LargePartition Kind = "large_partition" // one partition has more bytes than a node's share
+	FewPartitions  Kind = "few_partitions"  // the cluster has too many nodes for its partitions
+)
+
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
@@ -61,7 +68,8 @@ const StreamStopped Kind = "stream_stopped"
 
 var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped}
+	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
+		HotPartition, LargePartition, FewPartitions}
 )
 
 // Kinds returns all kinds of this release.

@@ -9,6 +9,8 @@
 //  3. Jobs end. A job that cannot end names a node that really hinders it, and the remedy ends the wait.
 //  4. It rests. Afterwards no copy and no primary moves, and no node changes its standing.
 //
+// With skewed sizes and loads, the nodes must also reach their shares, within bounds on handovers and moved bytes.
+//
 // Every change of the planner must also keep the number of copies and of zones.
 //
 //	go test ./coordinator/internal/liveness -run 'TestEveryPair'

@@ -99,6 +99,9 @@ func TestRandomWorlds(t *testing.T) {
 			s.zones = [][]string{nil, nil, {"a", "b"}, {"a", "b", "c"}, {"c", "a", "b", "a", "a"}}[random.IntN(5)]
 			w := newWorld(s, seed)
 			w.note("%s", s)
+			if seed%3 == 0 {
+				w.skew(random)
+			}
 			for range 1 + random.IntN(6) {
 				w.happen()
 				for range 1 + random.IntN(40) {

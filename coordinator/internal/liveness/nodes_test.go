@@ -3,6 +3,7 @@ package liveness
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/kringdb/kring/coordinator/plan"
@@ -39,6 +40,7 @@ type node struct {
 	copies                [partitions]diskCopy
 
 	heard plan.Disk
+	sizes *[partitions]int64 // of the world
 }
 
 // diskCopy is what a node stores of one partition.
@@ -70,7 +72,7 @@ func (n *node) replica() ring.Replica { return ring.Replica{Node: n.id, Store: r
 func (n *node) used() (bytes int64) {
 	for i := range n.copies {
 		if n.copies[i].stored {
-			bytes += copyBytes
+			bytes += n.sizes[i]
 		}
 	}
 	return bytes
@@ -80,7 +82,7 @@ func (w *world) free(n *node) int64 { return max(n.disk-n.used()-w.now.Unix()/3%
 
 func (w *world) addNode() *node {
 	w.index++
-	n := &node{id: ring.NodeID(fmt.Sprintf("n%d", w.named()+1)), store: w.index, disk: largeDisk}
+	n := &node{id: ring.NodeID(fmt.Sprintf("n%d", w.named()+1)), store: w.index, disk: largeDisk, sizes: &w.sizes}
 	if len(w.zones) > 0 {
 		n.zone = w.zones[w.named()%len(w.zones)]
 	}
@@ -92,7 +94,11 @@ func (w *world) addNode() *node {
 // named returns the highest number in the name of a node.
 func (w *world) named() (highest int) {
 	for _, n := range w.nodes {
-		highest = max(highest, int(n.id[1]-'0'))
+		number, err := strconv.Atoi(string(n.id[1:]))
+		if err != nil {
+			panic(err)
+		}
+		highest = max(highest, number)
 	}
 	return highest
 }
@@ -151,6 +157,7 @@ func (w *world) runNodes() {
 			if to := ringpb.ToReplica(h.GetTo()); uint64(p.Epoch) == h.GetEpoch() && w.live(to) != nil {
 				p.Primary = to
 				w.ask(&p, "planned handover")
+				w.handedOver++
 			}
 		}
 	}
@@ -190,7 +197,7 @@ func (w *world) runCopy(n *node, p *ring.Partition) {
 		}
 		c.steps--
 		if !c.stored {
-			w.active = w.now
+			w.active, w.moved = w.now, w.moved+w.sizes[p.ID]
 		}
 		c.stored, c.current, c.straySince = true, c.steps == 0, time.Time{}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/internal/slow"
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
@@ -49,6 +50,14 @@ type world struct {
 	planner   plan.Planner
 	handovers *plan.Handovers
 
+	sizes   [partitions]int64
+	load    func(id int) float64 // requests a second at this moment; nil: the leader weighs nothing
+	weigher weigh.Weigher
+	sampled time.Time
+
+	handedOver int
+	moved      int64 // bytes
+
 	active time.Time // when data last moved
 	wrong  []string
 	log    []string
@@ -56,6 +65,9 @@ type world struct {
 
 func newWorld(s shape, seed uint64) *world {
 	w := &world{shape: s, random: rand.New(rand.NewPCG(seed, 63)), now: time.Unix(1e9, 0), state: state.New(), handovers: plan.NewHandovers()}
+	for i := range w.sizes {
+		w.sizes[i] = copyBytes
+	}
 	w.must(statetest.MintCommand(partitions, uint32(s.replicas), uint32(s.minInSync)))
 	w.must(state.RaiseLevelTo(ring.NewestLevel))
 	for range s.nodes {
@@ -132,6 +144,7 @@ func (w *world) step() {
 		}})
 	}
 	w.sidelineSlow()
+	w.weigh()
 	w.planMoves()
 	w.endOperations()
 	w.runNodes()
@@ -159,7 +172,7 @@ func (w *world) planMoves() {
 	t := w.table()
 	in := &plan.Input{
 		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: w.state.Control().Rebalance,
-		Bytes: func(ring.PartitionID) uint64 { return copyBytes },
+		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now),
 	}
 	if _, err := w.planner.Refresh(in, func() time.Time { return w.now }); err != nil {
 		w.bad("no plan: %v", err)
@@ -201,6 +214,7 @@ func (w *world) endOperations() {
 func (w *world) newLeader() {
 	w.planner.Forget()
 	w.handovers.Forget()
+	w.weigher = weigh.Weigher{}
 }
 
 // until runs the world until done returns true, or until it rests. It returns the last result of done.

@@ -1,0 +1,48 @@
+package weigh
+
+import (
+	"slices"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const shownHeavy = 16 // of each kind
+
+// Balance adds a sample up by node, and lists the heaviest partitions. targets have the shares of the nodes.
+func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.NodeTarget) *kringv1.Balance {
+	hot, large := stored.GetLoad().GetPartitions(), stored.GetBytes().GetPartitions()
+	b := &kringv1.Balance{HotPartitions: uint32(len(hot)), LargePartitions: uint32(len(large))}
+	nodes := make(map[ring.NodeID]*kringv1.Balance_Node, len(t.Members))
+	for i := range t.Members {
+		n := &kringv1.Balance_Node{NodeId: string(t.Members[i].Node)}
+		b.Nodes, nodes[t.Members[i].Node] = append(b.Nodes, n), n
+	}
+	for i := range t.Partitions {
+		p, load, bytes := &t.Partitions[i], s.Load[i], uint64(s.Bytes[i])
+		b.Load, b.Bytes = b.Load+load, b.Bytes+bytes
+		if n := nodes[p.Primary.Node]; n != nil {
+			n.Load += load
+		}
+		for _, r := range t.Copies(p) {
+			if n := nodes[r.Node]; n != nil {
+				n.Bytes += bytes
+			}
+		}
+	}
+	for _, target := range targets {
+		if n := nodes[target.Node]; n != nil {
+			n.LoadShare, n.BytesShare = target.LoadShare*b.Load, uint64(target.BytesShare*float64(b.Bytes))
+		}
+	}
+	for _, id := range slices.Concat(hot[:min(len(hot), shownHeavy)], large[:min(len(large), shownHeavy)]) {
+		listed := slices.ContainsFunc(b.Heavy, func(h *kringv1.HeavyPartition) bool { return h.GetPartition() == id })
+		if p := t.Partition(ring.PartitionID(id)); p != nil && !listed {
+			b.Heavy = append(b.Heavy, &kringv1.HeavyPartition{
+				Partition: id, Primary: string(p.Primary.Node), Hot: slices.Contains(hot, id), Large: slices.Contains(large, id),
+				Load: s.Load[id], Bytes: uint64(s.Bytes[id]),
+			})
+		}
+	}
+	return b
+}

@@ -1,0 +1,265 @@
+// Package weigh turns measurements of the partitions into the weights of ring.Plan. Measurements are noisy, and each change of a weight
+// can move primaries or copies. So new weights must pass three tests:
+//
+//  1. The difference has lasted. A partition's weight changes only if it was clearly wrong in each of five windows.
+//  2. It matters. The old weights misjudge some node by a tenth of its share, and by 20 requests a second or 32 MiB.
+//  3. Weights do not chase a wandering hot spot. If a decision follows closely on the last one, the windows become three times as long.
+//
+// Weights are parts of the whole, so a cluster that is only busier or quieter keeps them. The package is pure. All that a new leader needs
+// is in the stored weights.
+package weigh
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// SampleEvery is the time between two samples.
+const SampleEvery = 7 * time.Second
+
+const (
+	windows = 5
+	// A window has one sample at first, and at most maxWindowSamples. All windows together then take 47 minutes.
+	windowGrowth, maxWindowSamples = 3, 81
+	// A decision follows closely on the last one if that is younger than memory times all its windows.
+	memory = 10
+
+	leastLoad  = 20 // requests a second
+	leastBytes = 32 << 20
+	leastShare = 0.1 // of a node
+
+	clearChange = 0.15 // of a weight
+	heavyFactor = 2    // times an ordinary partition
+	maxHeavy    = 1024
+
+	// A copy may move for its load if the load has lasted for one second for each movableRate bytes. That is ten times as long as a
+	// transfer at 8 MiB/s takes. The limit rises in steps, because each step needs a new plan.
+	movableRate, leastMovable, movableStep = (8 << 20) / 10, 16 << 20, 4
+)
+
+// Sample is one measurement of all partitions.
+type Sample struct {
+	Load, Bytes []float64 // by partition, as in kringv1.Balance
+	// The busiest and the largest key of some heavy partitions.
+	BusiestKeys, LargestKeys map[ring.PartitionID]string
+}
+
+// NewSample returns a sample of idle and empty partitions.
+func NewSample(partitions int) Sample {
+	return Sample{
+		Load: make([]float64, partitions), Bytes: make([]float64, partitions),
+		BusiestKeys: map[ring.PartitionID]string{}, LargestKeys: map[ring.PartitionID]string{},
+	}
+}
+
+// NoteKeys adds the keys of a node's report.
+func (s *Sample) NoteKeys(told *kringv1.CopySizes) {
+	note := func(to map[ring.PartitionID]string, keys []*kringv1.HeavyKey) {
+		for _, k := range keys {
+			if int(k.GetPartition()) < len(s.Load) {
+				to[ring.PartitionID(k.GetPartition())] = string(k.GetKey())
+			}
+		}
+	}
+	note(s.BusiestKeys, told.GetBusiestKeys())
+	note(s.LargestKeys, told.GetLargestKeys())
+}
+
+// Weigher has the recent samples of one leader. The zero value is ready.
+type Weigher struct{ load, bytes history }
+
+// Look adds a sample, and returns the parts of the weights that should change; nil: none.
+func (w *Weigher) Look(t *ring.Table, stored *kringv1.Weights, s *Sample, now time.Time) *kringv1.Weights {
+	next := &kringv1.Weights{
+		Load: w.load.look(t, quantity{leastLoad, 1, func(p *ring.Partition) []ring.Replica { return []ring.Replica{p.Primary} }},
+			stored.GetLoad(), s.Load, now),
+		Bytes: w.bytes.look(t, quantity{leastBytes, int(t.Settings.Replicas), t.Copies}, stored.GetBytes(), s.Bytes, now),
+	}
+	if next.GetLoad() == nil && next.GetBytes() == nil {
+		return nil
+	}
+	return next
+}
+
+// ForPlan returns the stored weights for the planner.
+func ForPlan(stored *kringv1.Weights, now time.Time) ring.Weights {
+	w := ring.Weights{Load: toSkew(stored.GetLoad()), Bytes: toSkew(stored.GetBytes())}
+	if len(w.Load.Heavy) > 0 {
+		lasted := now.Sub(time.UnixMilli(stored.GetLoad().GetSetUnixMillis())) + windows*SampleEvery
+		w.MovableBytes = leastMovable
+		for float64(w.MovableBytes*movableStep) <= lasted.Seconds()*movableRate {
+			w.MovableBytes *= movableStep
+		}
+	}
+	return w
+}
+
+func toSkew(s *kringv1.Skew) ring.Skew {
+	out := ring.Skew{Least: s.GetLeast()}
+	for i, id := range s.GetPartitions() {
+		out.Heavy = append(out.Heavy, ring.Heavy{Partition: ring.PartitionID(id), Weight: s.GetWeights()[i]})
+	}
+	return out
+}
+
+// quantity is load or bytes.
+type quantity struct {
+	least        float64 // difference between nodes that matters
+	perPartition int     // how many nodes a partition counts on
+	nodesOf      func(*ring.Partition) []ring.Replica
+}
+
+// history has the last windows of one quantity.
+type history struct {
+	complete []window // the oldest first
+	sums     []float64
+	samples  uint32 // in sums
+	wasDue   bool   // the last window has found that the weights should change
+}
+
+type window struct {
+	parts []float32 // of the total, by partition
+	total float64
+}
+
+// look adds a sample, and returns new weights; nil: the stored ones stay. It waits for a second window that agrees, so that it does not
+// weigh the first half of a change.
+func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts []float64, now time.Time) *kringv1.Skew {
+	age := now.Sub(time.UnixMilli(stored.GetSetUnixMillis()))
+	recent := age < memory*windows*SampleEvery*time.Duration(stored.GetWindowSamples())
+	samples, nextSamples := uint32(1), uint32(1)
+	if recent {
+		samples = stored.GetWindowSamples()
+		nextSamples = min(samples*windowGrowth, maxWindowSamples)
+	}
+	if !h.add(amounts, samples) {
+		return nil
+	}
+	old := partsOf(stored, len(amounts))
+	next := h.lasting(stored, old)
+	var totals [windows]float64
+	for i := range h.complete {
+		totals[i] = h.complete[i].total
+	}
+	slices.Sort(totals[:])
+	least := q.least / max(totals[windows/2], q.least)
+	wasDue := h.wasDue
+	h.wasDue = least < 1 && misjudged(t, q, old, partsOf(next, len(amounts))) > max(least, leastShare*float64(q.perPartition)/float64(len(t.Members)))
+	if !wasDue || !h.wasDue {
+		return nil
+	}
+	h.wasDue = false
+	next.Least, next.SetUnixMillis, next.WindowSamples = uint32(least*ring.WholeWeight), now.UnixMilli(), nextSamples
+	return next
+}
+
+// add adds a sample to the present window. It reports whether that has ended the window, and all windows are filled.
+func (h *history) add(amounts []float64, samples uint32) bool {
+	if len(h.sums) != len(amounts) {
+		*h = history{sums: make([]float64, len(amounts))}
+	}
+	total := 0.0
+	for i, a := range amounts {
+		h.sums[i] += a
+		total += h.sums[i]
+	}
+	h.samples++
+	if h.samples < samples {
+		return false
+	}
+	w := window{parts: make([]float32, len(amounts)), total: total / float64(h.samples)}
+	for i := 0; total > 0 && i < len(amounts); i++ {
+		w.parts[i] = float32(h.sums[i] / total)
+	}
+	clear(h.sums)
+	h.samples, h.complete = 0, append(h.complete[max(len(h.complete)-windows+1, 0):], w)
+	return len(h.complete) == windows
+}
+
+// partsOf returns the part of the whole that weights give each partition.
+func partsOf(s *kringv1.Skew, partitions int) []float64 {
+	rest := 1.0
+	for _, weight := range s.GetWeights() {
+		rest -= float64(weight) / ring.WholeWeight
+	}
+	parts := slices.Repeat([]float64{max(rest, 0) / float64(max(partitions-len(s.GetWeights()), 1))}, partitions)
+	for i, id := range s.GetPartitions() {
+		if int(id) < partitions {
+			parts[id] = float64(s.GetWeights()[i]) / ring.WholeWeight
+		}
+	}
+	return parts
+}
+
+type heavy struct {
+	partition uint32
+	part      float64
+}
+
+// lasting returns the stored weights with the changes that have lasted. A part changes to its median if each window is nearer to the
+// median than to the old part.
+func (h *history) lasting(stored *kringv1.Skew, old []float64) *kringv1.Skew {
+	wasHeavy := make(map[uint32]bool, len(stored.GetPartitions()))
+	for _, id := range stored.GetPartitions() {
+		wasHeavy[id] = true
+	}
+	var found []heavy
+	for id, part := range old {
+		var seen [windows]float64
+		for i := range h.complete {
+			seen[i] = float64(h.complete[i].parts[id])
+		}
+		slices.Sort(seen[:])
+		median := seen[windows/2]
+		middle := (part + median) / 2
+		if math.Abs(median-part) > clearChange*max(median, part) && (seen[0] > middle || seen[windows-1] < middle) {
+			found = append(found, heavy{uint32(id), median})
+		} else if wasHeavy[uint32(id)] {
+			found = append(found, heavy{uint32(id), part})
+		}
+	}
+	return heaviest(found, len(old))
+}
+
+// heaviest returns the weights of those partitions that are above the mean, and far above the ordinary ones.
+func heaviest(found []heavy, partitions int) *kringv1.Skew {
+	slices.SortFunc(found, func(a, b heavy) int {
+		return cmp.Or(cmp.Compare(b.part, a.part), cmp.Compare(a.partition, b.partition))
+	})
+	sum := 0.0
+	for _, f := range found {
+		sum += f.part
+	}
+	s, rest := &kringv1.Skew{}, 1.0
+	for i, f := range found[:min(len(found), maxHeavy, partitions-1)] {
+		part := f.part / max(sum, 1) // medians and old parts need not add up
+		rest -= part
+		if part*float64(partitions) <= 1 || part <= heavyFactor*rest/float64(partitions-i-1) {
+			break
+		}
+		s.Partitions, s.Weights = append(s.Partitions, f.partition), append(s.Weights, uint32(part*ring.WholeWeight))
+	}
+	return s
+}
+
+// misjudged returns the largest difference between old and new parts: at one node now, or at one partition. The second covers the nodes
+// that a later plan may give this partition to.
+func misjudged(t *ring.Table, q quantity, old, next []float64) (largest float64) {
+	ofNode := make(map[ring.NodeID]float64, len(t.Members))
+	for i := range t.Partitions {
+		difference := next[i] - old[i]
+		largest = max(largest, math.Abs(difference))
+		for _, r := range q.nodesOf(&t.Partitions[i]) {
+			ofNode[r.Node] += difference
+		}
+	}
+	for _, difference := range ofNode {
+		largest = max(largest, math.Abs(difference))
+	}
+	return largest
+}

@@ -1,0 +1,28 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/ring"
+)
+
+// weighPartitions takes a sample of the partitions' load and bytes if one is due. If they differ from the weights for long, it decides
+// new weights. While moves are paused, the weights stay, so that no primary moves for them either.
+func (l *leader) weighPartitions(now time.Time) error {
+	t := l.mapFeed.table()
+	if !t.Formed() || t.Settings.Level < ring.WeightLevel {
+		return nil
+	}
+	sample := l.sizes.takeSample(len(t.Partitions), now)
+	if sample == nil {
+		return nil
+	}
+	control := l.machine.control()
+	next := l.weigher.Look(t, control.Weights, sample, l.beats.wall(t, now))
+	if next == nil || control.Rebalance.GetPaused() {
+		return nil
+	}
+	_, err := l.propose("set_weights", state.SetWeights(next))
+	return err
+}
