@@ -101,9 +101,11 @@ func testUpgrade(t *testing.T, commit string) {
 		require.NotZero(t, code)
 		require.Regexp(t, "needs cluster level 7.*kring level raise", out)
 	}
-	code, out := u.kring(t, "primaries", "--anywhere")
-	require.NotZero(t, code)
-	require.Regexp(t, "need cluster level 8.*kring level raise", out)
+	if before.Level.Level < ring.StandingLevel {
+		code, out := u.kring(t, "primaries", "--anywhere")
+		require.NotZero(t, code)
+		require.Regexp(t, "need cluster level 8.*kring level raise", out)
+	}
 
 	level, err := u.rest[0].RaiseLevel(t.Context(), 0)
 	require.NoError(t, err)
