@@ -152,6 +152,10 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 			continue
 		case i >= v.begin && v.urgent:
 			continue // only after the partition is out of danger
+		case at != rankUrgent && m.targets[p.ID].outgrown(in.bytesOf(p.ID)):
+			m.stale = max(m.stale, outdated)
+			m.state.Waiting++
+			continue
 		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !used.free(p, r.Node):
 			m.state.Waiting++
 			continue

@@ -95,6 +95,18 @@ type partitionTarget struct {
 	holders []ring.Replica
 	primary ring.Replica // zero: no node has the data
 	urgent  bool         // computed from the live copies alone
+	bytes   uint64       // the size of a copy for which it was computed
+}
+
+// outgrown reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
+func (t *partitionTarget) outgrown(bytes uint64) bool { return bytes > t.bytes+t.bytes/8+partBytes }
+
+// bytesOf returns the size of a copy; 0: unknown.
+func (in *Input) bytesOf(id ring.PartitionID) uint64 {
+	if in.Bytes == nil {
+		return 0
+	}
+	return in.Bytes(id)
 }
 
 // staleness says how well a plan's targets still fit the cluster.
@@ -175,7 +187,7 @@ func (m *Plan) aim(in *Input) error {
 	m.seen = make([]verdict, len(t.Partitions))
 	for i := range m.targets {
 		placed := &target.Placements[i]
-		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, urgent: urgent[ring.PartitionID(i)]}
+		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i))}
 	}
 	m.nodes = target.Nodes
 	m.cramped = slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Cramped })

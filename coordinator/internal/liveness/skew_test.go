@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -205,6 +206,26 @@ func TestSkewComesToRest(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A partition grows while the copy for a small joiner waits.
+func TestGrownPartitionDoesNotFillAJoiner(t *testing.T) {
+	w := newWorld(shapes[0], 1)
+	pause := func(paused bool) {
+		w.must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_SetRebalance{
+			SetRebalance: &kringv1.SetRebalanceCommand{Rebalance: &kringv1.Rebalance{Paused: paused}},
+		}})
+	}
+	pause(true)
+	joiner := w.addNode()
+	joiner.disk = 1 << 30
+	w.run(time.Minute)
+	grown := w.remaining().Moves[0].Partition
+	w.sizes[grown] = 900 << 20
+	pause(false)
+	w.until(func() bool { return joiner.copies[grown].stored })
+	require.False(t, joiner.copies[grown].stored)
+	require.Positive(t, joiner.used())
 }
 
 // skew makes some random partitions hot, some large, and some both.
