@@ -36,10 +36,15 @@ func (r *Request) Client() string {
 	if r.Token != "" {
 		return "token " + r.Token
 	}
-	if host, _, err := net.SplitHostPort(r.Address); err == nil {
+	return Host(r.Address)
+}
+
+// Host returns an address without its port, if it has one.
+func Host(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
 		return host
 	}
-	return r.Address
+	return address
 }
 
 // TokenOf returns the name of the token with this secret; empty: there is none.

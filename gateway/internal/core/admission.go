@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -46,7 +45,7 @@ func ClientName(secret, address string) string {
 	if secret != "" {
 		return secret
 	}
-	return address[:max(strings.LastIndexByte(address, ':'), 0)]
+	return traffic.Host(address)
 }
 
 func (a *Admission) gate(writes bool) *admission.Gate {

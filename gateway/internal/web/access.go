@@ -70,10 +70,10 @@ func (srv *Server) authorize(x *exchange, r *http.Request) error {
 	}
 	switch {
 	case err != nil:
-		srv.core.Caller(tokenOf(r)).LogRefusal(err, "method", r.Method, "from", r.RemoteAddr, "request_id", x.id())
+		srv.core.Caller(tokenOf(r)).LogRefusal(err, "method", r.Method, "from", srv.proxies.senderOf(r), "request_id", x.id())
 	case needed == needsAdmin && r.Method != http.MethodGet && r.Method != http.MethodHead:
-		srv.core.Log.Info("an administrator calls", "audit", true, "method", r.Method, "path", r.URL.Path, "by", h.Name(), "from", r.RemoteAddr,
-			"request_id", x.id())
+		srv.core.Log.Info("an administrator calls", "audit", true, "method", r.Method, "path", r.URL.Path, "by", h.Name(),
+			"from", srv.proxies.senderOf(r), "request_id", x.id())
 	}
 	return err
 }

@@ -20,7 +20,7 @@ import (
 
 // clientOf returns the name under which a request waits. Probes and calls about the cluster have a share of their own.
 func (srv *Server) clientOf(r *http.Request) string {
-	client := srv.proxies.client(tokenOf(r), r.RemoteAddr, r.Header[forwardedFor])
+	client := core.ClientName(tokenOf(r), srv.proxies.senderOf(r))
 	if needOf(r.Method, r.URL.Path) != needsKeys {
 		return "cluster " + client
 	}

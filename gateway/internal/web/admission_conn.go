@@ -63,7 +63,7 @@ func (c *conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 	if first {
 		c.address = c.RemoteAddr().String()
 	}
-	caller := admission.Caller{Client: srv.proxies.client(string(h.token), c.address, h.forwarded)}
+	caller := admission.Caller{Client: core.ClientName(string(h.token), srv.proxies.sender(c.address, h.forwarded))}
 	pause, refused := srv.core.Admission.Refuses(h.method != http.MethodGet, caller, guest != nil)
 	if !refused {
 		return false, nil

@@ -215,9 +215,12 @@ func (c *conn) identify(guest *core.Guest, host string) (client string, ahead []
 	rest := io.TeeReader(io.LimitReader(c.Conn, int64(requestBuffer-len(first))), read)
 	r, err := http.ReadRequest(bufio.NewReaderSize(io.MultiReader(bytes.NewReader(first), rest), step))
 	client = host
-	if err == nil && (tokenOf(r) == "" || srv.core.Caller(tokenOf(r)).Check() == nil) {
+	if err == nil {
 		r.RemoteAddr = c.RemoteAddr().String()
-		client = srv.clientOf(r)
+		client = core.ClientName("", srv.proxies.senderOf(r)) // an invented token names no client
+		if tokenOf(r) == "" || srv.core.Caller(tokenOf(r)).Check() == nil {
+			client = srv.clientOf(r)
+		}
 	}
 	return client, read.Bytes(), c.SetDeadline(time.Time{})
 }

@@ -219,13 +219,15 @@ func TestForwardedAddresses(t *testing.T) {
 		{"10.0.0.1:5", "192.0.2.66, 192.0.2.7", "192.0.2.7"},
 		{"10.0.0.1:5", "192.0.2.66\n192.0.2.7:80 , 10.1.1.1", "192.0.2.7"},
 		{"10.0.0.1:5", "192.0.2.66, unknown", "10.0.0.1"},
-		{"[::1]:5", "2001:db8::1", "[2001:db8::1]"},
+		{"[::1]:5", "2001:db8::1", "2001:db8::1"},
+		{"[::1]:5", "[2001:db8::1]", "2001:db8::1"},
+		{"[::1]:5", "[2001:DB8:0::1]:80, [::1]", "2001:db8::1"},
+		{"[::1]:5", "::ffff:192.0.2.7", "192.0.2.7"},
 		{"[::ffff:10.0.0.1]:5", "10.2.2.2", "10.2.2.2"},
 	} {
 		lines := strings.Split(c.header, "\n")
-		assert.Equal(t, c.want, trusted.client("", c.from, lines), "%+v", c)
-		assert.Equal(t, "token", trusted.client("token", c.from, lines))
-		assert.Equal(t, core.ClientName("", c.from), proxies(nil).client("", c.from, lines), "no proxy is trusted")
+		assert.Equal(t, c.want, core.ClientName("", trusted.sender(c.from, lines)), "%+v", c)
+		assert.Equal(t, c.from, proxies(nil).sender(c.from, lines), "no proxy is trusted")
 	}
 	_, err = parseProxies([]string{"proxy.example.org"})
 	require.ErrorContains(t, err, "proxy.example.org")
@@ -237,8 +239,8 @@ func FuzzForwardedFor(f *testing.F) {
 	trusted, err := parseProxies([]string{"10.0.0.0/8"})
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, invented string) {
-		require.Equal(t, "192.0.2.7", trusted.client("", "10.0.0.1:5", []string{invented + ", 192.0.2.7"}))
-		require.NotEmpty(t, trusted.client("", "10.0.0.1:5", []string{invented}))
+		require.Equal(t, "192.0.2.7", trusted.sender("10.0.0.1:5", []string{invented + ", 192.0.2.7"}))
+		require.NotEmpty(t, trusted.sender("10.0.0.1:5", []string{invented}))
 	})
 }
 

@@ -2,11 +2,11 @@ package web
 
 import (
 	"fmt"
+	"net"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/kringdb/kring/gateway/internal/core"
 )
 
 const forwardedFor = "X-Forwarded-For"
@@ -28,31 +28,38 @@ func parseProxies(texts []string) (all proxies, err error) {
 	return all, nil
 }
 
-// client returns the name under which a request from this address waits. forwarded has the lines of X-Forwarded-For.
+// sender returns the address of the client whose request has arrived from peer. forwarded has the lines of X-Forwarded-For.
+// Every log line, count and queue takes the client's address from here. A forwarded address has no port.
 //
 // Each proxy appends the address of its own peer. So the last address that is no trusted proxy is the sender. The sender may
 // have invented all addresses before it.
-func (p proxies) client(secret, address string, forwarded []string) string {
-	if secret != "" || len(p) == 0 || len(forwarded) == 0 {
-		return core.ClientName(secret, address)
+func (p proxies) sender(peer string, forwarded []string) string {
+	if len(p) == 0 || len(forwarded) == 0 {
+		return peer
 	}
-	host := parseHost(address)
+	host, address := parseHost(peer), peer
 	for _, hop := range slices.Backward(strings.Split(strings.Join(forwarded, ","), ",")) {
 		before := parseHost(strings.TrimSpace(hop))
 		if !before.IsValid() || !slices.ContainsFunc(p, func(trusted netip.Prefix) bool { return trusted.Contains(host) }) {
 			break
 		}
-		host, address = before, netip.AddrPortFrom(before, 0).String()
+		host, address = before, before.String()
 	}
-	return core.ClientName("", address)
+	return address
 }
 
-// parseHost parses an IP address with or without a port. For any other text, the result is not valid.
+// senderOf is sender for a request that net/http has parsed.
+func (p proxies) senderOf(r *http.Request) string {
+	return p.sender(r.RemoteAddr, r.Header[forwardedFor])
+}
+
+// parseHost parses an IP address with or without brackets and a port. For any other text, the result is not valid.
 func parseHost(text string) netip.Addr {
-	host, err := netip.ParseAddr(text)
-	if err != nil {
-		withPort, _ := netip.ParseAddrPort(text) // after an error, it is not valid
-		host = withPort.Addr()
+	if host, _, err := net.SplitHostPort(text); err == nil {
+		text = host
+	} else if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") {
+		text = text[1 : len(text)-1]
 	}
+	host, _ := netip.ParseAddr(text) // after an error, it is not valid
 	return host.Unmap().WithZone("")
 }

@@ -6,19 +6,15 @@ import (
 	"net/url"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
-// sender returns a request that has only its token and address. Behind a trusted proxy, the address is the forwarded one.
-func (srv *Server) sender(secret, address string, forwarded []string) traffic.Request {
-	if host := srv.proxies.client("", address, forwarded); host != core.ClientName("", address) {
-		address = host
-	}
-	return traffic.Request{Token: srv.core.TokenName(secret), Address: address}
+// sentBy returns a request that has only its token and the address of its sender.
+func (srv *Server) sentBy(secret, sender string) traffic.Request {
+	return traffic.Request{Token: srv.core.TokenName(secret), Address: sender}
 }
 
 // observe counts an answered request for keys, and audits it. broken says that the answer has not ended properly.
@@ -29,7 +25,7 @@ func (x *exchange) observe(broken bool) {
 	}
 	writes := x.writes || x.uses == nil && isWrite(r) && r.Method != http.MethodOptions && r.URL.Path != api.WatchKeysPath && !judgedByBody(r.URL.Path)
 	x.server.core.Traffic.Observe(writes, int(max(r.ContentLength, x.received)+x.written), func() traffic.Request {
-		out := x.server.sender(tokenOf(r), r.RemoteAddr, r.Header[forwardedFor])
+		out := x.server.sentBy(tokenOf(r), x.server.proxies.senderOf(r))
 		out.Outcome, out.Unchecked = cmp.Or(x.outcome, "ok"), x.caller.Client == "" || x.status == http.StatusForbidden && !x.writes
 		if broken && x.outcome == "" {
 			out.Outcome = kverr.Name(kverr.OutcomeUnknown)
@@ -81,7 +77,7 @@ func (x *exchange) noteRestore(req *kringv1.RestoreKeysRequest) {
 func (b *batch) observe(op *lineOp, answer *batchAnswer) {
 	b.server.core.Traffic.Observe(op.kind != client.OpGet, len(op.key)+len(op.value)+len(answer.text), func() traffic.Request {
 		r := b.exchange.request
-		out := b.server.sender(tokenOf(r), r.RemoteAddr, r.Header[forwardedFor])
+		out := b.server.sentBy(tokenOf(r), b.server.proxies.senderOf(r))
 		out.Uses, out.Outcome = []traffic.Use{useOf(op.kind, op.key)}, "ok"
 		if answer.failed {
 			out.Outcome, out.Unchecked = kverr.Name(answer.code), !op.allowed
@@ -94,7 +90,7 @@ func (b *batch) observe(op *lineOp, answer *batchAnswer) {
 func (c *conn) observeRefusal(h *plainHead) {
 	writes := h.method != http.MethodGet
 	c.server.core.Traffic.Observe(writes, h.body, func() traffic.Request {
-		out := c.server.sender(string(h.token), c.address, h.forwarded)
+		out := c.server.sentBy(string(h.token), c.server.proxies.sender(c.address, h.forwarded))
 		out.Unchecked = true
 		if u, err := url.ParseRequestURI(string(h.target)); err == nil {
 			out.Uses = usesOfURL(h.method, u, writes)
