@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -168,7 +169,7 @@ func (h *scriptHost) list(args []string) (resp.Value, error) {
 	for stored, s := range h.at.slots {
 		key, ok := strings.CutPrefix(stored, string(h.db))
 		if ok && next == 0 && s.changed && s.entry != nil && (h.db != "" || !strings.HasPrefix(key, layout.ReservedPrefix)) &&
-			command.Match(o.Pattern, key) && (o.Type == "" || o.Type == s.entry.Type.String()) {
+			glob.Match(o.Pattern, key) && (o.Type == "" || o.Type == s.entry.Type.String()) {
 			keys = append(keys, key)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/internal/glob"
 )
 
 // This file has the commands that describe the server. Clients ask them to learn whether they can use it.
@@ -129,7 +129,7 @@ func (c *conn) settings(call *call) resp.Value {
 		return unknownSubcommand(call.args)
 	}
 	wanted := func(name string) bool {
-		return slices.ContainsFunc(call.args[2:], func(pattern string) bool { return command.Match(strings.ToLower(pattern), name) })
+		return slices.ContainsFunc(call.args[2:], func(pattern string) bool { return glob.Match(strings.ToLower(pattern), name) })
 	}
 	var selected pubsub.Selection
 	if wanted(pubsub.SettingName) {

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -70,7 +71,7 @@ type matches struct {
 
 func (m *matches) add(item *client.Item) error {
 	key := resp.Text(item.Key)[len(m.db):]
-	if expires := item.Attributes.Expires; !expires.IsZero() && expires.Before(time.Now()) || !command.Match(m.pattern, key) {
+	if expires := item.Attributes.Expires; !expires.IsZero() && expires.Before(time.Now()) || !glob.Match(m.pattern, key) {
 		return nil
 	}
 	if m.memory.used > min(maxAnswerBytes, int(m.memory.budget.Limit())/2) {
@@ -94,7 +95,7 @@ func (c *conn) keys(call *call) resp.Value {
 
 // listAll collects all keys that match.
 func (s *Server) listAll(ctx context.Context, rights *access.Holder, m *matches) error {
-	ranges, err := rangesOf(m.db, command.LiteralPrefix(m.pattern), rights)
+	ranges, err := rangesOf(m.db, glob.LiteralPrefix(m.pattern), rights)
 	if err != nil {
 		return err
 	}
@@ -135,7 +136,7 @@ func (s *Server) scanPage(ctx context.Context, o command.ScanOptions, rights *ac
 }
 
 func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *access.Holder, m *matches) (next uint64, err error) {
-	ranges, err := rangesOf(m.db, command.LiteralPrefix(o.Pattern), rights)
+	ranges, err := rangesOf(m.db, glob.LiteralPrefix(o.Pattern), rights)
 	if err != nil {
 		return 0, err
 	}

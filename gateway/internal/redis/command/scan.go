@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/internal/tree"
 )
 
@@ -49,8 +50,8 @@ func ParseScan(args []string, withType bool) (o ScanOptions, failure resp.Value)
 
 // CheckPattern returns an error answer if a pattern is too long.
 func CheckPattern(pattern string) resp.Value {
-	if len(pattern) > MaxPatternBytes {
-		return resp.Errorf("LIMIT the pattern has %d bytes: give at most %d", len(pattern), MaxPatternBytes)
+	if len(pattern) > glob.MaxPatternBytes {
+		return resp.Errorf("LIMIT the pattern has %d bytes: give at most %d", len(pattern), glob.MaxPatternBytes)
 	}
 	return resp.Null
 }
@@ -86,7 +87,7 @@ func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value 
 		if len(o.Pattern)*bytes > maxWork {
 			panic(refusal(fmt.Sprintf("LIMIT the pattern is too long for names of %d bytes: shorten it", bytes)))
 		}
-		items = slices.DeleteFunc(items, func(m member) bool { return !Match(o.Pattern, m.name) })
+		items = slices.DeleteFunc(items, func(m member) bool { return !glob.Match(o.Pattern, m.name) })
 		return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), listing(resp.KindArray, items, columns...))
 	}
 }
@@ -94,7 +95,7 @@ func scanOf(t Type, columns ...func(*member) resp.Value) func(*call) resp.Value 
 // scanTree returns the next members in the order of their names, and the cursor after them. It visits only the names that
 // begin with the pattern's literal prefix.
 func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
-	prefix, keyOf, parse := LiteralPrefix(o.Pattern), func(name string) string { return name }, memberOf
+	prefix, keyOf, parse := glob.LiteralPrefix(o.Pattern), func(name string) string { return name }, memberOf
 	if e.Type == SortedSet {
 		keyOf, parse = tree.NameKey, fromName
 	}

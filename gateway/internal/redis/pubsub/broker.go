@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/output"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -191,7 +191,7 @@ func (b *Broker) audiences(channel string) iter.Seq2[Topic, audience] {
 			return
 		}
 		for pattern, a := range b.patterns {
-			if command.Match(pattern, channel) && !yield(Topic{pattern, true}, a) {
+			if glob.Match(pattern, channel) && !yield(Topic{pattern, true}, a) {
 				return
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -145,7 +145,7 @@ func (b *Broker) Names(patterns bool, filter string, rights *access.Holder) []st
 	b.mu.Unlock()
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(name string) bool {
-		return !command.Match(filter, name) || Topic{name, patterns}.Check(rights) != nil
+		return !glob.Match(filter, name) || Topic{name, patterns}.Check(rights) != nil
 	})
 }
 

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -109,13 +109,13 @@ func (s scope) check(rights *access.Holder) error {
 // literal returns the text with which all channels of the topic begin.
 func (t Topic) literal() string {
 	if t.Pattern {
-		return command.LiteralPrefix(t.Name)
+		return glob.LiteralPrefix(t.Name)
 	}
 	return t.Name
 }
 
 func (t Topic) matches(channel string) bool {
-	return t.Pattern && command.Match(t.Name, channel) || !t.Pattern && t.Name == channel
+	return t.Pattern && glob.Match(t.Name, channel) || !t.Pattern && t.Name == channel
 }
 
 // reaches reports whether a channel that has this beginning may match the topic.

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -100,7 +100,7 @@ func (b *Broker) announce(w *keyWatch, change *client.Change) {
 			b.deliver(m, Topic{Name: m.Channel}, change.Key)
 		}
 		for pattern := range w.patterns {
-			if command.Match(pattern, m.Channel) {
+			if glob.Match(pattern, m.Channel) {
 				b.deliver(m, Topic{pattern, true}, change.Key)
 			}
 		}

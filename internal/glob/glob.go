@@ -1,4 +1,5 @@
-package command
+// Package glob matches the patterns of Redis, for the Redis port and for imports.
+package glob
 
 import "strings"
 
