@@ -66,6 +66,12 @@ func (s *source) url() string { return "redis://" + s.address }
 // relay returns another address of the source. It calls before ahead of all bytes that a client sends there.
 func (s *source) relay(t *testing.T, before func(sent []byte)) string {
 	t.Helper()
+	return s.relayThrough(t, before, func(server net.Conn) net.Conn { return server })
+}
+
+// relayThrough is relay, but it reads the answers from the result of wrap.
+func (s *source) relayThrough(t *testing.T, before func(sent []byte), wrap func(server net.Conn) net.Conn) string {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, listener.Close()) })
@@ -76,7 +82,7 @@ func (s *source) relay(t *testing.T, before func(sent []byte)) string {
 			return // the client sees it
 		}
 		defer server.Close()
-		go func() { _, _ = io.Copy(client, server) }() // ends with the connections
+		go func() { _, _ = io.Copy(client, wrap(server)) }() // ends with the connections
 		for buffer := make([]byte, 1<<16); err == nil; {
 			var n int
 			if n, err = client.Read(buffer); err == nil {

@@ -179,6 +179,14 @@ func TestImportFromRedis(t *testing.T) {
 		{"KeysChange", importWhileKeysChange},
 		{"SourceRestarts", importWhileSourceRestarts},
 		{"Cluster", importFromCluster},
+		{"Endpoints", importFromUnknownEndpoints},
+		{"Replicas", importFromReplicas},
+		{"Sentinel", importFromSentinel},
+		{"Clock", importWithWrongClock},
+		{"Torn", importNoTornKey},
+		{"FullSource", importFromFullSource},
+		{"Writer", compareBesideWriter},
+		{"Match", importMatching},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			i := f.importing(t)
@@ -364,7 +372,7 @@ func importResumesAfterCollection(t *testing.T, i *importing) {
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 }
 
-// importWhileKeysChange replaces or deletes a key ahead of each command after TYPE, in every try.
+// importWhileKeysChange replaces or deletes a key ahead of each command after TYPE.
 func importWhileKeysChange(t *testing.T, i *importing) {
 	s := startSource(t)
 	const create = "redis.call('del', 'a', 'b') redis.call('hset', 'a', 1, 1) redis.call('hset', 'b', 1, 1) redis.call('xadd', 'c', '*', 1, 1)"
@@ -379,8 +387,9 @@ func importWhileKeysChange(t *testing.T, i *importing) {
 			}
 		}
 	})
-	requireContains(t, i.expect(t, exit.OK, "redis://"+address), "whose type changes", "may have changed")
-	require.Equal(t, []string{"stays"}, slices.Sorted(maps.Keys(contents(t, i.database(t, 0)))))
+	requireContains(t, i.expect(t, exit.OK, "redis://"+address), "may have changed")
+	require.Equal(t, []string{"a", "b", "stays"}, slices.Sorted(maps.Keys(contents(t, i.database(t, 0)))))
+	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 }
 
 // importWhileSourceRestarts: a new process has its keys in another order, so the old cursor would skip some.

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -62,7 +63,7 @@ func TestMovingIn(t *testing.T) {
 		{"RDB", []string{"redis-cli"}, followRDB},
 		{"RedisShake", []string{"redis-shake"}, followRedisShake},
 		{"Etcd", []string{"etcd", "etcdctl", "jq", "curl"}, followEtcd},
-		{"Consul", []string{"consul", "jq"}, followConsul},
+		{"Consul", []string{"consul", "jq", "curl"}, followConsul},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			for _, name := range test.programs {
@@ -78,11 +79,19 @@ func TestMovingIn(t *testing.T) {
 	}
 }
 
+// largeBinary returns random bytes, a few less than Consul allows in a value.
+func largeBinary() string {
+	value := make([]byte, 500_000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // never fails
+	return string(value)
+}
+
 func followShortStop(t *testing.T, i *importing) {
 	s, back := startSource(t), startSource(t)
 	fillStrings(t, s, 20)
 	fillCollections(t, s, "", 1100, 1100)
 	fillOddities(t, s)
+	require.NoError(t, s.Set(t.Context(), "binary", largeBinary(), 0).Err())
 	send(t, redisClient(t, s.address, 2, 1), "set a 1")
 	require.Contains(t, i.follow(t, "kring import redis://10.0.0.5:6379\n", "10.0.0.5:6379", s.address), "are equal")
 	i.save(t, "back.py", movingIn(t, "python", "import redis"))
@@ -90,13 +99,25 @@ func followShortStop(t *testing.T, i *importing) {
 	requireSame(t, contents(t, s.Client), contents(t, back.Client))
 }
 
+// followRDB lets the server load the file slowly. It answers with LOADING meanwhile.
 func followRDB(t *testing.T, i *importing) {
 	s := startSource(t)
 	fillCollections(t, s, "", 8, 8)
-	send(t, s, "save")
+	sendEach(t, s, 20, func(n int) string { return fmt.Sprint("set ", n, " ", strings.Repeat("x", 2000)) })
+	require.NoError(t, s.Set(t.Context(), "binary", largeBinary(), 0).Err())
+	send(t, s, "config set rdbcompression no", "save")
 	i.dir = s.dir
-	i.follow(t, "dump.rdb", "7000", portOf(t, loopbackAddress(t)), "sleep 1", "sleep 0.05", "&\n", "&\ntrap \"kill $! 2>/dev/null || true\" EXIT\n")
+	slowly := []string{"--key-load-delay", "100000", "--loading-process-events-interval-bytes", "1024"}
+	out := i.follow(t, "dump.rdb", "7000", portOf(t, loopbackAddress(t)), "sleep 1", "sleep 0.05",
+		"&\n", strings.Join(slowly, " ")+" &\ntrap \"kill $! 2>/dev/null || true\" EXIT\n")
+	require.Contains(t, out, "are equal")
+	require.NotContains(t, out, "waiting while the source loads")
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
+
+	t.Log("the import also waits itself")
+	address := loopbackAddress(t)
+	serveProgram(t, address, "redis-server", append(slowly, "--bind", "127.0.0.1", "--port", portOf(t, address), "--dir", s.dir, "--save", "")...)
+	require.Contains(t, i.expect(t, exit.OK, "redis://"+address, "--compare"), "are equal")
 }
 
 func followRedisShake(t *testing.T, i *importing) {
@@ -143,6 +164,7 @@ func startOneEtcd(t *testing.T) (url string) {
 
 func followEtcd(t *testing.T, i *importing) {
 	url, want := startOneEtcd(t), map[string]string{"/config/a": `{"a": 1}`, "empty": "", "\xfb\xff\x00": "\xfb\xff\xfe\x00", "text": "grüße\n"}
+	want["binary"] = largeBinary()
 	var records []*kringv1.BackupRecord
 	for key, value := range want {
 		records = append(records, &kringv1.BackupRecord{Key: []byte(key), Value: []byte(value)})
@@ -151,14 +173,23 @@ func followEtcd(t *testing.T, i *importing) {
 	lease := strings.Fields(program(t, "etcdctl", "--endpoints", url, "lease", "grant", "600"))[1]
 	program(t, "etcdctl", "--endpoints", url, "put", "lock", "me", "--lease", lease)
 	i.env = []string{"ETCDCTL_ENDPOINTS=" + url}
-	requireContains(t, i.follow(t, "etcdctl get"), "skipped 1 key with a lease", "are equal: 4 keys")
+	requireContains(t, i.follow(t, "etcdctl get"), "skipped 1 key with a lease", "are equal: 5 keys; not compared: 1 key with a lease")
 	i.requireStrings(t, want)
+
+	t.Log("an export in pages needs all of them")
+	page := func(from string) string {
+		return program(t, "etcdctl", "--endpoints", url, "get", from, "--from-key", "--limit", "3", "-w", "json") + "\n"
+	}
+	i.save(t, "pages.json", page("")+page("empty")+page("text"))
+	i.expect(t, exit.OK, "pages.json", "--compare")
+	i.save(t, "pages.json", page("")+page("text"))
+	require.Contains(t, i.expect(t, exit.Failed, "pages.json", "--compare"), `more keys after key "empty"`)
 
 	url = startOneEtcd(t)
 	i.env = []string{"ETCDCTL_ENDPOINTS=" + url}
 	i.follow(t, "/v3/kv/put", "http://10.0.0.5:2379", url)
 	i.save(t, "back.json", program(t, "etcdctl", "--endpoints", url, "get", "", "--prefix", "-w", "json"))
-	require.Contains(t, i.expect(t, exit.OK, "back.json", "--compare"), "are equal: 4 keys")
+	require.Contains(t, i.expect(t, exit.OK, "back.json", "--compare"), "are equal: 5 keys")
 }
 
 func (i *importing) requireStrings(t *testing.T, want map[string]string) {
@@ -183,8 +214,16 @@ func followConsul(t *testing.T, i *importing) {
 	for _, args := range [][]string{{"folder/"}, {"-base64", "binary", "+//+AA=="}, {"-flags", "3304740253564472344", "job/.lock"}} {
 		require.NoError(t, kv("put", args...).Run())
 	}
-	requireContains(t, i.follow(t, "consul kv export"), "skipped 1 key", "are equal: 3 keys")
-	i.requireStrings(t, map[string]string{"consul/app/a": "grüße", "consul/folder/": "", "consul/binary": "\xfb\xff\xfe\x00"})
+	large := kv("put", "large", "-")
+	large.Stdin = strings.NewReader(largeBinary())
+	require.NoError(t, large.Run())
+	for _, recipe := range []string{"consul kv export", "?recurse"} {
+		send(t, i.database(t, 0), "flushall")
+		requireContains(t, i.follow(t, recipe, "10.0.0.5:8500", address), "skipped 1 key", "are equal: 4 keys")
+		i.requireStrings(t, map[string]string{
+			"consul/app/a": "grüße", "consul/folder/": "", "consul/binary": "\xfb\xff\xfe\x00", "consul/large": largeBinary(),
+		})
+	}
 
 	require.NoError(t, kv("delete", "job/.lock").Run())
 	want, err := kv("export").Output()

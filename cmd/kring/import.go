@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,16 +25,18 @@ FILE has one of four formats, which import recognizes by their beginnings:
           and --value. Commas, semicolons, tabs and pipes separate cells. With
           --whole-row, each value is its whole row as a JSON object.
   etcd    the output of: etcdctl get "" --prefix -w json
-  Consul  the output of: consul kv export
+  Consul  the output of: consul kv export, or of: GET /v1/kv/?recurse
 
 URL is redis://[USER@]HOST[:PORT][/DATABASE], or rediss:// for TLS. It names a Redis or Valkey server, or any node of a Redis
 Cluster. Without DATABASE, import copies all databases. Put the password into REDISCLI_AUTH, or write USER:PASSWORD. The
-import only reads the source, and takes no snapshot: stop the writers for an exact copy.
+import only reads the source, and takes no snapshot: stop the writers for an exact copy. If a key changes during each reading,
+import names it and exits with 1. --match selects the keys of one application in a shared Redis.
 
 If data of Redis, etcd or Consul does not fit into the cluster, import names it and stores nothing. From a pipe, it stores
 the keys before it. --skip-unfit stores all that fits. Import always skips keys with a lease, and Consul's locks.
 
---compare stores nothing: it names each key that differs between the source and the cluster, and then exits with 1.
+--compare stores nothing: it names each key that differs between the source and the cluster, and then exits with 1. It also
+exits with 1 if a client writes to the source meanwhile, or if the source is a replica that its primary does not confirm.
 
 --dry-run stores nothing: it checks the source, and lists all that does not fit. It prints the first records of FILE as they
 would be stored, with the separator, encoding and header that import has found. Other options correct them.
@@ -58,7 +59,8 @@ const importExamples = `  kring import all.ndjson
   kring import redis://10.0.0.5:6379 --dry-run
   kring import redis://10.0.0.5:6379
   kring import redis://10.0.0.5:6379 --compare
-  consul kv export | kring import - --prefix consul/`
+  kring import redis://10.0.0.5:6379 --match 'shop:*' --match 'cart:*'
+  consul kv export | kring import - --format consul --prefix consul/`
 
 type importFlags struct {
 	clientFlags
@@ -92,6 +94,9 @@ func newImport() *cobra.Command {
 			f.Notice = f.report.notice
 			if redis.IsURL(args[0]) {
 				return f.runRedis(cmd, args[0])
+			}
+			if len(f.match) > 0 {
+				return exit.With(exit.Usage, errors.New("--match applies only to Redis: for a file, export only the keys that you want"))
 			}
 			if f.rate > 0 { // no error, because KRING_RATE may be set for another command
 				f.Notice("--rate applies only to Redis: this import has no limit")
@@ -136,9 +141,7 @@ func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clien
 		_, err = untilDone(ctx, func() (any, error) { return nil, i.Preview(ctx, file, f.report.show) }) // a pipe may never end
 		return err
 	case f.compare:
-		return f.compareWith(ctx, c, comparedSource{prefixes: []string{f.Prefix}, name: fileKeyName, write: func(w io.Writer) (int, error) {
-			return i.Lines(ctx, file, w, f.report.show)
-		}})
+		return f.comparing(i).File(ctx, file)
 	}
 	return i.Run(ctx, file)
 }

@@ -50,6 +50,16 @@ func TestImportChecksAnExportFirst(t *testing.T) {
 	}
 }
 
+// TestEmptyFileProvesNothing: an export that fails leaves an empty file.
+func TestEmptyFileProvesNothing(t *testing.T) {
+	address, path := (&fakeStore{cluster: "c1"}).start(t), write(t, "etcd.json", "")
+	for _, flags := range [][]string{{"--compare"}, {"--format", "etcd"}, {"--format", "consul", "--dry-run"}} {
+		code, _, errs := kring(append([]string{"import", path, "--addr", address}, flags...)...)
+		require.NotEqual(t, exit.OK, code, flags)
+		require.Contains(t, errs, "the file is empty")
+	}
+}
+
 func TestImportSaysThatAFileHasNoRate(t *testing.T) {
 	s := &fakeStore{cluster: "c1"}
 	code, _, errs := kring("import", write(t, "etcd.json", etcdExport(2, leasedKey)), "--addr", s.start(t), "--rate", "10")

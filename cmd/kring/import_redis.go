@@ -7,9 +7,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,10 +22,12 @@ import (
 // sourceFlags are the flags of an import from Redis.
 type sourceFlags struct {
 	rate                            uint
+	match                           []string
 	sourceCA, sourceCert, sourceKey string
 }
 
 func (f *sourceFlags) registerSource(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.match, "match", nil, "Redis: only the keys that match this pattern of SCAN, such as 'shop:*'; can be repeated")
 	flags.UintVar(&f.rate, "rate", 0, "Redis: most keys and elements to read in a second; 0: no limit")
 	flags.StringVar(&f.sourceCA, "source-ca", "", "Redis: file with the authority of its certificate; empty: those of the system")
 	flags.StringVar(&f.sourceCert, "source-cert", "", "Redis: file with a client certificate")
@@ -67,6 +69,7 @@ func (f *importFlags) redisSource(url string) (*redis.Source, error) {
 	config, err := f.tlsConfig()
 	return &redis.Source{
 		Address: address, TLSConfig: config, Prefix: f.Prefix, Rate: int(min(f.rate, math.MaxInt32)), Timeout: f.timeout, Notice: f.Notice,
+		Match: f.match,
 	}, err
 }
 
@@ -77,16 +80,14 @@ func (f *importFlags) runRedis(cmd *cobra.Command, url string) error {
 	}
 	return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
 		i := f.newImport(c)
-		i.Fingerprint = f.Prefix // no other option changes what is stored, so the import also resumes at another gateway
+		// No other option changes what is stored, so the import also resumes at another gateway.
+		i.Fingerprint = strings.Join(append([]string{f.Prefix}, f.match...), "\x00")
 		switch {
 		case f.dryRun:
 			return i.PreviewRedis(ctx, source, f.report.show)
 		case f.compare:
-			return f.compareWith(ctx, c, comparedSource{
-				prefixes: source.StoredPrefixes(), name: source.Name,
-				write: func(w io.Writer) (int, error) { return i.RedisLines(ctx, source, w, f.report.show) },
-			})
+			return f.comparing(i).Redis(ctx, source)
 		}
-		return i.RunRedis(ctx, source)
+		return i.RunRedis(ctx, source, f.report.show)
 	})
 }

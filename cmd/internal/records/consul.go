@@ -1,26 +1,37 @@
 package records
 
 import (
+	"bytes"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
+	"strings"
+	"unicode/utf8"
 )
 
-// consulExport reads the output of consul kv export: a list of keys.
+// consulExport reads a list of keys: the output of consul kv export, or the answer to GET /v1/kv/?recurse.
 type consulExport struct {
 	*export
 	inList bool
 	space  *[2]string // the partition and namespace of the first key
 }
 
+// consulKey is a member of the list. The HTTP API capitalizes the names, and has further fields.
 type consulKey struct {
-	Key       string `json:"key"`
-	Flags     uint64 `json:"flags"`
-	Value     []byte `json:"value"`
-	Namespace string `json:"namespace"`
-	Partition string `json:"partition"`
+	Key       json.RawMessage `json:"key"`
+	Flags     uint64          `json:"flags"`
+	Value     json.RawMessage `json:"value"` // an empty one may be null
+	Namespace string          `json:"namespace"`
+	Partition string          `json:"partition"`
+
+	Session     string `json:"session"`
+	LockIndex   uint64 `json:"lockindex"`
+	CreateIndex uint64 `json:"createindex"`
+	ModifyIndex uint64 `json:"modifyindex"`
 }
 
-// An export names no sessions. But Consul's clients mark the keys of locks and semaphores with these flags.
+// The output of consul kv export names no sessions. But Consul's clients mark the keys of locks and semaphores with these flags.
 const (
 	consulLock      = 0x2ddccbc058a50c18
 	consulSemaphore = 0xe0f69a2baa414de0
@@ -46,15 +57,33 @@ func (e *consulExport) key() (Record, bool, error) {
 	if err := e.decode(&k); err != nil {
 		return Record{}, false, err
 	}
+	if k.Key == nil || k.Value == nil {
+		return Record{}, false, e.invalid(errors.New("a key lacks its name or its value"))
+	}
+	var name string
+	var value []byte
+	if err := errors.Join(json.Unmarshal(k.Key, &name), json.Unmarshal(k.Value, &value)); err != nil {
+		return Record{}, false, e.invalid(err)
+	}
+	if !utf8.Valid(k.Key) {
+		return Record{}, false, fmt.Errorf("%s is not in the expected encoding: save the file as UTF-8, or name its encoding with --encoding", KeyName(name))
+	}
 	space := [2]string{k.Partition, k.Namespace}
 	if e.space == nil {
 		e.space = &space
 	}
 	if space != *e.space { // equal keys of two namespaces would replace each other
 		return Record{}, false, fmt.Errorf("%s is in another namespace than the keys before it: export each namespace alone, "+
-			"and import it with a --prefix of its own", KeyName(k.Key))
+			"and import it with a --prefix of its own", KeyName(name))
 	}
-	p, temporary := Put{Key: []byte(k.Key), Value: k.Value}, ""
+	// Consul writes the escape of U+FFFD for a byte that is not UTF-8, and writes a real U+FFFD as it is.
+	if strings.Count(name, "\ufffd") > bytes.Count(k.Key, []byte("\ufffd")) {
+		return Record{}, false, e.Omit(Omission{What: KeyName(name), Why: "the export has replaced bytes of its name that are not UTF-8"})
+	}
+	p, temporary := Put{Key: []byte(name), Value: value}, ""
+	if k.Session != "" {
+		temporary = "a session holds it"
+	}
 	switch k.Flags {
 	case 0:
 	case consulLock, consulSemaphore:

@@ -1,19 +1,28 @@
 package records
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 )
 
-// etcdExport reads the output of etcdctl get -w json: an object whose member kvs lists the keys.
+// etcdExport reads the output of etcdctl get -w json: objects whose member kvs lists the keys. Each object is a range, or one page of it.
 type etcdExport struct {
 	*export
 	inObject, inList bool
-	more             bool // the newest object says that its range has further keys
-	keys, values     int  // values counts those that are not empty
-	counted          bool // the newest object says that its range has keys
+	page, before     etcdPage
+	keys, values     int // values counts those that are not empty
+}
+
+// etcdPage describes one object.
+type etcdPage struct {
+	more        bool  // its range has further keys
+	count       int64 // keys from its first one to the end of the range; 0: the object does not say it
+	keys        int64
+	first, last []byte
 }
 
 // etcdKey is a member of kvs. etcd's HTTP gateway writes numbers as strings.
@@ -33,7 +42,7 @@ func (e *etcdExport) step() (Record, bool, error) {
 		if errors.Is(err, io.EOF) {
 			return Record{}, false, e.end()
 		}
-		e.inObject, e.more = true, false
+		e.inObject, e.before, e.page = true, e.page, etcdPage{}
 		return Record{}, false, err
 	case e.inList && e.decoder.More():
 		return e.key()
@@ -44,7 +53,33 @@ func (e *etcdExport) step() (Record, bool, error) {
 		return Record{}, false, e.member()
 	}
 	e.inObject = false
-	return Record{}, false, e.expect('}')
+	if err := e.expect('}'); err != nil {
+		return Record{}, false, err
+	}
+	return Record{}, false, e.checkPage()
+}
+
+// checkPage fails if the counts show that keys are missing in the page, or before it.
+func (e *etcdExport) checkPage() error {
+	page, before := &e.page, &e.before
+	switch {
+	case page.count > 0 && page.keys == 0:
+		return errors.New("the export of etcd has only the number of keys: export again without --count-only")
+	case page.count > 0 && !page.more && page.count != page.keys:
+		return fmt.Errorf("the export of etcd counts %d keys in a range, and lists %d: export the keys again, and do not change the file",
+			page.count, page.keys)
+	case !before.more:
+		return nil
+	}
+	order, remaining := bytes.Compare(page.first, before.last), page.count
+	if order == 0 { // --from-key includes the last key of the page before
+		remaining--
+	}
+	if order < 0 || before.count == 0 || remaining != before.count-before.keys {
+		return fmt.Errorf("the export of etcd says that there are more keys after %s, and its next page does not continue there: "+
+			"export again without --limit, or export all pages in their order, with the same --rev and the same end", KeyName(string(before.last)))
+	}
+	return nil
 }
 
 func (e *etcdExport) member() error {
@@ -57,12 +92,17 @@ func (e *etcdExport) member() error {
 		e.inList = true
 		return e.expect('[')
 	case "more":
-		return e.decode(&e.more)
+		return e.decode(&e.page.more)
 	case "count":
 		var count json.Number
-		err := e.decode(&count)
-		e.counted = count != "" && count != "0"
-		return err
+		if err := e.decode(&count); err != nil {
+			return err
+		}
+		e.page.count, err = strconv.ParseInt(count.String(), 10, 64)
+		if err == nil && e.page.count < 0 {
+			err = errors.New("the count is negative")
+		}
+		return e.invalid(err)
 	case "header":
 		return e.decode(new(json.RawMessage))
 	}
@@ -74,6 +114,14 @@ func (e *etcdExport) key() (Record, bool, error) {
 	if err := e.decode(&k); err != nil {
 		return Record{}, false, err
 	}
+	if len(k.Key) == 0 {
+		return Record{}, false, e.invalid(errors.New("a key lacks its name"))
+	}
+	if e.page.keys == 0 {
+		e.page.first = k.Key
+	}
+	e.page.last = k.Key
+	e.page.keys++
 	e.keys++
 	e.values += min(len(k.Value), 1)
 	temporary := ""
@@ -86,12 +134,11 @@ func (e *etcdExport) key() (Record, bool, error) {
 // end returns io.EOF, unless an option of etcdctl has left keys out.
 func (e *etcdExport) end() error {
 	switch {
-	case e.more:
+	case e.page.more:
 		return errors.New("the export of etcd says that there are more keys: export again without --limit")
-	case e.counted && e.keys == 0:
-		return errors.New("the export of etcd has only the number of keys: export again without --count-only")
 	case e.keys > 0 && e.values == 0:
-		e.Notice("all values of the export are empty: if etcdctl had --keys-only, export again without it")
+		return errors.New("all values of the export are empty: if etcdctl had --keys-only, export again without it. " +
+			`If they are empty in etcd, run: jq -c '.kvs[]? | select(.lease | not) | {key_base64: .key, value: ""}' FILE | kring import -`)
 	}
 	return io.EOF
 }

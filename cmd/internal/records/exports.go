@@ -15,7 +15,8 @@ import (
 
 var (
 	etcdStart   = regexp.MustCompile(`^\{\s*("(count|more)"\s*:\s*"?\w+"?\s*,\s*)*("header"\s*:\s*\{\s*"(cluster_id|member_id|revision|raft_term)"|"kvs"\s*:\s*\[)`)
-	consulStart = regexp.MustCompile(`^\[\s*(\]\s*$|\{\s*("key"\s*:\s*"(\\.|[^"\\])*"\s*,\s*)?"flags"\s*:\s*\d)`)
+	consulStart = regexp.MustCompile(`(?i)^\[\s*(\]\s*$|\{\s*("(key|value)"\s*:\s*(null|"(\\.|[^"\\])*")\s*,\s*)*"(flags|(lock|create|modify)index)"\s*:\s*\d)`)
+	consulNames = regexp.MustCompile(`^\[\s*"(\\.|[^"\\])*"\s*[,\]]`)
 )
 
 // exportFormat returns the format of an export that begins with first, or "". A pipe may have delivered only a few bytes, so it
@@ -42,7 +43,10 @@ func exportFormat(from *bufio.Reader, first []byte) (string, error) {
 }
 
 // exportFields are fields of the keys in an export. A line with one of them has its key or its value in base64.
-var exportFields = map[string]string{"create_revision": "etcd", "mod_revision": "etcd", "lease": "etcd", "flags": "Consul"}
+var exportFields = map[string]string{
+	"create_revision": "etcd", "mod_revision": "etcd", "lease": "etcd",
+	"flags": "Consul", "Flags": "Consul", "LockIndex": "Consul", "CreateIndex": "Consul",
+}
 
 // export reads the JSON of an export.
 type export struct {
@@ -118,7 +122,11 @@ func (e *export) record(p *Put, temporary string) (r Record, found bool, err err
 		why = TooLarge("the value", len(p.Value), e.maxValue)
 	}
 	if why != "" {
-		return Record{}, false, e.Omit(Omission{What: KeyName(name), Why: why, Temporary: temporary != ""})
+		omission := Omission{What: KeyName(name), Why: why}
+		if temporary != "" {
+			omission.Cause = Temporary
+		}
+		return Record{}, false, e.Omit(omission)
 	}
 	return p.Record(), true, nil
 }

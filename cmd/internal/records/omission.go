@@ -10,12 +10,22 @@ import (
 
 // Omission is data of another database that an import does not store.
 type Omission struct {
-	What string // such as: key "a"
-	Why  string
-	// Temporary says that the key belongs to a lease or a lock of its database. Its owner creates it again, so leaving it out loses
-	// nothing. All other omissions do not fit into the cluster.
-	Temporary bool
+	What  string // such as: key "a"
+	Why   string
+	Cause Cause
 }
+
+// Cause is the kind of an omission.
+type Cause int
+
+// The values of Cause.
+const (
+	Unfit Cause = iota // the data does not fit into the cluster
+	// Temporary says that the key belongs to a lease or a lock of its database. Its owner creates it again, so leaving it out loses
+	// nothing.
+	Temporary
+	Changing // the key has changed during each reading
+)
 
 // String returns one line.
 func (o Omission) String() string { return o.What + ": " + o.Why }

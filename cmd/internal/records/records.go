@@ -58,6 +58,8 @@ type File struct {
 	About []string
 	// Export says that the file is an export of another database.
 	Export bool
+	// Empty says that the file has no text.
+	Empty bool
 
 	next func() (Record, error)
 }
@@ -85,6 +87,11 @@ func Open(r io.Reader, o Options) (*File, error) {
 	}
 	f := &File{About: []string{"encoding: " + encoding}}
 	if len(first) == 0 {
+		if o.Format == Etcd || o.Format == Consul {
+			return nil, errors.New("the file is empty, so its export has failed: export the keys again")
+		}
+		o.Notice("the file is empty: if it should have keys, export them again")
+		f.Empty = true
 		f.next = func() (Record, error) { return Record{}, io.EOF }
 		return f, nil
 	}
@@ -119,6 +126,9 @@ func formatOf(from *bufio.Reader, first []byte, o *Options) (string, error) {
 	switch {
 	case first[0] == '{' || isList(first):
 		return NDJSON, nil
+	case consulNames.Match(first):
+		return "", errors.New("the file is a JSON list of names without values: from Consul, ask with ?recurse in place of ?keys. " +
+			"If it is a table, use --format csv")
 	case first[0] == '[':
 		o.Notice("the file begins with a bracket, and is read as a table; if it is JSON, use --format ndjson")
 	}

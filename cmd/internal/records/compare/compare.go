@@ -25,12 +25,14 @@ type Comparison struct {
 	name   func(key string) string
 	sorter spill.Sorter // each value is the mark of a side, and a summary
 	parts  collection.PartReader
+	again  bool // the source was read twice
 }
 
 // Marks of the sides.
 const (
 	ofSource = iota
 	ofCluster
+	ofSourceAgain
 )
 
 // New returns a Comparison. name returns how to call a stored key, or "" if the key does not count.
@@ -38,6 +40,12 @@ func New(name func(key string) string) *Comparison {
 	c := &Comparison{name: name}
 	c.Source, c.Cluster = Side{of: c, mark: ofSource}, Side{of: c, mark: ofCluster}
 	return c
+}
+
+// Again returns the side for a second reading of the source.
+func (c *Comparison) Again() *Side {
+	c.again = true
+	return &Side{of: c, mark: ofSourceAgain}
 }
 
 // Close removes the temporary files.
@@ -89,17 +97,21 @@ func (s *Side) add(text []byte) error {
 type Result struct {
 	Equal, Different, Missing, Extra int
 	Expired                          int // keys that only one side had, and that have expired by now
+	Changed                          int // keys that differ between two readings of the source
 }
 
 // Finish shows one line for each key that differs, in the order of the stored keys.
 func (c *Comparison) Finish(now time.Time, show func(line []byte) error) (r Result, err error) {
 	var key string
-	var states [2]*summary
+	var states [3]*summary
 	judge := func() error {
-		source, cluster := states[ofSource], states[ofCluster]
-		states = [2]*summary{}
+		source, cluster, again := states[ofSource], states[ofCluster], states[ofSourceAgain]
+		states = [3]*summary{}
 		var text string
 		switch only := cmp.Or(source, cluster); {
+		case c.again && changed(source, again, now):
+			r.Changed++
+			text = "changed in the source: " + c.name(key)
 		case only == nil:
 			return nil
 		case source != nil && cluster != nil:
@@ -110,7 +122,7 @@ func (c *Comparison) Finish(now time.Time, show func(line []byte) error) (r Resu
 			}
 			r.Different++
 			text = "differs: " + c.name(key) + ": " + why
-		case only.expires > never && only.expires <= now.Add(tolerance).UnixMilli():
+		case only.expired(now):
 			r.Expired++
 			return nil
 		case source != nil:
@@ -138,6 +150,21 @@ func (c *Comparison) Finish(now time.Time, show func(line []byte) error) (r Resu
 // tolerance is how far equal expiries may be apart. Before Redis 7.0, a source tells only the remaining time. Tools that copy a
 // key also send that.
 const tolerance = 2 * time.Second
+
+func (s *summary) expired(now time.Time) bool {
+	return s.expires > never && s.expires <= now.Add(tolerance).UnixMilli()
+}
+
+// changed reports whether a client has written a key between two readings. Each is nil if it lacks the key.
+func changed(first, second *summary, now time.Time) bool {
+	switch {
+	case first == nil:
+		return second != nil
+	case second == nil:
+		return !first.expired(now)
+	}
+	return difference(first, second, now) != ""
+}
 
 // difference says how two states differ, or returns "".
 func difference(source, cluster *summary, now time.Time) string {

@@ -10,6 +10,32 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func TestSecondReading(t *testing.T) {
+	c := New(func(key string) string { return key })
+	const first = `{"key":"same","value":"1"}
+{"key":"written","value":"1"}
+{"key":"deleted","value":"1"}
+{"key":"expired","value":"1","expires":"2000-01-01T00:00:00Z"}
+`
+	const second = `{"key":"same","value":"1"}
+{"key":"written","value":"2"}
+{"key":"new","value":"1"}
+`
+	for side, text := range map[*Side]string{&c.Source: first, &c.Cluster: first, c.Again(): second} {
+		_, err := io.WriteString(side, text)
+		require.NoError(t, err)
+	}
+	shown := ""
+	got, err := c.Finish(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), func(line []byte) error {
+		shown += string(line)
+		return nil
+	})
+	require.NoError(t, err)
+	require.NoError(t, c.Close())
+	require.Equal(t, Result{Equal: 2, Changed: 3}, got)
+	require.Equal(t, "changed in the source: deleted\nchanged in the source: new\nchanged in the source: written\n", shown)
+}
+
 func TestComparison(t *testing.T) {
 	const (
 		a    = `{"key":"a","value":"1"`

@@ -3,79 +3,170 @@ package importer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
+	"time"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/compare"
 	"github.com/kringdb/kring/cmd/internal/records/redis"
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/wording"
 )
 
-// This file gives a comparison the lines that an import would store.
+// This file compares the lines that an import would store with the cluster. Only verdict says that both are equal.
 
-// Lines writes the lines of a file to w, and closes the file. It shows what does not fit, and returns how much of that the
-// import would refuse.
-func (i *Import) Lines(ctx context.Context, in *File, w io.Writer, show func(text []byte) error) (unfit int, err error) {
-	defer in.close()
-	var left omissions
-	file, err := records.Open(in, i.options(ctx, i.omitted(&left, show)))
-	if err != nil {
-		return 0, exit.With(exit.Usage, err)
+// Comparing describes one comparison. Its methods show each key that differs, and fail unless both sides are equal.
+type Comparing struct {
+	*Import
+	Export func(ctx context.Context, prefix string, w io.Writer) error // writes the lines of the cluster's keys
+	Show   func(line []byte) error
+
+	left    omissions
+	written bool // the source has certainly changed meanwhile
+}
+
+// fileKeyName names all keys besides those that gateways store for their own work.
+func fileKeyName(key string) string {
+	if key >= ownkeys.First && key < ownkeys.End {
+		return ""
 	}
+	return records.KeyName(key)
+}
+
+// File compares a file, and closes it.
+func (c *Comparing) File(ctx context.Context, in *File) (err error) {
+	defer in.close()
+	file, err := records.Open(in, c.options(ctx, c.omit))
+	if err != nil {
+		return exit.With(exit.Usage, err)
+	}
+	if file.Empty && c.Format == records.Auto {
+		return errors.New("the file is empty, so its export may have failed: export the keys again. If there are none, give --format ndjson")
+	}
+	sides := compare.New(fileKeyName)
+	defer func() { err = errors.Join(err, sides.Close()) }()
 	for {
 		r, err := file.Next()
 		if errors.Is(err, io.EOF) {
-			return i.refused(&left), nil
+			break
 		}
 		if err == nil {
-			_, err = w.Write(r.Text)
+			_, err = sides.Source.Write(r.Text)
 		}
 		if err != nil {
-			return 0, err
+			return err
 		}
 	}
+	if err := c.Export(ctx, c.Prefix, &sides.Cluster); err != nil {
+		return err
+	}
+	return c.verdict(ctx, sides)
 }
 
-// RedisLines is Lines for a source.
-func (i *Import) RedisLines(ctx context.Context, source *redis.Source, w io.Writer, show func(text []byte) error) (unfit int, err error) {
-	if err := i.prepare(ctx, source); err != nil {
-		return 0, err
+// Redis compares a source. The source must stay the same until the cluster is read, too. If its counters cannot prove that, a second
+// reading must find the same keys as the first.
+func (c *Comparing) Redis(ctx context.Context, source *redis.Source) (err error) {
+	if err := c.prepare(ctx, source); err != nil {
+		return err
 	}
-	var left omissions
-	meter := i.NewMeter("source", 0)
-	changed, err := source.Read(ctx, redis.Position{}, redis.Sink{
-		Omit: i.omitted(&left, show),
+	source.Current = true
+	sides := compare.New(source.Name)
+	defer func() { err = errors.Join(err, sides.Close()) }()
+	first, err := c.read(ctx, source, "source", &sides.Source, c.omit)
+	if err != nil {
+		return err
+	}
+	if first.keys == 0 && c.left.unfit.Load()+c.left.changing.Load() == 0 && len(source.Match) > 0 {
+		return errNoMatch
+	}
+	for _, prefix := range source.StoredPrefixes() {
+		if err := c.Export(ctx, prefix, &sides.Cluster); err != nil {
+			return err
+		}
+	}
+	change, err := source.ChangeSince(ctx, first.end)
+	if err != nil {
+		return err
+	}
+	c.written = max(change, first.change) == redis.Written
+	if change != redis.Unchanged && !c.written {
+		var left omissions
+		second, err := c.read(ctx, source, "source again", sides.Again(), left.naming(func(string) {}))
+		if err != nil {
+			return err
+		}
+		c.written = second.change == redis.Written || left.changing.Load() > 0 || left.unfit.Load() > c.left.unfit.Load()
+	}
+	return c.verdict(ctx, sides)
+}
+
+// pass is the result of one reading of a source.
+type pass struct {
+	keys   int
+	end    redis.Position
+	change redis.Change
+}
+
+func (c *Comparing) read(ctx context.Context, source *redis.Source, name string, w io.Writer, omit func(records.Omission) error) (p pass, err error) {
+	meter := c.NewMeter(name, 0)
+	p.change, err = source.Read(ctx, redis.Position{}, redis.Sink{
+		Omit: omit,
 		Record: func(r records.Record) error {
 			_, err := w.Write(r.Text)
 			return err
 		},
-		Passed: func(keys int, _ redis.Position) error {
+		Passed: func(keys int, at redis.Position) error {
+			p.keys, p.end = p.keys+keys, at
 			meter.Add(uint64(keys), 0)
 			return nil
 		},
 	})
 	meter.End(err)
-	if changed {
-		i.Notice("the source may have changed while it was read: stop its writers for an exact comparison")
-	}
-	return i.refused(&left), err
+	return p, err
 }
 
-func (i *Import) omitted(left *omissions, show func(text []byte) error) func(records.Omission) error {
-	list := left.listing(show)
-	return func(one records.Omission) error {
-		if one.Temporary || i.SkipUnfit {
-			left.count(one)
-			return nil
+// omit shows the omissions that make the comparison fail. The verdict has the number of the others.
+func (c *Comparing) omit(one records.Omission) error {
+	if one.Cause == records.Temporary || one.Cause == records.Unfit && c.SkipUnfit {
+		c.left.count(one)
+		return nil
+	}
+	return c.left.listing(c.Show)(one)
+}
+
+func (c *Comparing) verdict(ctx context.Context, sides *compare.Comparison) error {
+	r, err := sides.Finish(time.Now().Add(c.Target.Ahead(ctx)), c.Show)
+	if err != nil {
+		return err
+	}
+	unfit, skipped := int(c.left.unfit.Load()), 0
+	if c.SkipUnfit {
+		unfit, skipped = 0, unfit
+	}
+	counts := fmt.Sprintf("%d equal, %d different, %d only in the source, %d only in the cluster, %d that do not fit",
+		r.Equal, r.Different, r.Missing, r.Extra, unfit)
+	switch {
+	case c.written || r.Changed > 0 || c.left.changing.Load() > 0:
+		return errors.New("the source has changed during the comparison: stop its writers, import again, and repeat the comparison. " +
+			"CLIENT LIST shows the clients of the source")
+	case r.Different+r.Missing+r.Extra+unfit > 0:
+		return errors.New("the source and the cluster differ: " + counts)
+	}
+	var exceptions []string
+	except := func(n int, unit, why string) {
+		if n > 0 {
+			exceptions = append(exceptions, wording.Plural(n, unit)+why)
 		}
-		return list(one)
 	}
-}
-
-func (i *Import) refused(left *omissions) int {
-	unfit := int64(0)
-	if !i.SkipUnfit {
-		unfit = left.unfit.Swap(0)
+	except(skipped, "item", " that would not fit")
+	except(int(c.left.temporary.Load()), "key", " with a lease or of a lock")
+	except(r.Expired, "key", " that expired meanwhile")
+	text := "the source and the cluster are equal: " + wording.Plural(r.Equal, "key")
+	if len(exceptions) > 0 {
+		text += "; not compared: " + strings.Join(exceptions, ", ")
 	}
-	left.report(i.Notice)
-	return int(unfit)
+	return c.Show([]byte(text + "\n"))
 }

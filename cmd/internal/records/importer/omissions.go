@@ -9,24 +9,29 @@ import (
 )
 
 // omissions counts what an import leaves out. The reading goroutine counts, and another one reports.
-type omissions struct{ unfit, temporary atomic.Int64 }
+type omissions struct{ unfit, temporary, changing atomic.Int64 }
 
 func (o *omissions) count(one records.Omission) {
-	if one.Temporary {
-		o.temporary.Add(1)
-	} else {
+	switch one.Cause {
+	case records.Unfit:
 		o.unfit.Add(1)
+	case records.Temporary:
+		o.temporary.Add(1)
+	case records.Changing:
+		o.changing.Add(1)
 	}
 }
 
+var labels = map[records.Cause]string{records.Unfit: "does not fit: ", records.Temporary: "skipped: ", records.Changing: "cannot be read: "}
+
 const unfitAdvice = "change the source, or import the rest with --skip-unfit"
 
-// naming returns the function that counts each omission, and names those that do not fit.
+// naming returns the function that counts each omission, and names those that lose data.
 func (o *omissions) naming(say func(string)) func(records.Omission) error {
 	return func(one records.Omission) error {
 		o.count(one)
-		if !one.Temporary {
-			say("does not fit: " + one.String())
+		if one.Cause != records.Temporary {
+			say(labels[one.Cause] + one.String())
 		}
 		return nil
 	}
@@ -36,10 +41,7 @@ func (o *omissions) naming(say func(string)) func(records.Omission) error {
 func (o *omissions) listing(show func(text []byte) error) func(records.Omission) error {
 	return func(one records.Omission) error {
 		o.count(one)
-		if one.Temporary {
-			return show([]byte("skipped: " + one.String() + "\n"))
-		}
-		return show([]byte("does not fit: " + one.String() + "\n"))
+		return show([]byte(labels[one.Cause] + one.String() + "\n"))
 	}
 }
 
@@ -47,7 +49,7 @@ func (o *omissions) listing(show func(text []byte) error) func(records.Omission)
 func (o *omissions) whileStoring(skipUnfit bool, say func(string)) func(records.Omission) error {
 	name := o.naming(say)
 	return func(one records.Omission) error {
-		if !one.Temporary && !skipUnfit {
+		if one.Cause == records.Unfit && !skipUnfit {
 			return fmt.Errorf("%s: %s", one, unfitAdvice)
 		}
 		return name(one)

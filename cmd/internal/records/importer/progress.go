@@ -28,6 +28,7 @@ type progressFile struct {
 	// Of an import from Redis. Records then counts its keys.
 	Position redis.Position `json:"position,omitzero"`
 	Unfit    int64          `json:"unfit,omitempty"`
+	Changing int64          `json:"changing,omitempty"`
 }
 
 // load continues where an earlier run has stopped. If the file, the options or the cluster have changed since, the import
@@ -59,7 +60,7 @@ func (p *progressFile) load(ctx context.Context, t *Target, say func(string)) er
 	case p.Cluster == "" || old.Cluster != p.Cluster:
 		say("importing all records, because " + p.path + " is not of this cluster")
 	default:
-		p.Records, p.Position, p.Unfit = old.Records, old.Position, old.Unfit
+		p.Records, p.Position, p.Unfit, p.Changing = old.Records, old.Position, old.Unfit, old.Changing
 		say(fmt.Sprintf("continuing after %d records, as %s says", p.Records, p.path))
 	}
 	return nil

@@ -18,8 +18,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// RunRedis stores the keys of a source. Unless it resumes or may skip keys, it first checks that all of them fit.
-func (i *Import) RunRedis(ctx context.Context, source *redis.Source) (err error) {
+// RunRedis stores the keys of a source. Unless it resumes or may skip keys, it first checks that all of them fit. If the source
+// has changed meanwhile, it shows that as its result.
+func (i *Import) RunRedis(ctx context.Context, source *redis.Source, show func(text []byte) error) (err error) {
 	if err := i.prepare(ctx, source); err != nil {
 		return err
 	}
@@ -38,6 +39,7 @@ func (i *Import) RunRedis(ctx context.Context, source *redis.Source) (err error)
 	}
 	c := &copying{Import: i, source: source, place: place, from: place.Position, meter: i.NewMeter("", 0)}
 	c.left.unfit.Store(place.Unfit)
+	c.left.changing.Store(place.Changing)
 	err = c.run(ctx)
 	if ctx.Err() != nil {
 		err = exit.ErrInterrupted
@@ -48,18 +50,29 @@ func (i *Import) RunRedis(ctx context.Context, source *redis.Source) (err error)
 	if err != nil {
 		return place.keep(err)
 	}
-	if c.changed {
-		i.Notice("the source may have changed during the import: stop its writers, and check the copy with --compare")
+	if err := place.remove(); err != nil { // the next run must read all keys again
+		return err
 	}
-	return place.remove()
+	switch changing := c.left.changing.Load(); {
+	case changing > 0:
+		return fmt.Errorf("the copy lacks %s that changed during each reading: stop the writers of the source, and import again",
+			wording.Plural(int(changing), "key"))
+	case place.Records == 0 && c.left.unfit.Load() == 0 && len(source.Match) > 0:
+		return errNoMatch
+	case c.change != redis.Unchanged:
+		return show([]byte("the source may have changed during the import: stop its writers, import again, and check the copy with --compare\n"))
+	}
+	return nil
 }
+
+var errNoMatch = errors.New("no key of the source matches --match: a pattern must match the whole key, such as 'shop:*'")
 
 // progressPath returns the name of the progress file in the working directory.
 func progressPath(a redis.Address) string {
 	return "redis-" + strings.NewReplacer(":", "-", "/", "-", "[", "", "]", "").Replace(a.String()) + ".progress"
 }
 
-// prepare gives the source the limits of the cluster.
+// prepare gives the source the limits and the clock of the cluster.
 func (i *Import) prepare(ctx context.Context, source *redis.Source) (err error) {
 	if source.MaxValue, err = i.Target.MaxValue(ctx); err != nil {
 		return err
@@ -67,6 +80,7 @@ func (i *Import) prepare(ctx context.Context, source *redis.Source) (err error) 
 	if level := i.Target.known.Level; level != nil && level.Level < ring.TreeLevel {
 		return fmt.Errorf("an import from Redis needs cluster level %d: once all members run this release, run 'kring level raise'", ring.TreeLevel)
 	}
+	source.ClusterAhead = i.Target.Ahead(ctx)
 	return nil
 }
 
@@ -92,6 +106,9 @@ func (i *Import) PreviewRedis(ctx context.Context, source *redis.Source, show fu
 	if err != nil {
 		return err
 	}
+	if keys == 0 && found.unfit.Load() == 0 && len(source.Match) > 0 {
+		return errNoMatch
+	}
 	i.Notice(wording.Plural(keys, "key") + " would fit; nothing was stored")
 	return found.verdict(i.SkipUnfit)
 }
@@ -109,19 +126,19 @@ type copying struct {
 	left   omissions
 
 	// Results of the reading.
-	changed bool
+	change  redis.Change
 	readErr error
 }
 
 // request is the records of one request, and what is done once they and all earlier ones are stored.
 type request struct {
-	records []records.Record
-	bytes   int
-	keys    uint64
-	parts   bool            // a collection continues in the next request, or from the last one
-	reached *redis.Position // nil: the position has not advanced
-	unfit   int64           // up to reached
-	err     error
+	records         []records.Record
+	bytes           int
+	keys            uint64
+	parts           bool            // a collection continues in the next request, or from the last one
+	reached         *redis.Position // nil: the position has not advanced
+	unfit, changing int64           // omissions up to reached
+	err             error
 }
 
 var errStopped = errors.New("a request has failed")
@@ -163,7 +180,7 @@ func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
 			}
 			return nil
 		}
-		c.changed, c.readErr = c.source.Read(ctx, c.from, redis.Sink{
+		c.change, c.readErr = c.source.Read(ctx, c.from, redis.Sink{
 			Omit: c.left.whileStoring(c.SkipUnfit, c.Notice),
 			Record: func(r records.Record) error {
 				next.records, next.bytes = append(next.records, r), next.bytes+len(r.Text)
@@ -174,7 +191,7 @@ func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
 				return send()
 			},
 			Passed: func(keys int, at redis.Position) error {
-				next.keys, next.reached, next.unfit = uint64(keys), &at, c.left.unfit.Load()
+				next.keys, next.reached, next.unfit, next.changing = uint64(keys), &at, c.left.unfit.Load(), c.left.changing.Load()
 				return send()
 			},
 		})
@@ -185,7 +202,7 @@ func (c *copying) tasks(ctx context.Context) iter.Seq[inorder.Task[*request]] {
 func (c *copying) note(r *request) {
 	c.meter.Add(r.keys, int64(r.bytes))
 	if r.reached != nil {
-		c.place.Records, c.place.Position, c.place.Unfit = c.place.Records+r.keys, *r.reached, r.unfit
+		c.place.Records, c.place.Position, c.place.Unfit, c.place.Changing = c.place.Records+r.keys, *r.reached, r.unfit, r.changing
 		c.place.saveSometimes(c.Notice)
 	}
 }

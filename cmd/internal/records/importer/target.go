@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -25,7 +26,8 @@ type Target struct {
 
 	known   *api.Cluster
 	refusal error // why known is empty
-	assumed bool  // the user knows that the default applies
+	ahead   *time.Duration
+	assumed bool // the user knows that the default applies
 }
 
 // cluster returns the state of the cluster. It is empty if the gateway refuses to tell it. It waits while gateways fail.
@@ -62,4 +64,31 @@ func (t *Target) MaxValue(ctx context.Context) (int, error) {
 		t.Notice(fmt.Sprintf("assuming that values may have %d bytes, because the gateway has not told its limit: %v", defaultMaxValue, why))
 	}
 	return int(cmp.Or(cluster.MaxValueBytes, defaultMaxValue)), nil
+}
+
+// Ahead returns how far the gateway's clock is ahead of this machine's. The Date of an answer has whole seconds, so a difference of
+// less than two counts as none. Without such an answer, the result is 0.
+func (t *Target) Ahead(ctx context.Context) time.Duration {
+	if t.ahead != nil {
+		return *t.ahead
+	}
+	t.ahead = new(time.Duration)
+	call, cancel := context.WithTimeout(ctx, t.Timeout)
+	defer cancel()
+	asked := time.Now()
+	answer, err := t.Client.Do(call, rest.Request{Method: http.MethodGet, Path: "/livez"})
+	if err != nil {
+		return 0
+	}
+	defer answer.Body.Close()
+	date, err := http.ParseTime(answer.Header.Get("Date"))
+	if err != nil {
+		return 0
+	}
+	half := time.Since(asked) / 2
+	if ahead := date.Add(time.Second / 2).Sub(asked.Add(half)); ahead.Abs() > 3*time.Second/2+half {
+		*t.ahead = ahead
+		t.Notice(fmt.Sprintf("the clocks of this machine and of the gateway differ by %s: the gateway's clock applies", ahead.Abs().Round(time.Second)))
+	}
+	return *t.ahead
 }

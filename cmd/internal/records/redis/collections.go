@@ -46,46 +46,58 @@ func (s *scan) add(ctx context.Context, w *collection.Writer, k key, texts []str
 
 var scanCommands = map[string]string{collection.Hash: "hscan", collection.Set: "sscan", collection.SortedSet: "zscan"}
 
-// readLarge reads a collection in pieces.
+// readLarge reads one state of a collection in pieces. An answer that is too large ends the connection, and with it the guard. So
+// the reading then begins again, with smaller pieces.
 func (s *scan) readLarge(ctx context.Context, k key) error {
-	err := s.write(k, func(w *collection.Writer) (meta string, expires time.Time, err error) {
-		switch k.kind {
-		case collection.Stream:
-			meta, err = s.readStream(ctx, w, k)
-		case collection.List:
-			err = s.readList(ctx, w, k)
-		default:
-			err = s.readMembers(ctx, w, k)
+	const shrink = 8
+	for s.piece = s.mostAsked(); ; s.piece = max(s.piece/shrink, 1) {
+		err := s.write(k, func(w *collection.Writer) (meta string, expires time.Time, err error) {
+			err = s.guarded(ctx, k.name, func() (err error) {
+				meta, expires, err = s.readPieces(ctx, w, k)
+				return err
+			})
+			return meta, expires, err
+		})
+		switch {
+		case !errors.Is(err, errAnswerTooLarge):
+			return err
+		case s.piece == 1:
+			return s.errOversized()
 		}
-		if err != nil {
-			return "", time.Time{}, err
-		}
-		asked, answer := time.Now(), s.askExpiry(k.name)
-		if err = s.pipeline(ctx, answer); err == nil {
-			expires, err = s.expiry(answer, asked)
-		}
-		return meta, expires, err
-	})
-	if errors.Is(err, errAnswerTooLarge) {
-		return s.errOversized()
 	}
-	return err
+}
+
+func (s *scan) readPieces(ctx context.Context, w *collection.Writer, k key) (meta string, expires time.Time, err error) {
+	switch k.kind {
+	case collection.Stream:
+		meta, err = s.readStream(ctx, w, k)
+	case collection.List:
+		err = s.readList(ctx, w, k)
+	default:
+		err = s.readMembers(ctx, w, k)
+	}
+	if err != nil {
+		return "", time.Time{}, err
+	}
+	asked := s.now()
+	expires, err = s.expiry(s.do(ctx, s.askExpiry(k.name).Args()...), asked)
+	return meta, expires, err
 }
 
 // inPieces runs a command for count elements until take reports the end. It fits count to the size of the answers.
 func (s *scan) inPieces(ctx context.Context, ask func(count int) []any, take func(answer *redis.Cmd, count int) (end bool, err error)) error {
 	const firstCount, growth = 16, 4
-	for count := min(firstCount, s.mostAsked()); ; {
+	for count := min(firstCount, s.piece); ; {
 		answer := s.do(ctx, ask(count)...)
-		if errors.Is(answer.Err(), errAnswerTooLarge) && count > 1 {
-			count = 1
-			continue
+		if errors.Is(answer.Err(), errAnswerTooLarge) {
+			s.piece = count
+			return errAnswerTooLarge
 		}
 		fitting := count * stepBytes / max(s.received, 1)
 		if end, err := take(answer, count); end || err != nil {
 			return err
 		}
-		count = max(min(fitting, growth*count, s.mostAsked()), 1)
+		count = max(min(fitting, growth*count, s.piece), 1)
 	}
 }
 
@@ -100,12 +112,12 @@ func (s *scan) readMembers(ctx context.Context, w *collection.Writer, k key) err
 			if len(texts)%collection.Width(k.kind) != 0 {
 				return false, errForm(answer)
 			}
-			expiring, err := s.expiringFields(ctx, []key{k}, [][]string{texts})
-			switch {
-			case err != nil:
+			outcomes, err := s.checkFields(ctx, []key{k}, [][]string{texts})
+			if err == nil {
+				err = outcomes[0]
+			}
+			if err != nil {
 				return false, err
-			case expiring[0]:
-				return false, errFieldTTL
 			}
 			return cursor == endCursor, s.add(ctx, w, k, texts)
 		})
@@ -113,6 +125,10 @@ func (s *scan) readMembers(ctx context.Context, w *collection.Writer, k key) err
 
 // readList reads at most the length that the list had at first, so it ends although the list grows.
 func (s *scan) readList(ctx context.Context, w *collection.Writer, k key) error {
+	length, err := s.do(ctx, "llen", k.name).Int()
+	if err != nil {
+		return err
+	}
 	next := 0
 	return s.inPieces(ctx, func(count int) []any { return []any{"lrange", k.name, next, next + count - 1} },
 		func(answer *redis.Cmd, count int) (end bool, err error) {
@@ -121,6 +137,6 @@ func (s *scan) readList(ctx context.Context, w *collection.Writer, k key) error 
 				return false, err
 			}
 			next += len(texts)
-			return len(texts) < count || next >= k.length, s.add(ctx, w, k, texts)
+			return len(texts) < count || next >= length, s.add(ctx, w, k, texts)
 		})
 }

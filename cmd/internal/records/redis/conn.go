@@ -37,6 +37,7 @@ type conn struct {
 	client *redis.Client
 	stop   func() bool
 	runID  *string // nil until the first connection
+	opened int     // number of connections so far
 
 	limit, received int // bytes of the current pipeline
 }
@@ -92,6 +93,7 @@ func (c *conn) checkProcess(ctx context.Context, opened *redis.Conn) error {
 		return errRestarted
 	}
 	c.runID = &id
+	c.opened++
 	return nil
 }
 
@@ -154,8 +156,8 @@ func (c *conn) knows(ctx context.Context, name string) (bool, error) {
 }
 
 // parseInfo returns the fields of an answer to INFO.
-func parseInfo(text string) map[string]string {
-	fields := map[string]string{}
+func parseInfo(text string) info {
+	fields := info{}
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
 			fields[name] = value
@@ -174,17 +176,16 @@ func unknown(err error) bool {
 	return refused(err) && strings.Contains(strings.ToLower(err.Error()), "unknown command")
 }
 
-// passing begins the refusals that end without an operator: the server is not ready, a slot has moved, or a client has removed a
-// consumer group between two commands.
+// passing begins the refusals that end without an operator: the server is not ready, or a slot has moved.
 var passing = []string{
-	"LOADING ", "BUSY ", "MASTERDOWN ", "max number of clients", "CLUSTERDOWN ", "TRYAGAIN ", "MOVED ", "ASK ", "NOGROUP ",
+	"LOADING ", "BUSY ", "MASTERDOWN ", "max number of clients", "CLUSTERDOWN ", "TRYAGAIN ", "MOVED ", "ASK ",
 }
 
 // temporary reports whether another try may succeed.
 func temporary(err error) bool {
 	_, network := errors.AsType[net.Error](err)
 	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, errRestarted) || errors.Is(err, errMoving) ||
+		slices.ContainsFunc([]error{errRestarted, errMoving, errLoading, errDemoted, errBehind}, func(e error) bool { return errors.Is(err, e) }) ||
 		slices.ContainsFunc(passing, func(word string) bool { return redis.HasErrorPrefix(err, word) })
 }
 
@@ -196,7 +197,7 @@ func (s *Source) explain(err error) error {
 	case redis.IsAuthError(err):
 		advice = ": give the password in REDISCLI_AUTH, and a user as in redis://USER@HOST"
 	case redis.IsPermissionError(err):
-		advice = ": the user needs ~* +@read +@connection +info +cluster|slots +cluster|nodes +function|list"
+		advice = ": the user needs ~* +@read +@connection +@transaction +info +cluster|slots +cluster|nodes +function|list"
 	case untrusted:
 		advice = ": name the authority of its certificate with --source-ca"
 	case s.reached || refused(err):

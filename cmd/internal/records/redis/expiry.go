@@ -2,7 +2,9 @@ package redis
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -18,6 +20,37 @@ const (
 	never  = -1
 	absent = -2
 )
+
+// clockTolerance is how far the clocks of the source and of Kring may be apart. It is below the tolerance of a comparison.
+const clockTolerance = time.Second
+
+// now returns the time on Kring's clock.
+func (s *Source) now() time.Time { return time.Now().Add(s.ClusterAhead) }
+
+// trustsExpiries reports whether a server tells the times of its expiries, and has the same clock as Kring. From any other server, a
+// key keeps its remaining time, which is less exact.
+func (s *Source) trustsExpiries(ctx context.Context, c *conn, address string) (bool, error) {
+	if known, err := c.knows(ctx, "pexpiretime"); !known {
+		return false, err
+	}
+	asked := s.now()
+	server, err := c.info(ctx, "server") // TIME would need a further right
+	if err != nil {
+		return false, err
+	}
+	micros, err := strconv.ParseInt(server["server_time_usec"], 10, 64)
+	if err != nil {
+		return false, nil //nolint:nilerr // the server does not tell its time
+	}
+	late, early := asked.Sub(time.UnixMicro(micros)), time.UnixMicro(micros).Sub(s.now())
+	apart := max(late, early)
+	if apart > clockTolerance && !s.said[address] {
+		s.said[address] = true
+		s.Notice(fmt.Sprintf("the clock of %s is %s %s the cluster's: its keys keep their remaining times",
+			address, apart.Round(time.Second), map[bool]string{true: "behind", false: "ahead of"}[late > early]))
+	}
+	return apart <= clockTolerance, nil
+}
 
 func (s *scan) askExpiry(name string) *redis.Cmd {
 	if s.primary.expiryAt {
@@ -45,8 +78,8 @@ func (s *scan) expiry(answer *redis.Cmd, asked time.Time) (time.Time, error) {
 
 const errFieldTTL = unfit("a field of the hash has a TTL, and Kring has TTLs only for whole keys")
 
-// expiringFields reports for each key whether it is a hash, and one of the fields in its texts has a TTL.
-func (s *scan) expiringFields(ctx context.Context, keys []key, texts [][]string) ([]bool, error) {
+// checkFields returns an error for each hash in whose texts a field has a TTL, or no longer exists.
+func (s *scan) checkFields(ctx context.Context, keys []key, texts [][]string) ([]error, error) {
 	var commands []*redis.Cmd
 	var asked []int
 	for i, k := range keys {
@@ -61,13 +94,16 @@ func (s *scan) expiringFields(ctx context.Context, keys []key, texts [][]string)
 	if err := s.pipeline(ctx, commands...); err != nil {
 		return nil, err
 	}
-	expiring := make([]bool, len(keys))
+	outcomes := make([]error, len(keys))
 	for j, i := range asked {
-		ttls, err := commands[j].Int64Slice()
-		if err != nil && !retyped(err) {
-			return nil, err
+		switch ttls, err := commands[j].Int64Slice(); {
+		case err != nil:
+			outcomes[i] = err
+		case slices.ContainsFunc(ttls, func(ttl int64) bool { return ttl >= 0 }):
+			outcomes[i] = errFieldTTL
+		case slices.Contains(ttls, absent): // it may have had a TTL
+			outcomes[i] = errChanged
 		}
-		expiring[i] = slices.ContainsFunc(ttls, func(ttl int64) bool { return ttl >= 0 })
 	}
-	return expiring, nil
+	return outcomes, nil
 }

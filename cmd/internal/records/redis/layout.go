@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,10 +18,14 @@ type primary struct {
 	address   string
 	runID     string
 	slots     string        // of a cluster
+	nodeIDs   []string      // of a cluster: the owners of these slots
 	keys      map[int]int64 // by database, without the empty ones
-	writes    string        // differs after a write, and after a snapshot
-	expiryAt  bool          // it has PEXPIRETIME
+	writes    string        // see info.writes
+	expiryAt  bool          // it has PEXPIRETIME, and its clock agrees with that of Kring
 	fieldTTLs bool          // it has HPTTL
+
+	// Each is true until the server has refused it.
+	watches, transactions bool
 }
 
 // scanID names the scan of one database. A cursor holds only for one process, and a scan is complete only for the slots that the
@@ -32,7 +34,10 @@ func (p *primary) scanID(database int) string {
 	return fmt.Sprintf("%s/%s/%x/%d", p.address, p.runID, xxhash.Sum64String(p.slots), database)
 }
 
-var errMoving = errors.New("the cluster is moving slots: wait until that has ended")
+var (
+	errLoading = errors.New("it is loading its keys: wait until PING returns PONG")
+	errDemoted = errors.New("it has become a replica: wait until the cluster has finished its failover")
+)
 
 // survey returns all primaries.
 func (s *Source) survey(ctx context.Context) (all []*primary, err error) {
@@ -60,68 +65,63 @@ func (s *Source) survey(ctx context.Context) (all []*primary, err error) {
 func (s *Source) listPrimaries(ctx context.Context, address string) ([]*primary, error) {
 	c := s.connect(ctx, address, 0)
 	defer c.close()
-	text, err := c.do(ctx, "info").Text()
-	if err != nil {
+	server, err := c.info(ctx)
+	switch {
+	case err != nil:
 		return nil, err
+	case server.mode() == "sentinel":
+		s.reached = true
+		return nil, errSentinel(ctx, c)
+	case server["cluster_enabled"] == "1" || server.mode() == "cluster":
+		return s.clusterPrimaries(ctx, c, address)
 	}
-	if info := parseInfo(text); info["cluster_enabled"] != "1" && info["redis_mode"] != "cluster" && info["server_mode"] != "cluster" {
-		return []*primary{{address: address}}, nil
+	return []*primary{{address: address}}, nil
+}
+
+// judge fails unless a server has the current keys. It notes the server's counter of writes.
+func (s *Source) judge(ctx context.Context, c *conn, p *primary, server info) (err error) {
+	switch {
+	case server["loading"] == "1":
+		s.sayOnce("waiting while the source loads its keys")
+		s.loaded = server["loading_loaded_bytes"]
+		return errLoading
+	case p.slots != "" && server.isReplica():
+		return errDemoted
+	case p.slots != "":
+		err = checkNode(ctx, c, p)
+	default:
+		err = checkLink(server)
 	}
-	ranges, err := c.client.ClusterSlots(ctx).Result() //nolint:staticcheck // its successor needs Redis 7.0
-	if err != nil {
-		return nil, err
+	if err == nil && server.isReplica() && s.Current {
+		server, err = s.confirm(ctx, c, server)
 	}
-	slots, nodes := map[string][]string{}, map[string]bool{}
-	for _, r := range ranges {
-		for i, node := range r.Nodes {
-			if host, port, err := net.SplitHostPort(node.Addr); err == nil && host == "" { // the node has the host that has answered
-				host, _, _ = net.SplitHostPort(address) // it was dialed
-				node.Addr = net.JoinHostPort(host, port)
-			}
-			nodes[node.Addr] = true
-			if i == 0 {
-				slots[node.Addr] = append(slots[node.Addr], fmt.Sprintf("%05d-%d", r.Start, r.End))
-			}
-		}
-	}
-	if len(slots) == 0 {
-		return nil, errors.New("the node belongs to no cluster that has slots: give the address of another node")
-	}
-	s.nodes = slices.Sorted(maps.Keys(nodes))
-	var all []*primary
-	for _, address := range slices.Sorted(maps.Keys(slots)) {
-		slices.Sort(slots[address])
-		all = append(all, &primary{address: address, slots: strings.Join(slots[address], " ")})
-	}
-	return all, nil
+	p.writes = server.writes()
+	return err
 }
 
 // describe asks a primary for all besides its address and its slots.
 func (s *Source) describe(ctx context.Context, p *primary) error {
 	c := s.connect(ctx, p.address, 0)
 	defer c.close()
-	text, err := c.do(ctx, "info").Text()
+	server, err := c.info(ctx)
+	if err == nil {
+		err = s.judge(ctx, c, p, server)
+	}
 	if err != nil {
 		return err
 	}
-	info := parseInfo(text)
-	p.runID, p.writes = *c.runID, info["rdb_last_save_time"]+"+"+info["rdb_changes_since_last_save"]
-	if p.slots != "" {
-		if err := checkSettled(ctx, c); err != nil {
-			return err
-		}
-	}
-	if p.expiryAt, err = c.knows(ctx, "pexpiretime"); err != nil {
+	p.runID, p.watches, p.transactions = *c.runID, true, true
+	if p.expiryAt, err = s.trustsExpiries(ctx, c, p.address); err != nil {
 		return err
 	}
 	if p.fieldTTLs, err = c.knows(ctx, "hpttl"); err != nil {
 		return err
 	}
 	p.keys = map[int]int64{}
-	for _, database := range s.candidates(info) {
+	for _, database := range s.candidates(server) {
 		if database != 0 {
 			err := c.do(ctx, "select", database).Err()
-			if refused(err) && !temporary(err) && s.Database == AllDatabases && info["db"+strconv.Itoa(database)] == "" {
+			if refused(err) && !temporary(err) && s.Database == AllDatabases && server["db"+strconv.Itoa(database)] == "" {
 				continue // the server has fewer databases
 			}
 			if err != nil {
@@ -141,14 +141,14 @@ func (s *Source) describe(ctx context.Context, p *primary) error {
 
 // candidates returns the databases that may have keys, in order. Some servers only estimate the lines of INFO, so the usual
 // databases are always among them.
-func (s *Source) candidates(info map[string]string) (all []int) {
+func (s *Source) candidates(server info) (all []int) {
 	if s.Database != AllDatabases {
 		return []int{s.Database}
 	}
 	for n := range databases {
 		all = append(all, n)
 	}
-	for name := range info {
+	for name := range server {
 		digits, found := strings.CutPrefix(name, "db")
 		if n, err := strconv.Atoi(digits); found && err == nil && n >= databases {
 			all = append(all, n)
@@ -156,13 +156,4 @@ func (s *Source) candidates(info map[string]string) (all []int) {
 	}
 	slices.Sort(all)
 	return all
-}
-
-// checkSettled fails while a node gives or takes a slot. The keys of that slot could escape both scans.
-func checkSettled(ctx context.Context, c *conn) error {
-	text, err := c.do(ctx, "cluster", "nodes").Text()
-	if strings.Contains(text, "->-") || strings.Contains(text, "-<-") {
-		return errMoving
-	}
-	return err
 }

@@ -48,10 +48,12 @@ type scan struct {
 	*conn
 	primary  *primary
 	database int
+	piece    int // most elements in one answer about the current key
 
 	// Of the current step.
 	keys      int
 	omissions []records.Omission
+	changed   []string // keys that have changed during the current try
 }
 
 // key is a key of a step.
@@ -74,12 +76,14 @@ type unfit string
 
 func (u unfit) Error() string { return string(u) }
 
+const errDatabase = unfit("Kring has the databases 0 to 15; SWAPDB moves the keys of the source to one of them")
+
 func (r *reading) scan(ctx context.Context, p *primary, database int) error {
 	id := p.scanID(database)
-	if database >= databases {
+	if database >= databases && len(r.Match) == 0 {
 		return r.pass(id, endCursor, 0, []records.Omission{{
 			What: fmt.Sprintf("database %d with %s", database, wording.Plural(int(p.keys[database]), "key")),
-			Why:  fmt.Sprintf("Kring has the databases 0 to %d; SWAPDB moves the keys of the source to one of them", databases-1),
+			Why:  string(errDatabase),
 		}})
 	}
 	s := &scan{reading: r, conn: r.connect(ctx, p.address, database), primary: p, database: database}
@@ -100,10 +104,31 @@ func (r *reading) scan(ctx context.Context, p *primary, database int) error {
 	}
 }
 
+// tries is how often a step reads a key that changes meanwhile.
+const tries = 3
+
 func (s *scan) step(ctx context.Context, names []string) error {
 	if err := s.pace(ctx, len(names)); err != nil {
 		return err
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !s.selects(name) })
+	for try := 0; try < tries && len(names) > 0; try++ {
+		if err := s.readKeys(ctx, names); err != nil {
+			return err
+		}
+		names, s.changed = s.changed, nil
+	}
+	why := fmt.Sprintf("it has changed during each of %d readings", tries)
+	if !s.primary.watches {
+		why = fmt.Sprintf("the source refuses WATCH (+@transaction allows it), and may have changed during each of %d readings", tries)
+	}
+	for _, name := range names {
+		s.omissions = append(s.omissions, records.Omission{What: keyName(s.database, name), Why: why, Cause: records.Changing})
+	}
+	return nil
+}
+
+func (s *scan) readKeys(ctx context.Context, names []string) error {
 	keys, err := s.types(ctx, names)
 	if err == nil {
 		keys, err = s.sizes(ctx, keys)
@@ -152,10 +177,6 @@ func (s *scan) readOnce(ctx context.Context, k key) error {
 // errGone says that a key was deleted or has expired during its step.
 var errGone = errors.New("the key no longer exists")
 
-// retyped reports whether a client has replaced a key with one of another type during its step. The scan skips such a key, as it
-// may skip any new one. In a busy source, each repetition of the step would meet another one.
-func retyped(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE ") }
-
 // settle notes the outcome of one key. It returns the error if that ends the step.
 func (s *scan) settle(name string, outcome error) error {
 	why, isUnfit := errors.AsType[unfit](outcome)
@@ -164,8 +185,8 @@ func (s *scan) settle(name string, outcome error) error {
 		s.keys++
 	case isUnfit:
 		s.omissions = append(s.omissions, records.Omission{What: keyName(s.database, name), Why: string(why)})
-	case retyped(outcome):
-		s.sayOnce("skipping keys whose type changes while they are read: stop the writers for an exact copy")
+	case errors.Is(outcome, errChanged), redis.HasErrorPrefix(outcome, "WRONGTYPE "), redis.HasErrorPrefix(outcome, "NOGROUP "):
+		s.changed = append(s.changed, name)
 	case !errors.Is(outcome, errGone) && !redis.HasErrorPrefix(outcome, "no such key"): // XINFO's word for errGone
 		return outcome
 	}
@@ -186,6 +207,8 @@ func (s *scan) types(ctx context.Context, names []string) (keys []key, _ error) 
 		switch why := records.CheckKey(databasePrefix(s.database), s.Prefix+name); {
 		case err != nil:
 		case kind == "none":
+		case s.database >= databases:
+			err = s.settle(name, errDatabase)
 		case why != "":
 			err = s.settle(name, unfit(why))
 		case lengthCommands[kind] == "":
@@ -232,15 +255,9 @@ func (s *scan) sizes(ctx context.Context, keys []key) (sized []key, _ error) {
 	return sized, nil
 }
 
-// readSmall reads each key with one command, so it gets a state that the key has had.
+// readSmall reads the value of each key with one command.
 func (s *scan) readSmall(ctx context.Context, keys []key) error {
-	commands := make([]*redis.Cmd, 0, 2*len(keys))
-	for _, k := range keys {
-		// The expiry comes second, so a key that expires in between cannot become permanent.
-		commands = append(commands, readWhole(k), s.askExpiry(k.name))
-	}
-	asked := time.Now()
-	err := s.pipeline(ctx, commands...)
+	states, err := s.readStates(ctx, keys)
 	if errors.Is(err, errAnswerTooLarge) {
 		return s.readEach(ctx, keys)
 	}
@@ -250,21 +267,19 @@ func (s *scan) readSmall(ctx context.Context, keys []key) error {
 	texts, errs := make([][]string, len(keys)), make([]error, len(keys))
 	for i, k := range keys {
 		if k.kind != stringKind {
-			texts[i], errs[i] = elementsOf(k.kind, commands[2*i])
+			texts[i], errs[i] = elementsOf(k.kind, states[i].value)
 		}
 	}
-	expiring, err := s.expiringFields(ctx, keys, texts)
+	fieldErrs, err := s.checkFields(ctx, keys, texts)
 	if err != nil {
 		return err
 	}
 	for i, k := range keys {
-		expires, err := s.expiry(commands[2*i+1], asked)
-		switch err = cmp.Or(errs[i], err); {
+		expires := states[i].expires
+		switch err = cmp.Or(errs[i], states[i].err, fieldErrs[i]); {
 		case err != nil:
-		case expiring[i]:
-			err = errFieldTTL
 		case k.kind == stringKind:
-			err = s.putString(k, commands[2*i], expires)
+			err = s.putString(k, states[i].value, expires)
 		default:
 			err = s.write(k, func(w *collection.Writer) (string, time.Time, error) { return "", expires, s.add(ctx, w, k, texts[i]) })
 		}

@@ -1,7 +1,7 @@
 // Package redis reads a running Redis or Valkey, or all primaries of a Redis Cluster, and turns its keys into records.
 //
 // It sends SCAN and the reading commands of each type, so it needs neither replication nor a particular version. The result is no
-// snapshot: it has each key that existed all the time with the same type, in a state of that time.
+// snapshot: it has each key that existed all the time, in one state of that time, or it names the key as changing.
 package redis
 
 import (
@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/internal/wording"
 )
 
@@ -35,12 +36,20 @@ type Source struct {
 	Rate      int           // keys and elements in a second; 0: no limit
 	Timeout   time.Duration // of an answer, and of the time without progress
 	Notice    func(text string)
+	// Match has patterns of Redis. If it has any, only the keys that match one of them belong to the source.
+	Match []string
+	// Current says that the primary of a replica must confirm that the replica has all its writes.
+	Current bool
+	// ClusterAhead is how far the clock of Kring is ahead of this machine's.
+	ClusterAhead time.Duration
 
-	limiter *rate.Limiter
-	reached bool            // it has answered once
-	counted bool            // its number of keys was said
-	nodes   []string        // of its cluster
-	said    map[string]bool // notices
+	limiter  *rate.Limiter
+	reached  bool            // it has answered once
+	counted  bool            // its number of keys was said
+	nodes    []string        // of its cluster
+	unserved int64           // slots of its cluster that have no primary
+	loaded   string          // how far a server has loaded its keys
+	said     map[string]bool // notices, and servers whose clock was named
 }
 
 // Sink gets what is read. An error of a function ends the reading.
@@ -79,43 +88,52 @@ func local(err error) error {
 }
 
 // Read passes all keys after a position to a sink. It waits while the source fails. If a server restarts, or if its slots change,
-// Read begins that server's keys again. It reports whether the source may have changed since the first position.
-func (s *Source) Read(ctx context.Context, from Position, to Sink) (changed bool, err error) {
-	r := &reading{Source: s, to: to, at: Position{Cursors: map[string]string{}, Writes: from.Writes, Large: slices.Clone(from.Large)}, progressed: true}
+// Read begins that server's keys again. It reports whether the source has changed since the first position.
+func (s *Source) Read(ctx context.Context, from Position, to Sink) (Change, error) {
+	r := &reading{Source: s, to: to, at: Position{Cursors: map[string]string{}, Writes: from.Writes, Large: slices.Clone(from.Large)}}
 	maps.Copy(r.at.Cursors, from.Cursors)
 	if s.Rate > 0 && s.limiter == nil {
 		s.limiter = rate.NewLimiter(rate.Limit(s.Rate), s.mostAsked())
 	}
-	for retries := rest.NewPatience(s.Timeout); ; {
-		complete, err := r.round(ctx)
-		afterProgress := r.progressed
-		if afterProgress {
+	err := s.persist(ctx, func() (complete, progressed bool, err error) {
+		r.progressed = false
+		complete, err = r.round(ctx)
+		return complete, r.progressed, err
+	})
+	return r.outcome, err
+}
+
+// persist repeats try until it is complete. After temporary errors, it ends when Timeout has passed without progress.
+func (s *Source) persist(ctx context.Context, try func() (complete, progressed bool, err error)) error {
+	if s.said == nil {
+		s.said = map[string]bool{}
+	}
+	for retries, first := rest.NewPatience(s.Timeout), true; ; first = false {
+		loaded := s.loaded
+		complete, progressed, err := try()
+		if progressed || s.loaded != loaded {
 			retries.Worked()
 		}
-		r.progressed = false
 		own, isLocal := errors.AsType[localError](err)
 		switch {
 		case complete:
-			return r.changed, nil
+			return nil
 		case isLocal:
-			return false, own.error
+			return own.error
 		case err == nil && ctx.Err() == nil:
 		case ctx.Err() == nil && temporary(err) && (s.reached || refused(err)) && retries.Again(ctx):
-			if afterProgress {
+			if (first || progressed) && !errors.Is(err, errLoading) {
 				s.Notice(fmt.Sprintf("reading the source again after an error: %v", err))
 			}
 		case ctx.Err() != nil:
-			return false, exit.ErrInterrupted
+			return exit.ErrInterrupted
 		default:
-			return false, s.explain(err)
+			return s.explain(err)
 		}
 	}
 }
 
 func (s *Source) sayOnce(text string) {
-	if s.said == nil {
-		s.said = map[string]bool{}
-	}
 	if !s.said[text] {
 		s.said[text] = true
 		s.Notice(text)
@@ -128,7 +146,7 @@ type reading struct {
 	to         Sink
 	at         Position
 	progressed bool // since the last round
-	changed    bool
+	outcome    Change
 }
 
 // round runs the scans that are not complete. The reading is complete after a round that finds none.
@@ -137,9 +155,8 @@ func (r *reading) round(ctx context.Context) (complete bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	writes, keys := map[string]string{}, int64(0)
+	writes, keys := writesOf(all), int64(0)
 	for _, p := range all {
-		writes[p.address] = p.writes
 		for _, n := range p.keys {
 			keys += n
 		}
@@ -147,7 +164,7 @@ func (r *reading) round(ctx context.Context) (complete bool, err error) {
 	if r.at.Writes == nil {
 		r.at.Writes = writes
 	}
-	r.changed = !maps.Equal(writes, r.at.Writes)
+	r.outcome = r.change(r.at.Writes, writes)
 	if !r.counted {
 		r.counted = true
 		r.Notice(fmt.Sprintf("the source has %s on %s", wording.Plural(int(keys), "key"), wording.Plural(len(all), "server")))
@@ -189,11 +206,19 @@ func (r *reading) advance(keys int) error {
 	return local(r.to.Passed(keys, Position{Cursors: maps.Clone(r.at.Cursors), Writes: r.at.Writes, Large: slices.Clone(r.at.Large)}))
 }
 
-// checkDefinitions finds functions and search indexes. All primaries of a cluster have the same.
+// checkDefinitions finds slots without a primary, functions and search indexes. All primaries of a cluster have the same.
 func (r *reading) checkDefinitions(ctx context.Context, p *primary) error {
+	var omissions []records.Omission
+	if r.unserved > 0 {
+		omissions = append(omissions, records.Omission{
+			What: wording.Plural(int(r.unserved), "slot") + " of the Redis Cluster", Why: "no primary serves them, so their keys cannot be read",
+		})
+	}
+	if len(r.Match) > 0 { // the user has asked only for keys
+		return r.pass(definitions, endCursor, 0, omissions)
+	}
 	c := r.connect(ctx, p.address, 0)
 	defer c.close()
-	var omissions []records.Omission
 	for _, kind := range []struct {
 		command   []any
 		name, why string
@@ -234,24 +259,40 @@ func keyName(database int, key string) string {
 	return records.KeyName(key) + " in database " + strconv.Itoa(database)
 }
 
+// selects reports whether a key belongs to the source.
+func (s *Source) selects(key string) bool {
+	return len(s.Match) == 0 || slices.ContainsFunc(s.Match, func(pattern string) bool { return glob.Match(pattern, key) })
+}
+
 // StoredPrefixes returns prefixes that reach all keys that an import of the source could store. No key has two of them.
-func (s *Source) StoredPrefixes() (all []string) {
+func (s *Source) StoredPrefixes() []string {
+	patterns := s.Match
+	if len(patterns) == 0 {
+		patterns = []string{"*"}
+	}
+	var all, distinct []string
 	for database := range databases {
-		if s.Database == AllDatabases || s.Database == database {
-			all = append(all, databasePrefix(database)+s.Prefix)
+		for _, pattern := range patterns {
+			if s.Database == AllDatabases || s.Database == database {
+				all = append(all, databasePrefix(database)+s.Prefix+glob.LiteralPrefix(pattern))
+			}
 		}
 	}
-	if len(all) > 1 && strings.HasPrefix(all[1], all[0]) { // database 0 has no prefix of its own
-		return all[:1]
+	slices.Sort(all)
+	for _, prefix := range all {
+		if len(distinct) == 0 || !strings.HasPrefix(prefix, distinct[len(distinct)-1]) {
+			distinct = append(distinct, prefix)
+		}
 	}
-	return all
+	return distinct
 }
 
 // Name returns the name in the source of a stored key. It returns "" if no import of the source could store that key.
 func (s *Source) Name(stored string) string {
 	for database := range databases {
 		key, found := strings.CutPrefix(stored, databasePrefix(database)+s.Prefix)
-		if found && (s.Database == AllDatabases || s.Database == database) && (database > 0 || !strings.HasPrefix(stored, records.Reserved)) {
+		if found && s.selects(key) && (s.Database == AllDatabases || s.Database == database) &&
+			(database > 0 || !strings.HasPrefix(stored, records.Reserved)) {
 			return keyName(database, key)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -14,26 +14,50 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 )
 
-// readStream reads a stream, and returns the meta of its head. It reads the groups first, so a stream that grows meanwhile has all
-// entries that its groups have got. w may be nil.
+// readStream reads a stream, and returns the meta of its head. w may be nil.
+//
+// WATCH misses the changes of a stream's groups and counters. So these are read before and after the entries, and must be the same.
 func (s *scan) readStream(ctx context.Context, w *collection.Writer, k key) (meta string, err error) {
-	if err := s.readGroups(ctx, w, k); err != nil {
+	before, err := s.readHead(ctx, w, k)
+	if err != nil {
 		return "", err
+	}
+	length, err := s.readEntries(ctx, w, k, before.last)
+	if err != nil || w == nil {
+		return "", err
+	}
+	after, err := s.readHead(ctx, nil, k)
+	if err == nil && after != before {
+		err = errChanged
+	}
+	return tree.StreamMeta(length, max(before.added, length), before.last, before.deleted), err
+}
+
+// streamHead is the state of a stream without its entries.
+type streamHead struct {
+	last, deleted tree.StreamID
+	added         int64
+	groups        uint64 // hash, without the idle times
+}
+
+func (s *scan) readHead(ctx context.Context, w *collection.Writer, k key) (h streamHead, err error) {
+	if h.groups, err = s.readGroups(ctx, w, k); err != nil {
+		return h, err
 	}
 	var p parser
 	answer := s.do(ctx, "xinfo", "stream", k.name)
 	info := fieldsOf(p.list(answer.Val(), 0))
-	last, deleted, added := p.id(info["last-generated-id"]), tree.StreamID{}, int64(0)
+	h.last = p.id(info["last-generated-id"])
 	if info["entries-added"] != nil { // from Redis 7.0 on
-		deleted, added = p.id(info["max-deleted-entry-id"]), p.number(info["entries-added"])
-	}
-	if err := p.err(answer); err != nil {
-		return "", err
+		h.deleted, h.added = p.id(info["max-deleted-entry-id"]), p.number(info["entries-added"])
 	}
 	if producers, _ := info["pids-tracked"].(int64); producers > 0 {
-		return "", unfit("the stream has idempotent producers, and Kring's XADD has no IDMP")
+		return h, unfit("the stream has idempotent producers, and Kring's XADD has no IDMP")
 	}
-	length := int64(0)
+	return h, p.err(answer)
+}
+
+func (s *scan) readEntries(ctx context.Context, w *collection.Writer, k key, last tree.StreamID) (length int64, err error) {
 	err = s.eachID(ctx, func(from string, count int) []any { return []any{"xrange", k.name, from, idText(last), "count", count} },
 		func(p *parser, id tree.StreamID, entry []any) error {
 			fields := collection.Array(p.texts(p.list(entry, 2)[1]))
@@ -46,7 +70,7 @@ func (s *scan) readStream(ctx context.Context, w *collection.Writer, k key) (met
 			}
 			return local(w.AddEntry(tree.StreamEntry(id, string(fields))))
 		})
-	return tree.StreamMeta(length, max(added, length), last, deleted), err
+	return length, err
 }
 
 func idText(id tree.StreamID) string { return fmt.Sprintf("%d-%d", id.Millis, id.Seq) }
@@ -80,14 +104,16 @@ type group struct {
 	w            *collection.Writer // may be nil
 	stream, name string
 	consumers    map[string]bool
+	sum          *uint64 // of the hashes of all items
 }
 
-func (s *scan) readGroups(ctx context.Context, w *collection.Writer, k key) error {
+// readGroups returns a hash of all groups.
+func (s *scan) readGroups(ctx context.Context, w *collection.Writer, k key) (sum uint64, _ error) {
 	var p parser
 	answer := s.do(ctx, "xinfo", "groups", k.name)
 	for _, one := range p.list(answer.Val(), 0) {
 		info := fieldsOf(p.list(one, 0))
-		g := group{scan: s, w: w, stream: k.name, name: p.text(info["name"]), consumers: map[string]bool{}}
+		g := group{scan: s, w: w, stream: k.name, name: p.text(info["name"]), consumers: map[string]bool{}, sum: &sum}
 		delivered := p.id(info["last-delivered-id"])
 		read, known := info["entries-read"].(int64)
 		if !known {
@@ -104,10 +130,10 @@ func (s *scan) readGroups(ctx context.Context, w *collection.Writer, k key) erro
 			err = g.readPending(ctx, p.number(info["pending"]))
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return p.err(answer)
+	return sum, p.err(answer)
 }
 
 // add adds items that have the name of a group or a consumer.
@@ -115,8 +141,13 @@ func (g *group) add(name string, items ...tree.Item) error {
 	if len(name) > tree.MaxStreamName {
 		return unfit(fmt.Sprintf("the name of a group or a consumer has %d bytes, and Kring allows %d", len(name), tree.MaxStreamName))
 	}
-	for i := 0; g.w != nil && i < len(items); i++ {
-		if err := g.w.AddGroupItem(items[i]); err != nil {
+	for _, item := range items {
+		timeless := tree.WithoutStreamTime(item)
+		*g.sum += xxhash.Sum64String(timeless.Key + "\x00" + timeless.Value)
+		if g.w == nil {
+			continue
+		}
+		if err := g.w.AddGroupItem(item); err != nil {
 			return local(err)
 		}
 	}
@@ -124,11 +155,11 @@ func (g *group) add(name string, items ...tree.Item) error {
 }
 
 // since returns the Unix time in milliseconds at which an idle time began. A negative one means that it has always lasted.
-func since(idle int64) int64 {
+func (s *Source) since(idle int64) int64 {
 	if idle < 0 {
 		return 0
 	}
-	return max(time.Now().UnixMilli()-idle, 0)
+	return max(s.now().UnixMilli()-idle, 0)
 }
 
 func (g *group) readConsumers(ctx context.Context) error {
@@ -138,7 +169,7 @@ func (g *group) readConsumers(ctx context.Context) error {
 		info := fieldsOf(p.list(one, 0))
 		name := p.text(info["name"])
 		g.consumers[name] = true
-		if err := g.add(name, tree.StreamConsumer(g.name, name, since(p.number(info["idle"])))); err != nil {
+		if err := g.add(name, tree.StreamConsumer(g.name, name, g.since(p.number(info["idle"])))); err != nil {
 			return err
 		}
 	}
@@ -152,7 +183,7 @@ func (g *group) readPending(ctx context.Context, count int64) error {
 	return g.eachID(ctx, func(from string, count int) []any { return []any{"xpending", g.stream, g.name, from, "+", count} },
 		func(p *parser, id tree.StreamID, entry []any) error {
 			entry = p.list(entry, 4)
-			consumer, delivered := p.text(entry[1]), since(p.number(entry[2]))
+			consumer, delivered := p.text(entry[1]), g.since(p.number(entry[2]))
 			items := []tree.Item{tree.StreamPending(g.name, consumer, id, delivered, p.number(entry[3])), tree.StreamOwner(g.name, consumer, id)}
 			if !g.consumers[consumer] { // it is new, or it is the empty name of an entry that XNACK has released
 				g.consumers[consumer] = true
