@@ -15,7 +15,7 @@ import (
 
 var (
 	etcdStart   = regexp.MustCompile(`^\{\s*("(count|more)"\s*:\s*"?\w+"?\s*,\s*)*("header"\s*:\s*\{\s*"(cluster_id|member_id|revision|raft_term)"|"kvs"\s*:\s*\[)`)
-	consulStart = regexp.MustCompile(`(?i)^\[\s*(\]\s*$|\{\s*("(key|value)"\s*:\s*(null|"(\\.|[^"\\])*")\s*,\s*)*"(flags|(lock|create|modify)index)"\s*:\s*\d)`)
+	consulStart = regexp.MustCompile(`(?i)^\[\s*(\]\s*$|\{\s*("(key|value)"\s*:\s*(null|"(\\.|[^"\\])*")\s*,\s*)*"(flags|(lock|create|modify)index)"\s*:)`)
 	consulNames = regexp.MustCompile(`^\[\s*"(\\.|[^"\\])*"\s*[,\]]`)
 )
 

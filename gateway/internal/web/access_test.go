@@ -5,8 +5,10 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -155,6 +157,21 @@ func TestRefusalsAreProblems(t *testing.T) {
 	a = h.post("/v1/batch?atomic=true", `{"op":"put","key":"shop/{1}a","value":"a"}`+"\n"+`{"op":"put","key":"{1}b","value":"a"}`, narrow)
 	require.Equal(t, 403, a.StatusCode, "one forbidden key refuses the whole transaction")
 	require.Equal(t, 404, h.do(http.MethodGet, "/v1/kv/shop/%7B1%7Da", nil, narrow).StatusCode)
+}
+
+func TestAuditNamesTheForwardedClient(t *testing.T) {
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, log.Close()) })
+	h, tokens := start(t, func(s *settings) {
+		s.TrustedProxies, s.Logger = []string{"127.0.0.1"}, slog.New(slog.NewTextHandler(log, nil))
+	}), newHolders(t)
+	tokens.use(h.server)
+	h.do(http.MethodGet, "/v1/kv/a", nil, "Authorization: Bearer "+tokens.secrets["wrong"], "X-Forwarded-For: 192.0.2.1")
+	h.do(http.MethodPut, "/v1/cluster/default-ttls", nil, "Authorization: Bearer "+tokens.secrets["admin"], "X-Forwarded-For: [2001:db8::2]")
+	text, err := os.ReadFile(log.Name())
+	require.NoError(t, err)
+	require.Equal(t, []string{"from=192.0.2.1", "from=2001:db8::2"}, regexp.MustCompile(`from=\S+`).FindAllString(string(text), -1))
 }
 
 // TestRevokedTokenEndsStreams checks that the rights are judged again while a long answer is sent.
