@@ -140,6 +140,7 @@ func importWithWrongClock(t *testing.T, i *importing) {
 func importNoTornKey(t *testing.T, i *importing) {
 	s := startSource(t)
 	fillCollections(t, s, "", 1100, 1100)
+	sendEach(t, s, 6, func(n int) string { return fmt.Sprint("rpush list ", n, strings.Repeat("x", 100_000)) }) // a try that fails has sent parts
 	send(t, s, "acl setuser reader on >secret ~* +@read +@connection +info +function|list")
 	for _, test := range []struct {
 		key, command string
@@ -164,6 +165,8 @@ func importNoTornKey(t *testing.T, i *importing) {
 			require.Empty(t, i.progressFiles(t))
 		}
 	}
+	rotate := []any{"lmove", "list", "list", "left", "right"}
+	requireContains(t, i.expect(t, exit.Failed, s.interfere(t, "lrange", 1, rotate...), "--compare"), "has changed during the comparison")
 }
 
 // importFromFullSource: a server without free memory refuses the commands of a transaction.

@@ -35,6 +35,7 @@ func newExport() *cobra.Command {
 				p := newTally(cmd.ErrOrStderr(), 0)
 				err := writeFile(ctx, file, cmd.OutOrStdout(), func(w io.Writer) error {
 					err := f.export(ctx, c, prefix, w, p)
+					p.end(err)
 					if err == nil && summary {
 						_, err = fmt.Fprintf(w, "{\"complete\":true,\"keys\":%d}\n", p.keys)
 					}
@@ -85,7 +86,6 @@ func (f *clientFlags) export(ctx context.Context, c *rest.Client, prefix []byte,
 	if ferr := out.Flush(); err == nil {
 		err = ferr
 	}
-	p.end(err)
 	return err
 }
 

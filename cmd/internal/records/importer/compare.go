@@ -21,7 +21,7 @@ import (
 // Comparing describes one comparison. Its methods show each key that differs, and fail unless both sides are equal.
 type Comparing struct {
 	*Import
-	Export func(ctx context.Context, prefix string, w io.Writer) error // writes the lines of the cluster's keys
+	Export func(ctx context.Context, prefixes []string, w io.Writer) error // writes the lines of the cluster's keys
 	Show   func(line []byte) error
 
 	left    omissions
@@ -60,7 +60,7 @@ func (c *Comparing) File(ctx context.Context, in *File) (err error) {
 			return err
 		}
 	}
-	if err := c.Export(ctx, c.Prefix, &sides.Cluster); err != nil {
+	if err := c.Export(ctx, []string{c.Prefix}, &sides.Cluster); err != nil {
 		return err
 	}
 	return c.verdict(ctx, sides)
@@ -82,10 +82,8 @@ func (c *Comparing) Redis(ctx context.Context, source *redis.Source) (err error)
 	if first.keys == 0 && c.left.unfit.Load()+c.left.changing.Load() == 0 && len(source.Match) > 0 {
 		return errNoMatch
 	}
-	for _, prefix := range source.StoredPrefixes() {
-		if err := c.Export(ctx, prefix, &sides.Cluster); err != nil {
-			return err
-		}
+	if err := c.Export(ctx, source.StoredPrefixes(), &sides.Cluster); err != nil {
+		return err
 	}
 	change, err := source.ChangeSince(ctx, first.end)
 	if err != nil {
@@ -146,14 +144,13 @@ func (c *Comparing) verdict(ctx context.Context, sides *compare.Comparison) erro
 	if c.SkipUnfit {
 		unfit, skipped = 0, unfit
 	}
-	counts := fmt.Sprintf("%d equal, %d different, %d only in the source, %d only in the cluster, %d that do not fit",
-		r.Equal, r.Different, r.Missing, r.Extra, unfit)
 	switch {
 	case c.written || r.Changed > 0 || c.left.changing.Load() > 0:
 		return errors.New("the source has changed during the comparison: stop its writers, import again, and repeat the comparison. " +
 			"CLIENT LIST shows the clients of the source")
 	case r.Different+r.Missing+r.Extra+unfit > 0:
-		return errors.New("the source and the cluster differ: " + counts)
+		return fmt.Errorf("the source and the cluster differ: %d equal, %d different, %d only in the source, %d only in the cluster, "+
+			"%d that do not fit", r.Equal, r.Different, r.Missing, r.Extra, unfit)
 	}
 	var exceptions []string
 	except := func(n int, unit, why string) {

@@ -1,12 +1,16 @@
 package importer
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -42,4 +46,19 @@ func TestProgressWithoutRoom(t *testing.T) {
 	require.Len(t, said, 1)
 	require.Contains(t, said[0], "starts at the first record")
 	require.NoError(t, p.remove())
+}
+
+func TestClockOfTheGatewayApplies(t *testing.T) {
+	for _, ahead := range []time.Duration{-time.Hour, 0, time.Hour} {
+		gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Date", time.Now().Add(ahead).UTC().Format(http.TimeFormat))
+		}))
+		t.Cleanup(gateway.Close)
+		client, err := rest.New([]string{gateway.URL})
+		require.NoError(t, err)
+		said := false
+		target := &Target{Client: client, Timeout: time.Minute, Notice: func(string) { said = true }}
+		require.InDelta(t, ahead.Minutes(), target.Ahead(t.Context()).Minutes(), 1)
+		require.Equal(t, ahead != 0, said)
+	}
 }

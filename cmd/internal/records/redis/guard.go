@@ -34,7 +34,8 @@ func (s *scan) guarded(ctx context.Context, name string, read func() error) erro
 		if err := s.pipeline(ctx, begin...); err != nil {
 			return err
 		}
-		if s.primary.watches = !declined(begin...); s.primary.watches {
+		s.primary.watches = !declined(begin...)
+		if s.primary.watches {
 			if err := begin[2].Err(); err != nil {
 				return err
 			}
