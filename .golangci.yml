@@ -119,6 +119,18 @@ linters:
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
+            - github.com/kringdb/kring/internal/wording
+          deny: *decides
+        coordinator-preview-is-pure:
+          files: ["${base-path}/coordinator/internal/preview/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/proto
+            - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/ring/ringpb
+            - github.com/kringdb/kring/coordinator/state$
+            - github.com/kringdb/kring/coordinator/plan$
+            - github.com/kringdb/kring/coordinator/health$
           deny: *decides
         coordinator-health-is-pure:
           files: ["${base-path}/coordinator/health/*.go", "!$test"]
@@ -296,7 +308,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt|coordinator/internal/slow)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt|coordinator/internal/preview|coordinator/internal/slow)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

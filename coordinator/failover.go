@@ -40,6 +40,10 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 	v := make(plan.View, len(t.Members))
 	for i := range t.Members {
 		m := &t.Members[i]
+		if h.arrives(m, now) {
+			v[m.Node] = plan.Condition{Health: plan.Suspect, Why: "not seen yet", Unheard: true, MayRun: true}
+			continue
+		}
 		b := h.nodes[m.Node]
 		if b.boot != m.Boot {
 			b = beat{}

@@ -34,6 +34,7 @@ type heartbeats struct {
 	// time may have been its own.
 	deaf      time.Duration
 	nodes     map[ring.NodeID]beat
+	arrivals  map[arrival]time.Time // until when each is expected
 	gateways  map[string]gatewayBeat
 	following map[ring.NodeID]bool // as of the last view: the sidelined nodes of which every standby follows the log
 	compared  comparison
@@ -276,11 +277,8 @@ func (h *heartbeats) registered(req *kringv1.RegisterRequest, now time.Time) {
 	m, gatewayHTTP := req.GetMember(), req.GetGatewayHttp()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if old, ok := h.nodes[ring.NodeID(m.GetNodeId())]; !ok || old.boot != m.GetBootCount() {
-		h.nodes[ring.NodeID(m.GetNodeId())] = beat{
-			at: now, deaf: h.deaf, boot: m.GetBootCount(), began: now, newestLevel: req.GetNewestLevel(),
-		}
-	}
+	// An earlier heartbeat with the same boot count may be that of another disk under this name.
+	h.nodes[ring.NodeID(m.GetNodeId())] = beat{at: now, deaf: h.deaf, boot: m.GetBootCount(), began: now, newestLevel: req.GetNewestLevel()}
 	if gatewayHTTP != "" && len(h.gateways) < maxGateways {
 		h.gateways[m.GetNodeId()] = gatewayBeat{at: now, address: gatewayHTTP, newestLevel: req.GetNewestLevel()}
 	}

@@ -7,6 +7,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // register registers the start of a node. It runs only on the leader.
@@ -32,6 +33,8 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	if err := c.checkCopy(c.mapFeed.table(), req.GetMember()); err != nil {
 		return nil, err
 	}
+	m := ringpb.ToMember(req.GetMember())
+	c.beats.expect(arrivalOf(&m), time.Now())
 	r, err := c.propose("register", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Register{
 		Register: &kringv1.RegisterMemberCommand{ClusterId: req.GetClusterId(), Member: req.GetMember(),
 			StartsBefore: req.GetStartsBefore(), MayReplace: true, StartsJoin: true},
@@ -39,6 +42,7 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	if kverr.CodeOf(err) == kverr.OutcomeUnknown {
 		return nil, kverr.Retry(kverr.Unavailable, leadEvery, kverr.As(err).Message+"; registering twice does no harm")
 	}
+	defer c.beats.decided(arrivalOf(&m))
 	if err != nil {
 		c.cfg.Logger.Warn("registration refused", "node", req.GetMember().GetNodeId(), "address", req.GetMember().GetAddress(),
 			"error", err)

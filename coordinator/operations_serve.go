@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -53,25 +55,15 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)
 	}
-	cmd := &kringv1.StartOperationCommand{Operation: req.GetOperation(), Token: req.GetToken()}
-	if req.GetDryRun() {
-		cmd.Token = ""
-	}
-	before, now := trial.Table, time.Now()
-	op, err := trial.StartOperation(before.Version+1, now.UnixMilli(), cmd)
+	cluster, err := c.previewed(trial, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	if req.GetDryRun() {
-		plan, err := c.preview(op, trial, now)
-		if err != nil {
-			return nil, err
-		}
-		op.Id, op.State, op.StartedUnixMillis = 0, 0, 0
-		op.CopiesTotal, op.BytesTotal = plan.GetCopies(), plan.GetBytes()
-		return &kringv1.StartOperationResponse{Operation: op, Plan: plan}, nil
+		return cluster.Try(req.GetOperation())
 	}
-	if cmd.Operation, err = c.counted(op, trial, now); err != nil {
+	cmd, obstacle, err := cluster.Prepare(req.GetOperation(), req.GetToken())
+	if err != nil {
 		return nil, err
 	}
 	propose := c.propose
@@ -86,7 +78,11 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	}
 	c.cfg.Logger.Info("operation", "id", r.Operation.GetId(), "what", state.Describe(r.Operation), "copies", r.Operation.GetCopiesTotal())
 	c.lookAgain()
-	return &kringv1.StartOperationResponse{Operation: r.Operation}, nil
+	op := proto.CloneOf(r.Operation)
+	if obstacle != "" && !state.Ended(op) {
+		op.Message = "cannot finish yet: " + obstacle
+	}
+	return &kringv1.StartOperationResponse{Operation: op}, nil
 }
 
 // changeOperation pauses, resumes or cancels an operation for an operator. An operator cannot mark it as done. It runs

@@ -239,6 +239,29 @@ func TestOperations(t *testing.T) {
 	require.ErrorContains(t, err, "delete the data directory")
 }
 
+// TestRemovalOfSeveralNodes removes two nodes with one operation, which reports what it has moved.
+func TestRemovalOfSeveralNodes(t *testing.T) {
+	c := newCluster(t, 1, 5)
+	c.allReady()
+	for i := range 5 {
+		n := newNode(i + 1)
+		n.newestLevel = ring.NewestLevel
+		_, err := n.register(t, c.leader())
+		require.NoError(t, err)
+		n.beat(t, c)
+	}
+	c.formed()
+	c.serveCopies()
+	held := plan.CountCopies(c.leader().coordinator.mapFeed.table())
+	started, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpRemove, NodeIds: []string{"n4", "n5"}}})
+	require.NoError(t, err)
+	c.done(started.GetOperation().GetId())
+	require.Len(t, c.leader().coordinator.mapFeed.table().Members, 3)
+	op := c.progress(started.GetOperation().GetId()).GetOperation()
+	require.EqualValues(t, held["n4"]+held["n5"], op.GetMoved().GetCopies())
+	require.EqualValues(t, held["n4"]+held["n5"], op.GetMinimum().GetCopies())
+}
+
 // TestPauseAndCancel checks that a paused drain keeps the copies, that a resumed one moves them, and that an undrain
 // gives them back.
 func TestPauseAndCancel(t *testing.T) {

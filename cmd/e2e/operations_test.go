@@ -51,6 +51,8 @@ func TestDrainAndRemove(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"drain", leaving, "done"}, []string{same.Kind, same.Node, same.State})
 	require.Positive(t, same.CopiesTotal)
+	require.Equal(t, same.CopiesTotal, same.Minimum.Copies, "the account continues under the next leader")
+	require.GreaterOrEqual(t, same.Moved.Copies, same.Minimum.Copies)
 	members, err := f.rest[0].Members(t.Context())
 	require.NoError(t, err)
 	for _, m := range members.Nodes {

@@ -28,19 +28,13 @@ func TestReplace(t *testing.T) {
 		Prefix: "replace/", Lists: -1, Counters: -1, Expiring: -1, Pause: 20 * time.Millisecond,
 	})
 	load.Start(context.WithoutCancel(t.Context()))
-	// Moves are paused until the replacement has begun. Otherwise the new node would first get copies as an additional
-	// node.
-	_, err := b.rest[0].SetLimits(t.Context(), api.Limits{Paused: true})
-	require.NoError(t, err)
 	held := copiesOf(watch.newest(), old)
 	watch.take()
-	require.NoError(t, b.Start(by))
-	b.waitReady(t, by)
 	replace := b.command(t, "replace", old, by, "--yes", "--wait")
 	require.NoError(t, replace.Start())
 	b.until(t, "the replacement has begun", func(ctx context.Context) bool { return b.hasOperation(ctx, "replace") })
-	_, err = b.rest[0].SetLimits(t.Context(), api.Limits{})
-	require.NoError(t, err)
+	require.NoError(t, b.Start(by))
+	b.waitReady(t, by)
 	require.NoError(t, replace.Wait(), "%s", replace.Stderr)
 	require.Contains(t, replace.Stdout.(*bytes.Buffer).String(), "replace "+old+" by "+by+": done after ")
 
@@ -78,6 +72,7 @@ func TestReplace(t *testing.T) {
 	require.Empty(t, counts.Errors, "requests that failed: %v", counts.Samples)
 	require.Equal(t, held, tally.total(), "each copy moves once: %v", tally.began)
 	require.Equal(t, int(b.Topology().Replicas), tally.least)
+	require.Regexp(t, fmt.Sprintf(`moved %d copies .*; minimum: %d copies`, held, held), replace.Stdout.(*bytes.Buffer).String())
 }
 
 // hasOperation reports whether an operation of that kind has begun.

@@ -43,7 +43,7 @@ var flagValues = map[string]cobra.CompletionFunc{
 
 // argumentValues complete the arguments of commands, by the commands' paths.
 var argumentValues = map[string]cobra.CompletionFunc{
-	"kring drain": nodeNames(1), "kring undrain": nodeNames(1), "kring remove": nodeNames(1), "kring replace": nodeNames(2),
+	"kring drain": nodeNames(-1), "kring undrain": nodeNames(1), "kring remove": nodeNames(-1), "kring replace": nodeNames(2),
 	"kring weight": nodeNames(1), "kring zone": nodeNames(1), "kring coordinator accept-missing": nodeNames(-1),
 	"kring coordinator remove": coordinatorNames, "kring coordinator replace": coordinatorNames,
 	"kring dev kill": devNames, "kring dev start": devNames,

@@ -178,7 +178,8 @@ func TestCompletionOfValues(t *testing.T) {
 	const none, byExtension, directories, files = ":4", ":8", ":16", ":0" // what cobra tells the shell
 	for args, want := range map[string]string{
 		"drain |":                         "n1 n2 " + none,
-		"drain n1 |":                      none,
+		"drain n1 |":                      "n1 n2 " + none,
+		"undrain n1 |":                    none,
 		"replace n1 |":                    "n1 n2 " + none,
 		"ring --node |":                   "n1 n2 " + none,
 		"coordinator remove |":            "c1 " + none,

@@ -17,13 +17,19 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/wording"
+	"github.com/kringdb/kring/ring"
 )
 
 const operateHelp = `
 
 The command returns once the coordinators have accepted the operation. Copies move afterwards, while requests continue.
 --wait shows the progress until the end; if you interrupt it, the operation continues. --dry-run changes nothing: it shows
-what would move, why, how long that takes, and each node before and after.`
+what would move, why, how long that takes, and each node before and after. It fails if the change cannot finish.`
+
+const severalHelp = `
+
+If several nodes must go, name them all. One operation plans them together, so no copy moves to a node that leaves too.`
 
 // operate is a command that starts an operation.
 type operate struct {
@@ -85,23 +91,15 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 			return err
 		}
 	}
-	if f.dryRun || asks {
-		plan, raw, err := call2(ctx, f.timeout, func(ctx context.Context) (*api.Plan, []byte, error) {
-			plan, raw, err := c.Try(ctx, r)
-			return plan, raw, err
-		})
+	if f.dryRun {
+		return dryRun(ctx, cmd, c, r, f.timeout, f.format)
+	}
+	if asks {
+		plan, _, err := try(ctx, c, r, f.timeout)
 		if err != nil {
 			return err
 		}
-		if f.dryRun && f.format == output.JSON {
-			_, err := cmd.OutOrStdout().Write(append(raw, '\n'))
-			return err
-		}
-		to := cmd.OutOrStdout()
-		if !f.dryRun {
-			to = cmd.ErrOrStderr()
-		}
-		if err := printPlan(to, r, plan); err != nil || f.dryRun {
+		if err := printPlan(cmd.ErrOrStderr(), r, plan); err != nil {
 			return err
 		}
 		if err := confirm(cmd, "Continue?"); err != nil {
@@ -122,6 +120,9 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 // follow prints the operation that was started. With --wait, it first waits for its end.
 func (f *operateFlags) follow(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) error {
 	if f.wait {
+		if op.Message != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), output.Printable(op.Message))
+		}
 		var err error
 		if op, err = f.clientFlags.waitFor(ctx, cmd, c, op); err != nil {
 			return err
@@ -134,8 +135,12 @@ func (f *operateFlags) follow(ctx context.Context, cmd *cobra.Command, c *rest.C
 		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", operationText(&op.OperationRequest), stateText(op))
 		return err
 	}
+	text := copiesToMove(op.CopiesTotal, op.BytesTotal)
+	if op.Message != "" {
+		text += "\n  " + output.Printable(op.Message)
+	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "operation %d, %s: %s\nFollow it: kring operation wait %d\n", op.ID,
-		operationText(&op.OperationRequest), copiesToMove(op.CopiesTotal, op.BytesTotal), op.ID)
+		operationText(&op.OperationRequest), text, op.ID)
 	return err
 }
 
@@ -182,8 +187,13 @@ func operationText(r *api.OperationRequest) string {
 		return "zone " + r.Zone + " of " + r.Node
 	case "set_replication":
 		return fmt.Sprintf("%d copies", r.Replicas)
+	case "rebalance":
+		if r.Add > 0 {
+			return "add " + wording.Plural(int(r.Add), "node")
+		}
+		return r.Kind
 	}
-	return r.Kind + " " + r.Node
+	return r.Kind + " " + strings.Join(r.Subjects(), " ")
 }
 
 func copiesToMove(copies int, bytes uint64) string {
@@ -198,17 +208,20 @@ func copiesToMove(copies int, bytes uint64) string {
 
 func newDrain() *cobra.Command {
 	return operate{
-		use: "drain NODE", short: "Move all copies off a node", least: 1, most: 1, what: "NODE",
+		use: "drain NODE...", short: "Move all copies off a node", least: 1, most: ring.MaxMembers, what: "NODE",
 		long: `Move all copies of NODE to other nodes. NODE remains a member. You can then stop it, remove it, or return its share
 with "kring undrain". Each copy is complete on another node before NODE deletes it. The command fails if too few
-other nodes are up for the number of copies.`,
-		example: "  kring drain n3 --dry-run\n  kring drain n3 --wait",
+other nodes are up for the number of copies.` + severalHelp,
+		example: "  kring drain n3 --dry-run\n  kring drain n3 --wait\n  kring drain n4 n5 --wait",
 		request: nodeRequest("drain"),
 	}.command()
 }
 
 func nodeRequest(kind string) func([]string) (api.OperationRequest, error) {
 	return func(args []string) (api.OperationRequest, error) {
+		if len(args) > 1 {
+			return api.OperationRequest{Kind: kind, Nodes: &args}, nil
+		}
 		return api.OperationRequest{Kind: kind, Node: args[0]}, nil
 	}
 }
@@ -223,21 +236,25 @@ func newUndrain() *cobra.Command {
 
 func newRemove() *cobra.Command {
 	return operate{
-		use: "remove NODE", short: "Remove a node permanently", least: 1, most: 1, what: "NODE", asks: true,
+		use: "remove NODE...", short: "Remove a node permanently", least: 1, most: ring.MaxMembers, what: "NODE", asks: true,
 		long: `Move all copies of NODE to other nodes, and then remove it from the cluster. If NODE is down, its copies are
 re-replicated from the others. The cluster refuses its data directory from then on: empty it before the node joins
-again. Until the last copy has moved, you can undo this with "kring operation cancel".`,
-		example: "  kring remove n3 --dry-run\n  kring remove n3 --yes --wait", request: nodeRequest("remove"),
+again. Until the last copy has moved, you can undo this with "kring operation cancel".` + severalHelp,
+		example: "  kring remove n3 --dry-run\n  kring remove n3 --yes --wait\n  kring remove n4 n5 --yes --wait", request: nodeRequest("remove"),
 	}.command()
 }
 
 func newReplace() *cobra.Command {
 	return operate{
 		use: "replace OLD NEW", short: "Replace a node with another", least: 2, most: 2, what: "OLD and NEW", asks: true,
-		long: `Move the copies of OLD to NEW, and then remove OLD. The cluster refuses the data directory of OLD from then on. Start
-NEW with "kring node --id NEW --data DIR --join …" right before, so that each copy moves only once. OLD may be down. To
-replace only the disk of a node, start the node with an empty directory instead.`,
-		example: "  kring replace n3 n7 --dry-run\n  kring replace n3 n7 --yes --wait",
+		long: `Move the copies of OLD to NEW, and then remove OLD. The cluster refuses the data directory of OLD from then on. OLD may
+be down. NEW inherits the weight of OLD, unless it has a weight other than 100.
+
+Run this command first, and then start NEW with "kring node --id NEW --data DIR --join …". Each copy then moves once. If
+NEW runs already, it has begun to receive copies as an additional node, and more copies move.
+
+To replace only the disk of a node, start the node with an empty directory instead.`,
+		example: "  kring replace n3 n7 --dry-run\n  kring replace n3 n7 --yes     # and then start n7",
 		request: func(args []string) (api.OperationRequest, error) {
 			return api.OperationRequest{Kind: "replace", Node: args[0], By: args[1]}, nil
 		},

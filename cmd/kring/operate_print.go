@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -30,66 +29,6 @@ func call2[T, U any](ctx context.Context, timeout time.Duration, do func(context
 	return do(ctx)
 }
 
-// printPlan prints what an operation would do.
-func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
-	text := operationText(&r) + ": " + copiesToMove(p.Copies, p.Bytes)
-	if surplus := surplusCopies(p.Nodes); p.Copies == 0 && surplus > 0 {
-		text = fmt.Sprintf("%s: %d surplus copies are deleted", operationText(&r), surplus)
-	}
-	if p.DurationMillis > 0 {
-		text += fmt.Sprintf(", at least %s at the present limits", durationText(time.Duration(p.DurationMillis)*time.Millisecond))
-	}
-	if _, err := fmt.Fprintln(w, output.Escape(text)); err != nil {
-		return err
-	}
-	for _, note := range p.Notes {
-		if _, err := fmt.Fprintln(w, "  "+output.Printable(note)); err != nil {
-			return err
-		}
-	}
-	reasons := map[string]int{}
-	var order []string
-	for _, m := range p.Moves {
-		reasons[m.Reason]++
-		if reasons[m.Reason] == 1 {
-			order = append(order, m.Reason)
-		}
-	}
-	for i, reason := range order {
-		order[i] = fmt.Sprintf("%s %d", reason, reasons[reason])
-	}
-	if len(order) > 1 {
-		if _, err := fmt.Fprintln(w, "  moves by reason: "+output.Escape(strings.Join(order, ", "))); err != nil {
-			return err
-		}
-	}
-	if _, err := fmt.Fprintln(w); err != nil {
-		return err
-	}
-	return printBalance(w, p.Nodes)
-}
-
-// surplusCopies returns how many copies fewer there are afterwards.
-func surplusCopies(nodes []api.Balance) int {
-	surplus := 0
-	for i := range nodes {
-		surplus += nodes[i].CopiesBefore - nodes[i].CopiesAfter
-	}
-	return surplus
-}
-
-// printBalance prints the copies and primaries of each node before and after.
-func printBalance(w io.Writer, nodes []api.Balance) error {
-	rows := make([][]string, len(nodes))
-	for i, n := range nodes {
-		rows[i] = []string{
-			n.Node, strconv.Itoa(n.CopiesBefore), strconv.Itoa(n.CopiesAfter), fmt.Sprintf("%.0f", n.Share),
-			strconv.Itoa(n.PrimariesBefore), strconv.Itoa(n.PrimariesAfter),
-		}
-	}
-	return output.Rows(w, []string{"NODE", "COPIES", "THEN", "SHARE", "LEADS", "THEN"}, rows)
-}
-
 // durationText returns d, rounded for display.
 func durationText(d time.Duration) string {
 	switch {
@@ -111,10 +50,28 @@ func stateText(op *api.Operation) string {
 	if op.Ended != nil && op.State == "done" {
 		text += " after " + durationText(op.Ended.Sub(op.Started))
 	}
+	if op.Ended != nil && op.Moved != nil {
+		text += ", moved " + amountText(op.Moved)
+	}
+	if op.Minimum != nil {
+		text += "; minimum: " + minimumText(op.Minimum)
+	}
 	if op.Message != "" {
 		text += ", " + op.Message
 	}
 	return output.Escape(text)
+}
+
+// amountText returns a number of copies with their size.
+func amountText(a *api.Work) string {
+	if a.Copies == 1 {
+		return "1 copy (" + bytesText(a.Bytes) + ")"
+	}
+	return fmt.Sprintf("%d copies (%s)", a.Copies, bytesText(a.Bytes))
+}
+
+func minimumText(a *api.Work) string {
+	return amountText(a) + " in " + durationText(time.Duration(a.DurationMillis)*time.Millisecond)
 }
 
 const (
@@ -193,13 +150,7 @@ func (b *bar) text(op *api.Operation, trouble string) string {
 		left = op.Progress.CopiesLeft
 	}
 	b.most = max(b.most, op.CopiesTotal, left)
-	done := 1.0
-	if b.most > 0 {
-		done = float64(b.most-left) / float64(b.most)
-	}
-	if op.Ended == nil {
-		done = min(done, 0.99) // only the coordinators decide when it has ended
-	}
+	done := op.Fraction()
 	parts := []string{fmt.Sprintf("%3.0f%%", done*100), fmt.Sprintf("%d of %d copies", b.most-left, b.most)}
 	if op.Ended == nil && left == 0 && op.Message != "" {
 		parts, done = nil, 0 // the operation waits, so there is no plan and no progress yet

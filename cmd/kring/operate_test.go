@@ -27,6 +27,8 @@ type fakeOperations struct {
 	ends   string // state of the operation at its end
 	away   int    // number of requests that fail before one succeeds
 	limits api.Limits
+
+	moved, minimum *api.Work
 }
 
 func (f *fakeOperations) operation() map[string]any {
@@ -36,6 +38,7 @@ func (f *fakeOperations) operation() map[string]any {
 		return op
 	}
 	op["state"], op["ended"] = f.ends, "2026-03-01T12:01:30Z"
+	op["moved"], op["minimum"] = f.moved, f.minimum
 	return op
 }
 
@@ -58,6 +61,14 @@ func (f *fakeOperations) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer(200, api.Rebalance{Settings: f.limits, Transfers: []api.Transfer{{Partition: 7, From: "n3", To: "n4", Reason: "drain", Phase: "snapshot"}}})
 	case path == "/v1/cluster/events":
 		answer(200, api.Events{Events: []api.Event{{ID: 1, Type: "node_down", Text: "n3 is down"}, {ID: 2, Type: "operation", Operation: 812, Text: "a\nb"}}, NewestID: 2})
+	case strings.Contains(r.URL.RawQuery, "dry_run") && strings.Contains(string(body), "n4"):
+		answer(409, api.Problem{Code: "conflict", Outcome: "none", Plan: &api.Plan{
+			Nodes: []api.Balance{
+				{Node: "n3", CopiesBefore: 2, CopiesAfter: 2, Bytes: &api.Sizes{Before: 7, After: 7}, DiskFree: &api.Sizes{Before: 9, After: 9}},
+				{Node: "n4", Bytes: &api.Sizes{}},
+			},
+			Verdict: &api.Verdict{Obstacle: "no room", Warnings: []string{"zone a"}},
+		}})
 	case strings.Contains(r.URL.RawQuery, "dry_run"):
 		answer(200, map[string]any{
 			"copies": 10, "bytes": 10 << 20, "duration_ms": 90000, "notes": []string{"n3 gives its copies away"},
@@ -103,6 +114,7 @@ func answering(input string, args ...string) (code int, stdout, stderr string) {
 func TestWhatIsAskedFor(t *testing.T) {
 	for args, body := range map[string]string{
 		"drain n3":                       `{"kind":"drain","node":"n3"}`,
+		"drain n3 n4":                    `{"kind":"drain","nodes":["n3","n4"]}`,
 		"undrain n3":                     `{"kind":"undrain","node":"n3"}`,
 		"remove n3 --yes":                `{"kind":"remove","node":"n3"}`,
 		"replace n3 n7 -y":               `{"kind":"replace","node":"n3","by":"n7"}`,
@@ -133,6 +145,8 @@ func TestWhatIsAskedFor(t *testing.T) {
 func TestOperateUsage(t *testing.T) {
 	for args, message := range map[string]string{
 		"drain":                                  "takes NODE, got none",
+		"rebalance --add 2":                      "needs --dry-run",
+		"rebalance --dry-run --add-zone a":       "with --add",
 		"weight n3 heavy":                        "100 is the common share",
 		"weight n3 0":                            "above 0",
 		"zone n3":                                "one of them",
@@ -178,6 +192,47 @@ n3    10      0     0      4      0
 	var plan map[string]any
 	require.NoError(t, json.Unmarshal([]byte(out), &plan))
 	require.Len(t, plan["moves"], 3)
+}
+
+func TestDryRunThatCannotFinish(t *testing.T) {
+	_, addr := fakeGateway(t)
+	code, out, errs := kring("drain", "n3", "n4", "--dry-run", "--addr", addr)
+	require.Equal(t, exit.Failed, code)
+	require.Contains(t, errs, "drain n3 n4 cannot finish: no room")
+	require.Equal(t, `drain n3 n4: no copies can move
+
+NODE  COPIES  THEN  SHARE  LEADS  THEN  BYTES  THEN  DISK FREE  THEN
+n3    2       2     0      0      0     7 B    7 B   9 B        9 B
+n4    0       0     0      0      0     0 B    0 B   -          -
+
+Warning: zone a
+Verdict: the change cannot finish; no room
+`, out)
+	code, out, _ = kring("drain", "n4", "--dry-run", "-o", "json", "--addr", addr)
+	require.Equal(t, exit.Failed, code)
+	require.Contains(t, out, `"finishes": false`)
+}
+
+func TestDryRunOfAddedNodes(t *testing.T) {
+	f, addr := fakeGateway(t)
+	code, out, errs := kring("rebalance", "--dry-run", "--add", "2", "--add-zone", "b", "--addr", addr)
+	require.Equal(t, exit.OK, code, errs)
+	require.JSONEq(t, `{"kind":"rebalance","add":2,"zone":"b"}`, f.bodies[0])
+	require.Contains(t, out, "add 2 nodes: 10 copies to move")
+}
+
+func TestReportOfAFinishedOperation(t *testing.T) {
+	f, addr := fakeGateway(t)
+	f.left, f.moved, f.minimum = 0, &api.Work{Copies: 12, Bytes: 12 << 20}, &api.Work{Copies: 10, Bytes: 10 << 20, DurationMillis: 4000}
+	_, out, _ := kring("operation", "wait", "812", "--addr", addr)
+	require.Equal(t, "drain n3: done after 1m30s, moved 12 copies (12.0 MiB); minimum: 10 copies (10.0 MiB) in 4s\n", out)
+	_, out, _ = kring("operations", "--addr", addr)
+	require.Regexp(t, `done after 1m30s +12 copies \(12.0 MiB\) .* 10 copies \(10.0 MiB\) in 4s`, out)
+}
+
+func TestPercentFollowsTheBytes(t *testing.T) {
+	op := &api.Operation{State: "running", CopiesTotal: 100, BytesTotal: 1000 << 20, Progress: &api.Progress{CopiesLeft: 1, BytesLeft: 800 << 20}}
+	require.Contains(t, (&bar{}).text(op, ""), " 20%, 99 of 100 copies")
 }
 
 func TestItAsksBeforeWhatCannotBeUndone(t *testing.T) {

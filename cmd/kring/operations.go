@@ -22,7 +22,8 @@ import (
 )
 
 const operationsHelp = `List the running operations and the newest 200 that have ended. Joins of nodes are operations too. With ID, show only
-that one. MOVED counts copies.`
+that one. DONE follows the bytes. For an operation that is done, MOVED has all its transfers, and MINIMUM those that it
+needed, with their time if all nodes had sent at the rate limit.`
 
 func newOperations() *cobra.Command {
 	return look[api.Operations]{
@@ -57,19 +58,26 @@ func printOperations(w io.Writer, v *api.Operations) error {
 	for i := range v.Operations {
 		rows[i] = operationRow(&v.Operations[i])
 	}
-	return output.Rows(w, []string{"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "STARTED", "MESSAGE"}, rows)
+	return output.Rows(w, []string{"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "DONE", "MINIMUM", "STARTED", "MESSAGE"}, rows)
 }
 
 func operationRow(op *api.Operation) []string {
 	row := []string{
-		strconv.FormatUint(op.ID, 10), operationText(&op.OperationRequest), op.State, "", "", "", "",
+		strconv.FormatUint(op.ID, 10), operationText(&op.OperationRequest), op.State, "", "", "", "", "", "",
 		op.Started.Local().Format("Jan 2 15:04:05"), op.Message,
 	}
 	if op.Ended != nil && op.State == "done" {
 		row[2] += " after " + durationText(op.Ended.Sub(op.Started))
 	}
+	if op.Ended != nil && op.Moved != nil {
+		row[3] = amountText(op.Moved)
+	}
+	if op.Minimum != nil {
+		row[8] = minimumText(op.Minimum)
+	}
 	if p := op.Progress; p != nil {
 		total := max(op.CopiesTotal, p.CopiesLeft)
+		row[7] = fmt.Sprintf("%.0f%%", 100*op.Fraction())
 		row[3] = fmt.Sprintf("%d of %d", total-p.CopiesLeft, total)
 		row[4] = bytesText(p.BytesLeft)
 		if p.BytesPerSecond > 0 {

@@ -20,11 +20,12 @@ const rebalanceHelp = `Show the running transfers, the remaining work, the limit
 latency is high. For each node, show the copies now and after the plan.`
 
 func newRebalance() *cobra.Command {
+	var preview rebalancePreview
 	cmd := look[api.Rebalance]{
 		use: "rebalance", short: "Show, limit, pause and resume transfers", long: rebalanceHelp,
 		example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
 		arguments: groupArguments,
-		request:   document(api.RebalancePath), table: printRebalance,
+		request:   document(api.RebalancePath), table: printRebalance, register: preview.register, instead: preview.run,
 	}.command()
 	cmd.AddCommand(
 		changeLimits{
@@ -40,6 +41,34 @@ func newRebalance() *cobra.Command {
 		newLimits(),
 	)
 	return cmd
+}
+
+// rebalancePreview has the flags for the dry run of kring rebalance.
+type rebalancePreview struct {
+	wanted  bool
+	request api.OperationRequest
+}
+
+func (p *rebalancePreview) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&p.wanted, "dry-run", false, "show each node at the end of the plan, and whether it gets there")
+	f.Uint32Var(&p.request.Add, "add", 0, "with --dry-run: assume so many more nodes")
+	f.StringVar(&p.request.Zone, "add-zone", "", "zone of the added nodes")
+	f.Uint32Var(&p.request.Weight, "add-weight", 0, "weight of the added nodes; 0: 100")
+}
+
+func (p *rebalancePreview) run(cmd *cobra.Command, flags *clientFlags, format string) (bool, error) {
+	r := p.request
+	switch {
+	case r.Add == 0 && r != api.OperationRequest{}:
+		return true, exit.Usagef("--add-zone and --add-weight describe added nodes: give their number with --add")
+	case !p.wanted && r.Add > 0:
+		return true, exit.Usagef("--add needs --dry-run: to add a node, start it with kring node")
+	case !p.wanted:
+		return false, nil
+	}
+	r.Kind = "rebalance"
+	return true, flags.session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.timeout, format) })
 }
 
 // changeLimits is a command that changes some of the limits of transfers.

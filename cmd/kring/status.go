@@ -26,6 +26,8 @@ type look[T any] struct {
 	request func(cmd *cobra.Command, args []string) (path string, query url.Values, err error)
 	// table prints the document as text
 	table func(w io.Writer, v *T) error
+	// instead does something else if the command's own flags ask for that, and reports whether they do; may be nil
+	instead func(cmd *cobra.Command, flags *clientFlags, format string) (bool, error)
 }
 
 func (l look[T]) command() *cobra.Command {
@@ -38,6 +40,11 @@ func (l look[T]) command() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := output.Check(format, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
+			}
+			if l.instead != nil {
+				if did, err := l.instead(cmd, &flags, format); did {
+					return err
+				}
 			}
 			path, query, err := l.request(cmd, args)
 			if err != nil {

@@ -9,9 +9,25 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
+// Exposure is a machine or a zone whose failure would stop partitions.
+type Exposure struct {
+	Kind, Name string // Kind is "machine" or "zone"
+	Partitions int
+}
+
 // addShared adds a concern for each machine and zone whose failure would stop partitions, because it holds several of
 // their copies.
 func (l *list) addShared(t *ring.Table) {
+	kinds := map[string]concern.Kind{"machine": concern.SharedMachine, "zone": concern.SharedZone}
+	for _, e := range Exposures(t, 2) {
+		l.add(e.Kind+" "+e.Name, concern.New(kinds[e.Kind], "spread the nodes over more "+e.Kind+"s; the copies then move automatically",
+			"holds too many copies: its failure would stop %d of %d partitions", e.Partitions, len(t.Partitions)))
+	}
+}
+
+// Exposures returns the worst machines, and then the worst zones. A partition counts for one of them only if it has at least
+// so many copies there.
+func Exposures(t *ring.Table, least int) []Exposure {
 	zones, machines := map[ring.NodeID]string{}, map[ring.NodeID]string{}
 	for i := range t.Members {
 		m := &t.Members[i]
@@ -23,14 +39,13 @@ func (l *list) addShared(t *ring.Table) {
 			machines[m.Node] = machine
 		}
 	}
-	l.addDomains(t, concern.SharedMachine, "machine", machines)
-	l.addDomains(t, concern.SharedZone, "zone", zones)
+	return append(exposures(t, least, "machine", machines), exposures(t, least, "zone", zones)...)
 }
 
-// addDomains is addShared for one kind of failure domain. domains has the domain of each node that names one.
-func (l *list) addDomains(t *ring.Table, kind concern.Kind, what string, domains map[ring.NodeID]string) {
+// exposures is Exposures for one kind of failure domain. domains has the domain of each node that names one.
+func exposures(t *ring.Table, least int, kind string, domains map[ring.NodeID]string) (out []Exposure) {
 	if len(domains) < 2 {
-		return
+		return nil
 	}
 	exposed := map[string]int{} // partitions, by domain
 	var holders []string
@@ -46,7 +61,7 @@ func (l *list) addDomains(t *ring.Table, kind concern.Kind, what string, domains
 			for copies < len(rest) && rest[copies] == rest[0] {
 				copies++
 			}
-			if rest[0] != "" && copies > 1 && len(inSync)-copies < int(t.Settings.MinInSync) {
+			if rest[0] != "" && copies >= least && len(inSync)-copies < int(t.Settings.MinInSync) {
 				exposed[rest[0]]++
 			}
 			rest = rest[copies:]
@@ -54,7 +69,7 @@ func (l *list) addDomains(t *ring.Table, kind concern.Kind, what string, domains
 	}
 	names := slices.SortedFunc(maps.Keys(exposed), func(a, b string) int { return cmp.Or(cmp.Compare(exposed[b], exposed[a]), cmp.Compare(a, b)) })
 	for _, name := range names[:min(len(names), maxReported)] {
-		l.add(what+" "+name, concern.New(kind, "spread the nodes over more "+what+"s; the copies then move automatically",
-			"holds too many copies: its failure would stop %d of %d partitions", exposed[name], len(t.Partitions)))
+		out = append(out, Exposure{kind, name, exposed[name]})
 	}
+	return out
 }

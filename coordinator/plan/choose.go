@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -144,6 +145,7 @@ func bySenders(t *ring.Table, queue []ring.PartitionID) []ring.PartitionID {
 func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 	v := &m.seen[p.ID]
 	next, reason := *p, ""
+	var begun []*kringv1.PlannedMove
 	for i, r := range v.adds {
 		held := at >= rankDrain && in.holds(v.from(i), r)
 		switch {
@@ -164,9 +166,14 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 		used.take(p, r.Node)
 		m.state.Begun++
 		next, reason = joined, why(at, m.reasonOf(p, v, i), r)
+		if m.settings.Level >= ring.OperationsLevel {
+			begun = append(begun, m.moveOf(in, p, v, i).Planned())
+		}
 	}
 	if reason != "" {
-		m.changes = append(m.changes, changeTo(&next, reason))
+		change := changeTo(&next, reason)
+		change.Moves = begun
+		m.changes = append(m.changes, change)
 	}
 }
 

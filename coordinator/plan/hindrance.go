@@ -1,7 +1,9 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -22,10 +24,10 @@ func (l *Remaining) unplanned(op *kringv1.Operation) string {
 	case state.OpReplication:
 		return "" // the partition map shows all its work
 	case state.OpDrain, state.OpRemove, state.OpReplace:
-		if why := l.away(ring.NodeID(op.GetOtherNodeId())); why != "" {
+		if why := cmp.Or(l.absentSuccessor(op), l.away(ring.NodeID(op.GetOtherNodeId()))); why != "" {
 			return why
 		}
-		if l.isDead(node) && slices.ContainsFunc(l.Table.Partitions, func(p ring.Partition) bool { return l.missing(&p) > 0 }) {
+		if l.anyDead(op) && l.anyMissing() {
 			return l.awayMember() // the map no longer says which partitions the node had
 		}
 		return ""
@@ -40,8 +42,43 @@ func (l *Remaining) unplanned(op *kringv1.Operation) string {
 		if op.GetKind() != state.OpZone && !off {
 			return ""
 		}
-		return l.hindrance()
+		if why := l.hindrance(); why != "" || l.reweighs(op) >= 0 || float64(l.target(node).Copies) < l.target(node).Share {
+			return why
+		}
+		return l.crampedBeside(node)
 	}
+}
+
+// absentSuccessor returns that the successor of a replacement is no member yet, or "".
+func (l *Remaining) absentSuccessor(op *kringv1.Operation) string {
+	if id := op.GetOtherNodeId(); op.GetKind() == state.OpReplace && l.Table.Member(ring.NodeID(id)) == nil {
+		return fmt.Sprintf("%s has not joined yet: start it (kring node --id %s --data DIR --join ADDRESS)", id, id)
+	}
+	return ""
+}
+
+// crampedBeside returns which other node has no room for the copies of node, or "".
+func (l *Remaining) crampedBeside(node ring.NodeID) string {
+	for _, n := range l.targets {
+		if n.Cramped && n.Node != node {
+			return l.cannotReceive(n.Node)
+		}
+	}
+	return ""
+}
+
+// pausedBy returns which other operation holds moves of op, or "".
+func (l *Remaining) pausedBy(op *kringv1.Operation) string {
+	leaving := leavingOf(op)
+	for _, other := range l.Control.Open {
+		if other.GetState() == state.OpPaused && slices.ContainsFunc(l.Moves, func(m Move) bool {
+			return m.held && (leaving[m.From.Node] || leaving == nil && l.belongs(&m, op)) &&
+				slices.ContainsFunc(state.Subjects(other), func(id string) bool { return m.touches(ring.NodeID(id)) })
+		}) {
+			return fmt.Sprintf("operation %d, %s, is paused: resume it, or cancel it", other.GetId(), state.Describe(other))
+		}
+	}
+	return ""
 }
 
 // hindrance returns why a later plan may have more moves, or "".
@@ -67,7 +104,8 @@ func (l *Remaining) hindrance() string {
 
 // obstacle returns why no copy of op is in transfer, or "".
 func (l *Remaining) obstacle(op *kringv1.Operation) string {
-	planned := map[ring.PartitionID]ring.NodeID{}
+	planned, own := map[ring.PartitionID]ring.NodeID{}, nodeSet{ring.NodeID(op.GetNodeId()): true}
+	maps.Copy(own, leavingOf(op))
 	for i := range l.Moves {
 		planned[l.Moves[i].Partition] = l.Moves[i].To.Node
 	}
@@ -76,12 +114,12 @@ func (l *Remaining) obstacle(op *kringv1.Operation) string {
 		to, moves := planned[p.ID]
 		var why string
 		switch kind := op.GetKind(); {
-		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !l.isFrom(p, ring.NodeID(op.GetNodeId())) && !moves:
+		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !own.in(p) && !moves:
 		case to != "":
 			why = l.busyStandby(to)
 		case moves && l.missing(p) < 0:
 			why = l.incomplete(p)
-		case kind == state.OpReplication || kind == state.OpDrain || state.Removes(op):
+		case kind == state.OpReplication || state.Leaves(op):
 			why = l.noPlace(p)
 		}
 		if why != "" {
@@ -198,6 +236,15 @@ func (l *Remaining) offShare(node ring.NodeID) uint32 {
 
 // missing returns how many copies p lacks. It is negative if p has too many.
 func (l *Remaining) missing(p *ring.Partition) int {
-	following := Filter(p.Joining, func(r ring.Replica) bool { return l.View.Follows(l.Table, p, r) })
-	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(following)
+	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(l.following(p))
+}
+
+// following returns the standbys of p that could enter its in-sync set at once.
+func (l *Remaining) following(p *ring.Partition) []ring.Replica {
+	return Filter(p.Joining, func(r ring.Replica) bool { return l.View.Follows(l.Table, p, r) })
+}
+
+// anyMissing reports whether a partition lacks copies.
+func (l *Remaining) anyMissing() bool {
+	return slices.ContainsFunc(l.Table.Partitions, func(p ring.Partition) bool { return l.missing(&p) > 0 })
 }

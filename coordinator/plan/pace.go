@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/state"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -21,8 +20,8 @@ const (
 	paceFirst  = 3 * time.Second // after the start of transfers, until there is an estimate
 )
 
-// Pace measures how many copies finish a second, from successive partition maps. Remaining times follow from it,
-// because the size of a copy on disk says little about the time to transfer a small one.
+// Pace measures how many copies finish a second, from successive partition maps. The remaining time of small
+// copies follows from it, because their size says little about the time to transfer them.
 type Pace struct {
 	mu    sync.Mutex
 	table *ring.Table      // nil: none seen yet
@@ -123,58 +122,4 @@ func (p *Pace) starts(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return now.Sub(p.begun) < paceFirst
-}
-
-// MillisLeft returns the remaining time of all moves in milliseconds, or 0 if it is unknown.
-func (l *Remaining) MillisLeft() uint64 {
-	var all Share
-	for i := range l.Moves {
-		if m := &l.Moves[i]; !m.To.IsZero() {
-			all.Copies++
-			all.Bytes += m.Bytes
-		}
-	}
-	for _, t := range l.Under {
-		all.Bytes -= min(all.Bytes, t.Bytes)
-		all.PerSecond += t.PerSecond
-	}
-	if op := l.only(); op != nil {
-		all.Copies = max(all.Copies, l.Of(op).Copies)
-	}
-	return l.millis(all, "", time.Time{})
-}
-
-// millisOf returns the remaining time of op in milliseconds, or 0 if it is unknown. s is its remaining work.
-func (l *Remaining) millisOf(op *kringv1.Operation, s Share) uint64 {
-	node := ring.NodeID(op.GetNodeId())
-	switch {
-	case op.GetState() == state.OpPaused:
-		return 0
-	case l.only() != nil:
-		return l.MillisLeft()
-	case l.isDead(node): // its copies are re-replicated on other nodes
-		node = ""
-	}
-	return l.millis(s, node, time.UnixMilli(op.GetStartedUnixMillis()))
-}
-
-// millis estimates how long s takes at the present pace. If no copy has finished after paceFirst, copies are large, and
-// the byte rate gives a good estimate.
-func (l *Remaining) millis(s Share, node ring.NodeID, from time.Time) uint64 {
-	if l.Pace == nil || s.Copies == 0 || l.Control.Rebalance.GetPaused() || l.Pace.starts(l.Now) {
-		return 0
-	}
-	if rate := l.Pace.perSecond(node, from, l.Now); rate > 0 {
-		return uint64(max(float64(s.Copies)/rate*1000, 1))
-	}
-	return EtaMillis(s.Bytes, s.PerSecond)
-}
-
-// only returns the open operation if there is exactly one and it is running. All moves then count for it, so that it has
-// the same remaining time as the whole.
-func (l *Remaining) only() *kringv1.Operation {
-	if len(l.Control.Open) != 1 || l.Control.Open[0].GetState() == state.OpPaused {
-		return nil
-	}
-	return l.Control.Open[0]
 }

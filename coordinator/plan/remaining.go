@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -27,7 +28,8 @@ type Remaining struct {
 	Under    map[ring.PartitionID]Share // transfers in progress; Bytes counts the received bytes
 	Received map[ring.NodeID]uint64     // bytes a second that each node receives
 	View     View
-	Pace     *Pace // nil: no remaining times
+	Pace     *Pace  // nil: no remaining times
+	CopyCost uint64 // bytes that count against the rate limit for each copy, beside its size
 	Now      time.Time
 }
 
@@ -38,64 +40,90 @@ type Share struct {
 	Bytes, PerSecond uint64
 }
 
-// Of returns the remaining work of op. A drain, removal or replacement is done when no partition names the node,
+// Of returns the remaining work of op. A drain, removal or replacement is done when no partition names its nodes,
 // whatever the plan says. A change of the number of copies is done when every partition has that number. For all other
 // kinds, the plan's moves from and to the node count.
-func (l *Remaining) Of(op *kringv1.Operation) Share {
-	var s Share
-	count := func(id ring.PartitionID, moving bool) {
-		s.Copies++
-		size := uint64(0)
-		if l.Bytes != nil {
-			size = l.Bytes(id)
-		}
-		if moving {
-			s.moving++
-			size -= min(size, l.Under[id].Bytes)
-			s.PerSecond += l.Under[id].PerSecond
-		}
-		s.Bytes += size
-	}
-	switch node := ring.NodeID(op.GetNodeId()); op.GetKind() {
-	case state.OpDrain, state.OpRemove, state.OpReplace:
-		for i := range l.Table.Partitions {
-			if p := &l.Table.Partitions[i]; l.isFrom(p, node) {
-				count(p.ID, l.inTransfer(p) && !state.NamesNode(p.Joining, node))
-			}
-		}
-		// If the node has failed, its copies are re-replicated.
-		for i := range l.Moves {
-			if m := &l.Moves[i]; l.isDead(node) && m.Reason == ring.ReasonRepair && !m.To.IsZero() &&
-				!l.isFrom(&l.Table.Partitions[m.Partition], node) {
-				count(m.Partition, m.UnderWay)
-			}
-		}
-	case state.OpReplication:
+func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
+	switch {
+	case state.Leaves(op):
+		leaving := leavingOf(op)
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
-			missing, moving := l.missing(p), l.inTransfer(p)
-			for n := range missing {
-				count(p.ID, n == 0 && moving)
+			if own := leaving.count(p.InSync) + leaving.count(p.Joining); own > 0 {
+				lacking := min(own, l.missing(p)+leaving.count(p.InSync)+leaving.count(l.following(p)))
+				l.add(&s, p.ID, own, lacking, l.inTransfer(p) && leaving.count(p.Joining) < len(p.Joining))
 			}
-			if missing <= 0 && moving {
-				count(p.ID, true)
-			} else if missing < 0 {
+		}
+		// The map stops naming a failed node when the re-replication of its copy begins.
+		for i, dead := 0, l.anyDead(op); dead && i < len(l.Moves); i++ {
+			m := &l.Moves[i]
+			if p := &l.Table.Partitions[m.Partition]; m.Reason == ring.ReasonRepair && !m.To.IsZero() && !leaving.in(p) {
+				l.add(&s, m.Partition, 1, 1, m.UnderWay)
+			}
+		}
+	case op.GetKind() == state.OpReplication:
+		for i := range l.Table.Partitions {
+			p := &l.Table.Partitions[i]
+			switch missing, moving := l.missing(p), l.inTransfer(p); {
+			case missing > 0 || moving:
+				l.add(&s, p.ID, max(missing, 1), max(missing, 1), moving)
+			case missing < 0:
 				s.Copies++ // to delete a copy moves no bytes
 			}
 		}
 	default:
 		for i := range l.Moves {
-			if m := &l.Moves[i]; l.belongs(m, op, node) {
-				count(m.Partition, m.UnderWay)
+			if m := &l.Moves[i]; l.belongs(m, op) {
+				l.add(&s, m.Partition, 1, 1, m.UnderWay)
 			}
 		}
 	}
 	return s
 }
 
-// isFrom reports whether p has a copy on the node.
-func (l *Remaining) isFrom(p *ring.Partition, node ring.NodeID) bool {
-	return state.NamesNode(p.InSync, node) || state.NamesNode(p.Joining, node)
+// add adds copies of a partition to s. Only so many of them still need a transfer: the others wait to be dropped.
+func (l *Remaining) add(s *Share, id ring.PartitionID, copies, transfers int, moving bool) {
+	size := sizeOf(l.Bytes, id) * uint64(max(transfers, 0))
+	if moving {
+		s.moving++
+		size -= min(size, l.Under[id].Bytes)
+		s.PerSecond += l.Under[id].PerSecond
+	}
+	s.Copies += uint32(copies)
+	s.Bytes += size
+}
+
+// nodeSet is a set of nodes.
+type nodeSet map[ring.NodeID]bool
+
+// leavingOf returns the nodes that op empties.
+func leavingOf(op *kringv1.Operation) nodeSet {
+	if !state.Leaves(op) {
+		return nil
+	}
+	set := nodeSet{}
+	for _, id := range state.Subjects(op) {
+		set[ring.NodeID(id)] = true
+	}
+	return set
+}
+
+// count returns how many of the replicas are on nodes of s.
+func (s nodeSet) count(replicas []ring.Replica) (n int) {
+	for _, r := range replicas {
+		if s[r.Node] {
+			n++
+		}
+	}
+	return n
+}
+
+// in reports whether p has a copy on a node of s.
+func (s nodeSet) in(p *ring.Partition) bool { return s.count(p.InSync)+s.count(p.Joining) > 0 }
+
+// anyDead reports whether a node of op has failed.
+func (l *Remaining) anyDead(op *kringv1.Operation) bool {
+	return slices.ContainsFunc(state.Subjects(op), func(id string) bool { return l.isDead(ring.NodeID(id)) })
 }
 
 // inTransfer reports whether p has a joiner that receives its copy.
@@ -108,17 +136,28 @@ func (l *Remaining) inTransfer(p *ring.Partition) bool {
 // isDead reports whether the node has failed in the leader's view.
 func (l *Remaining) isDead(node ring.NodeID) bool { return l.View[node].Health == Failed }
 
-// belongs reports whether op, which gives a node its share, must wait for the move. Moves that another paused operation
-// holds do not count. For a weight or zone, repairs and drains do not count either.
-func (l *Remaining) belongs(m *Move, op *kringv1.Operation, node ring.NodeID) bool {
-	if !m.touches(node) || m.To.IsZero() {
+// belongs reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for repairs and
+// drains only if they bring the node the copies of a higher weight. A zone also waits for the moves between other nodes that
+// spread the copies.
+func (l *Remaining) belongs(m *Move, op *kringv1.Operation) bool {
+	node := ring.NodeID(op.GetNodeId())
+	switch kind := op.GetKind(); {
+	case m.To.IsZero():
 		return false
+	case kind == state.OpZone && m.Reason == ring.ReasonSpread:
+		return true
+	case kind == state.OpJoin || kind == state.OpUndrain || m.Reason != ring.ReasonRepair && m.Reason != ring.ReasonDrain:
+		return m.touches(node)
 	}
-	if op.GetKind() != state.OpJoin && op.GetKind() != state.OpUndrain && (m.Reason == ring.ReasonRepair || m.Reason == ring.ReasonDrain) {
-		return false
+	return m.To.Node == node && l.reweighs(op) > 0
+}
+
+// reweighs returns 1 if op has raised the weight of its node, -1 if it has lowered it, and otherwise 0.
+func (l *Remaining) reweighs(op *kringv1.Operation) int {
+	if m := l.Table.Member(ring.NodeID(op.GetNodeId())); m != nil && op.GetKind() == state.OpWeight {
+		return cmp.Compare(m.Weight, op.GetWeightBefore())
 	}
-	paused, _ := l.Control.Paused()
-	return m.UnderWay || !paused[m.From.Node] && !paused[m.To.Node] || paused[node]
+	return 0
 }
 
 // Done reports whether op is certainly complete.
@@ -126,10 +165,18 @@ func (l *Remaining) Done(op *kringv1.Operation) bool {
 	if l.Of(op).Copies > 0 || l.unplanned(op) != "" {
 		return false
 	}
-	switch op.GetKind() {
-	case state.OpDrain, state.OpRemove, state.OpReplace:
-		return l.settled || l.View != nil && !l.isDead(ring.NodeID(op.GetNodeId()))
-	case state.OpReplication:
+	switch {
+	case state.Leaves(op):
+		// A new leader only suspects a node that has failed, and so does not count the re-replication of its copies yet.
+		worst := Healthy
+		for node := range leavingOf(op) {
+			if l.View[node].Health == Suspect && l.anyMissing() {
+				return false
+			}
+			worst = max(worst, l.View[node].Health)
+		}
+		return l.settled || l.View != nil && worst != Failed
+	case op.GetKind() == state.OpReplication:
 		return true
 	}
 	return l.settled
@@ -142,8 +189,10 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 		return p
 	}
 	s := l.Of(op)
-	if s.Copies == 0 && l.predates(op) {
-		s = Share{Copies: op.GetCopiesTotal(), Bytes: op.GetBytesTotal()}
+	moved := op.GetMoved()
+	if l.predates(op) && (s.Copies == 0 || l.Bytes == nil) {
+		s.Copies = cmp.Or(s.Copies, op.GetCopiesTotal()-min(op.GetCopiesTotal(), moved.GetCopies()))
+		s.Bytes = op.GetBytesTotal() - min(op.GetBytesTotal(), moved.GetBytes())
 	}
 	total := s
 	if op.GetKind() == state.OpJoin {
@@ -167,20 +216,17 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	return p
 }
 
-// predates reports whether the plan was computed before op started, and so lacks its moves. The id of an operation and
-// the version of a partition map are both log indexes.
+// predates reports whether there is no plan yet, or only one from before op started. The id of an operation and the
+// version of a partition map are both log indexes.
 func (l *Remaining) predates(op *kringv1.Operation) bool {
-	return !l.settled && l.planned > 0 && l.planned < op.GetId()
+	return !l.settled && l.planned < op.GetId()
 }
 
 // rateOf returns the bytes a second that op moves. It uses the counters of the nodes: most transfers end between two
 // heartbeats, and so have no rate of their own. If several operations send to the same nodes, each gets a part by its
 // transfers in progress.
 func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
-	var all uint64
-	for _, rate := range l.Received {
-		all += rate
-	}
+	all := l.received()
 	switch kind := op.GetKind(); {
 	case s.Copies == 0 || op.GetState() == state.OpPaused:
 		return 0
@@ -198,19 +244,27 @@ func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
 	return max(s.PerSecond, all*uint64(s.moving)/uint64(max(moving, 1)))
 }
 
+// received returns the bytes a second that all nodes receive.
+func (l *Remaining) received() (all uint64) {
+	for _, rate := range l.Received {
+		all += rate
+	}
+	return all
+}
+
 // waits returns why op makes no progress, or "".
 func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 	switch {
 	case op.GetState() == state.OpPaused:
 		return ""
-	case s.moving > 0:
+	case s.moving > 0 && l.absentSuccessor(op) == "":
 		return ""
 	case l.Control.Rebalance.GetPaused() && s.Copies > 0:
 		return "waits: moves are paused (kring rebalance resume)"
 	}
 	why := l.unplanned(op)
 	if why == "" && s.Copies > 0 {
-		why = l.obstacle(op)
+		why = cmp.Or(l.pausedBy(op), l.obstacle(op))
 	}
 	if why == "" {
 		return ""
@@ -225,7 +279,7 @@ func (l *Remaining) Balance() []*kringv1.NodeBalance {
 		targets[t.Node] = t
 	}
 	out := make([]*kringv1.NodeBalance, 0, len(l.Table.Members))
-	for _, n := range balanceOf(l.Table) {
+	for _, n := range balanceOf(l.Table, nil) {
 		t := targets[n.Node]
 		out = append(out, &kringv1.NodeBalance{
 			NodeId: string(n.Node), CopiesBefore: uint32(n.Copies), CopiesAfter: uint32(t.Copies),

@@ -23,7 +23,7 @@ func (l *Remaining) ofJoin(op *kringv1.Operation, planned Share) (left, total Sh
 		return planned, total
 	}
 	known := l.Pace.join(op.GetId())
-	if known.Copies == 0 && hindered {
+	if known.Copies == 0 && (hindered || l.predates(op)) {
 		known = l.fairShare(node)
 	}
 	total = Share{Copies: max(total.Copies, known.Copies), Bytes: max(total.Bytes, known.Bytes)}
@@ -39,9 +39,7 @@ func (l *Remaining) heldBy(node ring.NodeID) (held Share) {
 			continue
 		}
 		held.Copies++
-		if l.Bytes != nil {
-			held.Bytes += l.Bytes(p.ID)
-		}
+		held.Bytes += sizeOf(l.Bytes, p.ID)
 	}
 	return held
 }

@@ -56,3 +56,56 @@ func TestBytesOfAnotherNumberOfCopies(t *testing.T) {
 		require.Equal(t, want, l.Of(op), replicas)
 	}
 }
+
+// TestTimeFollowsTheBytes: the last of 1,000 copies has 6,400 MiB, and all others are empty.
+func TestTimeFollowsTheBytes(t *testing.T) {
+	m := newMover(1000)
+	m.move(900, 20*time.Millisecond)
+	left := func(received uint64) uint64 {
+		l := m.remaining()
+		l.Control.Rebalance, l.CopyCost, l.Received = state.WithDefaults(nil), 256<<10, map[ring.NodeID]uint64{"n3": received}
+		for i := range l.Moves {
+			l.Moves[i].Bytes = 0
+		}
+		l.Moves[len(l.Moves)-1].Bytes = 6400 << 20
+		return l.MillisLeft()
+	}
+	near(t, 100*time.Second, left(1000)) // the rate limit is 64 MiB/s
+	m.move(99, 20*time.Millisecond)
+	m.change(999, []ring.Replica{copyOn("n3")}, m.table.Partitions[999].InSync)
+	for range 10 {
+		m.now = m.now.Add(time.Second)
+		m.pace.look(m.table, m.now)
+	}
+	near(t, 400*time.Second, left(16<<20))
+}
+
+func TestACopyThatWaitsToBeDroppedHasNoBytesLeft(t *testing.T) {
+	m := newMover(3)
+	m.change(0, nil, []ring.Replica{copyOn("n1"), copyOn("n2"), copyOn("n3")})
+	l := &Remaining{Table: m.table, Bytes: func(id ring.PartitionID) uint64 { return []uint64{1000, 10, 1}[id] }}
+	require.Equal(t, Share{Copies: 3, Bytes: 11}, l.Of(drainOf("n1")))
+}
+
+func TestProgressWithoutAPlan(t *testing.T) {
+	op := drainOf("n1")
+	op.CopiesTotal, op.BytesTotal, op.Moved = 5, 500, &kringv1.Amount{Copies: 2, Bytes: 100}
+	p := (&Remaining{Table: newMover(3).table}).Progress(op)
+	require.Equal(t, []uint64{3, 400}, []uint64{uint64(p.GetCopiesLeft()), p.GetBytesLeft()}, "a new leader knows no sizes yet")
+}
+
+func TestMinimumOfAWeight(t *testing.T) {
+	m := newMover(10)
+	m.table.Settings.Level, m.table.Members = ring.OperationsLevel, make([]ring.Member, 2)
+	left := func() *Remaining {
+		return &Remaining{
+			Table: m.table, Bytes: func(ring.PartitionID) uint64 { return 100 }, CopyCost: 25,
+			Control: state.Control{Rebalance: &kringv1.Rebalance{NodeBytesPerSecond: 50}},
+		}
+	}
+	op := &kringv1.Operation{Kind: state.OpWeight, NodeId: "n1", Moved: &kringv1.Amount{}}
+	left().Count(op)
+	m.move(4, 0)
+	least := left().Minimum(op)
+	require.Equal(t, []uint64{4, 400, 5000}, []uint64{uint64(least.GetCopies()), least.GetBytes(), least.GetMillis()})
+}

@@ -3,9 +3,11 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -27,26 +29,16 @@ func (m *Plan) List(in *Input) []Move {
 			continue
 		}
 		p := &in.Table.Partitions[i]
-		size := uint64(0)
-		if in.Bytes != nil {
-			size = in.Bytes(p.ID)
-		}
 		for j, r := range v.coming {
-			mv := Move{Partition: p.ID, To: r, Bytes: size, UnderWay: true, Reason: ring.ReasonRepair}
+			mv := Move{Partition: p.ID, To: r, Bytes: sizeOf(in.Bytes, p.ID), UnderWay: true, Reason: ring.ReasonRepair}
 			if v.alive+len(v.standbys) >= int(in.Table.Settings.Replicas) && j < len(v.leaves) {
 				mv.From = v.leaves[j]
 				mv.Reason = m.reasonFor(p, mv.From, r)
 			}
 			all = append(all, placed{mv, 0})
 		}
-		for j, r := range v.adds {
-			at := m.rankOf(p, v, j)
-			mv := Move{Partition: p.ID, To: r, Bytes: size, Reason: m.reasonOf(p, v, j), urgent: v.urgent}
-			if mv.Reason != ring.ReasonRepair {
-				mv.From = v.from(j)
-				mv.held = in.holds(mv.From, r)
-			}
-			all = append(all, placed{mv, at})
+		for j := range v.adds {
+			all = append(all, placed{*m.moveOf(in, p, v, j), m.rankOf(p, v, j)})
 		}
 		if len(v.coming) == 0 && len(v.adds) == 0 {
 			for _, r := range v.leaves {
@@ -64,6 +56,39 @@ func (m *Plan) List(in *Input) []Move {
 	return moves
 }
 
+// moveOf returns the move by which v.adds[i] joins p.
+func (m *Plan) moveOf(in *Input, p *ring.Partition, v *verdict, i int) *Move {
+	mv := &Move{Partition: p.ID, To: v.adds[i], Bytes: sizeOf(in.Bytes, p.ID), Reason: m.reasonOf(p, v, i), urgent: v.urgent}
+	if mv.Reason != ring.ReasonRepair {
+		mv.From = v.from(i)
+		mv.held = in.holds(mv.From, mv.To)
+	}
+	return mv
+}
+
+// Planned returns m as a message.
+func (m *Move) Planned() *kringv1.PlannedMove {
+	return &kringv1.PlannedMove{
+		Partition: uint32(m.Partition), From: string(m.From.Node), To: string(m.To.Node), Reason: m.Reason.String(), Bytes: m.Bytes,
+	}
+}
+
+// sizeOf returns the size of one copy, or 0 if bytes is nil.
+func sizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64 {
+	if bytes == nil {
+		return 0
+	}
+	return bytes(id)
+}
+
+// Remaining returns all steps of m, which must be the plan for in.
+func (m *Plan) Remaining(in *Input) *Remaining {
+	return &Remaining{
+		Table: in.Table, Moves: m.List(in), targets: m.nodes, out: in.Out, settled: true, busy: !m.rests(), planned: m.version,
+		Bytes: in.Bytes, View: in.View,
+	}
+}
+
 func boolCompare(a, b bool) int {
 	switch {
 	case a == b:
@@ -79,6 +104,8 @@ type Outcome struct {
 	Moves  []Move // those of the first round come first
 	Before []nodeBalance
 	After  []nodeBalance // in the order of Before
+	Start  *Remaining    // the first plan
+	End    *Remaining    // the last one, with the final partition map
 }
 
 // nodeBalance counts the in-sync copies and the primaries of a node.
@@ -86,40 +113,51 @@ type nodeBalance struct {
 	Node      ring.NodeID
 	Copies    int
 	Primaries int
+	Bytes     uint64  // of the copies
 	Share     float64 // planned number of copies; 0: none
 }
 
 // ToEnd follows the plan to its end, as if every transfer completed and no node failed. To see the effect of an
 // operation, callers apply the operation to in.Table first.
 func ToEnd(in *Input) (*Outcome, error) {
-	w := &Outcome{Before: balanceOf(in.Table)}
+	w := &Outcome{Before: balanceOf(in.Table, in.Bytes)}
 	next := *in
 	for round := range maxRounds {
 		m, err := Make(&next)
 		if err != nil {
 			return nil, err
 		}
-		moves := m.List(&next)
-		if round == 0 {
-			w.Moves = moves
-		} else {
-			w.Moves = append(w.Moves, slices.DeleteFunc(moves, func(mv Move) bool { return mv.To.IsZero() })...)
+		w.End = m.Remaining(&next)
+		for _, mv := range w.End.Moves {
+			if round == 0 || !mv.To.IsZero() {
+				w.Moves = append(w.Moves, mv)
+			}
 		}
-		w.After = balanceOf(next.Table)
-		share := make(map[ring.NodeID]float64, len(m.nodes))
-		for _, n := range m.nodes {
-			share[n.Node] = n.Share
-		}
+		w.Start, w.After = cmp.Or(w.Start, w.End), balanceOf(next.Table, in.Bytes)
 		for i := range w.After {
-			w.After[i].Share = share[w.After[i].Node]
+			w.After[i].Share = w.End.target(w.After[i].Node).Share
 			w.Before[i].Share = w.After[i].Share
 		}
-		if round > 0 && len(moves) == 0 && len(m.wishes) == 0 {
-			return w, nil
+		if round > 0 && len(w.End.Moves) == 0 && len(m.wishes) == 0 {
+			break
 		}
 		next.Table = m.arrived(next.Table)
+		next.View = in.View.after(w.Before, balanceOf(next.Table, in.Bytes))
 	}
 	return w, nil
+}
+
+// after returns v with the room that each node has left after its copies have changed.
+func (v View) after(before, after []nodeBalance) View {
+	next := maps.Clone(v)
+	for i := range before {
+		if c := v[before[i].Node]; c.Reported {
+			grown := int64(after[i].Bytes) - int64(before[i].Bytes)
+			c.Room.Ample, c.Room.Tight = c.Room.Ample-grown, c.Room.Tight-grown
+			next[before[i].Node] = c
+		}
+	}
+	return next
 }
 
 // arrived returns t after all targets of the plan are reached.
@@ -146,8 +184,8 @@ func (m *Plan) arrived(t *ring.Table) *ring.Table {
 	return &next
 }
 
-// balanceOf returns the balance of each member, sorted by node.
-func balanceOf(t *ring.Table) []nodeBalance {
+// balanceOf returns the balance of each member, sorted by node. bytes may be nil.
+func balanceOf(t *ring.Table, bytes func(ring.PartitionID) uint64) []nodeBalance {
 	out := make([]nodeBalance, len(t.Members))
 	at := make(map[ring.NodeID]int, len(out))
 	for i := range out {
@@ -159,6 +197,7 @@ func balanceOf(t *ring.Table) []nodeBalance {
 		for _, r := range p.InSync {
 			if j, ok := at[r.Node]; ok {
 				out[j].Copies++
+				out[j].Bytes += sizeOf(bytes, p.ID)
 			}
 		}
 		if j, ok := at[p.Primary.Node]; ok {

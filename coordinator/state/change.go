@@ -25,6 +25,7 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 	decided := make([]ring.Partition, 0, len(out))
 	seen := make(map[ring.PartitionID]bool, len(out))
 	moves := newMoved()
+	var begun []*kringv1.PlannedMove
 	for i, change := range c.GetChanges() {
 		p, err := s.nextPartition(change)
 		if err == nil && seen[p.ID] {
@@ -38,8 +39,10 @@ func (s *State) changePartitions(index uint64, now int64, c *kringv1.ChangeParti
 		out[i].Partition = p
 		decided = append(decided, p)
 		moves.add(&s.Table.Partitions[p.ID], &p)
+		begun = append(begun, change.GetMoves()...)
 	}
 	if len(decided) > 0 {
+		s.account(index, begun)
 		s.setPartitions(index, now, decided)
 		s.noteMoves(moves)
 	}

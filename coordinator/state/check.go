@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,29 +20,18 @@ func (s *State) checkOperation(op *kringv1.Operation) error {
 	if op.GetKind() == OpReplication {
 		return s.checkReplication(op.GetReplicas(), op.GetMinInSync())
 	}
-	m, err := s.knownNode(op.GetNodeId())
-	if err != nil {
-		return err
-	}
-	if err := s.checkRivals(op, m); err != nil {
+	if err := s.checkSubjects(op); err != nil {
 		return err
 	}
 	switch op.GetKind() {
-	case OpDrain:
-		return s.checkTakeAway(m)
-	case OpUndrain:
-		return nil
-	case OpRemove:
-		if m.State == ring.MemberDraining {
-			return nil // a draining node already receives no copies
-		}
-		return s.checkTakeAway(m)
+	case OpDrain, OpRemove:
+		return s.checkTakeAway(Subjects(op))
 	case OpReplace:
-		return s.checkReplace(m, op.GetOtherNodeId())
+		return s.checkReplace(s.Table.Member(ring.NodeID(op.GetNodeId())), op.GetOtherNodeId())
 	case OpWeight:
-		if op.GetWeight() > maxWeight {
+		if op.GetWeight() > MaxWeight {
 			return kverr.Newf(kverr.BadRequest, "weight %d: 1 to %d, %d is the common share; 0 is what the node was started with",
-				op.GetWeight(), maxWeight, ring.DefaultWeight)
+				op.GetWeight(), MaxWeight, ring.DefaultWeight)
 		}
 	case OpZone:
 		if op.GetNoZone() && op.GetZone() != "" {
@@ -49,6 +39,28 @@ func (s *State) checkOperation(op *kringv1.Operation) error {
 		}
 		if len(op.GetZone()) > maxZoneBytes {
 			return kverr.Newf(kverr.BadRequest, "the zone's name has %d bytes, at most %d", len(op.GetZone()), maxZoneBytes)
+		}
+	}
+	return nil
+}
+
+// checkSubjects checks each node of an operation.
+func (s *State) checkSubjects(op *kringv1.Operation) error {
+	ids := Subjects(op)
+	if level := s.Table.Settings.Level; len(ids) > 1 && level < ring.OperationsLevel {
+		return kverr.Newf(kverr.UpgradeFirst, "an operation with several nodes needs cluster level %d, and the level is %d: name one node, "+
+			"or run 'kring level raise' once all members run this release", ring.OperationsLevel, level)
+	}
+	for i, id := range ids {
+		m, err := s.knownNode(id)
+		if err != nil {
+			return err
+		}
+		if slices.Contains(ids[:i], id) {
+			return kverr.Newf(kverr.BadRequest, "node %s is named twice", id)
+		}
+		if err := s.checkRivals(op, m); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -83,12 +95,12 @@ func (s *State) memberNames() string {
 // checkRivals refuses an operation that conflicts with an open one, or with the node's state.
 func (s *State) checkRivals(op *kringv1.Operation, m *ring.Member) error {
 	for _, rival := range s.Operations.open(func(*kringv1.Operation) bool { return true }) {
-		same := rival.GetNodeId() == op.GetNodeId()
+		same := slices.Contains(Subjects(rival), string(m.Node))
 		switch {
 		case same && (Removes(rival) || rival.GetKind() == OpDrain && op.GetKind() == OpDrain):
 			return kverr.Newf(kverr.Conflict, "operation %d, %s, has not ended: wait for it, or cancel it (kring operation cancel %d)",
 				rival.GetId(), Describe(rival), rival.GetId())
-		case rival.GetKind() == OpReplace && rival.GetOtherNodeId() == op.GetNodeId() && op.GetKind() != OpZone:
+		case rival.GetKind() == OpReplace && rival.GetOtherNodeId() == string(m.Node) && op.GetKind() != OpZone:
 			return kverr.Newf(kverr.Conflict, "node %s takes the place of %s by operation %d: wait for that, or cancel it", m.Node,
 				rival.GetNodeId(), rival.GetId())
 		}
@@ -96,9 +108,8 @@ func (s *State) checkRivals(op *kringv1.Operation, m *ring.Member) error {
 	draining := m.State == ring.MemberDraining
 	switch op.GetKind() {
 	case OpDrain:
-		if draining && len(s.drainsOf(m.Node)) == 0 {
-			return kverr.Newf(kverr.Conflict, "node %s has been drained already: kring remove %s forgets it, kring undrain %s gives it its "+
-				"share again", m.Node, m.Node, m.Node)
+		if draining {
+			return s.checkDrained(m)
 		}
 	case OpUndrain:
 		if !draining {
@@ -112,20 +123,34 @@ func (s *State) checkRivals(op *kringv1.Operation, m *ring.Member) error {
 	return nil
 }
 
-func (s *State) drainsOf(id ring.NodeID) []*kringv1.Operation {
-	return s.Operations.open(func(op *kringv1.Operation) bool {
-		return op.GetNodeId() == string(id) && (op.GetKind() == OpDrain || Removes(op))
-	})
+// checkDrained refuses another drain of a node that has no copies. A node may also drain without an open operation, after
+// a restore of the coordinators or after a cancel. A new drain then reports on the rest.
+func (s *State) checkDrained(m *ring.Member) error {
+	copies := s.CopiesOf(m.Node)
+	switch {
+	case copies == 0:
+		return kverr.Newf(kverr.Conflict, "node %s has been drained already: kring remove %s forgets it, kring undrain %s gives it its "+
+			"share again", m.Node, m.Node, m.Node)
+	case s.Table.Settings.Level < ring.OperationsLevel: // coordinators of older releases would refuse the command
+		return kverr.Newf(kverr.Conflict, "node %s drains without an operation, and still has %d copies: kring members shows them, "+
+			"kring undrain %s ends the drain", m.Node, copies, m.Node)
+	}
+	return nil
 }
 
-// checkTakeAway refuses to take m away if too few other nodes are up to receive its copies.
-func (s *State) checkTakeAway(m *ring.Member) error {
+// checkTakeAway refuses to take nodes away if too few others are up to receive their copies. coming are nodes that will join.
+func (s *State) checkTakeAway(ids []string, coming ...string) error {
+	if !slices.ContainsFunc(ids, func(id string) bool { return s.Table.Member(ring.NodeID(id)).State != ring.MemberDraining }) {
+		return nil // a draining node already receives no copies
+	}
 	need := int(s.Table.Settings.Replicas)
-	left, down := s.countReceivers(m.Node)
+	left, down := s.countReceivers(ids...)
+	left = append(left, coming...)
 	if len(left) >= need {
 		return nil
 	}
-	text := fmt.Sprintf("%s have %d copies, so to take %s away %d others must be up; there %s", "partitions", need, m.Node, need, areNodes(left))
+	text := fmt.Sprintf("partitions have %d copies, so to take %s away %d others must be up; there %s", need, strings.Join(ids, ", "), need,
+		areNodes(left))
 	if len(down) > 0 {
 		text += fmt.Sprintf("; %s down: start what is down", isNodes(down))
 	} else {
@@ -139,10 +164,10 @@ func (s *State) checkTakeAway(m *ring.Member) error {
 
 // countReceivers returns the nodes other than besides: up ones, which can receive copies, and down ones. It omits
 // draining ones.
-func (s *State) countReceivers(besides ring.NodeID) (up, down []string) {
+func (s *State) countReceivers(besides ...string) (up, down []string) {
 	for i := range s.Table.Members {
 		switch m := &s.Table.Members[i]; {
-		case m.Node == besides:
+		case slices.Contains(besides, string(m.Node)):
 		case m.State == ring.MemberUp:
 			up = append(up, string(m.Node))
 		case m.State == ring.MemberDown:
@@ -174,7 +199,13 @@ func (s *State) checkReplace(m *ring.Member, by string) error {
 		return kverr.Newf(kverr.BadRequest, "name the node that takes the place of %s", m.Node)
 	}
 	other := s.Table.Member(ring.NodeID(by))
+	var coming []string
 	switch {
+	case other == nil && s.Table.Settings.Level >= ring.OperationsLevel:
+		if len(by) > maxNodeIDBytes || strings.ContainsFunc(by, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
+			return kverr.Newf(kverr.BadRequest, "no node can have the id %q: leave out spaces, control characters and '/'", Cut(by, maxNodeIDBytes))
+		}
+		coming = []string{by}
 	case other == nil:
 		return kverr.Newf(kverr.NotFound, "there is no node %q to take the place of %s: start it (kring node --id %s --data DIR --join "+
 			"ADDRESS), then ask again; there are %s", by, m.Node, by, s.memberNames())
@@ -185,14 +216,10 @@ func (s *State) checkReplace(m *ring.Member, by string) error {
 	case other.State == ring.MemberDraining:
 		return kverr.Newf(kverr.Conflict, "node %s drains: it cannot take the place of %s; kring undrain %s first", other.Node, m.Node, other.Node)
 	}
-	rivals := s.Operations.open(func(op *kringv1.Operation) bool { return op.GetKind() == OpReplace && op.GetOtherNodeId() == by })
-	if len(rivals) > 0 {
+	if rivals := s.replacementsBy(by); len(rivals) > 0 {
 		return kverr.Newf(kverr.Conflict, "node %s takes the place of %s already, by operation %d", by, rivals[0].GetNodeId(), rivals[0].GetId())
 	}
-	if m.State == ring.MemberDraining {
-		return nil
-	}
-	return s.checkTakeAway(m)
+	return s.checkTakeAway([]string{string(m.Node)}, coming...)
 }
 
 func (s *State) checkReplication(replicas, minInSync uint32) error {
@@ -202,7 +229,7 @@ func (s *State) checkReplication(replicas, minInSync uint32) error {
 	case minInSync > replicas:
 		return kverr.Newf(kverr.BadRequest, "min_in_sync %d: 1 to replicas, %d", minInSync, replicas)
 	}
-	if up, _ := s.countReceivers(""); len(up) < int(replicas) && replicas > s.Table.Settings.Replicas {
+	if up, _ := s.countReceivers(); len(up) < int(replicas) && replicas > s.Table.Settings.Replicas {
 		return kverr.Newf(kverr.Conflict, "%d copies need as many nodes that are up and do not drain; there %s: start %d more", replicas,
 			areNodes(up), int(replicas)-len(up))
 	}
@@ -222,7 +249,7 @@ func (s *State) checkCancel(op *kringv1.Operation) error {
 
 // Describe returns an operation's name for operators, such as "drain of n3".
 func Describe(op *kringv1.Operation) string {
-	node := op.GetNodeId()
+	node := strings.Join(Subjects(op), ", ")
 	switch op.GetKind() {
 	case OpJoin:
 		return "join of " + node

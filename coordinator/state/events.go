@@ -64,7 +64,7 @@ func (s *State) noteMembers(kind kringv1.Event_Type, ids []ring.NodeID, text, of
 // operationOf returns the ID of the open operation on the node, or 0 if there is none or more than one.
 func (s *State) operationOf(id ring.NodeID) uint64 {
 	of := s.Operations.open(func(op *kringv1.Operation) bool {
-		return op.GetNodeId() == string(id) || op.GetOtherNodeId() == string(id)
+		return slices.Contains(Subjects(op), string(id)) || op.GetOtherNodeId() == string(id)
 	})
 	if len(of) != 1 {
 		return 0

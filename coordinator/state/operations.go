@@ -16,8 +16,9 @@ const (
 	MaxOperations      = 256 // open ones
 	MaxEndedOperations = 200 // ended ones; the newest are kept
 	maxTokenBytes      = 64
-	maxWeight          = 100 * ring.DefaultWeight
+	MaxWeight          = 100 * ring.DefaultWeight
 	maxZoneBytes       = 128
+	maxNodeIDBytes     = 128 // as in gossip
 )
 
 // Short names for the kinds and states of operations.
@@ -30,6 +31,7 @@ const (
 	OpZone        = kringv1.OperationKind_OPERATION_KIND_SET_ZONE
 	OpReplication = kringv1.OperationKind_OPERATION_KIND_SET_REPLICATION
 	OpUndrain     = kringv1.OperationKind_OPERATION_KIND_UNDRAIN
+	OpRebalance   = kringv1.OperationKind_OPERATION_KIND_REBALANCE // never stored
 
 	OpRunning  = kringv1.OperationState_OPERATION_STATE_RUNNING
 	OpPaused   = kringv1.OperationState_OPERATION_STATE_PAUSED
@@ -123,6 +125,7 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 	}
 	op.Id, op.State, op.StartedUnixMillis = index, OpRunning, now
 	op.CopiesTotal, op.BytesTotal = c.GetOperation().GetCopiesTotal(), c.GetOperation().GetBytesTotal()
+	s.openAccount(op, c.GetOperation())
 	s.supersede(index, now, op)
 	s.applySetting(index, now, op)
 	s.Operations.Put(index, op)
@@ -137,7 +140,9 @@ func (s *State) StartOperation(index uint64, now int64, c *kringv1.StartOperatio
 func requested(in *kringv1.Operation) (*kringv1.Operation, error) {
 	op := &kringv1.Operation{Kind: in.GetKind(), NodeId: in.GetNodeId()}
 	switch in.GetKind() {
-	case OpDrain, OpUndrain, OpRemove:
+	case OpDrain, OpRemove:
+		setSubjects(op, Subjects(in))
+	case OpUndrain:
 	case OpReplace:
 		op.OtherNodeId = in.GetOtherNodeId()
 	case OpWeight:
@@ -146,6 +151,8 @@ func requested(in *kringv1.Operation) (*kringv1.Operation, error) {
 		op.Zone, op.NoZone = in.GetZone(), in.GetNoZone()
 	case OpReplication:
 		op.NodeId, op.Replicas, op.MinInSync = "", in.GetReplicas(), in.GetMinInSync()
+	case OpRebalance:
+		return nil, kverr.New(kverr.BadRequest, "the cluster rebalances automatically: rebalance is only for a dry run")
 	case OpJoin:
 		return nil, kverr.New(kverr.BadRequest, "a node joins by being started: kring node --id ID --data DIR --join ADDRESS")
 	default:
@@ -161,7 +168,7 @@ func (s *State) repeated(id uint64, again *kringv1.Operation) (*kringv1.Operatio
 		return nil, kverr.Newf(kverr.Internal, "operation %d has a token and is not there", id)
 	}
 	op := s.Operations.List[at]
-	if op.GetKind() != again.GetKind() || op.GetNodeId() != again.GetNodeId() || op.GetOtherNodeId() != again.GetOtherNodeId() ||
+	if op.GetKind() != again.GetKind() || !slices.Equal(Subjects(op), Subjects(again)) || op.GetOtherNodeId() != again.GetOtherNodeId() ||
 		op.GetWeight() != again.GetWeight() || op.GetZone() != again.GetZone() || op.GetNoZone() != again.GetNoZone() ||
 		op.GetReplicas() != again.GetReplicas() ||
 		again.GetMinInSync() != 0 && op.GetMinInSync() != again.GetMinInSync() {
@@ -177,14 +184,20 @@ func (s *State) startJoin(index uint64, now int64, id ring.NodeID) {
 		return
 	}
 	op := &kringv1.Operation{Id: index, Kind: OpJoin, NodeId: string(id), State: OpRunning, StartedUnixMillis: now}
+	s.openAccount(op, nil)
 	s.Operations.Put(index, op)
 	s.noteOperation(op, "began")
 }
 
-// supersede cancels the operations that by replaces.
+// supersede cancels the operations that by replaces. An operation with further nodes continues for those.
 func (s *State) supersede(index uint64, now int64, by *kringv1.Operation) {
 	for _, op := range s.Operations.open(func(op *kringv1.Operation) bool { return supersedes(by, op) }) {
 		next := proto.CloneOf(op)
+		if rest := slices.DeleteFunc(slices.Clone(op.GetNodeIds()), func(id string) bool { return slices.Contains(Subjects(by), id) }); len(rest) > 0 {
+			setSubjects(next, rest)
+			s.Operations.Put(index, next)
+			continue
+		}
 		next.State, next.EndedUnixMillis = OpCanceled, now
 		next.Message = "operation " + IDText(by.GetId()) + " took its place: " + Describe(by)
 		s.Operations.Put(index, next)
@@ -195,7 +208,8 @@ func (s *State) supersede(index uint64, now int64, by *kringv1.Operation) {
 // supersedes reports whether a later operation makes an earlier one pointless: it is about the same node or the same
 // setting.
 func supersedes(later, earlier *kringv1.Operation) bool {
-	if later.GetNodeId() != earlier.GetNodeId() {
+	shared := slices.ContainsFunc(Subjects(later), func(id string) bool { return slices.Contains(Subjects(earlier), id) })
+	if !shared && later.GetKind() != OpReplication {
 		return false
 	}
 	switch later.GetKind() {
@@ -211,9 +225,11 @@ func supersedes(later, earlier *kringv1.Operation) bool {
 func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
 	m := s.Table.Member(ring.NodeID(op.GetNodeId()))
 	switch op.GetKind() {
-	case OpDrain, OpRemove, OpReplace, OpUndrain:
-		op.DrainingBefore = m.State == ring.MemberDraining
-		s.setDraining(index, now, m, op.GetKind() != OpUndrain)
+	case OpDrain, OpRemove, OpUndrain:
+		s.setDrains(index, now, op)
+	case OpReplace:
+		s.setDrains(index, now, op)
+		s.handOn(index, now, op)
 	case OpWeight:
 		op.WeightBefore = m.Weight
 		s.override(index, now, m, func(o *Override) { o.Weight = op.GetWeight() })
@@ -235,9 +251,7 @@ func (s *State) undo(index uint64, now int64, op *kringv1.Operation) {
 	m := s.Table.Member(ring.NodeID(op.GetNodeId()))
 	switch op.GetKind() {
 	case OpDrain, OpRemove, OpReplace, OpUndrain:
-		if m != nil {
-			s.setDraining(index, now, m, op.GetDrainingBefore())
-		}
+		s.undoDrains(index, now, op)
 	case OpWeight:
 		if m != nil {
 			s.override(index, now, m, func(o *Override) { o.SetWeight(op.GetWeightBefore()) })
@@ -308,6 +322,7 @@ func (s *State) changeOperation(index uint64, now int64, c *kringv1.ChangeOperat
 		fallthrough
 	case OpDone, OpFailed:
 		next.EndedUnixMillis = now
+		closeAccount(next, c.GetMinimum())
 		// A join starts without a total. At its end, the total is the number of copies that the node has.
 		if op.GetKind() == OpJoin {
 			next.CopiesTotal = uint32(s.CopiesOf(ring.NodeID(op.GetNodeId())))
@@ -354,37 +369,4 @@ func (s *State) setRebalance(index uint64, c *kringv1.SetRebalanceCommand) error
 	s.noteRebalance(s.rebalance, next)
 	s.rebalance, s.Operations.Version = next, index
 	return nil
-}
-
-// removeMember removes a node that no longer has copies, and completes the operation that requested it.
-func (s *State) removeMember(index uint64, now int64, c *kringv1.RemoveMemberCommand) (*kringv1.Operation, error) {
-	m := s.Table.Member(ring.NodeID(c.GetNodeId()))
-	at, found := s.Operations.find(c.GetOperationId())
-	switch {
-	case m == nil:
-		return nil, kverr.Newf(kverr.NotFound, "node %s is no member", c.GetNodeId())
-	case uint64(m.Store) != c.GetStoreId():
-		return nil, kverr.Newf(kverr.Conflict, "node %s has another disk by now (store %x)", m.Node, uint64(m.Store))
-	case !found || !Removes(s.Operations.List[at]) || s.Operations.List[at].GetNodeId() != c.GetNodeId() || Ended(s.Operations.List[at]):
-		return nil, kverr.Newf(kverr.Conflict, "operation %d does not remove node %s", c.GetOperationId(), m.Node)
-	}
-	if copies := s.CopiesOf(m.Node); copies > 0 {
-		return nil, kverr.Newf(kverr.Conflict, "node %s still has %d copies", m.Node, copies)
-	}
-	s.Retired[m.Store] = retiredStore{node: m.Node, removed: true}
-	s.Table = s.Table.WithoutMember(index, m.Node)
-	delete(s.MemberSince, m.Node)
-	delete(s.Overrides, m.Node)
-	next := proto.CloneOf(s.Operations.List[at])
-	next.State, next.EndedUnixMillis, next.Message = OpDone, now, ""
-	s.Operations.Put(index, next)
-	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_NODE_REMOVED, NodeId: string(m.Node), OperationId: next.GetId(),
-		Text: string(m.Node) + " is no member any more, and its data directory is refused from now on"})
-	s.noteOperation(next, stateText(OpDone))
-	return next, nil
-}
-
-// Removes reports whether op ends with the removal of its node from the cluster.
-func Removes(op *kringv1.Operation) bool {
-	return op.GetKind() == OpRemove || op.GetKind() == OpReplace
 }

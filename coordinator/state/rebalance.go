@@ -94,7 +94,9 @@ func (c *Control) Paused() (nodes map[ring.NodeID]bool, all bool) {
 		if nodes == nil {
 			nodes = map[ring.NodeID]bool{}
 		}
-		nodes[ring.NodeID(op.GetNodeId())] = true
+		for _, id := range Subjects(op) {
+			nodes[ring.NodeID(id)] = true
+		}
 	}
 	return nodes, c.Rebalance.GetPaused()
 }

@@ -65,7 +65,7 @@ func (s *State) admit(index uint64, now int64, c *kringv1.RegisterMemberCommand,
 	old := s.Table.Member(m.Node)
 	if old == nil {
 		s.setMember(index, now, m)
-		if c.GetStartsJoin() && s.Table.Formed() {
+		if c.GetStartsJoin() && s.Table.Formed() && !s.succeeds(index, now, m.Node) {
 			s.startJoin(index, now, m.Node)
 		}
 		s.noteMember(kringv1.Event_TYPE_NODE_JOINED, m.Node, "has joined, at "+m.Address)

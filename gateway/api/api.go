@@ -35,6 +35,7 @@ type Problem struct {
 	Outcome   kverr.Outcome `json:"outcome"`
 	RequestID string        `json:"request_id,omitempty"`
 	Keys      []CheckedKey  `json:"keys,omitempty"` // of a transaction whose conditions do not hold
+	Plan      *Plan         `json:"plan,omitempty"` // of a dry run whose operation cannot finish
 }
 
 // CheckedKey is the current state of a key on which a transaction depends.

@@ -19,6 +19,20 @@ type OperationRequest struct {
 	None      bool   `json:"none,omitempty"` // no zone
 	Replicas  uint32 `json:"replicas,omitempty"`
 	MinInSync uint32 `json:"min_in_sync,omitempty"`
+	// Nodes are all nodes of a drain or a removal with several. It is a pointer, so that requests stay comparable.
+	Nodes *[]string `json:"nodes,omitempty"`
+	Add   uint32    `json:"add,omitempty"` // nodes that do not exist yet, for a dry run of the kind rebalance
+}
+
+// Subjects returns the nodes of r: Nodes, or else Node, or none.
+func (r *OperationRequest) Subjects() []string {
+	switch {
+	case r.Nodes != nil && len(*r.Nodes) > 0:
+		return *r.Nodes
+	case r.Node != "":
+		return []string{r.Node}
+	}
+	return nil
 }
 
 // Operation is a change of the cluster, by an operator or by a node that joins.
@@ -33,10 +47,37 @@ type Operation struct {
 	CopiesTotal int       `json:"copies_total"`
 	BytesTotal  uint64    `json:"bytes_total"`
 	Progress    *Progress `json:"progress,omitempty"` // until it ends, in answers to GET
+	Moved       *Work     `json:"moved,omitempty"`    // the transfers that have begun for it; from cluster level 9 on
+	Minimum     *Work     `json:"minimum,omitempty"`  // that it had to move, once it is done
+}
+
+// Work is a number of copies with their estimated size.
+type Work struct {
+	Copies         int    `json:"copies"`
+	Bytes          uint64 `json:"bytes"`
+	DurationMillis uint64 `json:"duration_ms,omitempty"` // of an operation that has ended
+}
+
+// emptyCopyBytes is added to the size of each copy in Fraction, so that copies without keys count too.
+const emptyCopyBytes = 4 << 10
+
+// Fraction returns how much of o is done, from 0 to 1. It follows the bytes, because copies differ in size. It is 1 only if
+// the coordinators have decided that o is done.
+func (o *Operation) Fraction() float64 {
+	p := o.Progress
+	switch {
+	case o.State == "done":
+		return 1
+	case p == nil || o.CopiesTotal == 0:
+		return 0
+	}
+	left, total := float64(p.BytesLeft)+float64(p.CopiesLeft)*emptyCopyBytes, float64(o.BytesTotal)+float64(o.CopiesTotal)*emptyCopyBytes
+	return min(max(1-left/total, 0), 0.99)
 }
 
 // Progress of an operation, from the leader.
 type Progress struct {
+	Percent        int    `json:"percent"` // see Operation.Fraction
 	CopiesLeft     int    `json:"copies_left"`
 	CopiesMoving   int    `json:"copies_moving"`
 	BytesLeft      uint64 `json:"bytes_left"`
@@ -74,6 +115,14 @@ type Plan struct {
 	Notes          []string  `json:"notes"`
 	Nodes          []Balance `json:"nodes"`
 	Moves          []Move    `json:"moves"`
+	Verdict        *Verdict  `json:"verdict,omitempty"` // nil: the leading coordinator is of an older release
+}
+
+// Verdict says whether an operation reaches its aim at the end of its plan.
+type Verdict struct {
+	Finishes bool     `json:"finishes"`
+	Obstacle string   `json:"obstacle,omitempty"` // why it cannot finish, and the remedy
+	Warnings []string `json:"warnings"`
 }
 
 // Balance is one node before and after a plan.
@@ -84,6 +133,16 @@ type Balance struct {
 	PrimariesBefore int     `json:"primaries_before"`
 	PrimariesAfter  int     `json:"primaries_after"`
 	Share           float64 `json:"share"`
+	// Only a dry run has the sizes. Those of a disk are nil if the node has not reported them.
+	Bytes    *Sizes `json:"bytes,omitempty"`     // of its copies
+	DiskUsed *Sizes `json:"disk_used,omitempty"` // by its own files
+	DiskFree *Sizes `json:"disk_free,omitempty"`
+}
+
+// Sizes is a number of bytes now, and an estimate of it after a plan.
+type Sizes struct {
+	Before uint64 `json:"before"`
+	After  uint64 `json:"after"`
 }
 
 // Move is one copy that a plan moves.

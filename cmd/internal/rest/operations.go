@@ -3,6 +3,7 @@ package rest
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -33,7 +34,8 @@ func bodyOf(r api.OperationRequest) any {
 	}{r, r.Weight}
 }
 
-// Try returns the plan of an operation, decoded and as JSON, without starting the operation.
+// Try returns the plan of an operation, decoded and as JSON, without starting the operation. If the operation cannot
+// finish, the plan's verdict says so, and there is no error.
 func (c *Client) Try(ctx context.Context, r api.OperationRequest) (*api.Plan, json.RawMessage, error) {
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return nil, nil, exit.With(exit.Usage, err)
@@ -42,7 +44,9 @@ func (c *Client) Try(ctx context.Context, r api.OperationRequest) (*api.Plan, js
 	// A dry run changes nothing, so it may be sent twice. Do repeats a POST only if it has an idempotency key; any key
 	// works.
 	err := c.control(ctx, http.MethodPost, api.OperationsPath, url.Values{"dry_run": {"true"}}, http.Header{idempotencyKey: {"dry run"}}, bodyOf(r), &raw)
-	if err != nil {
+	if p := (*Problem)(nil); errors.As(err, &p) && len(p.Plan) > 0 {
+		raw = p.Plan
+	} else if err != nil {
 		return nil, nil, err
 	}
 	v := &api.Plan{}

@@ -75,6 +75,7 @@ type Problem struct {
 	Outcome   string `json:"outcome"` // "none" or "unknown"
 
 	Keys []api.CheckedKey `json:"keys"` // of a transaction whose checks have failed
+	Plan json.RawMessage  `json:"plan"` // of a dry run whose operation cannot finish
 }
 
 func (p *Problem) Error() string {

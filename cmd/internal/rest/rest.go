@@ -28,7 +28,7 @@ import (
 
 const (
 	dialTimeout     = 2 * time.Second
-	maxProblemBytes = 64 << 10
+	maxProblemBytes = 2 << 20  // a problem may contain the plan for 1,000 nodes
 	maxAnswerBytes  = 64 << 20 // limit for a JSON answer; a partition map of 16,384 partitions takes a few MiB
 )
 

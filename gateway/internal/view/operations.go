@@ -1,6 +1,7 @@
 package view
 
 import (
+	"math"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -17,6 +18,7 @@ var OperationKinds = map[kringv1.OperationKind]string{
 	kringv1.OperationKind_OPERATION_KIND_SET_WEIGHT:      "set_weight",
 	kringv1.OperationKind_OPERATION_KIND_SET_ZONE:        "set_zone",
 	kringv1.OperationKind_OPERATION_KIND_SET_REPLICATION: "set_replication",
+	kringv1.OperationKind_OPERATION_KIND_REBALANCE:       "rebalance",
 }
 
 var operationStates = map[kringv1.OperationState]string{
@@ -39,7 +41,7 @@ func Operation(op *kringv1.Operation) api.Operation {
 	v := api.Operation{
 		ID: op.GetId(), OperationRequest: api.OperationRequest{
 			Kind: OperationKinds[op.GetKind()], Node: op.GetNodeId(), By: op.GetOtherNodeId(), Weight: op.GetWeight(), Zone: op.GetZone(),
-			None: op.GetNoZone(), Replicas: op.GetReplicas(), MinInSync: op.GetMinInSync(),
+			None: op.GetNoZone(), Replicas: op.GetReplicas(), MinInSync: op.GetMinInSync(), Add: op.GetAdd(),
 		},
 		State: operationStates[op.GetState()], Message: op.GetMessage(), Ended: moment(op.GetEndedUnixMillis()),
 		CopiesTotal: int(op.GetCopiesTotal()), BytesTotal: op.GetBytesTotal(),
@@ -47,13 +49,38 @@ func Operation(op *kringv1.Operation) api.Operation {
 	if started := moment(op.GetStartedUnixMillis()); started != nil {
 		v.Started = *started
 	}
+	if nodes := op.GetNodeIds(); len(nodes) > 0 {
+		v.Nodes = &nodes
+	}
+	v.Moved = amount(op.GetMoved())
+	if v.Moved != nil && v.Ended != nil {
+		v.Moved.DurationMillis = uint64(max(op.GetEndedUnixMillis()-op.GetStartedUnixMillis(), 0))
+	}
+	if op.GetState() == kringv1.OperationState_OPERATION_STATE_DONE {
+		v.Minimum = amount(op.GetMinimum())
+	}
 	return v
+}
+
+func amount(a *kringv1.Amount) *api.Work {
+	if a == nil {
+		return nil
+	}
+	return &api.Work{Copies: int(a.GetCopies()), Bytes: a.GetBytes(), DurationMillis: a.GetMillis()}
+}
+
+func sizes(b *kringv1.NodeBytes) *api.Sizes {
+	if b == nil {
+		return nil
+	}
+	return &api.Sizes{Before: b.GetBefore(), After: b.GetAfter()}
 }
 
 func Progress(p *kringv1.OperationProgress) api.Operation {
 	v := Operation(p.GetOperation())
 	if p.GetOperation().GetEndedUnixMillis() == 0 {
 		v.Progress = &api.Progress{CopiesLeft: int(p.GetCopiesLeft()), CopiesMoving: int(p.GetCopiesMoving()), BytesLeft: p.GetBytesLeft(), BytesPerSecond: p.GetBytesPerSecond(), EtaMillis: p.GetEtaMillis()}
+		v.Progress.Percent = int(math.Round(100 * v.Fraction()))
 	}
 	return v
 }
@@ -71,6 +98,7 @@ func viewBalance(nodes []*kringv1.NodeBalance) []api.Balance {
 	for i, n := range nodes {
 		out[i] = api.Balance{
 			Node: n.GetNodeId(), CopiesBefore: int(n.GetCopiesBefore()), CopiesAfter: int(n.GetCopiesAfter()), PrimariesBefore: int(n.GetPrimariesBefore()), PrimariesAfter: int(n.GetPrimariesAfter()), Share: n.GetShare(),
+			Bytes: sizes(n.GetBytes()), DiskUsed: sizes(n.GetDiskUsed()), DiskFree: sizes(n.GetDiskFree()),
 		}
 	}
 	return out
@@ -80,6 +108,9 @@ func Plan(op *kringv1.Operation, p *kringv1.OperationPlan) api.Plan {
 	v := api.Plan{
 		Operation: Operation(op), Copies: int(p.GetCopies()), Bytes: p.GetBytes(), DurationMillis: p.GetDurationMillis(),
 		Notes: append([]string{}, p.GetNotes()...), Nodes: viewBalance(p.GetNodes()), Moves: make([]api.Move, len(p.GetMoves())),
+	}
+	if verdict := p.GetVerdict(); verdict != nil {
+		v.Verdict = &api.Verdict{Finishes: verdict.GetObstacle() == "", Obstacle: verdict.GetObstacle(), Warnings: append([]string{}, verdict.GetWarnings()...)}
 	}
 	for i, m := range p.GetMoves() {
 		v.Moves[i] = api.Move{Partition: m.GetPartition(), From: m.GetFrom(), To: m.GetTo(), Reason: m.GetReason(), Bytes: m.GetBytes()}

@@ -127,10 +127,18 @@ func (srv *Server) postOperation(x *exchange, r *http.Request) error {
 		return refusedControl(err)
 	}
 	if dryRun {
-		return x.sendJSON(view.Plan(resp.GetOperation(), resp.GetPlan()))
+		return x.sendPlan(view.Plan(resp.GetOperation(), resp.GetPlan()))
 	}
 	x.Header()["Location"] = []string{"/v1/operations/" + strconv.FormatUint(resp.GetOperation().GetId(), 10)}
 	return x.sendJSONAs(http.StatusAccepted, view.Operation(resp.GetOperation()))
+}
+
+// sendPlan answers a dry run. If the operation cannot finish, the answer is an error that contains the plan.
+func (x *exchange) sendPlan(plan api.Plan) error {
+	if v := plan.Verdict; v != nil && !v.Finishes {
+		return &refusal{status: http.StatusConflict, code: "conflict", title: "The change cannot finish", detail: v.Obstacle, plan: &plan}
+	}
+	return x.sendJSON(plan)
 }
 
 // operationBody is a request of which the fields are known that were left out: a missing number must not count as 0.
@@ -170,7 +178,13 @@ func (x *exchange) token(r *http.Request) string {
 
 func operationOf(o *api.OperationRequest) (*kringv1.Operation, error) {
 	op := &kringv1.Operation{
-		NodeId: o.Node, OtherNodeId: o.By, Weight: o.Weight, Zone: o.Zone, NoZone: o.None, Replicas: o.Replicas, MinInSync: o.MinInSync,
+		OtherNodeId: o.By, Weight: o.Weight, Zone: o.Zone, NoZone: o.None, Replicas: o.Replicas, MinInSync: o.MinInSync,
+		Add: o.Add,
+	}
+	if nodes := o.Subjects(); len(nodes) == 1 {
+		op.NodeId = nodes[0]
+	} else {
+		op.NodeIds = nodes
 	}
 	names := make([]string, 0, len(view.OperationKinds))
 	for kind, name := range view.OperationKinds {
@@ -188,8 +202,8 @@ func operationOf(o *api.OperationRequest) (*kringv1.Operation, error) {
 
 // operationFields are the fields that each kind takes besides kind.
 var operationFields = map[string][]string{
-	"drain": {"node"}, "undrain": {"node"}, "remove": {"node"}, "replace": {"node", "by"}, "set_weight": {"node", "weight"},
-	"set_zone": {"node", "zone", "none"}, "set_replication": {"replicas", "min_in_sync"},
+	"drain": {"node", "nodes"}, "undrain": {"node"}, "remove": {"node", "nodes"}, "replace": {"node", "by"}, "set_weight": {"node", "weight"},
+	"set_zone": {"node", "zone", "none"}, "set_replication": {"replicas", "min_in_sync"}, "rebalance": {"add", "zone", "weight"},
 }
 
 // checkFields refuses fields that the kind does not use, because the client expects an effect. Zero values are allowed,
@@ -198,13 +212,17 @@ func checkFields(o *api.OperationRequest) error {
 	if err := ring.CheckZone(o.Zone); err != nil {
 		return kverr.New(kverr.BadRequest, err.Error())
 	}
+	several := o.Nodes != nil && len(*o.Nodes) > 0
+	if several && o.Node != "" {
+		return kverr.New(kverr.BadRequest, "node and nodes at once: give one of them")
+	}
 	takes := operationFields[o.Kind]
 	for _, field := range []struct {
 		name string
 		set  bool
 	}{
 		{"node", o.Node != ""}, {"by", o.By != ""}, {"weight", o.Weight != 0}, {"zone", o.Zone != ""}, {"none", o.None},
-		{"replicas", o.Replicas != 0}, {"min_in_sync", o.MinInSync != 0},
+		{"replicas", o.Replicas != 0}, {"min_in_sync", o.MinInSync != 0}, {"nodes", several}, {"add", o.Add != 0},
 	} {
 		if field.set && !slices.Contains(takes, field.name) {
 			return kverr.Newf(kverr.BadRequest, "%s does not take %s: it takes %s", o.Kind, field.name, strings.Join(takes, ", "))

@@ -66,6 +66,21 @@ func TestOperationsAreResources(t *testing.T) {
 	require.Len(t, all.Operations, 3, "nothing was started")
 }
 
+func TestADryRunThatCannotFinishFails(t *testing.T) {
+	h := start(t)
+	a := h.post("/v1/operations?dry_run=true", `{"kind":"drain","nodes":["n3","n4"]}`)
+	require.Equal(t, 409, a.StatusCode, "%s", a.body)
+	p := a.problem(t)
+	require.Equal(t, "the disk of n2 has no room", p.Detail)
+	require.Equal(t, &api.Verdict{Obstacle: p.Detail, Warnings: []string{}}, p.Plan.Verdict)
+	require.Equal(t, &api.Sizes{Before: 9, After: 2}, p.Plan.Nodes[0].DiskFree)
+
+	require.Equal(t, 202, h.post("/v1/operations", `{"kind":"drain","nodes":["n3","n4"]}`).StatusCode)
+	require.Empty(t, h.control.operations[0].GetNodeId(), "a leader of an older release must not drain only the first")
+	require.Equal(t, 400, h.post("/v1/operations", `{"kind":"drain","node":"n3","nodes":["n4"]}`).StatusCode)
+	require.Equal(t, 400, h.post("/v1/operations", `{"kind":"undrain","nodes":["n3","n4"]}`).StatusCode)
+}
+
 func TestOperationsRefused(t *testing.T) {
 	h := start(t)
 	for name, test := range map[string]struct {
@@ -95,7 +110,7 @@ func TestOperationsRefused(t *testing.T) {
 		"no settings":         {"PUT", "/v1/cluster/rebalance", "", 400, "bad_request", `the body is empty: send JSON such as {"paused":true}`},
 		"no level":            {"PUT", "/v1/cluster/level", "", 400, "bad_request", `the body is empty: send JSON such as {"level":0}`},
 		"unknown field":       {"POST", "/v1/operations", `{"kind":"drain","nod":"n3"}`, 400, "bad_request", "nod"},
-		"unknown kind":        {"POST", "/v1/operations", `{"kind":"explode"}`, 400, "bad_request", "drain, remove, replace, set_replication"},
+		"unknown kind":        {"POST", "/v1/operations", `{"kind":"explode"}`, 400, "bad_request", "drain, rebalance, remove, replace, set_replication"},
 		"no weight":           {"POST", "/v1/operations", `{"kind":"set_weight","node":"n3"}`, 400, "bad_request", "needs the field weight"},
 		"no replicas":         {"POST", "/v1/operations", `{"kind":"set_replication","replicas":null}`, 400, "bad_request", "needs the field replicas"},
 		"too long":            {"POST", "/v1/operations", strings.Repeat(" ", maxControlBytes+1), 400, "bad_request", "at most 65536"},

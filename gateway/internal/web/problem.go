@@ -21,7 +21,8 @@ type refusal struct {
 	code          string // part of the API
 	title, detail string
 	retryable     bool
-	close         bool // the connection cannot be used again
+	close         bool      // the connection cannot be used again
+	plan          *api.Plan // of a dry run
 }
 
 func (e *refusal) Error() string { return e.code + ": " + e.detail }
@@ -87,7 +88,7 @@ func (x *exchange) fail(r *http.Request, err error) {
 	if errors.As(err, &refused) {
 		p = api.Problem{
 			Title: refused.title, Status: refused.status, Detail: refused.detail, Code: refused.code,
-			Retryable: refused.retryable, Outcome: kverr.OutcomeNone,
+			Retryable: refused.retryable, Outcome: kverr.OutcomeNone, Plan: refused.plan,
 		}
 		if refused.close {
 			x.Header()["Connection"] = valuesClose

@@ -53,6 +53,11 @@ func (c *twinControl) StartOperation(_ context.Context, req *kringv1.StartOperat
 	case op.GetNodeId() == "n1":
 		return nil, kverr.New(kverr.Conflict, "partitions have 3 copies, so to take n1 away 3 others must be up; there are 2 (n2, n3): start "+
 			"1 more, or keep fewer copies first (kring replicas 2)")
+	case req.GetDryRun() && len(op.GetNodeIds()) > 0:
+		return &kringv1.StartOperationResponse{Operation: op, Plan: &kringv1.OperationPlan{
+			Nodes:   []*kringv1.NodeBalance{{NodeId: "n2", DiskFree: &kringv1.NodeBytes{Before: 9, After: 2}}},
+			Verdict: &kringv1.Verdict{Obstacle: "the disk of n2 has no room"},
+		}}, nil
 	case req.GetDryRun():
 		return &kringv1.StartOperationResponse{Operation: op, Plan: &kringv1.OperationPlan{
 			Copies: 2, Bytes: 3 << 20, DurationMillis: 1200, Notes: []string{"n3 moves its copies to other nodes and remains a member"},

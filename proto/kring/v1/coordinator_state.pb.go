@@ -776,6 +776,7 @@ type ChangePartitionCommand struct {
 	Desired       *Partition             `protobuf:"bytes,2,opt,name=desired,proto3" json:"desired,omitempty"`                // its epoch is ignored
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                  // for people
 	AskedBy       *Replica               `protobuf:"bytes,4,opt,name=asked_by,json=askedBy,proto3" json:"asked_by,omitempty"` // absent: the coordinators themselves. desired.released counts only from the primary
+	Moves         []*PlannedMove         `protobuf:"bytes,50,rep,name=moves,proto3" json:"moves,omitempty"`                   // the transfers that the planner begins with this change; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -834,6 +835,13 @@ func (x *ChangePartitionCommand) GetReason() string {
 func (x *ChangePartitionCommand) GetAskedBy() *Replica {
 	if x != nil {
 		return x.AskedBy
+	}
+	return nil
+}
+
+func (x *ChangePartitionCommand) GetMoves() []*PlannedMove {
+	if x != nil {
+		return x.Moves
 	}
 	return nil
 }
@@ -1035,6 +1043,7 @@ type ChangeOperationCommand struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	State         OperationState         `protobuf:"varint,2,opt,name=state,proto3,enum=kring.v1.OperationState" json:"state,omitempty"`
 	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Minimum       *Amount                `protobuf:"bytes,50,opt,name=minimum,proto3" json:"minimum,omitempty"` // of an operation that is done; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1090,6 +1099,13 @@ func (x *ChangeOperationCommand) GetMessage() string {
 	return ""
 }
 
+func (x *ChangeOperationCommand) GetMinimum() *Amount {
+	if x != nil {
+		return x.Minimum
+	}
+	return nil
+}
+
 // SetRebalanceCommand replaces the settings of rebalancing.
 type SetRebalanceCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1140,7 +1156,8 @@ type RemoveMemberCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	StoreId       uint64                 `protobuf:"varint,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	OperationId   uint64                 `protobuf:"varint,3,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"` // that asked for it
+	OperationId   uint64                 `protobuf:"varint,3,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"` // that asked for it; its other nodes are removed too
+	Minimum       *Amount                `protobuf:"bytes,50,opt,name=minimum,proto3" json:"minimum,omitempty"`                            // as in ChangeOperationCommand
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1194,6 +1211,13 @@ func (x *RemoveMemberCommand) GetOperationId() uint64 {
 		return x.OperationId
 	}
 	return 0
+}
+
+func (x *RemoveMemberCommand) GetMinimum() *Amount {
+	if x != nil {
+		return x.Minimum
+	}
+	return nil
 }
 
 // ChangeCoordinatorCommand is about one of the coordinators. Raft itself stores which of them vote. The coordinators'
@@ -2081,12 +2105,13 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x12FormClusterCommand\x123\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x13.kring.v1.PartitionR\n" +
-	"partitions\"\xb4\x01\n" +
+	"partitions\"\xe1\x01\n" +
 	"\x16ChangePartitionCommand\x12%\n" +
 	"\x0eexpected_epoch\x18\x01 \x01(\x04R\rexpectedEpoch\x12-\n" +
 	"\adesired\x18\x02 \x01(\v2\x13.kring.v1.PartitionR\adesired\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12,\n" +
-	"\basked_by\x18\x04 \x01(\v2\x11.kring.v1.ReplicaR\aaskedBy\"U\n" +
+	"\basked_by\x18\x04 \x01(\v2\x11.kring.v1.ReplicaR\aaskedBy\x12+\n" +
+	"\x05moves\x182 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\"U\n" +
 	"\x17ChangePartitionsCommand\x12:\n" +
 	"\achanges\x18\x01 \x03(\v2 .kring.v1.ChangePartitionCommandR\achanges\"\xfe\x01\n" +
 	"\x18RecoverPartitionsCommand\x12=\n" +
@@ -2108,17 +2133,19 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\treluctant\x18\x06 \x01(\bR\treluctant\"`\n" +
 	"\x15StartOperationCommand\x121\n" +
 	"\toperation\x18\x01 \x01(\v2\x13.kring.v1.OperationR\toperation\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"r\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x9e\x01\n" +
 	"\x16ChangeOperationCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x18.kring.v1.OperationStateR\x05state\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"H\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12*\n" +
+	"\aminimum\x182 \x01(\v2\x10.kring.v1.AmountR\aminimum\"H\n" +
 	"\x13SetRebalanceCommand\x121\n" +
-	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"l\n" +
+	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"\x98\x01\n" +
 	"\x13RemoveMemberCommand\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12!\n" +
-	"\foperation_id\x18\x03 \x01(\x04R\voperationId\"\xbc\x01\n" +
+	"\foperation_id\x18\x03 \x01(\x04R\voperationId\x12*\n" +
+	"\aminimum\x182 \x01(\v2\x10.kring.v1.AmountR\aminimum\"\xbc\x01\n" +
 	"\x18ChangeCoordinatorCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
 	"\x04kind\x18\x02 \x01(\x0e2'.kring.v1.ChangeCoordinatorCommand.KindR\x04kind\x12\x14\n" +
@@ -2233,15 +2260,17 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*Member)(nil),                                   // 35: kring.v1.Member
 	(*Partition)(nil),                                // 36: kring.v1.Partition
 	(*Replica)(nil),                                  // 37: kring.v1.Replica
-	(*Operation)(nil),                                // 38: kring.v1.Operation
-	(OperationState)(0),                              // 39: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 40: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 41: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 42: kring.v1.Table
-	(*AccessList)(nil),                               // 43: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 44: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 45: kring.v1.Sidelining
-	(MemberState)(0),                                 // 46: kring.v1.MemberState
+	(*PlannedMove)(nil),                              // 38: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 39: kring.v1.Operation
+	(OperationState)(0),                              // 40: kring.v1.OperationState
+	(*Amount)(nil),                                   // 41: kring.v1.Amount
+	(*Rebalance)(nil),                                // 42: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 43: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 44: kring.v1.Table
+	(*AccessList)(nil),                               // 45: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 46: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 47: kring.v1.Sidelining
+	(MemberState)(0),                                 // 48: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2273,37 +2302,40 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	36, // 26: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
 	36, // 27: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
 	37, // 28: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	7,  // 29: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 30: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 31: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	38, // 32: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	39, // 33: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	40, // 34: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 35: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	33, // 36: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	35, // 37: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	36, // 38: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	41, // 39: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	42, // 40: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 41: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 42: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	38, // 43: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 44: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	40, // 45: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	41, // 46: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	32, // 47: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 48: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 49: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	43, // 50: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	44, // 51: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	45, // 52: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	37, // 53: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	46, // 54: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	38, // 29: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	7,  // 30: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 31: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 32: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	39, // 33: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	40, // 34: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	41, // 35: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	42, // 36: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	41, // 37: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 38: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	33, // 39: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	35, // 40: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	36, // 41: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	43, // 42: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	44, // 43: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 44: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 45: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	39, // 46: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 47: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	42, // 48: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	43, // 49: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	32, // 50: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 51: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 52: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	45, // 53: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	46, // 54: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	47, // 55: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	37, // 56: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	48, // 57: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }

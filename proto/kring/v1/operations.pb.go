@@ -25,28 +25,30 @@ type OperationKind int32
 
 const (
 	OperationKind_OPERATION_KIND_UNSPECIFIED     OperationKind = 0
-	OperationKind_OPERATION_KIND_JOIN            OperationKind = 1 // a node that registered after the cluster had formed gets its share; starts automatically
-	OperationKind_OPERATION_KIND_DRAIN           OperationKind = 2 // a node gives all its copies away and stays a member
-	OperationKind_OPERATION_KIND_REMOVE          OperationKind = 3 // a node gives all its copies away, or is dead and they are re-replicated; then it is removed
-	OperationKind_OPERATION_KIND_REPLACE         OperationKind = 4 // other_node_id takes the copies of node_id, which is then removed
-	OperationKind_OPERATION_KIND_SET_WEIGHT      OperationKind = 5 // of a node; ends when the copies are where that asks for
-	OperationKind_OPERATION_KIND_SET_ZONE        OperationKind = 6 // likewise
-	OperationKind_OPERATION_KIND_SET_REPLICATION OperationKind = 7 // of the cluster: replicas and min_in_sync; likewise
-	OperationKind_OPERATION_KIND_UNDRAIN         OperationKind = 8 // a node that drains, or has drained, gets its share again
+	OperationKind_OPERATION_KIND_JOIN            OperationKind = 1  // a node that registered after the cluster had formed gets its share; starts automatically
+	OperationKind_OPERATION_KIND_DRAIN           OperationKind = 2  // a node gives all its copies away and stays a member
+	OperationKind_OPERATION_KIND_REMOVE          OperationKind = 3  // a node gives all its copies away, or is dead and they are re-replicated; then it is removed
+	OperationKind_OPERATION_KIND_REPLACE         OperationKind = 4  // other_node_id takes the copies of node_id, which is then removed
+	OperationKind_OPERATION_KIND_SET_WEIGHT      OperationKind = 5  // of a node; ends when the copies are where that asks for
+	OperationKind_OPERATION_KIND_SET_ZONE        OperationKind = 6  // likewise
+	OperationKind_OPERATION_KIND_SET_REPLICATION OperationKind = 7  // of the cluster: replicas and min_in_sync; likewise
+	OperationKind_OPERATION_KIND_UNDRAIN         OperationKind = 8  // a node that drains, or has drained, gets its share again
+	OperationKind_OPERATION_KIND_REBALANCE       OperationKind = 50 // only for a dry run: the moves that are due, after the addition of so many nodes
 )
 
 // Enum value maps for OperationKind.
 var (
 	OperationKind_name = map[int32]string{
-		0: "OPERATION_KIND_UNSPECIFIED",
-		1: "OPERATION_KIND_JOIN",
-		2: "OPERATION_KIND_DRAIN",
-		3: "OPERATION_KIND_REMOVE",
-		4: "OPERATION_KIND_REPLACE",
-		5: "OPERATION_KIND_SET_WEIGHT",
-		6: "OPERATION_KIND_SET_ZONE",
-		7: "OPERATION_KIND_SET_REPLICATION",
-		8: "OPERATION_KIND_UNDRAIN",
+		0:  "OPERATION_KIND_UNSPECIFIED",
+		1:  "OPERATION_KIND_JOIN",
+		2:  "OPERATION_KIND_DRAIN",
+		3:  "OPERATION_KIND_REMOVE",
+		4:  "OPERATION_KIND_REPLACE",
+		5:  "OPERATION_KIND_SET_WEIGHT",
+		6:  "OPERATION_KIND_SET_ZONE",
+		7:  "OPERATION_KIND_SET_REPLICATION",
+		8:  "OPERATION_KIND_UNDRAIN",
+		50: "OPERATION_KIND_REBALANCE",
 	}
 	OperationKind_value = map[string]int32{
 		"OPERATION_KIND_UNSPECIFIED":     0,
@@ -58,6 +60,7 @@ var (
 		"OPERATION_KIND_SET_ZONE":        6,
 		"OPERATION_KIND_SET_REPLICATION": 7,
 		"OPERATION_KIND_UNDRAIN":         8,
+		"OPERATION_KIND_REBALANCE":       50,
 	}
 )
 
@@ -240,7 +243,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{21, 0}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{24, 0}
 }
 
 type TransferProgress_Phase int32
@@ -292,7 +295,7 @@ func (x TransferProgress_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TransferProgress_Phase.Descriptor instead.
 func (TransferProgress_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{23, 0}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26, 0}
 }
 
 // Operation is stored by the coordinators, so it survives a change of leader.
@@ -320,8 +323,19 @@ type Operation struct {
 	DrainingBefore  bool   `protobuf:"varint,19,opt,name=draining_before,json=drainingBefore,proto3" json:"draining_before,omitempty"` // the node
 	NoZone          bool   `protobuf:"varint,20,opt,name=no_zone,json=noZone,proto3" json:"no_zone,omitempty"`                         // set zone: none, whatever the node registers with
 	NoZoneBefore    bool   `protobuf:"varint,21,opt,name=no_zone_before,json=noZoneBefore,proto3" json:"no_zone_before,omitempty"`     // that was set
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The following fields are stored from cluster level 9 on.
+	//
+	// All nodes of a drain or a removal with several; node_id is the first. A request leaves node_id empty, so that a leader of
+	// an older release refuses it.
+	NodeIds           []string `protobuf:"bytes,50,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	DrainingBeforeIds []string `protobuf:"bytes,51,rep,name=draining_before_ids,json=drainingBeforeIds,proto3" json:"draining_before_ids,omitempty"` // those of node_ids that drained before
+	InheritedWeight   uint32   `protobuf:"varint,52,opt,name=inherited_weight,json=inheritedWeight,proto3" json:"inherited_weight,omitempty"`        // replace: other_node_id has it in place of weight_before; 0: it keeps its own
+	Moved             *Amount  `protobuf:"bytes,53,opt,name=moved,proto3" json:"moved,omitempty"`                                                    // the transfers that have begun for it; absent: it started below cluster level 9
+	Minimum           *Amount  `protobuf:"bytes,54,opt,name=minimum,proto3" json:"minimum,omitempty"`                                                // that it must move; final when it is done
+	HeldBefore        *Amount  `protobuf:"bytes,55,opt,name=held_before,json=heldBefore,proto3" json:"held_before,omitempty"`                        // by node_id, unless that node leaves
+	Add               uint32   `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                                       // rebalance: nodes that do not exist yet, with weight and zone if those are set
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
@@ -501,6 +515,116 @@ func (x *Operation) GetNoZoneBefore() bool {
 	return false
 }
 
+func (x *Operation) GetNodeIds() []string {
+	if x != nil {
+		return x.NodeIds
+	}
+	return nil
+}
+
+func (x *Operation) GetDrainingBeforeIds() []string {
+	if x != nil {
+		return x.DrainingBeforeIds
+	}
+	return nil
+}
+
+func (x *Operation) GetInheritedWeight() uint32 {
+	if x != nil {
+		return x.InheritedWeight
+	}
+	return 0
+}
+
+func (x *Operation) GetMoved() *Amount {
+	if x != nil {
+		return x.Moved
+	}
+	return nil
+}
+
+func (x *Operation) GetMinimum() *Amount {
+	if x != nil {
+		return x.Minimum
+	}
+	return nil
+}
+
+func (x *Operation) GetHeldBefore() *Amount {
+	if x != nil {
+		return x.HeldBefore
+	}
+	return nil
+}
+
+func (x *Operation) GetAdd() uint32 {
+	if x != nil {
+		return x.Add
+	}
+	return 0
+}
+
+// Amount is a number of copies with their estimated size.
+type Amount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Copies        uint32                 `protobuf:"varint,1,opt,name=copies,proto3" json:"copies,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Millis        uint64                 `protobuf:"varint,3,opt,name=millis,proto3" json:"millis,omitempty"` // of a minimum: the time that the rate limit demands
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Amount) Reset() {
+	*x = Amount{}
+	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Amount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Amount) ProtoMessage() {}
+
+func (x *Amount) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Amount.ProtoReflect.Descriptor instead.
+func (*Amount) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Amount) GetCopies() uint32 {
+	if x != nil {
+		return x.Copies
+	}
+	return 0
+}
+
+func (x *Amount) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Amount) GetMillis() uint64 {
+	if x != nil {
+		return x.Millis
+	}
+	return 0
+}
+
 // OperationProgress is the progress of an operation, as the leader sees it now.
 type OperationProgress struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -516,7 +640,7 @@ type OperationProgress struct {
 
 func (x *OperationProgress) Reset() {
 	*x = OperationProgress{}
-	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	mi := &file_kring_v1_operations_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +652,7 @@ func (x *OperationProgress) String() string {
 func (*OperationProgress) ProtoMessage() {}
 
 func (x *OperationProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	mi := &file_kring_v1_operations_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +665,7 @@ func (x *OperationProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationProgress.ProtoReflect.Descriptor instead.
 func (*OperationProgress) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *OperationProgress) GetOperation() *Operation {
@@ -600,7 +724,7 @@ type StartOperationRequest struct {
 
 func (x *StartOperationRequest) Reset() {
 	*x = StartOperationRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[2]
+	mi := &file_kring_v1_operations_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +736,7 @@ func (x *StartOperationRequest) String() string {
 func (*StartOperationRequest) ProtoMessage() {}
 
 func (x *StartOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[2]
+	mi := &file_kring_v1_operations_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +749,7 @@ func (x *StartOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationRequest.ProtoReflect.Descriptor instead.
 func (*StartOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{2}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StartOperationRequest) GetClusterId() string {
@@ -666,7 +790,7 @@ type StartOperationResponse struct {
 
 func (x *StartOperationResponse) Reset() {
 	*x = StartOperationResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[3]
+	mi := &file_kring_v1_operations_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +802,7 @@ func (x *StartOperationResponse) String() string {
 func (*StartOperationResponse) ProtoMessage() {}
 
 func (x *StartOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[3]
+	mi := &file_kring_v1_operations_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +815,7 @@ func (x *StartOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationResponse.ProtoReflect.Descriptor instead.
 func (*StartOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StartOperationResponse) GetOperation() *Operation {
@@ -715,15 +839,16 @@ type OperationPlan struct {
 	Bytes          uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`                                         // of them, estimated
 	DurationMillis uint64                 `protobuf:"varint,3,opt,name=duration_millis,json=durationMillis,proto3" json:"duration_millis,omitempty"` // at the present limits; 0: not known
 	Nodes          []*NodeBalance         `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Moves          []*PlannedMove         `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"` // at most 1000
-	Notes          []string               `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"` // for people: why, and what is not possible
+	Moves          []*PlannedMove         `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"`      // at most 1000
+	Notes          []string               `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`      // for people: what the figures do not show
+	Verdict        *Verdict               `protobuf:"bytes,50,opt,name=verdict,proto3" json:"verdict,omitempty"` // absent: the leader is of an older release
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *OperationPlan) Reset() {
 	*x = OperationPlan{}
-	mi := &file_kring_v1_operations_proto_msgTypes[4]
+	mi := &file_kring_v1_operations_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +860,7 @@ func (x *OperationPlan) String() string {
 func (*OperationPlan) ProtoMessage() {}
 
 func (x *OperationPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[4]
+	mi := &file_kring_v1_operations_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +873,7 @@ func (x *OperationPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationPlan.ProtoReflect.Descriptor instead.
 func (*OperationPlan) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *OperationPlan) GetCopies() uint32 {
@@ -793,6 +918,66 @@ func (x *OperationPlan) GetNotes() []string {
 	return nil
 }
 
+func (x *OperationPlan) GetVerdict() *Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
+}
+
+// Verdict compares the end of a plan with the aim of its operation.
+type Verdict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Obstacle      string                 `protobuf:"bytes,1,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why the operation cannot finish, and the remedy; empty: it can
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Verdict) Reset() {
+	*x = Verdict{}
+	mi := &file_kring_v1_operations_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Verdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Verdict) ProtoMessage() {}
+
+func (x *Verdict) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
+func (*Verdict) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Verdict) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *Verdict) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type NodeBalance struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	NodeId          string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -800,14 +985,17 @@ type NodeBalance struct {
 	CopiesAfter     uint32                 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
 	PrimariesBefore uint32                 `protobuf:"varint,4,opt,name=primaries_before,json=primariesBefore,proto3" json:"primaries_before,omitempty"`
 	PrimariesAfter  uint32                 `protobuf:"varint,5,opt,name=primaries_after,json=primariesAfter,proto3" json:"primaries_after,omitempty"`
-	Share           float64                `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"` // of all copies, by weight and zones
+	Share           float64                `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"`                      // of all copies, by weight and zones
+	Bytes           *NodeBytes             `protobuf:"bytes,50,opt,name=bytes,proto3" json:"bytes,omitempty"`                       // only in a dry run
+	DiskUsed        *NodeBytes             `protobuf:"bytes,51,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"` // likewise, by the node's own files; absent: the node has not reported its disk
+	DiskFree        *NodeBytes             `protobuf:"bytes,52,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // likewise
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeBalance) Reset() {
 	*x = NodeBalance{}
-	mi := &file_kring_v1_operations_proto_msgTypes[5]
+	mi := &file_kring_v1_operations_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +1007,7 @@ func (x *NodeBalance) String() string {
 func (*NodeBalance) ProtoMessage() {}
 
 func (x *NodeBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[5]
+	mi := &file_kring_v1_operations_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +1020,7 @@ func (x *NodeBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeBalance.ProtoReflect.Descriptor instead.
 func (*NodeBalance) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeBalance) GetNodeId() string {
@@ -877,6 +1065,80 @@ func (x *NodeBalance) GetShare() float64 {
 	return 0
 }
 
+func (x *NodeBalance) GetBytes() *NodeBytes {
+	if x != nil {
+		return x.Bytes
+	}
+	return nil
+}
+
+func (x *NodeBalance) GetDiskUsed() *NodeBytes {
+	if x != nil {
+		return x.DiskUsed
+	}
+	return nil
+}
+
+func (x *NodeBalance) GetDiskFree() *NodeBytes {
+	if x != nil {
+		return x.DiskFree
+	}
+	return nil
+}
+
+// NodeBytes is a size now, and an estimate of it after a plan.
+type NodeBytes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`
+	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeBytes) Reset() {
+	*x = NodeBytes{}
+	mi := &file_kring_v1_operations_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeBytes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeBytes) ProtoMessage() {}
+
+func (x *NodeBytes) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeBytes.ProtoReflect.Descriptor instead.
+func (*NodeBytes) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *NodeBytes) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *NodeBytes) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
 type PlannedMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -890,7 +1152,7 @@ type PlannedMove struct {
 
 func (x *PlannedMove) Reset() {
 	*x = PlannedMove{}
-	mi := &file_kring_v1_operations_proto_msgTypes[6]
+	mi := &file_kring_v1_operations_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -902,7 +1164,7 @@ func (x *PlannedMove) String() string {
 func (*PlannedMove) ProtoMessage() {}
 
 func (x *PlannedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[6]
+	mi := &file_kring_v1_operations_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -915,7 +1177,7 @@ func (x *PlannedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMove.ProtoReflect.Descriptor instead.
 func (*PlannedMove) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PlannedMove) GetPartition() uint32 {
@@ -963,7 +1225,7 @@ type ChangeOperationRequest struct {
 
 func (x *ChangeOperationRequest) Reset() {
 	*x = ChangeOperationRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[7]
+	mi := &file_kring_v1_operations_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1237,7 @@ func (x *ChangeOperationRequest) String() string {
 func (*ChangeOperationRequest) ProtoMessage() {}
 
 func (x *ChangeOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[7]
+	mi := &file_kring_v1_operations_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1250,7 @@ func (x *ChangeOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationRequest.ProtoReflect.Descriptor instead.
 func (*ChangeOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChangeOperationRequest) GetId() uint64 {
@@ -1014,7 +1276,7 @@ type ChangeOperationResponse struct {
 
 func (x *ChangeOperationResponse) Reset() {
 	*x = ChangeOperationResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[8]
+	mi := &file_kring_v1_operations_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1288,7 @@ func (x *ChangeOperationResponse) String() string {
 func (*ChangeOperationResponse) ProtoMessage() {}
 
 func (x *ChangeOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[8]
+	mi := &file_kring_v1_operations_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1301,7 @@ func (x *ChangeOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationResponse.ProtoReflect.Descriptor instead.
 func (*ChangeOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChangeOperationResponse) GetOperation() *Operation {
@@ -1058,7 +1320,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[9]
+	mi := &file_kring_v1_operations_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1332,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[9]
+	mi := &file_kring_v1_operations_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1345,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -1102,7 +1364,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[10]
+	mi := &file_kring_v1_operations_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1376,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[10]
+	mi := &file_kring_v1_operations_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1389,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*OperationProgress {
@@ -1152,7 +1414,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_kring_v1_operations_proto_msgTypes[11]
+	mi := &file_kring_v1_operations_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1426,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[11]
+	mi := &file_kring_v1_operations_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1439,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Rebalance) GetPaused() bool {
@@ -1235,7 +1497,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_kring_v1_operations_proto_msgTypes[12]
+	mi := &file_kring_v1_operations_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1509,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[12]
+	mi := &file_kring_v1_operations_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1522,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Guard) GetOff() bool {
@@ -1286,7 +1548,7 @@ type SetRebalanceRequest struct {
 
 func (x *SetRebalanceRequest) Reset() {
 	*x = SetRebalanceRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[13]
+	mi := &file_kring_v1_operations_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1560,7 @@ func (x *SetRebalanceRequest) String() string {
 func (*SetRebalanceRequest) ProtoMessage() {}
 
 func (x *SetRebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[13]
+	mi := &file_kring_v1_operations_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1573,7 @@ func (x *SetRebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetRebalanceRequest) GetRebalance() *Rebalance {
@@ -1330,7 +1592,7 @@ type SetRebalanceResponse struct {
 
 func (x *SetRebalanceResponse) Reset() {
 	*x = SetRebalanceResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[14]
+	mi := &file_kring_v1_operations_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1604,7 @@ func (x *SetRebalanceResponse) String() string {
 func (*SetRebalanceResponse) ProtoMessage() {}
 
 func (x *SetRebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[14]
+	mi := &file_kring_v1_operations_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1617,7 @@ func (x *SetRebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetRebalanceResponse) GetRebalance() *Rebalance {
@@ -1373,7 +1635,7 @@ type GetRebalanceRequest struct {
 
 func (x *GetRebalanceRequest) Reset() {
 	*x = GetRebalanceRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[15]
+	mi := &file_kring_v1_operations_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1647,7 @@ func (x *GetRebalanceRequest) String() string {
 func (*GetRebalanceRequest) ProtoMessage() {}
 
 func (x *GetRebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[15]
+	mi := &file_kring_v1_operations_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1398,7 +1660,7 @@ func (x *GetRebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalanceRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{18}
 }
 
 type GetRebalanceResponse struct {
@@ -1419,7 +1681,7 @@ type GetRebalanceResponse struct {
 
 func (x *GetRebalanceResponse) Reset() {
 	*x = GetRebalanceResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[16]
+	mi := &file_kring_v1_operations_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1693,7 @@ func (x *GetRebalanceResponse) String() string {
 func (*GetRebalanceResponse) ProtoMessage() {}
 
 func (x *GetRebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[16]
+	mi := &file_kring_v1_operations_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1706,7 @@ func (x *GetRebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalanceResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetRebalanceResponse) GetRebalance() *Rebalance {
@@ -1535,7 +1797,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_kring_v1_operations_proto_msgTypes[17]
+	mi := &file_kring_v1_operations_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1809,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[17]
+	mi := &file_kring_v1_operations_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1822,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Transfer) GetPartition() uint32 {
@@ -1639,7 +1901,7 @@ type ClientLatency struct {
 
 func (x *ClientLatency) Reset() {
 	*x = ClientLatency{}
-	mi := &file_kring_v1_operations_proto_msgTypes[18]
+	mi := &file_kring_v1_operations_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1913,7 @@ func (x *ClientLatency) String() string {
 func (*ClientLatency) ProtoMessage() {}
 
 func (x *ClientLatency) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[18]
+	mi := &file_kring_v1_operations_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1926,7 @@ func (x *ClientLatency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientLatency.ProtoReflect.Descriptor instead.
 func (*ClientLatency) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClientLatency) GetRequestsPerSecond() float64 {
@@ -1705,7 +1967,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[19]
+	mi := &file_kring_v1_operations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1979,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[19]
+	mi := &file_kring_v1_operations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1992,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchEventsRequest) GetAfterId() uint64 {
@@ -1759,7 +2021,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[20]
+	mi := &file_kring_v1_operations_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +2033,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[20]
+	mi := &file_kring_v1_operations_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +2046,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchEventsResponse) GetEvents() []*Event {
@@ -1833,7 +2095,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_kring_v1_operations_proto_msgTypes[21]
+	mi := &file_kring_v1_operations_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +2107,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[21]
+	mi := &file_kring_v1_operations_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +2120,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Event) GetId() uint64 {
@@ -1939,7 +2201,7 @@ type MemberOverride struct {
 
 func (x *MemberOverride) Reset() {
 	*x = MemberOverride{}
-	mi := &file_kring_v1_operations_proto_msgTypes[22]
+	mi := &file_kring_v1_operations_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +2213,7 @@ func (x *MemberOverride) String() string {
 func (*MemberOverride) ProtoMessage() {}
 
 func (x *MemberOverride) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[22]
+	mi := &file_kring_v1_operations_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +2226,7 @@ func (x *MemberOverride) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberOverride.ProtoReflect.Descriptor instead.
 func (*MemberOverride) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MemberOverride) GetNodeId() string {
@@ -2024,7 +2286,7 @@ type TransferProgress struct {
 
 func (x *TransferProgress) Reset() {
 	*x = TransferProgress{}
-	mi := &file_kring_v1_operations_proto_msgTypes[23]
+	mi := &file_kring_v1_operations_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2298,7 @@ func (x *TransferProgress) String() string {
 func (*TransferProgress) ProtoMessage() {}
 
 func (x *TransferProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[23]
+	mi := &file_kring_v1_operations_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2311,7 @@ func (x *TransferProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferProgress.ProtoReflect.Descriptor instead.
 func (*TransferProgress) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransferProgress) GetPartition() uint32 {
@@ -2108,7 +2370,7 @@ type LatencyCounts struct {
 
 func (x *LatencyCounts) Reset() {
 	*x = LatencyCounts{}
-	mi := &file_kring_v1_operations_proto_msgTypes[24]
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2382,7 @@ func (x *LatencyCounts) String() string {
 func (*LatencyCounts) ProtoMessage() {}
 
 func (x *LatencyCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[24]
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2395,7 @@ func (x *LatencyCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyCounts.ProtoReflect.Descriptor instead.
 func (*LatencyCounts) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LatencyCounts) GetUpperMicros() []uint64 {
@@ -2174,7 +2436,7 @@ type SetDefaultTTLRequest struct {
 
 func (x *SetDefaultTTLRequest) Reset() {
 	*x = SetDefaultTTLRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[25]
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2448,7 @@ func (x *SetDefaultTTLRequest) String() string {
 func (*SetDefaultTTLRequest) ProtoMessage() {}
 
 func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[25]
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2461,7 @@ func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultTTLRequest.ProtoReflect.Descriptor instead.
 func (*SetDefaultTTLRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetDefaultTTLRequest) GetRule() *DefaultTTL {
@@ -2225,7 +2487,7 @@ type SetDefaultTTLResponse struct {
 
 func (x *SetDefaultTTLResponse) Reset() {
 	*x = SetDefaultTTLResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[26]
+	mi := &file_kring_v1_operations_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2499,7 @@ func (x *SetDefaultTTLResponse) String() string {
 func (*SetDefaultTTLResponse) ProtoMessage() {}
 
 func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[26]
+	mi := &file_kring_v1_operations_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2512,7 @@ func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultTTLResponse.ProtoReflect.Descriptor instead.
 func (*SetDefaultTTLResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetDefaultTTLResponse) GetRules() []*DefaultTTL {
@@ -2269,7 +2531,7 @@ type SetPrimaryZonesRequest struct {
 
 func (x *SetPrimaryZonesRequest) Reset() {
 	*x = SetPrimaryZonesRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	mi := &file_kring_v1_operations_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2543,7 @@ func (x *SetPrimaryZonesRequest) String() string {
 func (*SetPrimaryZonesRequest) ProtoMessage() {}
 
 func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	mi := &file_kring_v1_operations_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2556,7 @@ func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPrimaryZonesRequest.ProtoReflect.Descriptor instead.
 func (*SetPrimaryZonesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetPrimaryZonesRequest) GetZones() []string {
@@ -2313,7 +2575,7 @@ type SetPrimaryZonesResponse struct {
 
 func (x *SetPrimaryZonesResponse) Reset() {
 	*x = SetPrimaryZonesResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	mi := &file_kring_v1_operations_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2587,7 @@ func (x *SetPrimaryZonesResponse) String() string {
 func (*SetPrimaryZonesResponse) ProtoMessage() {}
 
 func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	mi := &file_kring_v1_operations_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2600,7 @@ func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPrimaryZonesResponse.ProtoReflect.Descriptor instead.
 func (*SetPrimaryZonesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetPrimaryZonesResponse) GetTableVersion() uint64 {
@@ -2352,7 +2614,7 @@ var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xdb\x05\n" +
+	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xea\a\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.kring.v1.OperationKindR\x04kind\x12\x17\n" +
@@ -2377,7 +2639,19 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x12min_in_sync_before\x18\x12 \x01(\rR\x0fminInSyncBefore\x12'\n" +
 	"\x0fdraining_before\x18\x13 \x01(\bR\x0edrainingBefore\x12\x17\n" +
 	"\ano_zone\x18\x14 \x01(\bR\x06noZone\x12$\n" +
-	"\x0eno_zone_before\x18\x15 \x01(\bR\fnoZoneBefore\"\xf4\x01\n" +
+	"\x0eno_zone_before\x18\x15 \x01(\bR\fnoZoneBefore\x12\x19\n" +
+	"\bnode_ids\x182 \x03(\tR\anodeIds\x12.\n" +
+	"\x13draining_before_ids\x183 \x03(\tR\x11drainingBeforeIds\x12)\n" +
+	"\x10inherited_weight\x184 \x01(\rR\x0finheritedWeight\x12&\n" +
+	"\x05moved\x185 \x01(\v2\x10.kring.v1.AmountR\x05moved\x12*\n" +
+	"\aminimum\x186 \x01(\v2\x10.kring.v1.AmountR\aminimum\x121\n" +
+	"\vheld_before\x187 \x01(\v2\x10.kring.v1.AmountR\n" +
+	"heldBefore\x12\x10\n" +
+	"\x03add\x188 \x01(\rR\x03add\"N\n" +
+	"\x06Amount\x12\x16\n" +
+	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06millis\x18\x03 \x01(\x04R\x06millis\"\xf4\x01\n" +
 	"\x11OperationProgress\x121\n" +
 	"\toperation\x18\x01 \x01(\v2\x13.kring.v1.OperationR\toperation\x12\x1f\n" +
 	"\vcopies_left\x18\x02 \x01(\rR\n" +
@@ -2396,21 +2670,31 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x05token\x18\x04 \x01(\tR\x05token\"x\n" +
 	"\x16StartOperationResponse\x121\n" +
 	"\toperation\x18\x01 \x01(\v2\x13.kring.v1.OperationR\toperation\x12+\n" +
-	"\x04plan\x18\x02 \x01(\v2\x17.kring.v1.OperationPlanR\x04plan\"\xd6\x01\n" +
+	"\x04plan\x18\x02 \x01(\v2\x17.kring.v1.OperationPlanR\x04plan\"\x83\x02\n" +
 	"\rOperationPlan\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12'\n" +
 	"\x0fduration_millis\x18\x03 \x01(\x04R\x0edurationMillis\x12+\n" +
 	"\x05nodes\x18\x04 \x03(\v2\x15.kring.v1.NodeBalanceR\x05nodes\x12+\n" +
 	"\x05moves\x18\x05 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\x12\x14\n" +
-	"\x05notes\x18\x06 \x03(\tR\x05notes\"\xd8\x01\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\x12+\n" +
+	"\averdict\x182 \x01(\v2\x11.kring.v1.VerdictR\averdict\"A\n" +
+	"\aVerdict\x12\x1a\n" +
+	"\bobstacle\x18\x01 \x01(\tR\bobstacle\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xe7\x02\n" +
 	"\vNodeBalance\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12#\n" +
 	"\rcopies_before\x18\x02 \x01(\rR\fcopiesBefore\x12!\n" +
 	"\fcopies_after\x18\x03 \x01(\rR\vcopiesAfter\x12)\n" +
 	"\x10primaries_before\x18\x04 \x01(\rR\x0fprimariesBefore\x12'\n" +
 	"\x0fprimaries_after\x18\x05 \x01(\rR\x0eprimariesAfter\x12\x14\n" +
-	"\x05share\x18\x06 \x01(\x01R\x05share\"}\n" +
+	"\x05share\x18\x06 \x01(\x01R\x05share\x12)\n" +
+	"\x05bytes\x182 \x01(\v2\x13.kring.v1.NodeBytesR\x05bytes\x120\n" +
+	"\tdisk_used\x183 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskUsed\x120\n" +
+	"\tdisk_free\x184 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskFree\"9\n" +
+	"\tNodeBytes\x12\x16\n" +
+	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\"}\n" +
 	"\vPlannedMove\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -2555,7 +2839,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x16SetPrimaryZonesRequest\x12\x14\n" +
 	"\x05zones\x18\x01 \x03(\tR\x05zones\">\n" +
 	"\x17SetPrimaryZonesResponse\x12#\n" +
-	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion*\x95\x02\n" +
+	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion*\xb3\x02\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OPERATION_KIND_JOIN\x10\x01\x12\x18\n" +
@@ -2565,7 +2849,8 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x19OPERATION_KIND_SET_WEIGHT\x10\x05\x12\x1b\n" +
 	"\x17OPERATION_KIND_SET_ZONE\x10\x06\x12\"\n" +
 	"\x1eOPERATION_KIND_SET_REPLICATION\x10\a\x12\x1a\n" +
-	"\x16OPERATION_KIND_UNDRAIN\x10\b*\xbe\x01\n" +
+	"\x16OPERATION_KIND_UNDRAIN\x10\b\x12\x1c\n" +
+	"\x18OPERATION_KIND_REBALANCE\x102*\xbe\x01\n" +
 	"\x0eOperationState\x12\x1f\n" +
 	"\x1bOPERATION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_STATE_RUNNING\x10\x01\x12\x1a\n" +
@@ -2597,94 +2882,104 @@ func file_kring_v1_operations_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_operations_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_kring_v1_operations_proto_goTypes = []any{
 	(OperationKind)(0),              // 0: kring.v1.OperationKind
 	(OperationState)(0),             // 1: kring.v1.OperationState
 	(Event_Type)(0),                 // 2: kring.v1.Event.Type
 	(TransferProgress_Phase)(0),     // 3: kring.v1.TransferProgress.Phase
 	(*Operation)(nil),               // 4: kring.v1.Operation
-	(*OperationProgress)(nil),       // 5: kring.v1.OperationProgress
-	(*StartOperationRequest)(nil),   // 6: kring.v1.StartOperationRequest
-	(*StartOperationResponse)(nil),  // 7: kring.v1.StartOperationResponse
-	(*OperationPlan)(nil),           // 8: kring.v1.OperationPlan
-	(*NodeBalance)(nil),             // 9: kring.v1.NodeBalance
-	(*PlannedMove)(nil),             // 10: kring.v1.PlannedMove
-	(*ChangeOperationRequest)(nil),  // 11: kring.v1.ChangeOperationRequest
-	(*ChangeOperationResponse)(nil), // 12: kring.v1.ChangeOperationResponse
-	(*ListOperationsRequest)(nil),   // 13: kring.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),  // 14: kring.v1.ListOperationsResponse
-	(*Rebalance)(nil),               // 15: kring.v1.Rebalance
-	(*Guard)(nil),                   // 16: kring.v1.Guard
-	(*SetRebalanceRequest)(nil),     // 17: kring.v1.SetRebalanceRequest
-	(*SetRebalanceResponse)(nil),    // 18: kring.v1.SetRebalanceResponse
-	(*GetRebalanceRequest)(nil),     // 19: kring.v1.GetRebalanceRequest
-	(*GetRebalanceResponse)(nil),    // 20: kring.v1.GetRebalanceResponse
-	(*Transfer)(nil),                // 21: kring.v1.Transfer
-	(*ClientLatency)(nil),           // 22: kring.v1.ClientLatency
-	(*WatchEventsRequest)(nil),      // 23: kring.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),     // 24: kring.v1.WatchEventsResponse
-	(*Event)(nil),                   // 25: kring.v1.Event
-	(*MemberOverride)(nil),          // 26: kring.v1.MemberOverride
-	(*TransferProgress)(nil),        // 27: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),           // 28: kring.v1.LatencyCounts
-	(*SetDefaultTTLRequest)(nil),    // 29: kring.v1.SetDefaultTTLRequest
-	(*SetDefaultTTLResponse)(nil),   // 30: kring.v1.SetDefaultTTLResponse
-	(*SetPrimaryZonesRequest)(nil),  // 31: kring.v1.SetPrimaryZonesRequest
-	(*SetPrimaryZonesResponse)(nil), // 32: kring.v1.SetPrimaryZonesResponse
-	(*Replica)(nil),                 // 33: kring.v1.Replica
-	(*DefaultTTL)(nil),              // 34: kring.v1.DefaultTTL
-	(*SetSidelineRequest)(nil),      // 35: kring.v1.SetSidelineRequest
-	(*SetSidelineResponse)(nil),     // 36: kring.v1.SetSidelineResponse
+	(*Amount)(nil),                  // 5: kring.v1.Amount
+	(*OperationProgress)(nil),       // 6: kring.v1.OperationProgress
+	(*StartOperationRequest)(nil),   // 7: kring.v1.StartOperationRequest
+	(*StartOperationResponse)(nil),  // 8: kring.v1.StartOperationResponse
+	(*OperationPlan)(nil),           // 9: kring.v1.OperationPlan
+	(*Verdict)(nil),                 // 10: kring.v1.Verdict
+	(*NodeBalance)(nil),             // 11: kring.v1.NodeBalance
+	(*NodeBytes)(nil),               // 12: kring.v1.NodeBytes
+	(*PlannedMove)(nil),             // 13: kring.v1.PlannedMove
+	(*ChangeOperationRequest)(nil),  // 14: kring.v1.ChangeOperationRequest
+	(*ChangeOperationResponse)(nil), // 15: kring.v1.ChangeOperationResponse
+	(*ListOperationsRequest)(nil),   // 16: kring.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),  // 17: kring.v1.ListOperationsResponse
+	(*Rebalance)(nil),               // 18: kring.v1.Rebalance
+	(*Guard)(nil),                   // 19: kring.v1.Guard
+	(*SetRebalanceRequest)(nil),     // 20: kring.v1.SetRebalanceRequest
+	(*SetRebalanceResponse)(nil),    // 21: kring.v1.SetRebalanceResponse
+	(*GetRebalanceRequest)(nil),     // 22: kring.v1.GetRebalanceRequest
+	(*GetRebalanceResponse)(nil),    // 23: kring.v1.GetRebalanceResponse
+	(*Transfer)(nil),                // 24: kring.v1.Transfer
+	(*ClientLatency)(nil),           // 25: kring.v1.ClientLatency
+	(*WatchEventsRequest)(nil),      // 26: kring.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),     // 27: kring.v1.WatchEventsResponse
+	(*Event)(nil),                   // 28: kring.v1.Event
+	(*MemberOverride)(nil),          // 29: kring.v1.MemberOverride
+	(*TransferProgress)(nil),        // 30: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),           // 31: kring.v1.LatencyCounts
+	(*SetDefaultTTLRequest)(nil),    // 32: kring.v1.SetDefaultTTLRequest
+	(*SetDefaultTTLResponse)(nil),   // 33: kring.v1.SetDefaultTTLResponse
+	(*SetPrimaryZonesRequest)(nil),  // 34: kring.v1.SetPrimaryZonesRequest
+	(*SetPrimaryZonesResponse)(nil), // 35: kring.v1.SetPrimaryZonesResponse
+	(*Replica)(nil),                 // 36: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 37: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 38: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 39: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
 	1,  // 1: kring.v1.Operation.state:type_name -> kring.v1.OperationState
-	4,  // 2: kring.v1.OperationProgress.operation:type_name -> kring.v1.Operation
-	4,  // 3: kring.v1.StartOperationRequest.operation:type_name -> kring.v1.Operation
-	4,  // 4: kring.v1.StartOperationResponse.operation:type_name -> kring.v1.Operation
-	8,  // 5: kring.v1.StartOperationResponse.plan:type_name -> kring.v1.OperationPlan
-	9,  // 6: kring.v1.OperationPlan.nodes:type_name -> kring.v1.NodeBalance
-	10, // 7: kring.v1.OperationPlan.moves:type_name -> kring.v1.PlannedMove
-	1,  // 8: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
-	4,  // 9: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
-	5,  // 10: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
-	16, // 11: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
-	15, // 12: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
-	15, // 13: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	15, // 14: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	21, // 15: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
-	22, // 16: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
-	9,  // 17: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
-	25, // 18: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
-	2,  // 19: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	33, // 20: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
-	3,  // 21: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	34, // 22: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
-	34, // 23: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
-	6,  // 24: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
-	11, // 25: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
-	13, // 26: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
-	17, // 27: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
-	29, // 28: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	35, // 29: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
-	31, // 30: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
-	19, // 31: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	23, // 32: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	7,  // 33: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	12, // 34: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	14, // 35: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	18, // 36: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	30, // 37: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	36, // 38: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
-	32, // 39: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
-	20, // 40: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	24, // 41: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	33, // [33:42] is the sub-list for method output_type
-	24, // [24:33] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	5,  // 2: kring.v1.Operation.moved:type_name -> kring.v1.Amount
+	5,  // 3: kring.v1.Operation.minimum:type_name -> kring.v1.Amount
+	5,  // 4: kring.v1.Operation.held_before:type_name -> kring.v1.Amount
+	4,  // 5: kring.v1.OperationProgress.operation:type_name -> kring.v1.Operation
+	4,  // 6: kring.v1.StartOperationRequest.operation:type_name -> kring.v1.Operation
+	4,  // 7: kring.v1.StartOperationResponse.operation:type_name -> kring.v1.Operation
+	9,  // 8: kring.v1.StartOperationResponse.plan:type_name -> kring.v1.OperationPlan
+	11, // 9: kring.v1.OperationPlan.nodes:type_name -> kring.v1.NodeBalance
+	13, // 10: kring.v1.OperationPlan.moves:type_name -> kring.v1.PlannedMove
+	10, // 11: kring.v1.OperationPlan.verdict:type_name -> kring.v1.Verdict
+	12, // 12: kring.v1.NodeBalance.bytes:type_name -> kring.v1.NodeBytes
+	12, // 13: kring.v1.NodeBalance.disk_used:type_name -> kring.v1.NodeBytes
+	12, // 14: kring.v1.NodeBalance.disk_free:type_name -> kring.v1.NodeBytes
+	1,  // 15: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
+	4,  // 16: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
+	6,  // 17: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
+	19, // 18: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
+	18, // 19: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
+	18, // 20: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	18, // 21: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	24, // 22: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
+	25, // 23: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
+	11, // 24: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
+	28, // 25: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
+	2,  // 26: kring.v1.Event.type:type_name -> kring.v1.Event.Type
+	36, // 27: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	3,  // 28: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
+	37, // 29: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	37, // 30: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	7,  // 31: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
+	14, // 32: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
+	16, // 33: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
+	20, // 34: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
+	32, // 35: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
+	38, // 36: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	34, // 37: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
+	22, // 38: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	26, // 39: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	8,  // 40: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	15, // 41: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	17, // 42: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	21, // 43: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	33, // 44: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	39, // 45: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	35, // 46: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
+	23, // 47: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	27, // 48: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	40, // [40:49] is the sub-list for method output_type
+	31, // [31:40] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_operations_proto_init() }
@@ -2700,7 +2995,7 @@ func file_kring_v1_operations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_operations_proto_rawDesc), len(file_kring_v1_operations_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   29,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

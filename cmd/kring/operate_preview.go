@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// try returns the plan of an operation, decoded and as JSON.
+func try(ctx context.Context, c *rest.Client, r api.OperationRequest, timeout time.Duration) (*api.Plan, json.RawMessage, error) {
+	return call2(ctx, timeout, func(ctx context.Context) (*api.Plan, json.RawMessage, error) { return c.Try(ctx, r) })
+}
+
+// dryRun prints the plan of an operation. It returns an error if the operation cannot finish.
+func dryRun(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, timeout time.Duration, format string) error {
+	plan, raw, err := try(ctx, c, r, timeout)
+	if err != nil {
+		return err
+	}
+	if format == output.JSON {
+		err = output.Write(cmd.OutOrStdout(), raw)
+	} else {
+		err = printPlan(cmd.OutOrStdout(), r, plan)
+	}
+	if v := plan.Verdict; err == nil && v != nil && !v.Finishes {
+		return errors.New(operationText(&r) + " cannot finish: " + output.Printable(v.Obstacle))
+	}
+	return err
+}
+
+// printPlan prints what an operation would do.
+func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
+	text := operationText(&r) + ": " + copiesToMove(p.Copies, p.Bytes)
+	if surplus := surplusCopies(p.Nodes); p.Copies == 0 && surplus > 0 {
+		text = fmt.Sprintf("%s: %d surplus copies are deleted", operationText(&r), surplus)
+	}
+	if v := p.Verdict; v != nil && !v.Finishes && p.Copies == 0 {
+		text = operationText(&r) + ": no copies can move"
+	}
+	if p.DurationMillis > 0 {
+		text += fmt.Sprintf(", at least %s at the present limits", durationText(time.Duration(p.DurationMillis)*time.Millisecond))
+	}
+	if _, err := fmt.Fprintln(w, output.Escape(text)); err != nil {
+		return err
+	}
+	for _, note := range p.Notes {
+		if _, err := fmt.Fprintln(w, "  "+output.Printable(note)); err != nil {
+			return err
+		}
+	}
+	reasons := map[string]int{}
+	var order []string
+	for _, m := range p.Moves {
+		reasons[m.Reason]++
+		if reasons[m.Reason] == 1 {
+			order = append(order, m.Reason)
+		}
+	}
+	for i, reason := range order {
+		order[i] = fmt.Sprintf("%s %d", reason, reasons[reason])
+	}
+	if len(order) > 1 {
+		if _, err := fmt.Fprintln(w, "  moves by reason: "+output.Escape(strings.Join(order, ", "))); err != nil {
+			return err
+		}
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	if err := printBalance(w, p.Nodes); err != nil {
+		return err
+	}
+	return printVerdict(w, p.Verdict)
+}
+
+// surplusCopies returns how many copies fewer there are afterwards.
+func surplusCopies(nodes []api.Balance) int {
+	surplus := 0
+	for i := range nodes {
+		surplus += nodes[i].CopiesBefore - nodes[i].CopiesAfter
+	}
+	return surplus
+}
+
+// printBalance prints each node before and after. It has a size only if the gateway has sent it for some node.
+func printBalance(w io.Writer, nodes []api.Balance) error {
+	head, rows := []string{"NODE", "COPIES", "THEN", "SHARE", "LEADS", "THEN"}, make([][]string, len(nodes))
+	for i, n := range nodes {
+		rows[i] = []string{
+			n.Node, strconv.Itoa(n.CopiesBefore), strconv.Itoa(n.CopiesAfter), fmt.Sprintf("%.0f", n.Share),
+			strconv.Itoa(n.PrimariesBefore), strconv.Itoa(n.PrimariesAfter),
+		}
+	}
+	for _, column := range []struct {
+		title string
+		of    func(api.Balance) *api.Sizes
+	}{
+		{"BYTES", func(n api.Balance) *api.Sizes { return n.Bytes }},
+		{"DISK USED", func(n api.Balance) *api.Sizes { return n.DiskUsed }},
+		{"DISK FREE", func(n api.Balance) *api.Sizes { return n.DiskFree }},
+	} {
+		if !slices.ContainsFunc(nodes, func(n api.Balance) bool { return column.of(n) != nil }) {
+			continue
+		}
+		head = append(head, column.title, "THEN")
+		for i, n := range nodes {
+			if sizes := column.of(n); sizes != nil {
+				rows[i] = append(rows[i], bytesText(sizes.Before), bytesText(sizes.After))
+			} else {
+				rows[i] = append(rows[i], "-", "-")
+			}
+		}
+	}
+	return output.Rows(w, head, rows)
+}
+
+// printVerdict prints the warnings, and whether the change can finish. A leader of an older release gives no verdict.
+func printVerdict(w io.Writer, v *api.Verdict) error {
+	if v == nil {
+		return nil
+	}
+	text := "\n"
+	for _, warning := range v.Warnings {
+		text += "Warning: " + output.Printable(warning) + "\n"
+	}
+	if v.Finishes {
+		text += "Verdict: the change can finish"
+	} else {
+		text += "Verdict: the change cannot finish; " + output.Printable(v.Obstacle)
+	}
+	_, err := fmt.Fprintln(w, text)
+	return err
+}

@@ -1,0 +1,70 @@
+package preview
+
+import (
+	"fmt"
+
+	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/ring"
+)
+
+const maxAddedNotes = 8
+
+// notes tells operators what the figures do not show.
+func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
+	var notes []string
+	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	op := t.op
+	for _, id := range state.Subjects(op) {
+		m := c.State.Table.Member(ring.NodeID(id))
+		switch op.GetKind() {
+		case state.OpDrain:
+			add("%s moves its copies to other nodes and remains a member", id)
+		case state.OpUndrain:
+			add("%s receives its share again", id)
+		case state.OpRemove:
+			add("%s is removed once it has no copies; the cluster then refuses its data directory", id)
+		case state.OpReplace:
+			notes = append(notes, c.successionNotes(t)...)
+		case state.OpWeight:
+			add("the weight of %s changes from %d to %d", id, op.GetWeightBefore(), m.Weight)
+		case state.OpZone:
+			add("the zone of %s changes from %s to %s", id, plan.ZoneText(op.GetZoneBefore()), plan.ZoneText(m.Zone))
+		}
+		if state.Leaves(op) && c.Input.View[m.Node].Health == plan.Failed {
+			add("%s is down: its copies are re-replicated from the others", id)
+		}
+	}
+	if op.GetKind() == state.OpReplication {
+		add("each partition has %d copies instead of %d, and serves with %d in sync", op.GetReplicas(), op.GetReplicasBefore(), op.GetMinInSync())
+	}
+	for _, m := range t.added[:min(len(t.added), maxAddedNotes)] {
+		add("%s does not exist yet: the preview assumes the weight %d, the zone %s, and enough disk space", m.Node,
+			c.State.Table.Member(m.Node).Weight, plan.ZoneText(m.Zone))
+	}
+	if c.State.Control().Rebalance.GetPaused() {
+		add("transfers are paused: none starts before kring rebalance resume")
+	}
+	if len(whole.Moves) > maxMoves {
+		add("of %d moves the first %d are listed", len(whole.Moves), maxMoves)
+	}
+	return notes
+}
+
+// successionNotes describes a replacement.
+func (c *Cluster) successionNotes(t *trial) []string {
+	old, successor := c.State.Table.Member(ring.NodeID(t.op.GetNodeId())), c.State.Table.Member(ring.NodeID(t.op.GetOtherNodeId()))
+	notes := []string{fmt.Sprintf("%s receives the copies of %s; then %s is removed, and the cluster refuses its data directory", successor.Node,
+		old.Node, old.Node)}
+	switch {
+	case t.op.GetInheritedWeight() != 0:
+		notes = append(notes, fmt.Sprintf("%s inherits the weight %d", successor.Node, successor.Weight))
+	case successor.Weight != old.Weight:
+		notes = append(notes, fmt.Sprintf("%s keeps its weight %d, and %s has %d: the shares of all nodes change", successor.Node, successor.Weight,
+			old.Node, old.Weight))
+	}
+	if held := c.State.CopiesOf(successor.Node); held > 0 {
+		notes = append(notes, fmt.Sprintf("%s has %d copies already, so other nodes also receive copies of %s", successor.Node, held, old.Node))
+	}
+	return notes
+}

@@ -1,0 +1,174 @@
+// Package preview tries an operation on a copy of the coordinators' state. It follows the plan to its end, and judges whether
+// the operation reaches its aim there. The package is pure.
+package preview
+
+import (
+	"maps"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	maxMoves = 1000 // listed in a dry run
+	askAgain = 100 * time.Millisecond
+)
+
+// Cluster is what the leader knows at one moment. It serves one call of Try or Prepare.
+type Cluster struct {
+	State      *state.State // a copy, which the call modifies
+	UnixMillis int64
+	Input      plan.Input                       // without Table and Preferred
+	Load       func(*ring.Member) *kringv1.Load // the newest report of a node; nil: there is none
+	// Duration returns how long moves take at least.
+	Duration func(plan.Input, []plan.Move) time.Duration
+}
+
+// trial is an operation that was applied to Cluster.State.
+type trial struct {
+	op     *kringv1.Operation
+	before *ring.Table
+	aims   []*kringv1.Operation // the operations that must be done at the end
+	added  []ring.Member        // nodes that do not exist yet
+}
+
+// Try returns the answer to a dry run.
+func (c *Cluster) Try(request *kringv1.Operation) (*kringv1.StartOperationResponse, error) {
+	t, err := c.apply(request)
+	if err != nil {
+		return nil, err
+	}
+	for id, condition := range c.Input.View {
+		if m := t.before.Member(id); condition.Unheard && m != nil && m.State != ring.MemberDown {
+			return nil, kverr.Retry(kverr.Unavailable, askAgain, "node "+string(id)+" has not reported its disk to the leader yet: ask again")
+		}
+	}
+	in := c.input()
+	whole, verdict, err := t.judge(in)
+	if err != nil {
+		return nil, err
+	}
+	out := &kringv1.OperationPlan{Verdict: verdict, Nodes: c.nodes(whole), Notes: c.notes(t, whole)}
+	for i := range whole.Moves {
+		m := &whole.Moves[i]
+		if len(out.GetMoves()) < maxMoves {
+			out.Moves = append(out.Moves, m.Planned())
+		}
+		if !m.To.IsZero() {
+			out.Copies++
+			out.Bytes += m.Bytes
+		}
+	}
+	out.DurationMillis = uint64(c.Duration(*in, whole.Moves).Milliseconds())
+	op := proto.CloneOf(t.op)
+	op.Id, op.State, op.StartedUnixMillis, op.Moved = 0, 0, 0, nil
+	op.CopiesTotal, op.BytesTotal = out.GetCopies(), out.GetBytes()
+	return &kringv1.StartOperationResponse{Operation: op, Plan: out}, nil
+}
+
+// Prepare returns the command that starts an operation, with the figures of its plan. If disks lack the room for the
+// operation, Prepare also returns that obstacle.
+func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv1.StartOperationCommand, obstacle string, err error) {
+	t, err := c.start(request, token)
+	if err != nil {
+		return nil, "", err
+	}
+	in := c.input()
+	first, err := plan.Make(in)
+	if err != nil {
+		return nil, "", kverr.Newf(kverr.Internal, "plan: %v", err)
+	}
+	cmd = &kringv1.StartOperationCommand{Operation: proto.CloneOf(t.op), Token: token}
+	left := first.Remaining(in)
+	left.Count(cmd.Operation)
+	if len(left.Cramped()) == 0 {
+		return cmd, "", nil // in a large cluster, the further rounds would delay the start by seconds
+	}
+	_, verdict, err := t.judge(in)
+	return cmd, verdict.GetObstacle(), err
+}
+
+// apply applies the request of a dry run to the state.
+func (c *Cluster) apply(request *kringv1.Operation) (*trial, error) {
+	if request.GetKind() == state.OpRebalance {
+		return c.rebalance(request)
+	}
+	return c.start(request, "")
+}
+
+// start starts an operation in the state. If a successor is no member yet, start adds it.
+func (c *Cluster) start(request *kringv1.Operation, token string) (*trial, error) {
+	t := &trial{before: c.State.Table}
+	op, err := c.State.StartOperation(c.nextIndex(), c.UnixMillis, &kringv1.StartOperationCommand{Operation: request, Token: token})
+	if err != nil {
+		return nil, err
+	}
+	if id := ring.NodeID(op.GetOtherNodeId()); id != "" && !state.Ended(op) && t.before.Member(id) == nil {
+		zone, _ := ring.SplitZone(t.before.Member(ring.NodeID(op.GetNodeId())).Zone)
+		if err := c.add(t, ring.Member{Node: id, Zone: zone, Weight: ring.DefaultWeight}); err != nil {
+			return nil, err
+		}
+		for _, open := range c.State.Control().Open {
+			if open.GetId() == op.GetId() {
+				op = open // with the inherited weight
+			}
+		}
+	}
+	t.op, t.aims = op, []*kringv1.Operation{op}
+	return t, nil
+}
+
+// nextIndex returns a log index that no operation and no partition map has yet.
+func (c *Cluster) nextIndex() uint64 {
+	return max(c.State.Table.Version, c.State.Operations.Version) + 1
+}
+
+// input returns the planner's input for the state. A suspect node answers again or fails within seconds. The input assumes
+// the former, so that one late heartbeat changes no verdict.
+func (c *Cluster) input() *plan.Input {
+	in := c.Input
+	in.Table, in.View = c.State.Table, maps.Clone(in.View)
+	for id, condition := range in.View {
+		if m := in.Table.Member(id); condition.Health == plan.Suspect && m != nil && m.State != ring.MemberDown {
+			condition.Health = plan.Healthy
+			in.View[id] = condition
+		}
+	}
+	if owners, err := in.Table.PreferredOwners(); err == nil { // if all nodes are draining, there are none
+		in.Preferred = owners
+	}
+	return &in
+}
+
+// nodes returns each node before and after. A disk changes by the size of the copies that come and go.
+func (c *Cluster) nodes(whole *plan.Outcome) []*kringv1.NodeBalance {
+	out := make([]*kringv1.NodeBalance, len(whole.After))
+	for i, after := range whole.After {
+		before := whole.Before[i]
+		out[i] = &kringv1.NodeBalance{
+			NodeId: string(after.Node), CopiesBefore: uint32(before.Copies), CopiesAfter: uint32(after.Copies),
+			PrimariesBefore: uint32(before.Primaries), PrimariesAfter: uint32(after.Primaries), Share: after.Share,
+			Bytes: &kringv1.NodeBytes{Before: before.Bytes, After: after.Bytes},
+		}
+		load := c.Load(c.State.Table.Member(after.Node))
+		if load == nil || c.Input.View[after.Node].Health == plan.Failed {
+			continue
+		}
+		used, free := load.GetBytesOnDisk(), load.GetDiskFreeBytes()
+		then := minus(used+after.Bytes, before.Bytes)
+		out[i].DiskUsed = &kringv1.NodeBytes{Before: used, After: then}
+		if free > 0 || load.GetDiskFull() { // otherwise the node cannot tell
+			out[i].DiskFree = &kringv1.NodeBytes{Before: free, After: minus(free+used, then)}
+		}
+	}
+	return out
+}
+
+// minus returns a - b, or 0 if b is larger.
+func minus(a, b uint64) uint64 { return a - min(a, b) }

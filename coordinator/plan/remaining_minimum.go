@@ -1,0 +1,65 @@
+package plan
+
+import (
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// The minimum of an operation is what any plan must transfer for it:
+//
+//   - A drain, removal or replacement: each copy of its nodes once.
+//   - More copies of each partition: the missing ones.
+//   - A zone: the copies that must leave a crowded zone.
+//   - A join, an undrain, a weight or a zone: the difference between the node's copies before and after.
+
+// Count sets the totals of op, which starts with l's plan. From ring.OperationsLevel on, it also sets what Minimum needs later.
+func (l *Remaining) Count(op *kringv1.Operation) {
+	s := l.Of(op)
+	op.CopiesTotal, op.BytesTotal = s.Copies, s.Bytes
+	if l.Table.Settings.Level < ring.OperationsLevel {
+		return
+	}
+	var least Share
+	if leaving := leavingOf(op); leaving != nil || op.GetKind() == state.OpReplication {
+		for i := range l.Table.Partitions {
+			p := &l.Table.Partitions[i]
+			staying := len(p.InSync) + len(p.Joining) - leaving.count(p.InSync) - leaving.count(p.Joining)
+			if lacking := int(l.Table.Settings.Replicas) - staying; lacking > 0 {
+				l.add(&least, p.ID, lacking, lacking, false)
+			}
+		}
+	} else {
+		held := l.heldBy(ring.NodeID(op.GetNodeId()))
+		op.HeldBefore = &kringv1.Amount{Copies: held.Copies, Bytes: held.Bytes}
+		for i := range l.Moves {
+			if m := &l.Moves[i]; op.GetKind() == state.OpZone && m.Reason == ring.ReasonSpread && !m.To.IsZero() && !m.UnderWay {
+				l.add(&least, m.Partition, 1, 1, false)
+			}
+		}
+	}
+	op.Minimum = &kringv1.Amount{Copies: least.Copies, Bytes: least.Bytes}
+}
+
+// Minimum returns the minimum of op, which is done. Its time assumes that all nodes send at the present rate limit. Minimum
+// returns nil if op has no account.
+func (l *Remaining) Minimum(op *kringv1.Operation) *kringv1.Amount {
+	if op.GetMoved() == nil {
+		return nil
+	}
+	least := &kringv1.Amount{Copies: op.GetMinimum().GetCopies(), Bytes: op.GetMinimum().GetBytes()}
+	if !state.Leaves(op) && op.GetKind() != state.OpReplication {
+		node := ring.NodeID(op.GetNodeId())
+		held, before := l.heldBy(node), op.GetHeldBefore()
+		for i := range l.Moves {
+			if m := &l.Moves[i]; m.From.Node == node && m.To.IsZero() && l.Table.Partitions[m.Partition].IsInSync(m.From) {
+				held.Copies, held.Bytes = held.Copies-1, held.Bytes-sizeOf(l.Bytes, m.Partition)
+			}
+		}
+		least.Copies = max(least.Copies, max(held.Copies, before.GetCopies())-min(held.Copies, before.GetCopies()))
+		least.Bytes = max(least.Bytes, max(held.Bytes, before.GetBytes())-min(held.Bytes, before.GetBytes()))
+	}
+	senders := min(uint64(least.Copies), uint64(len(l.Table.Members)))
+	least.Millis = EtaMillis(least.Bytes+uint64(least.Copies)*l.CopyCost, senders*l.Control.Rebalance.GetNodeBytesPerSecond())
+	return least
+}

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// MillisLeft returns the remaining time of all moves in milliseconds, or 0 if it is unknown.
+func (l *Remaining) MillisLeft() uint64 {
+	var all Share
+	for i := range l.Moves {
+		if m := &l.Moves[i]; !m.To.IsZero() {
+			all.Copies++
+			all.Bytes += m.Bytes
+		}
+	}
+	for _, t := range l.Under {
+		all.Bytes -= min(all.Bytes, t.Bytes)
+		all.PerSecond += t.PerSecond
+	}
+	all.PerSecond = max(all.PerSecond, l.received())
+	if op := l.only(); op != nil { // the plan has only the next move of each partition
+		s := l.Of(op)
+		all.Copies, all.Bytes = max(all.Copies, s.Copies), max(all.Bytes, s.Bytes)
+	}
+	return l.millis(all, "", time.Time{})
+}
+
+// millisOf returns the remaining time of op in milliseconds, or 0 if it is unknown. s is its remaining work.
+func (l *Remaining) millisOf(op *kringv1.Operation, s Share) uint64 {
+	node := ring.NodeID(op.GetNodeId())
+	switch {
+	case op.GetState() == state.OpPaused:
+		return 0
+	case l.only() != nil:
+		return l.MillisLeft()
+	case l.isDead(node), len(state.Subjects(op)) > 1: // the copies of one node do not show the pace
+		node = ""
+	}
+	return l.millis(s, node, time.UnixMilli(op.GetStartedUnixMillis()))
+}
+
+// millis estimates how long s takes at the present pace: that of the node, or of all nodes if node is empty.
+//
+// While large copies move, the bytes set the pace. While small ones move, their number does, and the byte rate says
+// nothing about large copies to come. Those still take at least the time that the rate limit demands.
+func (l *Remaining) millis(s Share, node ring.NodeID, from time.Time) uint64 {
+	if l.Pace == nil || s.Copies == 0 || l.Control.Rebalance.GetPaused() || l.Pace.starts(l.Now) {
+		return 0
+	}
+	copyRate, byteRate, cost := l.Pace.perSecond(node, from, l.Now), float64(s.PerSecond), float64(l.CopyCost)
+	var seconds float64
+	switch {
+	case byteRate > copyRate*cost:
+		seconds = (float64(s.Bytes) + float64(s.Copies)*cost) / (byteRate + copyRate*cost)
+	case copyRate > 0:
+		seconds = float64(s.Copies) / copyRate
+	default:
+		return 0
+	}
+	return max(uint64(seconds*1000), l.sendingMillis(node), 1)
+}
+
+// sendingMillis returns how long the busiest primary needs at its rate limit for the moves of the node, or for all moves
+// if node is empty.
+func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
+	var bytes busiest
+	for i := range l.Moves {
+		if m := &l.Moves[i]; !m.To.IsZero() && (node == "" || m.touches(node)) {
+			bytes.add(l.Table.Partitions[m.Partition].Primary.Node, m.Bytes-min(m.Bytes, l.Under[m.Partition].Bytes)+l.CopyCost)
+		}
+	}
+	return EtaMillis(bytes.most, l.Control.Rebalance.GetNodeBytesPerSecond())
+}
+
+// only returns the open operation if there is exactly one and it is running. All moves then count for it, so that it has
+// the same remaining time as the whole.
+func (l *Remaining) only() *kringv1.Operation {
+	if len(l.Control.Open) != 1 || l.Control.Open[0].GetState() == state.OpPaused {
+		return nil
+	}
+	return l.Control.Open[0]
+}
