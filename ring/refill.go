@@ -53,7 +53,8 @@ func (p *placer) suits(part *placedPartition, node int32) bool {
 	if node == none || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
 		return false
 	}
-	crowding, full := p.crowding(part, node, none), p.nodes[node].ratio(0)-slack
+	leaving := p.draining(part)
+	crowding, full := p.crowding(part, node, leaving), p.nodes[node].ratio(0)-slack
 	if p.initial {
 		full = 0
 	}
@@ -62,12 +63,23 @@ func (p *placer) suits(part *placedPartition, node int32) bool {
 	}
 	for i := range p.nodes {
 		if n := &p.nodes[i]; !part.holds(int32(i)) && n.takes(part) {
-			if other := p.crowding(part, int32(i), none); other < crowding || other == crowding && n.ratio(0) < full {
+			if other := p.crowding(part, int32(i), leaving); other < crowding || other == crowding && n.ratio(0) < full {
 				return false
 			}
 		}
 	}
 	return true
+}
+
+// draining returns a node whose copy of part must leave because it drains, or none. That copy does not crowd its zone: a
+// successor in the same zone must be free to take it.
+func (p *placer) draining(part *placedPartition) int32 {
+	for _, h := range part.holders {
+		if p.nodes[h.node].drains {
+			return h.node
+		}
+	}
+	return none
 }
 
 // rank computes for pick how well each node suits part. The preferred owner comes first unless another node lacks far
