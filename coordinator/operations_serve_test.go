@@ -241,8 +241,9 @@ func TestOperations(t *testing.T) {
 
 // TestRemovalOfSeveralNodes removes two nodes with one operation, which reports what it has moved.
 func TestRemovalOfSeveralNodes(t *testing.T) {
-	c := newCluster(t, 1, 5)
+	c := newCluster(t, 1, 3)
 	c.allReady()
+	c.serveCopies()
 	for i := range 5 {
 		n := newNode(i + 1)
 		n.newestLevel = ring.NewestLevel
@@ -251,7 +252,10 @@ func TestRemovalOfSeveralNodes(t *testing.T) {
 		n.beat(t, c)
 	}
 	c.formed()
-	c.serveCopies()
+	await.Until(t, "the joins have ended", func() bool {
+		left := c.leader().coordinator.left(time.Now())
+		return len(left.Control.Open) == 0 && len(left.Moves) == 0
+	})
 	held := plan.CountCopies(c.leader().coordinator.mapFeed.table())
 	started, err := c.start(&kringv1.StartOperationRequest{Operation: &kringv1.Operation{Kind: state.OpRemove, NodeIds: []string{"n4", "n5"}}})
 	require.NoError(t, err)

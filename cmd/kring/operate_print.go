@@ -50,11 +50,11 @@ func stateText(op *api.Operation) string {
 	if op.Ended != nil && op.State == "done" {
 		text += " after " + durationText(op.Ended.Sub(op.Started))
 	}
-	if op.Ended != nil && op.Moved != nil {
+	if op.Ended != nil && op.Moved != nil && op.Moved.Copies > 0 {
 		text += ", moved " + amountText(op.Moved)
-	}
-	if op.Minimum != nil {
-		text += "; minimum: " + minimumText(op.Minimum)
+		if op.Minimum != nil {
+			text += "; minimum: " + minimumText(op.Minimum)
+		}
 	}
 	if op.Message != "" {
 		text += ", " + op.Message

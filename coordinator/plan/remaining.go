@@ -201,9 +201,12 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 		s.Copies = l.offShare(ring.NodeID(op.GetNodeId()))
 		total = s
 	}
-	s.PerSecond = l.rateOf(op, s)
+	hindered := l.unplanned(op) != ""
+	if !hindered || s.moving > 0 {
+		s.PerSecond = l.rateOf(op, s)
+	}
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
-	if l.unplanned(op) == "" {
+	if !hindered {
 		p.EtaMillis = l.millisOf(op, s)
 	}
 	shown := proto.CloneOf(op)
