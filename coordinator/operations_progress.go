@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/internal/preview"
+	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/movecost"
@@ -42,6 +43,7 @@ func (c *Coordinator) previewed(s *state.State, now time.Time) (*preview.Cluster
 		Input: plan.Input{
 			View: v, Out: outOf(s.Table, v, s.MemberSince, s.Sidelining, c.cfg.OutAfter, c.beats.wall(s.Table, now)),
 			Rebalance: state.WithDefaults(nil), Bytes: c.sizes.estimator(c.beats.meanCopyOnDisk), Measured: c.sizes.measured(),
+			Weights: weigh.ForPlan(s.Weights, c.beats.wall(s.Table, now)),
 		},
 		Load: func(m *ring.Member) *kringv1.Load {
 			if b, ok := c.beats.node(m); ok {
