@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
@@ -14,9 +13,6 @@ import (
 
 // A plan moves no copy of a partition that is incomplete, and none to a node that cannot receive it. So a plan without
 // moves proves that an operation is done only if nothing hinders it. Each reason names a node, and what ends the wait.
-
-// shareSlack is how far ring.Plan lets a node differ from its share.
-const shareSlack = 0.05
 
 // unplanned returns why op may need moves that the plan does not have, or "".
 func (l *Remaining) unplanned(op *kringv1.Operation) string {
@@ -35,7 +31,7 @@ func (l *Remaining) unplanned(op *kringv1.Operation) string {
 		if why := l.away(node); why != "" {
 			return why
 		}
-		off := l.offShare(node) > 0
+		off := l.target(node).Off > 0
 		if why := l.cannotReceive(node); why != "" && (off || l.target(node).Share == 0 && op.GetKind() != state.OpZone) {
 			return why
 		}
@@ -222,16 +218,6 @@ func (l *Remaining) target(node ring.NodeID) ring.NodeTarget {
 		return l.targets[at]
 	}
 	return ring.NodeTarget{}
-}
-
-// offShare returns by how many copies the plan leaves a node short of its share, or above it. It returns 0 within
-// shareSlack.
-func (l *Remaining) offShare(node ring.NodeID) uint32 {
-	n := l.target(node)
-	if copies := float64(n.Copies); copies < math.Floor(n.Share*(1-shareSlack)) || copies > math.Ceil(n.Share*(1+shareSlack)) {
-		return uint32(math.Ceil(math.Abs(copies - n.Share)))
-	}
-	return 0
 }
 
 // missing returns how many copies p lacks. It is negative if p has too many.

@@ -198,7 +198,7 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	if op.GetKind() == state.OpJoin {
 		s, total = l.ofJoin(op, s)
 	} else if s.Copies == 0 && l.unplanned(op) != "" {
-		s.Copies = l.offShare(ring.NodeID(op.GetNodeId()))
+		s.Copies = uint32(l.target(ring.NodeID(op.GetNodeId())).Off)
 		total = s
 	}
 	hindered := l.unplanned(op) != ""
