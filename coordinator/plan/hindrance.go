@@ -1,8 +1,9 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
-	"math"
+	"maps"
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
@@ -13,19 +14,16 @@ import (
 // A plan moves no copy of a partition that is incomplete, and none to a node that cannot receive it. So a plan without
 // moves proves that an operation is done only if nothing hinders it. Each reason names a node, and what ends the wait.
 
-// shareSlack is how far ring.Plan lets a node differ from its share.
-const shareSlack = 0.05
-
 // unplanned returns why op may need moves that the plan does not have, or "".
 func (l *Remaining) unplanned(op *kringv1.Operation) string {
 	switch node := ring.NodeID(op.GetNodeId()); op.GetKind() {
 	case state.OpReplication:
 		return "" // the partition map shows all its work
 	case state.OpDrain, state.OpRemove, state.OpReplace:
-		if why := l.away(ring.NodeID(op.GetOtherNodeId())); why != "" {
+		if why := cmp.Or(l.absentSuccessor(op), l.away(ring.NodeID(op.GetOtherNodeId()))); why != "" {
 			return why
 		}
-		if l.isDead(node) && slices.ContainsFunc(l.Table.Partitions, func(p ring.Partition) bool { return l.missing(&p) > 0 }) {
+		if l.anyDead(op) && l.anyMissing() {
 			return l.awayMember() // the map no longer says which partitions the node had
 		}
 		return ""
@@ -33,15 +31,50 @@ func (l *Remaining) unplanned(op *kringv1.Operation) string {
 		if why := l.away(node); why != "" {
 			return why
 		}
-		off := l.offShare(node) > 0
+		off := l.target(node).Off > 0
 		if why := l.cannotReceive(node); why != "" && (off || l.target(node).Share == 0 && op.GetKind() != state.OpZone) {
 			return why
 		}
 		if op.GetKind() != state.OpZone && !off {
 			return ""
 		}
-		return l.hindrance()
+		if why := l.hindrance(); why != "" || l.reweighs(op) >= 0 || float64(l.target(node).Copies) < l.target(node).Share {
+			return why
+		}
+		return l.crampedBeside(node)
 	}
+}
+
+// absentSuccessor returns that the successor of a replacement is no member yet, or "".
+func (l *Remaining) absentSuccessor(op *kringv1.Operation) string {
+	if id := op.GetOtherNodeId(); op.GetKind() == state.OpReplace && l.Table.Member(ring.NodeID(id)) == nil {
+		return fmt.Sprintf("%s has not joined yet: start it (kring node --id %s --data DIR --join ADDRESS)", id, id)
+	}
+	return ""
+}
+
+// crampedBeside returns which other node has no room for the copies of node, or "".
+func (l *Remaining) crampedBeside(node ring.NodeID) string {
+	for _, n := range l.targets {
+		if n.Cramped && n.Node != node {
+			return l.cannotReceive(n.Node)
+		}
+	}
+	return ""
+}
+
+// pausedBy returns which other operation holds moves of op, or "".
+func (l *Remaining) pausedBy(op *kringv1.Operation) string {
+	leaving := leavingOf(op)
+	for _, other := range l.Control.Open {
+		if other.GetState() == state.OpPaused && slices.ContainsFunc(l.Moves, func(m Move) bool {
+			return m.held && (leaving[m.From.Node] || leaving == nil && l.belongs(&m, op)) &&
+				slices.ContainsFunc(state.Subjects(other), func(id string) bool { return m.touches(ring.NodeID(id)) })
+		}) {
+			return fmt.Sprintf("operation %d, %s, is paused: resume it, or cancel it", other.GetId(), state.Describe(other))
+		}
+	}
+	return ""
 }
 
 // hindrance returns why a later plan may have more moves, or "".
@@ -67,7 +100,8 @@ func (l *Remaining) hindrance() string {
 
 // obstacle returns why no copy of op is in transfer, or "".
 func (l *Remaining) obstacle(op *kringv1.Operation) string {
-	planned := map[ring.PartitionID]ring.NodeID{}
+	planned, own := map[ring.PartitionID]ring.NodeID{}, nodeSet{ring.NodeID(op.GetNodeId()): true}
+	maps.Copy(own, leavingOf(op))
 	for i := range l.Moves {
 		planned[l.Moves[i].Partition] = l.Moves[i].To.Node
 	}
@@ -76,12 +110,12 @@ func (l *Remaining) obstacle(op *kringv1.Operation) string {
 		to, moves := planned[p.ID]
 		var why string
 		switch kind := op.GetKind(); {
-		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !l.isFrom(p, ring.NodeID(op.GetNodeId())) && !moves:
+		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !own.in(p) && !moves:
 		case to != "":
 			why = l.busyStandby(to)
 		case moves && l.missing(p) < 0:
 			why = l.incomplete(p)
-		case kind == state.OpReplication || kind == state.OpDrain || state.Removes(op):
+		case kind == state.OpReplication || state.Leaves(op):
 			why = l.noPlace(p)
 		}
 		if why != "" {
@@ -186,18 +220,17 @@ func (l *Remaining) target(node ring.NodeID) ring.NodeTarget {
 	return ring.NodeTarget{}
 }
 
-// offShare returns by how many copies the plan leaves a node short of its share, or above it. It returns 0 within
-// shareSlack.
-func (l *Remaining) offShare(node ring.NodeID) uint32 {
-	n := l.target(node)
-	if copies := float64(n.Copies); copies < math.Floor(n.Share*(1-shareSlack)) || copies > math.Ceil(n.Share*(1+shareSlack)) {
-		return uint32(math.Ceil(math.Abs(copies - n.Share)))
-	}
-	return 0
-}
-
 // missing returns how many copies p lacks. It is negative if p has too many.
 func (l *Remaining) missing(p *ring.Partition) int {
-	following := Filter(p.Joining, func(r ring.Replica) bool { return l.View.Follows(l.Table, p, r) })
-	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(following)
+	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(l.following(p))
+}
+
+// following returns the standbys of p that could enter its in-sync set at once.
+func (l *Remaining) following(p *ring.Partition) []ring.Replica {
+	return Filter(p.Joining, func(r ring.Replica) bool { return l.View.Follows(l.Table, p, r) })
+}
+
+// anyMissing reports whether a partition lacks copies.
+func (l *Remaining) anyMissing() bool {
+	return slices.ContainsFunc(l.Table.Partitions, func(p ring.Partition) bool { return l.missing(&p) > 0 })
 }

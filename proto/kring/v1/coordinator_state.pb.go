@@ -792,6 +792,7 @@ type ChangePartitionCommand struct {
 	Desired       *Partition             `protobuf:"bytes,2,opt,name=desired,proto3" json:"desired,omitempty"`                // its epoch is ignored
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                  // for people
 	AskedBy       *Replica               `protobuf:"bytes,4,opt,name=asked_by,json=askedBy,proto3" json:"asked_by,omitempty"` // absent: the coordinators themselves. desired.released counts only from the primary
+	Moves         []*PlannedMove         `protobuf:"bytes,50,rep,name=moves,proto3" json:"moves,omitempty"`                   // the transfers that the planner begins with this change; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,6 +851,13 @@ func (x *ChangePartitionCommand) GetReason() string {
 func (x *ChangePartitionCommand) GetAskedBy() *Replica {
 	if x != nil {
 		return x.AskedBy
+	}
+	return nil
+}
+
+func (x *ChangePartitionCommand) GetMoves() []*PlannedMove {
+	if x != nil {
+		return x.Moves
 	}
 	return nil
 }
@@ -1051,6 +1059,7 @@ type ChangeOperationCommand struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	State         OperationState         `protobuf:"varint,2,opt,name=state,proto3,enum=kring.v1.OperationState" json:"state,omitempty"`
 	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Minimum       *Amount                `protobuf:"bytes,50,opt,name=minimum,proto3" json:"minimum,omitempty"` // of an operation that is done; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1106,6 +1115,13 @@ func (x *ChangeOperationCommand) GetMessage() string {
 	return ""
 }
 
+func (x *ChangeOperationCommand) GetMinimum() *Amount {
+	if x != nil {
+		return x.Minimum
+	}
+	return nil
+}
+
 // SetRebalanceCommand replaces the settings of rebalancing.
 type SetRebalanceCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1156,7 +1172,8 @@ type RemoveMemberCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	StoreId       uint64                 `protobuf:"varint,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	OperationId   uint64                 `protobuf:"varint,3,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"` // that asked for it
+	OperationId   uint64                 `protobuf:"varint,3,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"` // that asked for it; its other nodes are removed too
+	Minimum       *Amount                `protobuf:"bytes,50,opt,name=minimum,proto3" json:"minimum,omitempty"`                            // as in ChangeOperationCommand
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1210,6 +1227,13 @@ func (x *RemoveMemberCommand) GetOperationId() uint64 {
 		return x.OperationId
 	}
 	return 0
+}
+
+func (x *RemoveMemberCommand) GetMinimum() *Amount {
+	if x != nil {
+		return x.Minimum
+	}
+	return nil
 }
 
 // ChangeCoordinatorCommand is about one of the coordinators. Raft itself stores which of them vote. The coordinators'
@@ -2107,12 +2131,13 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x12FormClusterCommand\x123\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x13.kring.v1.PartitionR\n" +
-	"partitions\"\xb4\x01\n" +
+	"partitions\"\xe1\x01\n" +
 	"\x16ChangePartitionCommand\x12%\n" +
 	"\x0eexpected_epoch\x18\x01 \x01(\x04R\rexpectedEpoch\x12-\n" +
 	"\adesired\x18\x02 \x01(\v2\x13.kring.v1.PartitionR\adesired\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12,\n" +
-	"\basked_by\x18\x04 \x01(\v2\x11.kring.v1.ReplicaR\aaskedBy\"U\n" +
+	"\basked_by\x18\x04 \x01(\v2\x11.kring.v1.ReplicaR\aaskedBy\x12+\n" +
+	"\x05moves\x182 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\"U\n" +
 	"\x17ChangePartitionsCommand\x12:\n" +
 	"\achanges\x18\x01 \x03(\v2 .kring.v1.ChangePartitionCommandR\achanges\"\xfe\x01\n" +
 	"\x18RecoverPartitionsCommand\x12=\n" +
@@ -2134,17 +2159,19 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\treluctant\x18\x06 \x01(\bR\treluctant\"`\n" +
 	"\x15StartOperationCommand\x121\n" +
 	"\toperation\x18\x01 \x01(\v2\x13.kring.v1.OperationR\toperation\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"r\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x9e\x01\n" +
 	"\x16ChangeOperationCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x18.kring.v1.OperationStateR\x05state\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"H\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12*\n" +
+	"\aminimum\x182 \x01(\v2\x10.kring.v1.AmountR\aminimum\"H\n" +
 	"\x13SetRebalanceCommand\x121\n" +
-	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"l\n" +
+	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"\x98\x01\n" +
 	"\x13RemoveMemberCommand\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12!\n" +
-	"\foperation_id\x18\x03 \x01(\x04R\voperationId\"\xbc\x01\n" +
+	"\foperation_id\x18\x03 \x01(\x04R\voperationId\x12*\n" +
+	"\aminimum\x182 \x01(\v2\x10.kring.v1.AmountR\aminimum\"\xbc\x01\n" +
 	"\x18ChangeCoordinatorCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
 	"\x04kind\x18\x02 \x01(\x0e2'.kring.v1.ChangeCoordinatorCommand.KindR\x04kind\x12\x14\n" +
@@ -2261,15 +2288,17 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*Member)(nil),                                   // 36: kring.v1.Member
 	(*Partition)(nil),                                // 37: kring.v1.Partition
 	(*Replica)(nil),                                  // 38: kring.v1.Replica
-	(*Operation)(nil),                                // 39: kring.v1.Operation
-	(OperationState)(0),                              // 40: kring.v1.OperationState
-	(*Rebalance)(nil),                                // 41: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 42: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 43: kring.v1.Table
-	(*AccessList)(nil),                               // 44: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 45: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 46: kring.v1.Sidelining
-	(MemberState)(0),                                 // 47: kring.v1.MemberState
+	(*PlannedMove)(nil),                              // 39: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 40: kring.v1.Operation
+	(OperationState)(0),                              // 41: kring.v1.OperationState
+	(*Amount)(nil),                                   // 42: kring.v1.Amount
+	(*Rebalance)(nil),                                // 43: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 44: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 45: kring.v1.Table
+	(*AccessList)(nil),                               // 46: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 47: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 48: kring.v1.Sidelining
+	(MemberState)(0),                                 // 49: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2302,38 +2331,41 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	37, // 27: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
 	37, // 28: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
 	38, // 29: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	7,  // 30: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 31: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 32: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	39, // 33: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	40, // 34: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	41, // 35: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	0,  // 36: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	34, // 37: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	36, // 38: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	37, // 39: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	42, // 40: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	43, // 41: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 42: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 43: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	39, // 44: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 45: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	41, // 46: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	42, // 47: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	33, // 48: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 49: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 50: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	44, // 51: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	45, // 52: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	46, // 53: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	32, // 54: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
-	38, // 55: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	47, // 56: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	39, // 30: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	7,  // 31: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	20, // 32: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	21, // 33: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	40, // 34: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	41, // 35: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	42, // 36: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	43, // 37: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	42, // 38: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 39: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	34, // 40: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	36, // 41: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	37, // 42: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	44, // 43: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	45, // 44: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	26, // 45: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	25, // 46: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	40, // 47: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	24, // 48: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	43, // 49: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	44, // 50: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	33, // 51: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	23, // 52: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	22, // 53: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	46, // 54: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	47, // 55: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	48, // 56: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	32, // 57: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	38, // 58: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	49, // 59: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
