@@ -69,6 +69,15 @@ func (p *placer) lessNeeded(part *placedPartition, a, b holder) bool {
 	if !x.counts && !x.drains && x.load != y.load {
 		return x.load > y.load
 	}
+	if bx, by := p.borrowed(part, a.node), p.borrowed(part, b.node); bx != by {
+		borrower, other := x, y
+		if by {
+			borrower, other = y, x
+		}
+		if part.large > 0 || !borrower.lends && !other.overflows || borrower.load > borrower.low && other.load <= other.high {
+			return bx // as in placeAtHome
+		}
+	}
 	if lx, ly := x.largeRatio(0), y.largeRatio(0); part.large > 0 && lx != ly {
 		return lx > ly
 	}
@@ -226,7 +235,7 @@ func (p *placer) giver(part *placedPartition, node int32, round int, primaries b
 		n := &p.nodes[h.node]
 		limits := [giverRounds]int{n.low, n.high, n.tight, int(n.share), n.low}
 		if h.node == part.primary && !primaries || n.load <= limits[round] || part.pinned(h.node) || !p.movable(part, h) ||
-			!p.keepsSpread(part, h.node, node) {
+			!p.mayBalance(part, h.node, node) {
 			continue
 		}
 		if best == none || n.ratio(0) > p.nodes[best].ratio(0) {

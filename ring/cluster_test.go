@@ -51,7 +51,9 @@ func formed(t testing.TB, settings Settings, members []Member) *Table {
 	t.Helper()
 	partitions, err := Initial(settings, members)
 	require.NoError(t, err)
-	table := &Table{Version: 1, Settings: settings, Members: members, Partitions: partitions}
+	table := &Table{Version: 1, Settings: settings, Members: members}
+	table = table.Grouped()
+	table.Partitions = partitions
 	require.NoError(t, table.Validate())
 	return table
 }
@@ -147,7 +149,11 @@ func settle(t testing.TB, table *Table, options PlanOptions, rounds int) (*Table
 	t.Helper()
 	moved := 0
 	var last moves
+	if owners, err := table.PreferredOwners(); err == nil && len(options.Out) == 0 {
+		options.Preferred = owners // they cost more than a plan
+	}
 	for range rounds {
+		table = table.Grouped()
 		target, err := Plan(table, options)
 		require.NoError(t, err)
 		m := measure(table, target)

@@ -56,7 +56,7 @@ func (p *placer) taker(part *placedPartition, from int32, need bool) int32 {
 	best, ratio := none, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		if !n.hasRoom(need) || part.holds(int32(i)) || !n.takes(part) || !p.keepsSpread(part, from, int32(i)) {
+		if !n.hasRoom(need) || part.holds(int32(i)) || !n.takes(part) || !p.mayBalance(part, from, int32(i)) {
 			continue
 		}
 		if r := n.ratio(1); best == none || r < ratio {
@@ -89,7 +89,7 @@ func (p *placer) drainOver(node int32) bool {
 			}
 			left := unseen[:0]
 			for _, to := range unseen {
-				if part.holds(to) || !p.nodes[to].fits(part) || !p.keepsSpread(part, at, to) {
+				if part.holds(to) || !p.nodes[to].fits(part) || !p.keepsPlace(part, at, to) {
 					left = append(left, to)
 					continue
 				}

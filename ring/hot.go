@@ -120,12 +120,17 @@ func (s *hotScale) handOver(from int32) bool {
 	return len(steps) > 0
 }
 
-// moveCopy gives a hot partition of from to a node without a copy. The copies of a large partition follow its bytes, and not its load.
+// movesForLoad reports whether copies of a hot partition may move for its load. Those of a large one follow its bytes.
+func (p *placer) movesForLoad(part *placedPartition) bool {
+	return part.large == 0 && part.bytes <= p.movableBytes
+}
+
+// moveCopy gives a hot partition of from to a node without a copy.
 func (s *hotScale) moveCopy(from int32) bool {
 	overloaded := s.overloaded(from)
 	next, found := s.bestStep(from, func(part *placedPartition, _ int32, wanted func(int32) bool) iter.Seq[int32] {
 		nodes := len(s.nodes)
-		if part.large > 0 || part.bytes > s.movableBytes {
+		if !s.movesForLoad(part) {
 			nodes = 0
 		}
 		return among(nodes, wanted, func(to int32) bool {
@@ -144,7 +149,7 @@ func (s *hotScale) moveCopy(from int32) bool {
 func (p *placer) makesWay(part *placedPartition, to int32) int32 {
 	best := holder{node: none}
 	for _, h := range part.holders {
-		if p.movable(part, h) && p.keepsSpread(part, h.node, to) && (best.node == none || p.lessNeeded(part, h, best)) {
+		if p.movable(part, h) && p.keepsPlace(part, h.node, to) && (best.node == none || p.lessNeeded(part, h, best)) {
 			best = h
 		}
 	}

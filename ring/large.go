@@ -40,7 +40,7 @@ func (p *placer) copyTakers(part *placedPartition, from int32, wanted func(int32
 		nodes = 0
 	}
 	return among(nodes, wanted, func(to int32) bool {
-		return !part.holds(to) && p.keepsSpread(part, from, to) && p.nodes[to].takes(part)
+		return !part.holds(to) && p.keepsPlace(part, from, to) && p.nodes[to].takes(part)
 	})
 }
 

@@ -15,7 +15,7 @@ package ring
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
-//	9  coordinators keep the weights of heavy partitions, and report what operations have moved
+//	9  coordinators keep the weights of heavy partitions and groups of nodes, and report what operations have moved
 const NewestLevel = 9
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -79,3 +79,6 @@ const BusyLevel = 8
 
 // WeightLevel is the cluster level from which coordinators keep the weights of heavy partitions.
 const WeightLevel = 9
+
+// GroupLevel is the cluster level from which the partition map has Settings.GroupSize and Member.Group.
+const GroupLevel = 9

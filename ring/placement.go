@@ -45,6 +45,8 @@ type Placement struct {
 	Primary Replica
 	// Lead is one of Holders that should be primary once all of them are in sync. It is zero unless the partition is hot.
 	Lead Replica
+	// Borrowed is the number of Holders outside the partition's home group. Later plans move them, as far as the group can take them.
+	Borrowed int
 	// Preferred is the choice of the consistent-hash ring.
 	Preferred NodeID
 	// Reason says why the partition should change.
@@ -135,6 +137,7 @@ type PlanOptions struct {
 //     owner within the same slack.
 //  7. Heavy partitions are evened out by their weights: the copies of large ones, and the primaries of hot ones. Rules 5 and 6
 //     count only the ordinary partitions, and the shares make up for what the heavy ones leave uneven.
+//  8. With Settings.GroupSize, the copies of a partition prefer the nodes of one group. Rules 1 to 4 come first.
 //
 // A node gets only copies that fit. A node that stands aside gets one only by rules 2 and 3, if no better node can.
 //
@@ -148,7 +151,7 @@ func Plan(t *Table, options PlanOptions) (*Target, error) {
 		return nil, err
 	}
 	p.load(t.Partitions)
-	p.run()
+	p.run(t)
 	target := p.target(t.Partitions)
 	target.Version = t.Version
 	return target, nil
@@ -192,6 +195,7 @@ func Initial(settings Settings, members []Member) ([]Partition, error) {
 			up = append(up, m)
 		}
 	}
+	slices.SortFunc(up, func(a, b Member) int { return compareMember(a, b.Node) })
 	if len(up) < int(settings.MinInSync) {
 		return nil, fmt.Errorf("%w: %d up, min_insync is %d", ErrTooFewMembers, len(up), settings.MinInSync)
 	}
@@ -199,7 +203,7 @@ func Initial(settings Settings, members []Member) ([]Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.run()
+	p.run(&Table{Settings: settings, Members: up})
 	target := p.target(nil)
 	partitions := make([]Partition, settings.Partitions)
 	for i := range partitions {

@@ -50,6 +50,37 @@ func TestRandomHistoriesWithWeights(t *testing.T) {
 	}
 }
 
+// TestRandomHistoriesWithGroups switches groups on at some moment, and has weights in every other history. The cluster must come to rest
+// with spread copies. Without zones and weights, each partition must then be within one group.
+func TestRandomHistoriesWithGroups(t *testing.T) {
+	for seed := range uint64(*histories) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, seed)
+			if seed%2 == 1 {
+				h.weights = randomWeights(h.random, len(h.table.Partitions))
+			}
+			begin, size := h.random.IntN(10), uint32(2+h.random.IntN(3))
+			for i := range 10 {
+				if i == begin {
+					h.table.Settings.GroupSize = size
+				}
+				h.happen()
+				h.table = h.table.Grouped()
+				require.Same(t, h.table, h.table.Grouped(), "the groups come to rest")
+				h.plan()
+			}
+			if !h.rest() {
+				return
+			}
+			require.Zero(t, zoneViolations(h.table))
+			if len(h.zones) == 1 && seed%2 == 0 {
+				checkGroups(t, h.table)
+			}
+		})
+	}
+}
+
 type history struct {
 	weights Weights
 	t       *testing.T

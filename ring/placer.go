@@ -21,6 +21,10 @@ type placedNode struct {
 	standing Standing
 	rank     int // as a primary
 
+	group int32 // or none
+	// Its group gives it clearly less than its share, or clearly more.
+	lends, overflows bool
+
 	room    Room // after the copies that the plan has added so far
 	cramped bool
 
@@ -93,6 +97,7 @@ type placedPartition struct {
 	reason   Reason
 
 	hot, large float64 // its weights; 0: it is ordinary
+	home       int32   // group, or none
 	lead       int32   // of a hot partition, or none; see hot.go
 }
 
@@ -117,6 +122,8 @@ type placer struct {
 	prefersZones bool // Settings.PrimaryZones has a zone
 	hot, large   heavySet
 	movableBytes int64
+	groups       []group // nil: the plan has none
+	homing       bool    // the plan moves a copy to its home
 }
 
 func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
@@ -158,7 +165,7 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 		if p.preferred != nil {
 			owner = p.find(p.preferred[i])
 		}
-		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, lead: none, owner: owner, enough: true, complete: true}
+		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, lead: none, home: none, owner: owner, enough: true, complete: true}
 		if options.Bytes != nil && len(options.Rooms) > 0 {
 			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
 		}
@@ -203,6 +210,7 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 		p.nodes[i] = placedNode{
 			replica:  m.Replica(),
 			zone:     zones.of(zone),
+			group:    none,
 			machine:  machines.of(machine),
 			weight:   float64(weight),
 			keeps:    keeps,
@@ -318,13 +326,18 @@ func (p *placer) load(partitions []Partition) {
 }
 
 // run takes the steps of a plan. Each step builds on the results of the earlier ones.
-func (p *placer) run() {
+func (p *placer) run(t *Table) {
+	if t.Settings.GroupSize > 0 {
+		p.addGroups(t.Grouped())
+		p.chooseHomes()
+	}
 	p.refill()
 	p.levelHot() // before copies are dropped, so that a copy stays that has come for its load
 	p.dropSurplus()
 	p.moveOff(ReasonDrain)
 	p.spreadZones()
 	p.moveOff(ReasonBalance) // after the zones, so that it takes no place that would add one
+	p.goHome()
 	p.levelLarge()
 	p.moveHot()
 	p.fillLow()
@@ -354,6 +367,9 @@ func (p *placer) target(now []Partition) *Target {
 		to.Primary = p.nodes[from.primary].replica
 		if from.lead != none {
 			to.Lead = p.nodes[from.lead].replica
+		}
+		for _, h := range from.holders {
+			to.Borrowed += oneIf(p.borrowed(from, h.node))
 		}
 		to.Reason = from.reason
 		if to.Reason == ReasonNone && now != nil && to.Primary != now[i].Primary {

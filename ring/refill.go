@@ -50,7 +50,7 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) suits(part *placedPartition, node int32) bool {
-	if node == none || part.large > 0 || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
+	if node == none || part.large > 0 || p.borrowed(part, node) || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
 		return false
 	}
 	crowding, full := p.crowding(part, node, none), p.nodes[node].ratio(0)-slack
@@ -95,13 +95,13 @@ func (p *placer) cost(part *placedPartition, node int32) float64 {
 
 // pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with ample room come
 // first, and then those with the least crowding. The copy on node leaving does not count, because it is about to move. Next are
-// nodes that receive copies for any reason, then the emptiest, then those with the best rank. pick exceeds a cap only if all
+// nodes that receive copies for any reason, then those of the home group, then the emptiest, then those with the best rank. pick exceeds a cap only if all
 // those nodes are at their caps.
 //
 // Only a repair or a drain may use a node that stands aside or yields. A repair does so last, because its partition needs another
 // in-sync copy more than another zone. Only a repair may leave a disk low.
 func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
-	best, bestOrder, bestCost := none, [5]int{}, 0.0
+	best, bestOrder, bestCost := none, [6]int{}, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		if n.standing > StandingAside || !n.receives && why > ReasonDrain || part.holds(int32(i)) {
@@ -121,7 +121,10 @@ func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
 		if part.large > 0 {
 			tier, cost = 0, n.largeRatio(part.large)
 		}
-		order := [5]int{oneIf(tight), oneIf(why == ReasonRepair && !n.receives), p.crowding(part, int32(i), leaving), oneIf(!n.receives), tier}
+		order := [6]int{
+			oneIf(tight), oneIf(why == ReasonRepair && !n.receives), p.crowding(part, int32(i), leaving), oneIf(!n.receives),
+			oneIf(p.borrowed(part, int32(i)) || n.overflows && tier == 3), tier,
+		}
 		if best == none || cmp.Or(slices.Compare(order[:], bestOrder[:]), cmpFloat(cost, bestCost)) < 0 {
 			best, bestOrder, bestCost = int32(i), order, cost
 		}

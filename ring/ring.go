@@ -149,12 +149,14 @@ type Member struct {
 	Full bool
 	// Reluctant says that its clock is wrong, its data is damaged or its disk is low. Other nodes are better primaries.
 	Reluctant bool
+	// Group is the number of its group; 0: it has none. See Groups.
+	Group uint32
 }
 
 // Replica returns m's node with its current disk.
 func (m *Member) Replica() Replica { return Replica{m.Node, m.Store} }
 
-// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level, DefaultTTLs and PrimaryZones can change later.
+// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level, DefaultTTLs, PrimaryZones and GroupSize can change later.
 type Settings struct {
 	ClusterID  string
 	Partitions uint32 // 1 to MaxPartitions
@@ -164,6 +166,7 @@ type Settings struct {
 
 	DefaultTTLs  DefaultTTLs
 	PrimaryZones PrimaryZones
+	GroupSize    uint32 // each partition stays within one group of at least so many nodes; 0: there are no groups
 }
 
 // Table is the partition map: everything that is needed to route a request. A published *Table is never modified.

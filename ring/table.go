@@ -195,6 +195,8 @@ func (s Settings) Validate() error {
 		return fmt.Errorf("ring: %d replicas, want 1 to %d", s.Replicas, MaxReplicas)
 	case s.MinInSync < 1 || s.MinInSync > s.Replicas:
 		return fmt.Errorf("ring: min_insync %d, want 1 to %d (replicas)", s.MinInSync, s.Replicas)
+	case s.GroupSize > MaxGroupSize:
+		return fmt.Errorf("ring: groups of %d nodes, want at most %d", s.GroupSize, MaxGroupSize)
 	}
 	return s.DefaultTTLs.Validate()
 }

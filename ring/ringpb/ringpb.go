@@ -65,6 +65,7 @@ func FromMember(m *ring.Member) *kringv1.Member {
 		Sidelined: m.Sidelined,
 		Full:      m.Full,
 		Reluctant: m.Reluctant,
+		Group:     m.Group,
 	}
 }
 
@@ -83,6 +84,7 @@ func ToMember(m *kringv1.Member) ring.Member {
 		Sidelined: m.GetSidelined(),
 		Full:      m.GetFull(),
 		Reluctant: m.GetReluctant(),
+		Group:     m.GetGroup(),
 	}
 }
 
@@ -90,7 +92,7 @@ func ToMember(m *kringv1.Member) ring.Member {
 func FromSettings(s ring.Settings) *kringv1.Settings {
 	return &kringv1.Settings{
 		ClusterId: s.ClusterID, Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync, Level: s.Level,
-		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs), PrimaryZones: string(s.PrimaryZones),
+		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs), PrimaryZones: string(s.PrimaryZones), GroupSize: s.GroupSize,
 	}
 }
 
@@ -99,6 +101,7 @@ func ToSettings(s *kringv1.Settings) ring.Settings {
 	return ring.Settings{
 		ClusterID: s.GetClusterId(), Partitions: s.GetPartitions(), Replicas: s.GetReplicas(), MinInSync: s.GetMinInSync(),
 		Level: s.GetLevel(), DefaultTTLs: ToDefaultTTLs(s.GetDefaultTtls()), PrimaryZones: ring.PrimaryZones(s.GetPrimaryZones()),
+		GroupSize: s.GetGroupSize(),
 	}
 }
 

@@ -1,0 +1,223 @@
+package ring
+
+import (
+	"iter"
+	"slices"
+)
+
+// The partition map stores no homes. A partition's home is the group with most of its copies, until the balance of the groups gives it
+// another. The balance first chooses partitions that already have a copy in the new group. So each plan continues the moves of the last one.
+
+// chooseHomes gives each partition a home. Heavy partitions come first, as they do among nodes.
+func (p *placer) chooseHomes() {
+	if len(p.groups) == 0 {
+		return
+	}
+	p.setGroupBounds()
+	p.findHomes()
+	p.levelHeavyHomes(p.large.parts, func(part *placedPartition) float64 { return part.large }, func(*placedPartition) bool { return true })
+	p.levelHeavyHomes(p.hot.parts, func(part *placedPartition) float64 { return part.hot }, p.movesForLoad)
+	p.setGroupBounds()
+	p.levelHomes()
+}
+
+// setGroupBounds is setBounds for groups.
+func (p *placer) setGroupBounds() {
+	shares, all := make([]placedNode, len(p.groups)), make([]int, len(p.groups))
+	for i := range p.groups {
+		shares[i].weight, all[i] = p.groups[i].fair, i
+	}
+	for _, part := range p.large.parts {
+		if part.home != none {
+			shares[part.home].offset += p.large.inUnits(part.large)
+		}
+	}
+	ordinary := float64(len(p.partitions) - len(p.large.parts))
+	pourOver(shares, all, ordinary, func(int) float64 { return ordinary })
+	for i := range p.groups {
+		g := &p.groups[i]
+		g.share = shares[i].share
+		g.low, g.tight, g.high = bounds(g.share, shares[i].offset, slack*float64(oneIf(!p.initial)))
+		g.low = min(g.low+1, int(g.share)) // so that each of its nodes can reach its own lower bound
+	}
+}
+
+func (g *group) ratio() float64 { return float64(g.load+1) / g.share }
+
+func (p *placer) setHome(part *placedPartition, home int32) {
+	if part.large == 0 {
+		if part.home != none {
+			p.groups[part.home].load--
+		}
+		p.groups[home].load++
+	}
+	part.home = home
+}
+
+// copiesIn counts the copies of part in a group, joiners included.
+func (p *placer) copiesIn(part *placedPartition, group int32) (count int) {
+	for _, h := range part.holders {
+		count += oneIf(p.nodes[h.node].group == group)
+	}
+	return count
+}
+
+// findHomes chooses the group with the most copies. Among equal groups, the emptiest wins, so the clear cases go first. A partition without
+// a copy in any group goes to the group of its preferred node if that has room.
+func (p *placer) findHomes() {
+	for least := p.copies; least >= 0; least-- {
+		for i := range p.partitions {
+			part := &p.partitions[i]
+			if part.offline || part.home != none {
+				continue
+			}
+			best, most := none, 0
+			for _, h := range part.holders {
+				if g := p.nodes[h.node].group; g != none && p.groups[g].fair > 0 {
+					if count := p.copiesIn(part, g); count > most || count == most && p.groups[g].ratio() < p.groups[best].ratio() {
+						best, most = g, count
+					}
+				}
+			}
+			if g := p.groupOfOwner(part); best == none && g != none && p.groups[g].load < int(p.groups[g].share) {
+				best = g
+			}
+			if best != none && most >= least {
+				p.setHome(part, best)
+			}
+		}
+	}
+	for i := range p.partitions {
+		if part := &p.partitions[i]; !part.offline && part.home == none {
+			p.setHome(part, p.emptiest(p.allGroups(part), func(int32) bool { return true }))
+		}
+	}
+}
+
+func (p *placer) groupOfOwner(part *placedPartition) int32 {
+	if part.owner == none {
+		return none
+	}
+	return p.nodes[part.owner].group
+}
+
+// These return groups to which part could move, the cheapest kind first.
+
+func (p *placer) groupsWithCopies(part *placedPartition) iter.Seq[int32] {
+	return func(yield func(int32) bool) {
+		for _, h := range part.holders {
+			if g := p.nodes[h.node].group; g != none && !yield(g) {
+				return
+			}
+		}
+	}
+}
+
+func (p *placer) preferredGroup(part *placedPartition) iter.Seq[int32] {
+	return func(yield func(int32) bool) {
+		if g := p.groupOfOwner(part); g != none {
+			yield(g)
+		}
+	}
+}
+
+func (p *placer) allGroups(*placedPartition) iter.Seq[int32] {
+	all := func(int32) bool { return true }
+	return among(len(p.groups), all, all)
+}
+
+// emptiest returns the emptiest of the groups for which may is true, or none.
+func (p *placer) emptiest(groups iter.Seq[int32], may func(int32) bool) int32 {
+	best := none
+	for g := range groups {
+		if (best == none || p.groups[g].ratio() < p.groups[best].ratio()) && may(g) {
+			best = g
+		}
+	}
+	return best
+}
+
+// mayMoveTo reports whether a group can become the new home of part: the move has begun or can begin, and the group has a place for each
+// copy.
+func (p *placer) mayMoveTo(part *placedPartition, to int32) bool {
+	if to == part.home || !part.complete && p.copiesIn(part, to) == 0 {
+		return false
+	}
+	places := 0
+	for _, i := range p.groups[to].nodes {
+		places += oneIf(part.holds(i) || p.nodes[i].takes(part))
+	}
+	return places >= p.copies
+}
+
+// levelHeavyHomes evens out heavy partitions among the groups.
+func (p *placer) levelHeavyHomes(parts []*placedPartition, weight func(*placedPartition) float64, moves func(*placedPartition) bool) {
+	if len(parts) == 0 {
+		return
+	}
+	s := &scale{bins: make([]bin, len(p.groups)), weight: weight}
+	for i := range p.groups {
+		s.bins[i].fair = p.weightOfShare(p.groups[i].fair)
+	}
+	for _, part := range parts {
+		if part.home != none {
+			s.put(part, part.home)
+		}
+	}
+	for _, groupsOf := range []func(*placedPartition) iter.Seq[int32]{p.groupsWithCopies, p.allGroups} {
+		s.level(func(from int32) bool {
+			next, found := s.bestStep(from, func(part *placedPartition, _ int32, wanted func(int32) bool) iter.Seq[int32] {
+				return func(yield func(int32) bool) {
+					for to := range groupsOf(part) {
+						if moves(part) && wanted(to) && p.mayMoveTo(part, to) && !yield(to) {
+							return
+						}
+					}
+				}
+			})
+			if found {
+				s.take(next.part, from)
+				s.put(next.part, next.to)
+				p.setHome(next.part, next.to)
+			}
+			return found
+		})
+	}
+}
+
+// levelHomes brings the groups within their bounds, with ordinary partitions. It fills the low groups from the fullest ones, and then drains
+// the groups above their caps.
+func (p *placer) levelHomes() {
+	low, tight, high := func(g *group) int { return g.low }, func(g *group) int { return g.tight }, func(g *group) int { return g.high }
+	share := func(g *group) int { return int(g.share) }
+	var ordinary []*placedPartition
+	for i := range p.partitions {
+		if part := &p.partitions[i]; part.home != none && part.large == 0 && part.hot == 0 {
+			ordinary = append(ordinary, part)
+		}
+	}
+	// A partition with borrowed copies has to move some in any case, so its new home costs least.
+	slices.SortStableFunc(ordinary, func(a, b *placedPartition) int { return p.copiesIn(a, a.home) - p.copiesIn(b, b.home) })
+	type round struct{ above, below func(*group) int } // of the giver, and of the taker
+	for _, rounds := range [][]round{{{high, low}, {tight, low}, {share, low}, {low, low}}, {{high, tight}, {high, high}}} {
+		for _, groupsOf := range []func(*placedPartition) iter.Seq[int32]{p.groupsWithCopies, p.preferredGroup, p.allGroups} {
+			for _, r := range rounds {
+				p.rehome(ordinary, groupsOf, func(g *group) bool { return g.load > r.above(g) }, func(g *group) bool { return g.load < r.below(g) })
+			}
+		}
+	}
+}
+
+func (p *placer) rehome(parts []*placedPartition, groupsOf func(*placedPartition) iter.Seq[int32], gives, takes func(*group) bool) {
+	anyTakes := func() bool { return slices.ContainsFunc(p.groups, func(g group) bool { return takes(&g) }) }
+	for i, wanted := 0, anyTakes(); wanted && i < len(parts); i++ {
+		part := parts[i]
+		if !gives(&p.groups[part.home]) {
+			continue
+		}
+		if to := p.emptiest(groupsOf(part), func(g int32) bool { return takes(&p.groups[g]) && p.mayMoveTo(part, g) }); to != none {
+			p.setHome(part, to)
+			wanted = anyTakes()
+		}
+	}
+}
