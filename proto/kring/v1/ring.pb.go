@@ -248,6 +248,7 @@ type Member struct {
 	Sidelined     bool                   `protobuf:"varint,50,opt,name=sidelined,proto3" json:"sidelined,omitempty"`           // it is slow, so primaries do without it where they can; from cluster level 7 on
 	Full          bool                   `protobuf:"varint,51,opt,name=full,proto3" json:"full,omitempty"`                     // its disk is full while others have room, so primaries do without it where they can; from cluster level 8 on
 	Reluctant     bool                   `protobuf:"varint,52,opt,name=reluctant,proto3" json:"reluctant,omitempty"`           // its clock is wrong, its data is damaged or its disk is low; from cluster level 8 on
+	Group         uint32                 `protobuf:"varint,70,opt,name=group,proto3" json:"group,omitempty"`                   // 0: none; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,8 +360,15 @@ func (x *Member) GetReluctant() bool {
 	return false
 }
 
+func (x *Member) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
 // Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation), level,
-// default_ttls and primary_zones can change later.
+// default_ttls, primary_zones and group_size can change later.
 type Settings struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId  string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -372,6 +380,7 @@ type Settings struct {
 	Level         uint32        `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
 	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"`    // sorted by prefix; from cluster level 5 on
 	PrimaryZones  string        `protobuf:"bytes,40,opt,name=primary_zones,json=primaryZones,proto3" json:"primary_zones,omitempty"` // in which primaries should be, the best first, each with a line break; from cluster level 8 on
+	GroupSize     uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`         // each partition stays within a group of at least so many nodes; 0: no groups; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,6 +462,13 @@ func (x *Settings) GetPrimaryZones() string {
 		return x.PrimaryZones
 	}
 	return ""
+}
+
+func (x *Settings) GetGroupSize() uint32 {
+	if x != nil {
+		return x.GroupSize
+	}
+	return 0
 }
 
 // DefaultTTL is the time to live of the keys with a prefix, for writes that name none. The longest prefix of a key decides.
@@ -762,7 +778,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\ajoining\x18\x05 \x03(\v2\x11.kring.v1.ReplicaR\ajoining\x12\x1a\n" +
 	"\breleased\x18\x06 \x01(\bR\breleased\x12\x1b\n" +
 	"\tseq_floor\x18\a \x01(\x04R\bseqFloor\x12\x1c\n" +
-	"\trecovered\x18\b \x01(\bR\trecovered\"\xb9\x02\n" +
+	"\trecovered\x18\b \x01(\bR\trecovered\"\xcf\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1d\n" +
@@ -775,7 +791,8 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\bstart_id\x18\b \x01(\x04R\astartId\x12\x1c\n" +
 	"\tsidelined\x182 \x01(\bR\tsidelined\x12\x12\n" +
 	"\x04full\x183 \x01(\bR\x04full\x12\x1c\n" +
-	"\treluctant\x184 \x01(\bR\treluctant\"\xf9\x01\n" +
+	"\treluctant\x184 \x01(\bR\treluctant\x12\x14\n" +
+	"\x05group\x18F \x01(\rR\x05group\"\x98\x02\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +
@@ -786,7 +803,9 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\vmin_in_sync\x18\x04 \x01(\rR\tminInSync\x12\x14\n" +
 	"\x05level\x18\x14 \x01(\rR\x05level\x127\n" +
 	"\fdefault_ttls\x18\x1e \x03(\v2\x14.kring.v1.DefaultTTLR\vdefaultTtls\x12#\n" +
-	"\rprimary_zones\x18( \x01(\tR\fprimaryZones\"<\n" +
+	"\rprimary_zones\x18( \x01(\tR\fprimaryZones\x12\x1d\n" +
+	"\n" +
+	"group_size\x18F \x01(\rR\tgroupSize\"<\n" +
 	"\n" +
 	"DefaultTTL\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +
