@@ -166,6 +166,25 @@ func (d *dev) Traffic(on bool) error {
 	return nil
 }
 
+// Heat makes some keys of the sample traffic hot, or ends that.
+func (d *dev) Heat(ctx context.Context, on bool) error {
+	d.mu.Lock()
+	traffic, client := d.traffic, d.client
+	d.mu.Unlock()
+	switch {
+	case traffic == nil:
+		return sample.ErrNotRunning
+	case !on:
+		traffic.Cool()
+		return nil
+	}
+	var now api.Ring
+	if err := client.JSON(ctx, api.RingPath, nil, &now); err != nil {
+		return err
+	}
+	return traffic.Heat(now.Partitions)
+}
+
 // endTraffic ends the sample traffic permanently, and prints its counts.
 func (d *dev) endTraffic() {
 	d.mu.Lock()

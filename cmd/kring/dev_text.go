@@ -111,7 +111,7 @@ One more node, a crash and back, and one node fewer:
   %[3]s remove %[5]s%[4]s
 `, sampleFile(), d.address(), k, addr, nodes[min(1, len(nodes)-1)].ID, redisLines(t))
 	if d.flags.demo {
-		d.printf("\nSample traffic writes keys below %s. The dashboard shows its counts, and stops it.\n", sample.Prefix)
+		d.printf("\nSample traffic writes keys below %s. The dashboard shows its counts, makes some keys hot, and stops it.\n", sample.Prefix)
 	}
 	d.printf("\nCtrl-C ends it.\n")
 }

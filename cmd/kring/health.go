@@ -72,6 +72,7 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 	if c.Primaries != nil {
 		rows = append(rows, foldedRows("primaries", primariesText(c.Primaries))...)
 	}
+	rows = append(rows, balanceRows(c.Balance)...)
 	now := time.Now()
 	rows = append(rows, backupRows(c.Backups, now)...)
 	if c.Checked != nil {
@@ -100,6 +101,21 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 		add("identities", "expire on %s: run 'kring certs rotate'", id.Expires.Format(time.DateOnly))
 	}
 	return output.Rows(w, []string{"cluster", c.ClusterID}, append(rows, explanationRows(c)...))
+}
+
+// balanceRows returns the heavy partitions, and the busiest and the fullest node. A cluster without heavy partitions has no such rows.
+func balanceRows(b *api.Spread) [][]string {
+	if b == nil || b.HeavyText() == "" {
+		return nil
+	}
+	text := b.HeavyText()
+	if p := b.Busiest; p != nil {
+		text += fmt.Sprintf("; %s has %.2f times its share of the load", p.Node, p.Ratio)
+	}
+	if p := b.Fullest; p != nil && b.LargePartitions > 0 {
+		text += fmt.Sprintf("; %s has %.2f times its share of the bytes", p.Node, p.Ratio)
+	}
+	return foldedRows("balance", text)
 }
 
 // foldedRows returns a text in rows that fit the screen. The first one has the name.

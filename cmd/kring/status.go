@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -91,7 +93,8 @@ const membersHelp = `List the coordinators, nodes and gateways with their addres
 
 The coordinators decide whether a node is up or down. A "suspect" node is late with its heartbeats and may be declared
 down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one. COPIES counts in-sync
-copies; the number after + counts those that are catching up or standing by.`
+copies, and the standbys of a sidelined node; the number after + counts those that are catching up. If the cluster has
+groups, GROUP shows which nodes share their partitions.`
 
 func newMembers() *cobra.Command {
 	return look[api.Members]{
@@ -104,6 +107,14 @@ func newMembers() *cobra.Command {
 
 func printMembers(w io.Writer, m *api.Members) error {
 	var rows [][]string
+	grouped := slices.ContainsFunc(m.Nodes, func(n api.Node) bool { return n.Group > 0 })
+	// withGroup inserts a cell after that of the zone.
+	withGroup := func(row []string, cell string) []string {
+		if !grouped {
+			return row
+		}
+		return slices.Insert(row, 5, cell)
+	}
 	for _, c := range m.Coordinators {
 		state := "up"
 		if !c.Alive {
@@ -122,12 +133,12 @@ func printMembers(w io.Writer, m *api.Members) error {
 			row = append(row, fmt.Sprintf("%.0f", l.ReadsPerSecond), fmt.Sprintf("%.0f", l.WritesPerSecond),
 				bytesText(l.BytesOnDisk))
 		}
-		rows = append(rows, row)
+		rows = append(rows, withGroup(row, groupText(n.Group)))
 	}
 	for _, g := range m.Gateways {
 		rows = append(rows, []string{g.ID, "gateway", g.Address, "up"})
 	}
-	header := []string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}
+	header := withGroup([]string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}, "GROUP")
 	if err := output.Rows(w, header, rows); err != nil || m.CoordinatorsReachable {
 		return err
 	}
@@ -154,17 +165,27 @@ func nodeState(n *api.Node) string {
 	return n.State
 }
 
+func groupText(group uint32) string {
+	if group == 0 {
+		return ""
+	}
+	return strconv.FormatUint(uint64(group), 10)
+}
+
 // copiesText returns how many copies of a node are in sync, how many stand by, and how many more are catching up.
 func copiesText(n *api.Node) string {
 	text := strconv.Itoa(n.Copies)
 	if n.Report == nil {
 		return text
 	}
-	if n.Report.StandbyCopies > 0 {
-		text += fmt.Sprintf(", %d standby", n.Report.StandbyCopies)
-	}
-	if behind := n.Report.JoiningCopies - n.Report.StandbyCopies; behind > 0 {
-		text += fmt.Sprintf(" +%d", behind)
+	behind := n.Report.JoiningCopies - n.Report.StandbyCopies
+	switch standbys := n.Standbys(); {
+	case standbys > 0 && behind > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d standby (%d behind)", text, standbys, behind), "0, ")
+	case standbys > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d standby", text, standbys), "0, ")
+	case n.Report.JoiningCopies > 0:
+		return fmt.Sprintf("%s +%d", text, n.Report.JoiningCopies)
 	}
 	return text
 }

@@ -41,6 +41,7 @@ type Cluster struct {
 	Backups               *Backups        `json:"backups,omitempty"`
 	Primaries             *Primaries      `json:"primaries,omitempty"` // nil: no zone is preferred
 	Checked               *Checked        `json:"checked,omitempty"`   // nil: no node reports
+	Balance               *Spread         `json:"balance,omitempty"`   // nil: the leader has not measured it
 }
 
 // Wait says why partitions do not serve, and what helps.
@@ -87,6 +88,7 @@ type Settings struct {
 	Partitions uint32 `json:"partitions"`
 	Replicas   uint32 `json:"replicas"`
 	MinInSync  uint32 `json:"min_in_sync"`
+	GroupSize  uint32 `json:"group_size,omitempty"` // each partition stays within a group of at least so many nodes; 0: no groups
 
 	OutAfterMillis uint64 `json:"out_after_ms,omitempty"` // from the leader
 }
@@ -177,6 +179,7 @@ type Member struct {
 	Boot    uint64 `json:"boot"`
 	Address string `json:"address"`
 	Zone    string `json:"zone,omitempty"`
+	Group   uint32 `json:"group,omitempty"` // 0: none
 	Weight  uint32 `json:"weight"`
 	State   string `json:"state"`
 	// Sidelined: the node is primary and in sync only where no other replica can be.
@@ -188,9 +191,10 @@ type Member struct {
 // Node is a storage node with its copies.
 type Node struct {
 	Member
-	Primaries int     `json:"primaries"` // by the partition map
-	Copies    int     `json:"copies"`    // by the partition map
-	Report    *Report `json:"report,omitempty"`
+	Primaries int      `json:"primaries"` // by the partition map
+	Copies    int      `json:"copies"`    // by the partition map
+	Report    *Report  `json:"report,omitempty"`
+	Amounts   *Amounts `json:"amounts,omitempty"` // nil: the leader has not measured them
 }
 
 // Report is what the coordinators know of a node beyond the partition map.

@@ -26,6 +26,8 @@ type Controlled interface {
 	Add(ctx context.Context) (string, error)
 	// Traffic starts or stops the sample traffic.
 	Traffic(on bool) error
+	// Heat makes some keys of the sample traffic hot, or ends that.
+	Heat(ctx context.Context, on bool) error
 	// Pids returns every member's pid, as in DevState.Members.
 	Pids() map[string]int
 	// Describe returns what the dashboard shows of kring dev. The server encodes it as JSON.
@@ -140,6 +142,8 @@ func (s *DevServer) routes() http.Handler {
 	order("POST /v1/dev/nodes", func(r *http.Request) (string, error) { return s.cluster.Add(r.Context()) })
 	order("PUT /v1/dev/traffic", func(*http.Request) (string, error) { return "", s.cluster.Traffic(true) })
 	order("DELETE /v1/dev/traffic", func(*http.Request) (string, error) { return "", s.cluster.Traffic(false) })
+	order("PUT /v1/dev/traffic/hot", func(r *http.Request) (string, error) { return "", s.cluster.Heat(r.Context(), true) })
+	order("DELETE /v1/dev/traffic/hot", func(r *http.Request) (string, error) { return "", s.cluster.Heat(r.Context(), false) })
 	mux.HandleFunc("GET /v1/dev", func(w http.ResponseWriter, _ *http.Request) { send(w, http.StatusOK, s.cluster.Describe()) })
 	return mux
 }

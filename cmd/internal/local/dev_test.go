@@ -26,6 +26,7 @@ func (f *fake) Kill(id string) error {
 func (f *fake) Start(string) error { f.running = true; return nil }
 
 func (f *fake) Add(context.Context) (string, error) { return "n2", nil }
+func (f *fake) Heat(context.Context, bool) error    { return nil }
 func (f *fake) Traffic(bool) error                  { return nil }
 func (f *fake) Describe() any                       { return nil }
 

@@ -27,6 +27,11 @@ type Config struct {
 // Default returns traffic of 100 MB. Three nodes and a browser on 2 cores keep up with its rate.
 func Default() Config { return Config{Keys: 6_250, ValueBytes: 16_000, Rate: 400, Writers: 20} }
 
+// keysOf returns the keys of a writer: from to to, without the last.
+func (c Config) keysOf(writer int) (from, to int) {
+	return writer * c.Keys / c.Writers, (writer + 1) * c.Keys / c.Writers
+}
+
 // Store has the calls that the traffic needs. *rest.Client implements it.
 type Store interface {
 	Get(ctx context.Context, key []byte) (rest.Answer, error)
@@ -60,6 +65,10 @@ type Report struct {
 	Lost         int64  `json:"lost"`         // acknowledged writes whose key was absent, older or damaged
 	LastFailure  string `json:"last_failure,omitempty"`
 	LastLoss     string `json:"last_loss,omitempty"`
+
+	HotKeys    int    `json:"hot_keys,omitempty"`
+	HotNode    string `json:"hot_node,omitempty"`    // their primary when they became hot
+	HotSeconds int    `json:"hot_seconds,omitempty"` // since then
 }
 
 // Traffic is the traffic of one cluster. Its methods may be called concurrently.
@@ -70,6 +79,8 @@ type Traffic struct {
 	records []record
 
 	loaded, requests, failed, acknowledged, checked, lost atomic.Int64
+
+	hot atomic.Pointer[hotSpot] // nil: no key is hot
 
 	mu                    sync.Mutex
 	phase                 Phase
@@ -112,6 +123,7 @@ func (t *Traffic) Stop() {
 	if t.phase == Loading || t.phase == Running {
 		t.phase = Checking
 		close(t.stop)
+		t.Cool()
 	}
 }
 
@@ -132,11 +144,15 @@ func (t *Traffic) Report() Report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// Each count is read before the one that bounds it.
-	return Report{
+	r := Report{
 		Phase: t.phase, Keys: t.config.Keys, ValueBytes: t.config.ValueBytes, Rate: t.config.Rate, Loaded: t.loaded.Load(),
 		Lost: t.lost.Load(), Checked: t.checked.Load(), Acknowledged: t.acknowledged.Load(), Failed: t.failed.Load(), Requests: t.requests.Load(),
 		LastFailure: t.lastFailure, LastLoss: t.lastLoss,
 	}
+	if spot := t.hot.Load(); spot != nil {
+		r.HotKeys, r.HotNode, r.HotSeconds = len(spot.keys), spot.node, int(time.Since(spot.since).Seconds())
+	}
+	return r
 }
 
 func (t *Traffic) enter(from, to Phase) {
@@ -150,9 +166,9 @@ func (t *Traffic) enter(from, to Phase) {
 // each runs work in all writers, and waits for them.
 func (t *Traffic) each(ctx context.Context, stop <-chan struct{}, work func(*writer, context.Context)) {
 	var writers sync.WaitGroup
-	n := t.config.Writers
-	for i := range n {
-		w := &writer{Traffic: t, from: i * t.config.Keys / n, to: (i + 1) * t.config.Keys / n, until: stop}
+	for i := range t.config.Writers {
+		w := &writer{Traffic: t, until: stop}
+		w.from, w.to = t.config.keysOf(i)
 		writers.Go(func() { work(w, ctx) })
 	}
 	writers.Wait()

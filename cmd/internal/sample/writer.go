@@ -90,9 +90,9 @@ func (w *writer) load(ctx context.Context) {
 func (w *writer) run(ctx context.Context) {
 	pace := time.NewTicker(time.Second * time.Duration(w.config.Writers) / time.Duration(w.config.Rate))
 	defer pace.Stop()
-	for step := 0; w.to > w.from && w.await(pace.C); step++ {
+	for step := 0; w.to > w.from && w.turn(ctx, pace.C); step++ {
 		i := w.from + step%(w.to-w.from)
-		if w.check(ctx, i) && rand.N(2) == 0 && w.await(pace.C) && w.write(ctx, i) && w.await(pace.C) { //nolint:gosec // no secret
+		if w.check(ctx, i) && rand.N(2) == 0 && w.turn(ctx, pace.C) && w.write(ctx, i) && w.turn(ctx, pace.C) { //nolint:gosec // no secret
 			w.check(ctx, i)
 		}
 	}

@@ -89,69 +89,108 @@ var stateLooks = map[string]style{
 	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent, "sidelined": warn, "full": bad,
 }
 
-// nodeColumns returns sets of columns, the one for the widest screen first.
-func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
-	node := &column{title: "NODE", most: max(8, o.Width/5)}
-	state := &column{title: "STATE"}
-	zone := &column{title: "ZONE", most: max(6, o.Width/8)}
-	weight := &column{title: "WEIGHT", right: true}
-	copies, copyBar := &column{title: "COPIES", right: true}, &column{bars: []gauge{}}
-	primaries, primaryBar := &column{title: "LEADS", right: true}, &column{bars: []gauge{}}
-	moves := &column{title: "MOVES", right: true}
-	disk := &column{title: "DISK", right: true}
-	reads, writes := &column{title: "READS/S", right: true}, &column{title: "WRITES/S", right: true}
-	requests := &column{title: "REQ/S", right: true}
-	free, latency, failed := &column{title: "FREE", right: true}, &column{title: "P99", right: true}, &column{title: "ERRORS/S", right: true}
+// nodeTable has all columns that the rows of nodes can have.
+type nodeTable struct {
+	node, state, zone, group, weight, moves                     *column
+	copies, copyBar, copyNote, primaries, primaryBar, leadsNote *column
+	disk, free, reads, writes, requests, latency, failed        *column
+}
+
+func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
+	number := func(title string) *column { return &column{title: title, right: true} }
+	t := &nodeTable{
+		node: &column{title: "NODE", most: max(8, o.Width/5)}, state: &column{title: "STATE"}, zone: &column{title: "ZONE", most: max(6, o.Width/8)},
+		group: number("GROUP"), weight: number("WEIGHT"), moves: number("MOVES"),
+		copies: number("COPIES"), copyBar: &column{bars: []gauge{}}, copyNote: &column{},
+		primaries: number("LEADS"), primaryBar: &column{bars: []gauge{}}, leadsNote: &column{},
+		disk: number("DISK"), free: number("FREE"), reads: number("READS/S"), writes: number("WRITES/S"), requests: number("REQ/S"),
+		latency: number("P99"), failed: number("ERRORS/S"),
+	}
 	to, from := transfersOf(s.Rebalance.Value)
 	bars := newNodeBars(s, nodes)
 	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
-	zones, timed, failing := false, false, false
 	for i := range nodes {
 		n := &nodes[i]
-		add(node, strong, clean(n.Node))
-		add(state, stateLooks[stateOf(n)], clean(stateOf(n)))
-		add(zone, normal, clean(n.Zone))
-		zones = zones || n.Zone != ""
-		add(weight, normal, strconv.FormatUint(uint64(n.Weight), 10))
-		add(copies, normal, copiesText(n))
-		add(primaries, normal, strconv.Itoa(n.Primaries))
-		copyBar.bars, primaryBar.bars = append(copyBar.bars, bars.copies(n)), append(primaryBar.bars, bars.primaries(n))
-		add(moves, accent, movesText(to[n.Node], from[n.Node]))
+		add(t.node, strong, clean(n.Node))
+		add(t.state, stateLooks[stateOf(n)], clean(stateOf(n)))
+		add(t.zone, normal, clean(n.Zone))
+		add(t.group, normal, groupText(n.Group))
+		add(t.weight, normal, strconv.FormatUint(uint64(n.Weight), 10))
+		add(t.copies, normal, copiesText(n))
+		add(t.primaries, normal, strconv.Itoa(n.Primaries))
+		copyNote, leadsNote := whyFew(s, n)
+		add(t.copyNote, accent, copyNote)
+		add(t.leadsNote, accent, leadsNote)
+		t.copyBar.bars, t.primaryBar.bars = append(t.copyBar.bars, bars.copies(n)), append(t.primaryBar.bars, bars.primaries(s, n))
+		add(t.moves, accent, movesText(to[n.Node], from[n.Node]))
 		if n.Report == nil || n.Report.Load == nil || n.State == "down" {
-			for _, c := range []*column{disk, free, reads, writes, requests, latency, failed} {
+			for _, c := range []*column{t.disk, t.free, t.reads, t.writes, t.requests, t.latency, t.failed} {
 				add(c, faint, "")
 			}
 			continue
 		}
 		l := n.Report.Load
-		add(disk, normal, output.Size(l.BytesOnDisk))
-		add(reads, normal, output.Rate(l.ReadsPerSecond))
-		add(writes, normal, output.Rate(l.WritesPerSecond))
-		add(requests, normal, output.Rate(l.ReadsPerSecond+l.WritesPerSecond))
-		add(free, normal, output.Size(l.DiskFreeBytes))
-		add(latency, normal, latencyText(l.P99Micros))
-		add(failed, bad, errorsText(l.ErrorsPerSecond))
-		timed, failing = timed || l.P99Micros > 0, failing || l.ErrorsPerSecond > 0
+		add(t.disk, normal, output.Size(l.BytesOnDisk))
+		add(t.reads, normal, output.Rate(l.ReadsPerSecond))
+		add(t.writes, normal, output.Rate(l.WritesPerSecond))
+		add(t.requests, normal, output.Rate(l.ReadsPerSecond+l.WritesPerSecond))
+		add(t.free, normal, output.Size(l.DiskFreeBytes))
+		add(t.latency, normal, latencyText(l.P99Micros))
+		add(t.failed, bad, errorsText(l.ErrorsPerSecond))
 	}
-	sets := [][]*column{
-		{node, state, zone, weight, copies, copyBar, primaries, primaryBar, moves, disk, free, reads, writes, latency, failed},
-		{node, state, zone, weight, copies, copyBar, primaries, moves, disk, free, reads, writes, latency, failed},
-		{node, state, zone, weight, copies, copyBar, primaries, moves, disk, free, requests, latency, failed},
-		{node, state, zone, copies, copyBar, primaries, moves, free, requests, latency, failed},
-		{node, state, zone, copies, copyBar, primaries, moves, requests, latency, failed},
-		{node, state, copies, copyBar, primaries, moves, requests, latency, failed},
-		{node, state, copies, copyBar, primaries, moves, requests, failed},
-		{node, state, copies, copyBar, primaries, requests, failed},
-		{node, state, copies, primaries, failed},
-		{node, state, copies},
-		{node, state},
+	return t
+}
+
+// nodeColumns returns sets of columns, the one for the widest screen first. No set has an empty column.
+func nodeColumns(s *Snapshot, nodes []api.Node, o *Options) [][]*column {
+	t := newNodeTable(s, nodes, o)
+	sets := t.countedSets()
+	if slices.ContainsFunc(nodes, func(n api.Node) bool { return n.Amounts != nil }) {
+		sets = t.measuredSets(bytesColumns(s, nodes), loadColumns(s, nodes))
 	}
+	sets = append(sets, []*column{t.node, t.state, t.copies, t.primaries, t.failed}, []*column{t.node, t.state, t.copies}, []*column{t.node, t.state})
 	for i := range sets {
 		sets[i] = slices.DeleteFunc(sets[i], func(c *column) bool {
-			return c == zone && !zones || c == moves && len(to)+len(from) == 0 || c == latency && !timed || c == failed && !failing
+			return len(c.cells) > 0 && !slices.ContainsFunc(c.cells, func(cell span) bool { return cell.text != "" })
 		})
 	}
 	return sets
+}
+
+// narrowing returns all columns, and then one more set for each step, which lacks the columns of that step too.
+func narrowing(all []*column, steps ...[]*column) [][]*column {
+	sets := [][]*column{all}
+	for _, step := range steps {
+		all = slices.DeleteFunc(slices.Clone(all), func(c *column) bool { return slices.Contains(step, c) })
+		sets = append(sets, all)
+	}
+	return sets
+}
+
+// countedSets compare the copies and primaries with their shares.
+func (t *nodeTable) countedSets() [][]*column {
+	first := []*column{t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyBar, t.copyNote, t.primaries}
+	return slices.Concat(
+		narrowing(slices.Concat(first, []*column{t.primaryBar, t.leadsNote, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
+			[]*column{t.primaryBar}),
+		narrowing(slices.Concat(first, []*column{t.leadsNote, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
+			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.zone, t.group}, []*column{t.latency, t.copyNote, t.leadsNote}, []*column{t.moves}))
+}
+
+// measuredSets compare the bytes and the load with their shares.
+func (t *nodeTable) measuredSets(bytes, load amountColumns) [][]*column {
+	return narrowing([]*column{
+		t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyNote, t.primaries, t.leadsNote, t.moves,
+		bytes.value, bytes.bar, bytes.ratio, load.value, load.bar, load.ratio, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
+	}, []*column{t.reads, t.writes}, []*column{t.weight, t.disk}, []*column{bytes.bar}, []*column{load.bar}, []*column{t.free}, []*column{t.latency},
+		[]*column{t.group}, []*column{t.moves}, []*column{t.copyNote, t.leadsNote}, []*column{t.zone}, []*column{bytes.value, bytes.ratio})
+}
+
+func groupText(group uint32) string {
+	if group == 0 {
+		return ""
+	}
+	return strconv.FormatUint(uint64(group), 10)
 }
 
 // latencyText returns "" if there were no requests, or the node does not report their latency.
@@ -169,12 +208,12 @@ func errorsText(perSecond float64) string {
 	return output.Rate(max(perSecond, 1))
 }
 
-// copiesText returns how many copies a node has in sync, and how many more are catching up.
+// copiesText returns how many copies a node has in sync or standing by, and how many more are catching up.
 func copiesText(n *api.Node) string {
-	if n.Report != nil && n.Report.JoiningCopies > 0 {
+	if n.Report != nil && n.Report.JoiningCopies > n.Standbys() {
 		return fmt.Sprintf("%d+%d", n.Copies, n.Report.JoiningCopies)
 	}
-	return strconv.Itoa(n.Copies)
+	return strconv.Itoa(n.Copies + n.Standbys())
 }
 
 func movesText(to, from int) string {
@@ -207,33 +246,24 @@ func newNodeBars(s *Snapshot, nodes []api.Node) *nodeBars {
 	primaries, weight := 0.0, 0.0
 	for i := range nodes {
 		primaries += float64(nodes[i].Primaries)
-		if nodes[i].State == "up" {
-			weight += float64(nodes[i].Weight)
-		}
+		weight += primaryWeight(s, &nodes[i])
 	}
 	if weight > 0 {
 		b.perWeight = primaries / weight
 	}
 	for i := range nodes {
 		n := &nodes[i]
-		b.copyScale = max(b.copyScale, float64(n.Copies), b.share[n.Node])
-		b.primaryScale = max(b.primaryScale, float64(n.Primaries), b.primaryShare(n))
+		b.copyScale = max(b.copyScale, float64(n.Copies+n.Standbys()), b.share[n.Node])
+		b.primaryScale = max(b.primaryScale, float64(n.Primaries), b.perWeight*primaryWeight(s, n))
 	}
 	return b
 }
 
-func (b *nodeBars) primaryShare(n *api.Node) float64 {
-	if n.State != "up" {
-		return 0
-	}
-	return b.perWeight * float64(n.Weight)
-}
-
 func (b *nodeBars) copies(n *api.Node) gauge {
-	return scaled(float64(n.Copies), b.share[n.Node], b.copyScale)
+	return scaled(float64(n.Copies+n.Standbys()), b.share[n.Node], b.copyScale)
 }
-func (b *nodeBars) primaries(n *api.Node) gauge {
-	return scaled(float64(n.Primaries), b.primaryShare(n), b.primaryScale)
+func (b *nodeBars) primaries(s *Snapshot, n *api.Node) gauge {
+	return scaled(float64(n.Primaries), b.perWeight*primaryWeight(s, n), b.primaryScale)
 }
 
 // scaled extends the scale by a tenth, so that the mark of a full node is visible too.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/gateway/api"
 )
 
 // Plain returns s as lines for a log or a pipe. The first word of every line names its subject, and there are no
@@ -35,30 +36,9 @@ func Plain(s *Snapshot, after uint64) string {
 	add("cluster %s %s", at, clean(c.Summary()))
 	if m := s.Members.Value; m != nil {
 		for i := range m.Nodes {
-			n := &m.Nodes[i]
-			text := fmt.Sprintf("node %s %s weight %d copies %s leads %d", clean(n.Node), stateOf(n), n.Weight, copiesText(n), n.Primaries)
-			if n.Zone != "" {
-				text += " zone " + clean(n.Zone)
-			}
-			if n.Report != nil && n.Report.Load != nil {
-				l := n.Report.Load
-				text += fmt.Sprintf(" disk %s reads/s %s writes/s %s", output.Size(l.BytesOnDisk), output.Rate(l.ReadsPerSecond),
-					output.Rate(l.WritesPerSecond))
-				if l.DiskFreeBytes > 0 {
-					text += " free " + output.Size(l.DiskFreeBytes)
-				}
-				if l.P99Micros > 0 {
-					text += " p99 " + output.Latency(l.P99Micros)
-				}
-				if l.ErrorsPerSecond > 0 {
-					text += " errors/s " + errorsText(l.ErrorsPerSecond)
-				}
-			}
-			add("%s", text)
+			add("%s", plainNode(&m.Nodes[i]))
 		}
-		if copies, primaries := balance(s); copies > 0 {
-			add("balance copies %.2f leads %.2f", copies, primaries)
-		}
+		b.WriteString(plainBalance(s))
 	}
 	if r := s.Rebalance.Value; r == nil || s.Rebalance.Error != "" {
 		add("moves not known: %s", clean(s.Rebalance.Error))
@@ -94,6 +74,53 @@ func Plain(s *Snapshot, after uint64) string {
 		if e := &s.Events[i]; e.ID > after {
 			add("event %s %s", e.Time.UTC().Format(time.RFC3339), e.text(func(t time.Time) string { return t.UTC().Format(time.RFC3339) }))
 		}
+	}
+	return b.String()
+}
+
+func plainNode(n *api.Node) string {
+	text := fmt.Sprintf("node %s %s weight %d copies %s leads %d", clean(n.Node), stateOf(n), n.Weight, copiesText(n), n.Primaries)
+	if n.Zone != "" {
+		text += " zone " + clean(n.Zone)
+	}
+	if n.Report != nil && n.Report.Load != nil {
+		l := n.Report.Load
+		text += fmt.Sprintf(" disk %s reads/s %s writes/s %s", output.Size(l.BytesOnDisk), output.Rate(l.ReadsPerSecond), output.Rate(l.WritesPerSecond))
+		if l.DiskFreeBytes > 0 {
+			text += " free " + output.Size(l.DiskFreeBytes)
+		}
+		if l.P99Micros > 0 {
+			text += " p99 " + output.Latency(l.P99Micros)
+		}
+		if l.ErrorsPerSecond > 0 {
+			text += " errors/s " + errorsText(l.ErrorsPerSecond)
+		}
+	}
+	if a := n.Amounts; a != nil {
+		text += fmt.Sprintf(" bytes %s of %s load %s of %s", output.Size(a.Bytes), output.Size(a.BytesShare), output.Rate(a.Load), output.Rate(a.LoadShare))
+	}
+	if n.Group > 0 {
+		text += " group " + groupText(n.Group)
+	}
+	return text
+}
+
+// plainBalance returns the line of the balance, and one for each heavy partition. Scripts read the counts, so these always come first.
+func plainBalance(s *Snapshot) string {
+	copies, primaries := balance(s)
+	if copies == 0 {
+		return ""
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "balance copies %.2f leads %.2f", copies, primaries)
+	for _, f := range figures(s) {
+		if f.node != "" {
+			fmt.Fprintf(&b, " %s %.2f", f.name, f.ratio)
+		}
+	}
+	b.WriteByte('\n')
+	for _, h := range s.spread().Heavy {
+		fmt.Fprintf(&b, "heavy partition %d %s node %s load %s bytes %s\n", h.Partition, heavyKind(&h), clean(h.Primary), output.Rate(h.Load), output.Size(h.Bytes))
 	}
 	return b.String()
 }

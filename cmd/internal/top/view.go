@@ -125,7 +125,7 @@ func body(s *Snapshot, o *Options) []section {
 		return []section{{head: say(normal, "Asking again. --addr http://HOST:PORT,… names others.").cutTo(o.Width)}}
 	}
 	var out []section
-	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, busySection, eventSection} {
+	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, heavySection, busySection, eventSection} {
 		if section, ok := make(s, o); ok {
 			out = append(out, section)
 		}
@@ -135,14 +135,19 @@ func body(s *Snapshot, o *Options) []section {
 
 var helpText = []string{
 	"MOVES   copies in transfer to the node (+) and from it (-)",
-	"COPIES  in sync, and after + those that catch up; │ marks the node's share",
+	"COPIES  in sync or standing by, and after + those that catch up",
 	"LEADS   partitions of which the node is the primary",
+	"BYTES   of the keys and values in its copies, before compression",
+	"LOAD    requests a second as a primary; each 16 KiB counts as one more",
+	"SHARE   the amount against the node's share, which │ marks in a bar",
+	"HEAVY   a node with hot partitions leads fewer others; one with large",
+	"        partitions has fewer other copies",
 	"P99     latency on the node; FREE is space on its disk",
 	"BUSY    clients, prefixes and keys with the most load (admins only)",
-	"balance the fullest node, relative to its share, over the mean: 1.00 is even",
+	"balance the fullest and the busiest node against their shares: 1.00 is even;",
+	"        a nearly empty or idle cluster counts copies or primaries instead",
 	"guard   what copies may use now of their limit of bytes a second: it shrinks",
 	"        while clients' p99 is above the time that is named",
-	"",
 	"q, Ctrl-C   quit",
 	"p           pause or resume transfers (asks first); repair continues",
 	"h, ?, Esc   this help, and back",

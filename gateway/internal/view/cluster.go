@@ -37,12 +37,12 @@ func Partition(p *ring.Partition) api.Partition {
 func Member(m *ring.Member) api.Member {
 	return api.Member{
 		Node: string(m.Node), Store: Hex64(uint64(m.Store)), Boot: m.Boot, Address: m.Address, Zone: m.Zone, Weight: m.Weight,
-		State: m.State.String(), Sidelined: m.Sidelined, Standing: m.Standing().String(),
+		Group: m.Group, State: m.State.String(), Sidelined: m.Sidelined, Standing: m.Standing().String(),
 	}
 }
 
 func viewSettings(s ring.Settings) api.Settings {
-	return api.Settings{Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync}
+	return api.Settings{Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync, GroupSize: s.GroupSize}
 }
 
 // TableJSON returns the partition map as JSON. Unlike other answers it is not indented, because a large map has
@@ -163,10 +163,11 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 		CoordinatorsReachable: true, TableVersion: c.GetTableVersion(),
 		Settings: api.Settings{
 			Partitions: c.GetSettings().GetPartitions(), Replicas: c.GetSettings().GetReplicas(), MinInSync: c.GetSettings().GetMinInSync(),
-			OutAfterMillis: c.GetOutAfterMillis(),
+			GroupSize: c.GetSettings().GetGroupSize(), OutAfterMillis: c.GetOutAfterMillis(),
 		},
 		Level:        Level(c.GetLevel()),
 		Backups:      viewBackups(c.GetBackups()),
+		Balance:      viewSpread(c.GetBalance()),
 		Checked:      viewChecked(c.GetNodes()),
 		Coordinators: &api.Count{Total: len(c.GetCoordinators())}, Nodes: api.Count{Total: len(c.GetNodes())},
 		Gateways: &gateways, Problems: []api.Problematic{}, NodeProblems: []api.NodeProblem{},

@@ -20,8 +20,11 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 			Started: timeOf(m.GetStartedUnixMillis()),
 		})
 	}
+	amounts := amountsByNode(c.GetBalance())
 	for _, n := range c.GetNodes() {
-		v.Nodes = append(v.Nodes, viewNode(n))
+		node := viewNode(n)
+		node.Amounts = amounts[node.Node]
+		v.Nodes = append(v.Nodes, node)
 	}
 	for _, m := range c.GetGateways() {
 		v.Gateways = append(v.Gateways, api.Gateway{

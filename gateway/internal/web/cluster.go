@@ -55,6 +55,7 @@ func (srv *Server) describe(v api.Cluster) api.Cluster {
 	v.ClusterName, v.Dev = srv.config.ClusterName, srv.config.Dev != nil
 	v.MaxValueBytes = srv.core.Limits.MaxValueBytes
 	v.Detours = view.Detours(srv.core.Client.Detours())
+	view.LocateHeavy(v.Balance, srv.core.Client.Table())
 	if t := srv.core.Client.Table(); t != nil && t.Settings.PrimaryZones != "" {
 		primaries := view.Primaries(t)
 		v.Primaries = &primaries

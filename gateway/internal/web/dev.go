@@ -26,4 +26,6 @@ func (srv *Server) devRoutes(mux *chi.Mux) {
 	mux.Post(devPath+"/members/{id}/heal", pass)
 	mux.Put(devPath+"/traffic", pass)
 	mux.Delete(devPath+"/traffic", pass)
+	mux.Put(devPath+"/traffic/hot", pass)
+	mux.Delete(devPath+"/traffic/hot", pass)
 }

@@ -1,5 +1,6 @@
 // The page: what the viewer has selected, and how state and selection are drawn.
 
+import { heavyPartitions, loadRatio, times, UNEVEN } from './balance.js'
 import { busy } from './busy.js'
 import { events, operations } from './changes.js'
 import { chart } from './chart.js'
@@ -168,7 +169,7 @@ function panel() {
   const running = operations(false, controls), [above, below] = state.cluster?.dev ? [null, running] : [running, null]
   return [figures(), above,
     nodes({ selected: view.node, all: view.all }, { act: plan, select, add, attempt, point: pointAt, more: () => set({ all: !view.all }) }),
-    below, members(), events(6)]
+    below, heavyPartitions(partition => set({ partition, key: '', node: '', modulo: false, point: null })), members(), events(6)]
 }
 
 // What the pointer is on comes before what was selected.
@@ -182,12 +183,27 @@ function focus(compared) {
   return { node: node ? table.nodes.indexOf(node) : -1, partition: partition < table.size ? partition : -1 }
 }
 
+// hubAtRest has the figure that the planner works on while keys are hot, and otherwise the partitions.
+function hubAtRest(table) {
+  const { busiest, hot_partitions: hot = 0 } = state.cluster?.balance ?? {}, missing = lacksCopies(state)
+  if (busiest && !missing && (hot > 0 || busiest.ratio > UNEVEN)) return { title: times(busiest.ratio), lines: ['its share on the', 'busiest node'] }
+  return { title: number(table.size), lines: ['partitions', missing ? 'copies missing' : `${table.replicas} ${table.replicas > 1 ? 'copies' : 'copy'} each`] }
+}
+
+// legend explains those marks of the ring that not every cluster has.
+function legend() {
+  const { busiest, hot_partitions: hot, large_partitions: large } = state.cluster?.balance ?? {}
+  return [busiest && 'Halo: load of a node', hot && 'Dots: hot partitions', large && 'Squares: large partitions',
+    state.members?.nodes.some(n => n.group) && 'Bands: groups of nodes'].map(text => (text ? h('li', { key: text }, text) : null))
+}
+
 let news = {} // what has changed since the ring was drawn last
 /** @param {import('./story.js').Story} told */
 function drawRing({ progress }, compared) {
   const { table } = state
   const at = focus(compared), canvas = element('ring')
   fill(element('answer'), answer(at.partition >= 0 && !view.point ? view.key : '', at.partition, lookUp))
+  fill(element('marks'), legend())
   if (!table) return
   canvas.setAttribute('aria-valuemax', String(table.size - 1))
   canvas.setAttribute('aria-valuenow', String(Math.max(0, at.partition)))
@@ -195,11 +211,11 @@ function drawRing({ progress }, compared) {
   canvas.dataset.node = table.nodes[at.node] ?? ''
   const shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
   ring.show({
-    table, focus: at, changing: changing(state),
-    members: new Map((state.members?.nodes ?? []).map(n => [n.node, { state: n.state, share: shares.get(n.node) }])),
+    table, focus: at, changing: changing(state), heavy: state.cluster?.balance?.heavy ?? [],
+    members: new Map((state.members?.nodes ?? []).map(n => [n.node, { state: n.state, share: shares.get(n.node), group: n.group, load: loadRatio(n) }])),
     hub: at.modulo ? { title: percent(at.modulo.part), lines: ['of all keys', 'would move'], part: at.modulo.part }
       : progress ? { title: percent(progress.moved / progress.total), lines: [`${number(progress.moved)} of ${number(progress.total)}`, 'copies moved'], part: progress.moved / progress.total }
-      : { title: number(table.size), lines: ['partitions', lacksCopies(state) ? 'copies missing' : `${table.replicas} ${table.replicas > 1 ? 'copies' : 'copy'} each`] },
+      : hubAtRest(table),
   }, news)
   news = {}
 }

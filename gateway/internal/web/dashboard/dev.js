@@ -1,10 +1,11 @@
-// What the page can do in kring dev: add, kill, start and slow down nodes, and run sample traffic.
+// What the page can do in kring dev: add, kill, start and slow down nodes, run sample traffic, and make some of its keys hot.
 
+import { times, UNEVEN } from './balance.js'
 import { h } from './dom.js'
 import { call, state } from './feed.js'
 import { program, quote } from './join.js'
 import { bar, button } from './parts.js'
-import { count, number } from './text.js'
+import { count, number, span } from './text.js'
 
 const EVERY = 500 // ms
 
@@ -67,6 +68,18 @@ export function slowOrHeal(node, attempt) {
     title: verb === 'slow' && `${dev.known.processes ? 'Its process runs 20 ms of each 100 ms' : 'Each sync of its disk takes 100 ms'}. Start the traffic, and watch the latency` })
 }
 
+// heat says what the hot keys do, and what the viewer can expect.
+function heat({ hot_keys: keys, hot_node: node, hot_seconds: seconds = 0 }) {
+  const { balance, level } = state.cluster ?? {}, ratio = balance?.busiest?.ratio ?? 1
+  const outlook = level && level.level < 9 ? 'Kring evens that out from cluster level 9 on: see kring level.'
+    : state.members?.nodes.length === 1 ? 'Add a node, so that Kring can spread them.'
+    : state.rebalance?.settings.paused ? 'Kring spreads them when you resume the transfers.'
+    : seconds < 15 ? 'The next sample shows the load.'
+    : ratio > UNEVEN ? 'Kring spreads them after about 45 s, or after some minutes if it has just done so.'
+    : `The busiest node now has ${times(ratio)} its share.`
+  return h('p', { id: 'heat', class: 'muted' }, `For ${span(seconds * 1000)}, ${count(keys, 'key')} from ${node} get two thirds of the requests. ${outlook}`)
+}
+
 // traffic shows the counts of the sample traffic, and starts and stops it.
 export function traffic(attempt) {
   if (!dev.known) return null
@@ -79,6 +92,9 @@ export function traffic(attempt) {
     h('div', {}, h('p', { id: 'counts' }, t.phase === 'off' ? 'Sample traffic' : [h('b', { class: t.failed ? 'bad' : 'good' }, `${number(t.failed)} failed`), ', ',
       h('b', { class: t.lost ? 'bad' : 'good' }, `${number(t.lost)} of ${number(t.checked)}`), ' acknowledged writes lost']),
     h('p', { class: 'muted doing' }, doing, t.phase === 'loading' && bar(t.loaded / t.keys)),
+    t.hot_keys > 0 && heat(t),
     t.last_loss && h('p', { class: 'muted' }, `Last loss: ${t.last_loss}`), t.last_failure && h('p', { class: 'muted last', title: t.last_failure }, `Last failure: ${t.last_failure}`)),
+    on && button(t.hot_keys ? 'Cool the keys' : 'Make keys hot', () => attempt(order(t.hot_keys ? 'DELETE' : 'PUT', 'traffic/hot')), { key: 'heat',
+      disabled: dev.busy || t.phase !== 'running', title: !t.hot_keys && 'Sends most requests to a few keys of one node. Watch the ring even that out' }),
     button(on ? 'Stop traffic' : 'Start traffic', () => attempt(order(on ? 'DELETE' : 'PUT', 'traffic')), { class: on ? '' : 'main', disabled: dev.busy || t.phase === 'checking' }))
 }

@@ -9,7 +9,8 @@ const POINT = 10000       // ms between two points of the last hour
 const NONE = []
 
 /**
- * @typedef {{version: number, replicas: number, size: number, nodes: string[], primary: Int16Array, copies: number[][], joining: number[][], held: number[]}} Table
+ * @typedef {{version: number, replicas: number, size: number, nodes: string[], primary: Int16Array, copies: number[][], joining: number[][], held: number[],
+ *   sidelined: Set<number>}} Table
  * @typedef {{at: number, known?: boolean, requests: number, errors: number, p99: number, moving: number}} Point
  * @typedef {{table: Table?, cluster: Api['Cluster']?, members: Api['Members']?, rebalance: Api['Rebalance']?, operations: Api['Operation'][]?,
  *   events: (Api['Event'] & {steps?: number, from?: string})[], history: Point[], hour: Point[],
@@ -18,7 +19,7 @@ const NONE = []
 
 /** @type {State} */
 export const state = {
-  table: null,      // {version, replicas, size, nodes, primary, copies, joining, held}: see take.table
+  table: null,      // {version, replicas, size, nodes, primary, copies, joining, held, sidelined}: see take.table
   cluster: null, members: null, rebalance: null, operations: null, // as in the REST calls of those names; null: unknown
   events: [],       // newest last; consecutive single steps are one entry
   history: [],      // of each second: {at, known, requests, errors, p99, moving}
@@ -37,10 +38,10 @@ export const stale = () => state.heard > 0 && (state.lost || performance.now() -
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
 
 const take = {
-  // Partitions name nodes by their place in `nodes`. held counts the copies of each node.
+  // Partitions name nodes by their place in `nodes`. held counts the copies of each node, standbys included.
   table({ version, replicas, nodes, partitions }) {
     const size = partitions.length
-    const table = { version, replicas, size, nodes, primary: new Int16Array(size), copies: Array(size), joining: Array(size), held: [] }
+    const table = { version, replicas, size, nodes, primary: new Int16Array(size), copies: Array(size), joining: Array(size), held: [], sidelined: new Set() }
     partitions.forEach((p, i) => place(table, i, p))
     state.table = table
     tally(table)
@@ -71,7 +72,9 @@ const take = {
       state.hour.push(...state.history.slice(-1))
       if (state.hour.length > KEPT.hour) state.hour.shift()
     }
-    changed({})
+    const { table } = state, retally = Boolean(table) && String([...sidelinedOf(table)]) !== String([...table?.sidelined ?? []])
+    if (retally) tally(table)
+    changed({ table: retally })
   },
   history({ points }) { state.hour = points.map(([at, requests, errors, p99, moving]) => ({ at: at * 1000, requests, errors, p99, moving })) },
   happened(event) {
@@ -90,9 +93,19 @@ function place(table, i, [primary, copies, joining = NONE]) {
   table.joining[i] = joining
 }
 
+// The joiners of a sidelined node are standbys: they receive every write, and count as copies. Those of a full or failed node do not.
+const sidelinedOf = table => new Set((state.members?.nodes ?? []).filter(n => n.sidelined && n.standing !== 'full' && n.standing !== 'failed')
+  .map(n => table.nodes.indexOf(n.node)))
+
+// copiesOf returns the nodes that have a partition in sync, and then those with a standby.
+/** @param {Table} table @param {number} partition */
+export const copiesOf = ({ copies, joining, sidelined }, partition) => (sidelined.size
+  ? [...copies[partition], ...joining[partition].filter(n => sidelined.has(n))] : copies[partition])
+
 function tally(table) {
+  table.sidelined = sidelinedOf(table)
   table.held = table.nodes.map(() => 0)
-  for (const copies of table.copies) for (const n of copies) table.held[n]++
+  for (let p = 0; p < table.size; p++) for (const n of copiesOf(table, p)) table.held[n]++
 }
 
 // The token is kept for this tab only.

@@ -1,6 +1,8 @@
 // The still part of the ring: a tick for each partition, coloured by its primary, two thin bands for the other replicas, a fringe for
 // copies in transfer, and threads from the nodes to the partitions of which they are the primary. Drawn again only when it changes.
 
+import { copiesOf } from './feed.js'
+
 const TURN = 2 * Math.PI
 const MOST = { ticks: 2048, threads: 1024 } // of more partitions, every other one is drawn, or fewer: a screen has no more pixels there
 
@@ -14,7 +16,7 @@ export function tick(path, centre, from, to, inner, outer) {
   path.closePath()
 }
 
-// drawMap draws a view: {table, shape, colour, ink, seat, down, focus: {node, partition}, changing}. Nodes are places in table.nodes.
+// drawMap draws a view: {table, shape, colour, ink, seat, down, focus: {node, partition}, changing, heavy}. Nodes are places in table.nodes.
 export function drawMap(pen, view) {
   if (view.focus.modulo) return drawModulo(pen, view)
   const { table, shape, focus, changing } = view, { centre, outer, band, thin } = shape
@@ -28,12 +30,12 @@ export function drawMap(pen, view) {
     const from = angle(p, table.size), to = angle(Math.min(p + step, table.size), table.size), primary = table.primary[p]
     tick(into('primary', primary), centre, from, to, outer - band, outer)
     let lane = 0
-    for (const node of table.copies[p]) {
+    for (const node of copiesOf(table, p)) {
       if (node === primary || lane === 2) continue
       const r = outer - band - 3 - lane++ * (thin + 1.5)
       tick(into('copy', node), centre, from, to, r - thin, r)
     }
-    for (const node of table.joining[p]) if (!view.down(node)) tick(into('joining', node), centre, from, to, outer + 4, outer + 10)
+    for (const node of table.joining[p]) if (!view.down(node) && !table.sidelined.has(node)) tick(into('joining', node), centre, from, to, outer + 4, outer + 10)
   }
   const aside = node => (focus.node >= 0 ? node !== focus.node : changing.size > 0 && !changing.has(node))
   for (const { kind, node, path } of paths.values()) {
@@ -45,6 +47,7 @@ export function drawMap(pen, view) {
     pen.fill(path)
   }
   drawThreads(pen, view, aside)
+  drawHeavy(pen, view, aside)
   pen.globalAlpha = 1
   drawScale(pen, view)
 }
@@ -86,6 +89,32 @@ function drawThreads(pen, { table, shape, colour, seat, focus, changing }, aside
     pen.beginPath()
     pen.moveTo(shape.centre + r * cos, shape.centre + r * sin)
     pen.quadraticCurveTo(shape.centre + r * .52 * cos, shape.centre + r * .52 * sin, x, y)
+    pen.stroke()
+  }
+}
+
+// drawHeavy marks each hot partition with a dot and a strong thread to its primary, and each large one with a square.
+function drawHeavy(pen, { table, shape, colour, ink, seat, focus, heavy }, aside) {
+  const { centre, inner, outer, small } = shape, size = small ? 4 : 6
+  for (const { partition, hot, large } of heavy) {
+    if (partition >= table.size) continue
+    const node = table.primary[partition], a = angle(partition + .5, table.size), at = r => [centre + r * Math.cos(a), centre + r * Math.sin(a)]
+    pen.globalAlpha = focus.partition >= 0 && focus.partition !== partition || aside(node) ? .2 : 1
+    pen.fillStyle = pen.strokeStyle = colour(node)
+    if (hot && node >= 0) {
+      pen.lineWidth = small ? 2 : 3
+      pen.beginPath()
+      pen.moveTo(...at(inner))
+      pen.quadraticCurveTo(...at(inner * .52), ...seat(node))
+      pen.stroke()
+    }
+    const [x, y] = at(outer + size + 3)
+    pen.beginPath()
+    if (large) pen.rect(x - size, y - size, 2 * size, 2 * size)
+    else pen.arc(x, y, size, 0, TURN)
+    pen.fill()
+    pen.lineWidth = 1.5
+    pen.strokeStyle = ink('page')
     pen.stroke()
   }
 }

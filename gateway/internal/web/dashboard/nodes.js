@@ -1,5 +1,6 @@
-// The Nodes view: four figures, what is changing, and the nodes with their share, load and state.
+// The Nodes view: five figures, what is changing, and the nodes with their copies, bytes and load against their shares.
 
+import { UNEVEN, whyFew } from './balance.js'
 import { inOrder } from './colours.js'
 import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
@@ -10,29 +11,48 @@ import { bytes, count, latency, moment, number, short, span } from './text.js'
 const FEW = 12 // of more nodes, those that need a look come first, and the others on request
 
 export function figures() {
-  const r = state.rebalance, shares = (r?.nodes ?? []).filter(n => n.share > 0)
-  const fullest = shares.length ? Math.max(...shares.map(n => n.copies_before / n.share)) : 1
+  const r = state.rebalance, shares = (r?.nodes ?? []).filter(n => n.share > 0), balance = state.cluster?.balance
+  // In a nearly empty cluster, the planner counts copies.
+  const fullest = balance?.fullest?.ratio ?? (r ? Math.max(...shares.map(n => (heldBy(n.node) ?? n.copies_before) / n.share), shares.length ? 0 : 1) : undefined)
   const figure = (name, value, unit, below) => h('div', {}, h('dt', {}, name), h('dd', {}, h('b', {}, value), unit && h('small', {}, unit), below))
+  const peak = (name, ratio, otherwise) => (ratio === undefined ? figure(name, otherwise)
+    : figure(name, ratio.toFixed(2), '× share', bar(ratio / 2, { mark: 1 / 2, tone: ratio > UNEVEN ? 'over' : undefined })))
   const line = part => spark(state.history.slice(-120).map(second => second[part]))
   return h('dl', { class: 'figures' },
     figure('Requests', r ? short(r.clients.requests_per_second) : '–', '/s',
       r && r.clients.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(r.clients.errors_per_second)) : line('requests')),
     figure('Latency, p99', r?.clients.p99_us ? latency(r.clients.p99_us) : '–', '', line('p99')),
     figure('Transfers', r?.moves_left ? bytes(r.bytes_per_second) : 'none', r?.moves_left ? '/s' : '', line('moving')),
-    figure('Fullest node', r ? fullest.toFixed(2) : '–', '× its share', bar(fullest / 1.5, { mark: 1 / 1.5 })))
+    peak('Busiest node', balance?.busiest?.ratio, balance ? 'idle' : '–'), peak('Fullest node', fullest, '–'))
 }
+
+const heldBy = name => state.table?.held[state.table.nodes.indexOf(name)]
 
 const errors = perSecond => (perSecond < 1 ? 'errors' : `${short(perSecond)} errors/s`)
 
 /** @param {Api['Node']} n */
 const condition = n => {
-  const joining = n.report?.joining_copies
   if (n.state !== 'up') return [n.state, n.state]
   if (n.report?.leaving) return ['draining', 'stopping']
   if (n.report?.suspect) return ['down', 'not responding']
   if (n.standing === 'full') return ['down', 'disk full']
   if (n.sidelined) return ['draining', 'sidelined']
-  return joining ? ['joining', `+${number(joining)}`] : []
+  return n.report?.joining_copies ? ['joining'] : []
+}
+
+// catchingUp counts the copies of a node that are neither in sync nor standbys.
+/** @param {Api['Node']} n */
+const catchingUp = n => (state.table?.sidelined.has(state.table.nodes.indexOf(n.node)) ? 0 : n.report?.joining_copies ?? 0)
+
+// gauges returns the cell of a node for one amount, with a bar and a mark at its share. All bars have one scale, of least or more.
+/** @param {Api['Node'][]} all @param {(n: Api['Node']) => (number | undefined)[]} of */
+function gauges(all, of, text, least, classes) {
+  const most = 1.1 * Math.max(least, ...all.flatMap(of).map(amount => amount ?? 0))
+  return n => {
+    const [amount, share] = of(n)
+    return h('td', { class: classes, title: share !== undefined && `Its share is ${text(share)}` }, amount === undefined ? '–'
+      : [h('span', {}, text(amount)), bar(amount / most, { name: n.node, mark: share ? share / most : undefined })])
+  }
 }
 
 // urgency orders a long list. During a move most nodes receive copies, and they must not hide a node that fails.
@@ -47,41 +67,47 @@ function urgency(n) {
 // nodes lists them. act is called with the kind of operation and the node, select with a name.
 export function nodes({ selected, all }, { act, add, select, point, more, attempt }) {
   const known = state.members?.nodes ?? [], shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
-  const places = new Map((state.table?.nodes ?? []).map((name, i) => [name, i]))
-  const held = n => state.table?.held[places.get(n.node) ?? -1] ?? n.copies
-  const most = Math.max(1, ...known.map(n => Math.max(held(n), shares.get(n.node) ?? 0)))
+  const measured = known.some(n => n.amounts), reported = n => (n.state === 'down' ? undefined : n.report?.load)
+  const requests = load => load && load.reads_per_second + load.writes_per_second
+  const cells = [gauges(known, n => [heldBy(n.node) ?? n.copies, shares.get(n.node)], number, 1, 'share'),
+    gauges(known, n => [n.amounts?.bytes, n.amounts?.bytes_share], bytes, 1 << 20, 'share wide'),
+    gauges(known, n => (measured ? [n.amounts?.load, n.amounts?.load_share] : [requests(reported(n))]), short, 20, 'share')]
   const byName = new Map(known.map(n => [n.node, n])), sorted = inOrder(byName.keys()).flatMap(name => byName.get(name) ?? [])
   const shown = all || sorted.length <= FEW ? sorted : [...sorted].sort((a, b) => urgency(b) - urgency(a)).filter((n, i) => i < FEW || n.node === selected)
   /** @param {Api['Node']} n */
   const row = n => {
-    const load = n.state === 'down' ? undefined : n.report?.load, [tone, text] = condition(n), open = n.node === selected
+    const load = reported(n), [tone, text] = condition(n), open = n.node === selected, joining = catchingUp(n)
+    const notes = [n.zone, n.group && `group ${n.group}`, ...whyFew(n)].filter(Boolean).join(' · ')
     return [h('tr', { key: n.node, class: open ? 'open' : '', onpointerenter: e => point({ node: n.node }, e), onpointerleave: e => point(null, e) },
       h('th', { scope: 'row' }, button([dot(n.node), n.node], () => select(open ? '' : n.node), { class: 'name', 'aria-expanded': String(open) }),
-        text && h('em', { class: tone }, text), load && load.errors_per_second > 0 && h('em', { class: 'down' }, errors(load.errors_per_second))),
-      h('td', { class: 'share' }, bar(held(n) / most, { name: n.node, mark: shares.has(n.node) ? (shares.get(n.node) ?? 0) / most : undefined }), h('span', {}, number(held(n)))),
-      h('td', { class: 'wide' }, load ? short(load.reads_per_second + load.writes_per_second) : '–'),
+        text && h('em', { class: tone }, text), joining > 0 && h('em', { class: 'joining' }, `+${number(joining)}`),
+        load && load.errors_per_second > 0 && h('em', { class: 'down' }, errors(load.errors_per_second)), notes && h('small', { class: 'notes' }, notes)),
+      cells.map(cell => cell(n)),
       h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
       !dev.known && h('td', {}, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
       dev.known && h('td', { class: 'orders', onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
-    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: 5 }, details(n), actions(n, act)))]
+    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: 6 }, details(n), actions(n, act)))]
   }
   return h('section', { key: 'nodes', class: 'card' },
     h('header', {}, h('h2', {}, sorted.length > FEW ? count(sorted.length, 'node') : 'Nodes'), button('Add a node', add, { class: 'main', disabled: dev.busy })),
-    h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col' }, 'Copies ', h('small', {}, '| fair share')),
-      h('th', { scope: 'col', class: 'wide' }, 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), !dev.known && h('th', { scope: 'col' }, 'Disk free'),
+    h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col', class: 'share' }, 'Copies'),
+      h('th', { scope: 'col', class: 'share wide' }, 'Bytes'), h('th', { scope: 'col', class: 'share' }, measured ? 'Load/s' : 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), !dev.known && h('th', { scope: 'col' }, 'Disk free'),
       dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
-    h('tbody', {}, shown.map(row))), added(),
+    h('tbody', {}, shown.map(row))),
+    h('p', { class: 'foot muted units' }, '| marks the fair share.', measured && ' Load counts requests at their primary, and one more for each 16 KiB.'), added(),
     sorted.length > FEW && h('p', { class: 'foot' }, button(all ? 'Show fewer' : `Show all ${sorted.length}`, more)))
 }
 
 /** @param {Api['Node']} node */
-function details({ address, zone, weight, primaries, state: is, report }) {
+function details({ address, zone, group, weight, primaries, state: is, report, amounts }) {
   const fact = (name, value) => Boolean(value) && h('div', {}, h('dt', {}, name), h('dd', {}, value))
   const load = report?.load, since = is !== 'down' && report?.started || report?.state_since
   return h('dl', { class: 'facts' },
-    fact('Address', address), fact('Zone', zone), fact('Weight', weight === 100 ? '' : String(weight)),
+    fact('Address', address), fact('Zone', zone), fact('Group', group), fact('Weight', weight === 100 ? '' : String(weight)),
     fact(is === 'down' ? 'Down since' : 'Up since', since && `${moment(since)} (${span(now() - Date.parse(since))})`),
     fact('Latency, p99', is !== 'down' && load?.p99_us && latency(load.p99_us)),
+    fact('Bytes', amounts && `${bytes(amounts.bytes)}, share ${bytes(amounts.bytes_share)}`), fact('Load/s', amounts && `${short(amounts.load)}, share ${short(amounts.load_share)}`),
+    fact('Standbys', report?.standby_copies && `${number(report.standby_copies)} of ${number(report.joining_copies)} follow the writes`),
     fact('Primary of', primaries > 0 && count(primaries, 'partition')), fact('Disk used', load && bytes(load.bytes_on_disk)),
     fact('Disk free', load?.disk_free_bytes && bytes(load.disk_free_bytes)), fact('Disk sync, p99', load?.sync_p99_ms && latency(load.sync_p99_ms * 1000)))
 }

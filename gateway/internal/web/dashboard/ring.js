@@ -2,12 +2,14 @@
 // often on a slow machine.
 
 import { crowded, ink, inOrder, legible, onTheme, seatNodes, seatOf } from './colours.js'
+import { copiesOf } from './feed.js'
 import { angle, drawMap, tick } from './map.js'
 
 const TURN = 2 * Math.PI
 const FLIGHT = 900           // ms from one node to another
 const MOST_FLIGHTS = 240
 const SHARE = 1 / 3          // of one processor core, at most
+const GAP = .6               // between two groups, in seats
 export const NOWHERE = { node: -1, partition: -1 }
 const ease = t => { const x = Math.min(1, Math.max(0, t)); return x * x * (3 - 2 * x) }
 const still = matchMedia('(prefers-reduced-motion: reduce)')
@@ -19,6 +21,7 @@ export class Ring {
     this.pen = canvas.getContext('2d')
     this.layer = document.createElement('canvas')
     this.seats = new Map() // node → {from, to, since}: its angle on the inner circle
+    this.places = 0        // on the inner circle: the seats, and the gaps between groups
     this.flights = []
     this.view = null
     this.rest = 0
@@ -47,13 +50,13 @@ export class Ring {
     this.shape = { centre, small, outer, band, thin, inner: outer - band - 2 * thin - 9, circle: (outer - band) * .57 }
   }
 
-  // show takes a model: {table, members: Map of node → {state, share}, focus, changing: Set of names, hub: {title, lines, part}}.
+  // show takes a model: {table, members: Map of node → {state, share, group, load}, focus, changing: Set of names, heavy, hub: {title, lines, part}}.
   show(model, { table = false, flights = [] } = {}) {
-    const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state])])
+    const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state, m.group]), model.heavy.map(p => [p.partition, p.hot, p.large])])
     const outdated = table || key !== this.key
     this.key = key
     this.model = model
-    if (table) this.seat(model.table.nodes)
+    if (outdated) this.seat(model.table.nodes)
     if (flights.length && !still.matches) this.launch(flights)
     if (outdated) this.refresh()
     else this.frame()
@@ -66,12 +69,14 @@ export class Ring {
 
   frame() { this.asked ||= requestAnimationFrame(now => { this.asked = 0; this.draw(now) }) }
 
-  // seat spreads the nodes over the inner circle, and lets them slide to new places.
+  // seat spreads the nodes over the inner circle, group by group, and lets them slide to new places.
   seat(names) {
     seatNodes(names)
-    const now = performance.now()
-    inOrder(names).forEach((name, i) => {
-      const to = TURN * i / names.length - TURN / 4, seat = this.seats.get(name)
+    const now = performance.now(), groupOf = name => this.model.members.get(name)?.group ?? 0
+    const groups = [...new Set(names.map(groupOf))].sort((a, b) => a - b), gap = groups.length > 1 ? GAP : 0
+    this.places = names.length + gap * groups.length
+    inOrder(names).sort((a, b) => groupOf(a) - groupOf(b)).forEach((name, i) => {
+      const to = TURN * (i + gap * groups.indexOf(groupOf(name))) / this.places - TURN / 4, seat = this.seats.get(name)
       if (!seat) this.seats.set(name, { from: to, to, since: -FLIGHT })
       else if (seat.to !== to) this.seats.set(name, { from: this.turn(seat, now), to, since: now })
     })
@@ -87,7 +92,7 @@ export class Ring {
   }
 
   get disc() {
-    const { centre, circle } = this.shape, room = circle * Math.sin(Math.PI / Math.max(3, this.model.table.nodes.length)) * .8
+    const { centre, circle } = this.shape, room = circle * Math.sin(Math.PI / Math.max(3, this.places)) * .8
     return Math.max(3.5, Math.min(centre * .125, room))
   }
 
@@ -110,14 +115,14 @@ export class Ring {
     if (now < this.rest) return this.frame()
     if (!this.sized) this.measure()
     if (!this.shape.centre) return
-    const begun = performance.now(), { table, focus, changing } = this.model
+    const begun = performance.now(), { table, focus, changing, heavy } = this.model
     const sliding = !still.matches && [...this.seats.values()].some(s => now - s.since < FLIGHT)
     if (this.old || sliding) {
       const pen = /** @type {CanvasRenderingContext2D} */ (this.layer.getContext('2d'))
       pen.setTransform(this.scale, 0, 0, this.scale, 0, 0)
       pen.clearRect(0, 0, 2 * this.shape.centre, 2 * this.shape.centre)
       const spots = table.nodes.map((_, i) => this.spot(i, now)), colours = table.nodes.map((_, i) => this.colour(i))
-      drawMap(pen, { table, focus, ink, shape: this.shape, seat: i => spots[i], colour: i => colours[i] ?? ink('bad'),
+      drawMap(pen, { table, focus, heavy, ink, shape: this.shape, seat: i => spots[i], colour: i => colours[i] ?? ink('bad'),
         down: i => this.model.members.get(table.nodes[i])?.state === 'down',
         changing: new Set(table.nodes.flatMap((name, i) => (changing.has(name) ? [i] : []))) })
       this.old = false
@@ -129,6 +134,7 @@ export class Ring {
     pen.setTransform(this.scale, 0, 0, this.scale, 0, 0)
     this.flights = this.flights.filter(f => now < f.since + FLIGHT)
     if (!focus.modulo) for (const flight of this.flights) this.drawFlight(pen, flight, (now - flight.since) / FLIGHT)
+    this.drawGroups(pen, now)
     if (focus.partition >= 0) this.drawPartition(pen, focus.partition)
     table.nodes.forEach((name, i) => this.drawNode(pen, name, i, now))
     this.drawHub(pen)
@@ -167,7 +173,7 @@ export class Ring {
   drawPartition(pen, partition) {
     const { table } = this.model, { centre, outer, inner } = this.shape, a = angle(partition + .5, table.size)
     const wide = Math.max(Math.PI / table.size, .008), primary = table.primary[partition]
-    const others = table.copies[partition].filter(n => n !== primary)
+    const others = copiesOf(table, partition).filter(n => n !== primary)
     for (const node of [...others, primary]) {
       if (node < 0) continue
       const [x, y] = this.spot(node)
@@ -195,13 +201,53 @@ export class Ring {
     pen.fill()
   }
 
-  // drawNode fills a disc as far as the node has its share of the copies.
+  // drawGroups draws a band behind the nodes of each group, with its name if that fits.
+  drawGroups(pen, now) {
+    const { centre, circle } = this.shape, half = this.disc * 1.15 + 3, groups = new Map()
+    for (const [name, seat] of this.seats) {
+      const group = this.model.members.get(name)?.group
+      if (group) groups.set(group, [...groups.get(group) ?? [], this.turn(seat, now)])
+    }
+    for (const [group, angles] of groups) {
+      const from = Math.min(...angles), to = Math.max(...angles) + 1e-3, middle = (from + to) / 2
+      pen.lineCap = 'round'
+      for (const [colour, width, alpha] of [['faint', 2 * half + 2, .8], ['panel', 2 * half, .9]]) {
+        pen.strokeStyle = ink(colour)
+        pen.lineWidth = width
+        pen.globalAlpha = alpha
+        pen.beginPath()
+        pen.arc(centre, centre, circle, from, to)
+        pen.stroke()
+      }
+      pen.globalAlpha = 1
+      const room = (to - from) * circle + 2 * half
+      if (room < 18) continue
+      const text = room < 56 ? String(group) : `group ${group}`, r = circle + half + 11
+      pen.save()
+      pen.translate(centre + r * Math.cos(middle), centre + r * Math.sin(middle))
+      pen.rotate(middle + (Math.sin(middle) > 0 ? -1 : 1) * TURN / 4)
+      Object.assign(pen, { font: '650 12px system-ui, sans-serif', textAlign: 'center', textBaseline: 'middle', lineJoin: 'round', lineWidth: 5,
+        strokeStyle: ink('page'), fillStyle: ink('text') })
+      pen.strokeText(text, 0, 0)
+      pen.fillText(text, 0, 0)
+      pen.restore()
+    }
+  }
+
+  // drawNode fills a disc as far as the node has its share of the copies. Its halo grows with its load.
   drawNode(pen, name, node, now) {
     const { table, members, focus } = this.model, r = this.disc, [x, y] = this.spot(node, now), colour = this.colour(node)
     const m = members.get(name) ?? { state: 'up' }, down = m.state === 'down', held = table.held[node]
     const fair = m.share || table.size * table.replicas / table.nodes.length, level = Math.min(1, held / fair)
-    const aside = focus.partition >= 0 ? !table.copies[focus.partition].includes(node) : focus.node >= 0 && focus.node !== node
+    const aside = focus.partition >= 0 ? !copiesOf(table, focus.partition).includes(node) : focus.node >= 0 && focus.node !== node
     const circle = (radius) => { pen.beginPath(); pen.arc(x, y, radius, 0, TURN) }
+    if (m.load) {
+      circle(r + 3.5 + r * .2 * Math.min(m.load, 3))
+      pen.fillStyle = colour
+      pen.globalAlpha = aside ? .1 : .4
+      pen.fill()
+      pen.globalAlpha = 1
+    }
     circle(r + 3.5)
     pen.fillStyle = ink('page')
     pen.fill()
@@ -216,7 +262,7 @@ export class Ring {
     pen.restore()
     pen.lineWidth = r > 12 ? 2 : 1
     pen.strokeStyle = down ? ink('bad') : colour
-    pen.setLineDash(down ? [4, 4] : m.state === 'draining' ? [7, 4] : [])
+    pen.setLineDash(down ? [4, 4] : m.state === 'draining' || table.sidelined.has(node) ? [7, 4] : [])
     pen.stroke()
     pen.setLineDash([])
     pen.globalAlpha = 1

@@ -1,6 +1,8 @@
 // One sentence that says what is happening, and what it shows about consistent hashing. Functions of the state alone.
 
+import { heavyCount, times, UNEVEN } from './balance.js'
 import { inOrder } from './colours.js'
+import { copiesOf } from './feed.js'
 import { clock, count, list, number, percent, span } from './text.js'
 
 /**
@@ -30,7 +32,7 @@ export function story(state, now, silent) {
   if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
     text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
   const known = { ...state, cluster, table }
-  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? movement(known) ?? absent(known) ?? rest(known)
+  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? movement(known) ?? absent(known) ?? skewed(known) ?? rest(known)
 }
 
 // A node that fails while it drains keeps the state draining.
@@ -69,7 +71,11 @@ function living(state, away = downOf(state)) {
   return { short, fewest, most }
 }
 
-export const lacksCopies = state => living(state).short > 0
+// lacksCopies reports whether a partition has too few copies on nodes that are up. Standbys count.
+export function lacksCopies(state) {
+  const { table } = state, down = new Set(downOf(state).map(n => table.nodes.indexOf(n.node)))
+  return table.copies.some((_, p) => copiesOf(table, p).filter(n => !down.has(n)).length < table.replicas)
+}
 
 // sidelined tells of slow nodes, unless a failure matters more. The page lists the reasons below.
 /** @param {Known} state */
@@ -131,12 +137,30 @@ function movement(state) {
   return null
 }
 
+// skewed tells of a node with far more than its share, and of the heavy partitions that the planner has spread.
+/** @param {Known} state */
+function skewed({ cluster: { balance, concerns = [] }, rebalance }) {
+  if (!balance) return null
+  const { busiest, fullest } = balance, heavy = heavyCount(balance)
+  const outlook = (kind, moves) => (concerns.some(c => c.kind === kind) ? 'One partition alone exceeds the share of a node, so no placement can even that out.'
+    : rebalance?.settings.paused ? 'While transfers are paused, Kring acts on no new skew.'
+    : `If that lasts for about 45 s, Kring ${moves}. Soon after another change, it waits longer.`)
+  if (busiest && busiest.ratio > UNEVEN) return { title: `${busiest.node} has ${times(busiest.ratio)} its share of the load`,
+    text: outlook('hot_partition', 'hands primaries to other nodes where that helps') }
+  if (fullest && fullest.ratio > UNEVEN) return { title: `${fullest.node} has ${times(fullest.ratio)} its share of the bytes`,
+    text: outlook('large_partition', 'moves copies to other nodes where that helps') }
+  if (!heavy) return null
+  return { title: `The ring is balanced around ${heavy}`,
+    text: [balance.hot_partitions && 'A node with hot partitions is the primary of fewer others.', balance.large_partitions && 'A node with large partitions has fewer other copies.',
+      busiest && `The busiest node has ${times(busiest.ratio)} its share.`].filter(Boolean).join(' ') }
+}
+
 /** @param {Known} state */
 function rest({ table, members }) {
   const holders = table.held.filter(n => n > 0).length, idle = (members?.nodes ?? []).filter(n => !n.copies && n.state !== 'down').map(n => n.node)
-  const others = table.replicas - 1
-  return { title: `${count(table.size, 'partition')} on ${count(holders, 'node')}`,
-    text: `The hash of a key selects its partition. Each partition has a primary${others ? ` and ${count(others, 'more replica')}` : ', and no other replica'}. `
+  const others = table.replicas - 1, groups = new Set((members?.nodes ?? []).flatMap(n => n.group ?? [])).size
+  return { title: `${count(table.size, 'partition')} on ${count(holders, 'node')}${groups > 1 ? ` in ${groups} groups` : ''}`,
+    text: `The hash of a key selects its partition. Each partition has a primary${others ? ` and ${count(others, 'more replica')}` : ', and no other replica'}${groups > 1 ? ', within one group if possible' : ''}. `
       + (idle.length ? `${list(idle)} ${idle.length > 1 ? 'hold' : 'holds'} no copies.` : 'Add a node, and see how little moves.') }
 }
 

@@ -1,0 +1,66 @@
+package sample
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring"
+)
+
+// hotReads is the number of reads of its hot key that a writer sends before each other request.
+const hotReads = 2
+
+// ErrNotRunning is the error of Heat in any phase but Running.
+var ErrNotRunning = errors.New("the sample traffic does not run: start it, and wait until it has loaded its keys")
+
+// hotSpot is a set of hot keys. It never changes.
+type hotSpot struct {
+	keys  []int  // at most one of each writer, each in a partition of its own
+	node  string // their primary at the start
+	since time.Time
+}
+
+// Heat sends two thirds of the requests to a few keys, until Cool or Stop. By the partition map, all these keys have the same
+// primary. The rate stays the same. If keys are hot already, they stay. Heat fails unless the phase is Running.
+func (t *Traffic) Heat(partitions []api.Partition) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.phase != Running || len(partitions) == 0 {
+		return ErrNotRunning
+	}
+	if t.hot.Load() != nil {
+		return nil
+	}
+	partitionOf := func(i int) ring.PartitionID { return ring.PartitionOf(key(i), uint32(len(partitions))) }
+	spot := &hotSpot{node: partitions[partitionOf(0)].Primary.Node, since: time.Now()}
+	taken := map[ring.PartitionID]bool{}
+	for w := range t.config.Writers {
+		from, to := t.config.keysOf(w)
+		for i := from; i < to; i++ {
+			if p := partitionOf(i); partitions[p].Primary.Node == spot.node && !taken[p] {
+				spot.keys, taken[p] = append(spot.keys, i), true
+				break
+			}
+		}
+	}
+	t.hot.Store(spot)
+	return nil
+}
+
+// Cool spreads the requests evenly over all keys again.
+func (t *Traffic) Cool() { t.hot.Store(nil) }
+
+// turn waits until the writer may send its next ordinary request, and reports whether it may continue. If the writer has a
+// hot key, it reads that meanwhile.
+func (w *writer) turn(ctx context.Context, pace <-chan time.Time) bool {
+	if spot := w.hot.Load(); spot != nil {
+		own := slices.IndexFunc(spot.keys, func(i int) bool { return w.from <= i && i < w.to })
+		for n := 0; own >= 0 && n < hotReads && w.await(pace); n++ {
+			w.check(ctx, spot.keys[own])
+		}
+	}
+	return w.await(pace)
+}

@@ -1,0 +1,254 @@
+package top
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// spread returns the leader's measurement, or an empty one if there is none.
+func (s *Snapshot) spread() *api.Spread {
+	if c := s.Cluster.Value; c != nil && c.Balance != nil {
+		return c.Balance
+	}
+	return &api.Spread{}
+}
+
+// figure is the highest amount that a node has against its share.
+type figure struct {
+	name  string
+	ratio float64
+	node  string // empty for counts
+}
+
+// figures returns what the planner evens out now. That is bytes and load, or else the numbers of copies and primaries. Heavy partitions
+// make those numbers unequal on purpose. So an idle cluster with hot partitions has no figure for its primaries.
+func figures(s *Snapshot) (all []figure) {
+	add := func(measured string, peak *api.Peak, heavy int, counted string, ratio float64) {
+		if peak != nil {
+			all = append(all, figure{measured, peak.Ratio, clean(peak.Node)})
+		} else if heavy == 0 && ratio > 0 {
+			all = append(all, figure{counted, ratio, ""})
+		}
+	}
+	b := s.spread()
+	copies, primaries := balance(s)
+	add("bytes", b.Fullest, b.LargePartitions, "copies", copies)
+	add("load", b.Busiest, b.HotPartitions, "leads", primaries)
+	return all
+}
+
+// balanceLine shows how evenly the nodes are used.
+func balanceLine(s *Snapshot, o *Options) line {
+	name := field("balance")
+	if s.Members.Value == nil {
+		return append(name, unknown(s.Members.Error)...)
+	}
+	var all []line
+	for _, f := range figures(s) {
+		one := line{{f.name + " ", normal}, {fmt.Sprintf("%.2f", f.ratio), ratioLook(f.ratio)}}
+		if f.node != "" {
+			one = append(one, span{" on " + f.node, normal})
+		}
+		all = append(all, one)
+	}
+	if heavy := s.spread().HeavyText(); heavy != "" {
+		all = append(all, say(accent, heavy))
+	}
+	if len(all) == 0 {
+		return append(name, span{"nothing placed yet", faint})
+	}
+	all[0] = append(name, all[0]...)
+	return parts(o.Width, "   ", append(all, stale(&s.Members, s.Now), say(faint, "(most against its share)"))...)
+}
+
+// Limits for the ratio of an amount to its share. The planner aims for even or less. A ratio above uneven is marked as bad.
+const (
+	even   = 1.10
+	uneven = 1.25
+)
+
+func ratioLook(r float64) style {
+	switch {
+	case r > uneven:
+		return bad
+	case r > even:
+		return warn
+	}
+	return good
+}
+
+// balance returns the highest number of copies, and of primaries, that a node has relative to its share, over the mean.
+// 0 means that there are none. Nodes with a share of 0 do not count.
+func balance(s *Snapshot) (copies, primaries float64) {
+	shares := map[string]float64{}
+	if r := s.Rebalance.Value; r != nil {
+		for i := range r.Nodes {
+			shares[r.Nodes[i].Node] = r.Nodes[i].Share
+		}
+	}
+	var c, l tally
+	for i := range s.Members.Value.Nodes {
+		n := &s.Members.Value.Nodes[i]
+		share, known := shares[n.Node]
+		if !known && n.State == "up" {
+			share = float64(n.Weight)
+		}
+		if share > 0 {
+			c.add(float64(n.Copies+n.Standbys()), share)
+			l.add(float64(n.Primaries), primaryWeight(s, n))
+		}
+	}
+	return c.ratio(), l.ratio()
+}
+
+// primaryWeight returns the weight of a node, or 0 if it should have no primaries.
+func primaryWeight(s *Snapshot, n *api.Node) float64 {
+	if n.State != "up" || n.Sidelined || n.Primaries == 0 && outsideZones(s, n) {
+		return 0
+	}
+	return float64(n.Weight)
+}
+
+// outsideZones reports whether the cluster prefers another zone for its primaries.
+func outsideZones(s *Snapshot, n *api.Node) bool {
+	c := s.Cluster.Value
+	return c != nil && c.Primaries != nil && len(c.Primaries.Zones) > 0 && c.Primaries.Zones[0] != n.Zone
+}
+
+// tally finds the highest amount relative to its share.
+type tally struct{ amount, share, most float64 }
+
+func (t *tally) add(amount, share float64) {
+	if share > 0 {
+		t.amount, t.share, t.most = t.amount+amount, t.share+share, max(t.most, amount/share)
+	}
+}
+
+func (t *tally) ratio() float64 {
+	if t.amount == 0 {
+		return 0
+	}
+	return t.most * t.share / t.amount
+}
+
+// whyFew says why a node has fewer copies, and fewer primaries, than its weight suggests. The texts are empty if it has no reason.
+func whyFew(s *Snapshot, n *api.Node) (copies, primaries string) {
+	hot, large, b := 0, 0, s.spread()
+	listedHot, listedLarge := 0, 0
+	for i := range b.Heavy {
+		h := &b.Heavy[i]
+		hot, listedHot = hot+oneIf(h.Hot && h.Primary == n.Node), listedHot+oneIf(h.Hot)
+		large, listedLarge = large+oneIf(h.Large && slices.Contains(h.Nodes, n.Node)), listedLarge+oneIf(h.Large)
+	}
+	count := func(own int, what string, more bool) string {
+		switch {
+		case own == 0:
+			return ""
+		case more: // the list has only the heaviest
+			return fmt.Sprintf("%d+ %s", own, what)
+		}
+		return fmt.Sprintf("%d %s", own, what)
+	}
+	copies, primaries = count(large, "large", listedLarge < b.LargePartitions), count(hot, "hot", listedHot < b.HotPartitions)
+	switch {
+	case n.Standing == "reluctant":
+		primaries = n.Standing
+	case n.Primaries == 0 && outsideZones(s, n):
+		primaries = "by zone"
+	}
+	if n.Standbys() > 0 {
+		copies = "standby"
+	}
+	return copies, primaries
+}
+
+func oneIf(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// amountColumns show the load or the bytes of the nodes against their shares.
+type amountColumns struct{ value, ratio, bar *column }
+
+// newAmountColumns draws bars to a scale of least or more, so that a trickle fills none. Without a peak, ratios are noise, and stay empty.
+func newAmountColumns(
+	title string, nodes []api.Node, peak *api.Peak, least float64, of func(*api.Amounts) (amount, share float64, text string),
+) amountColumns {
+	c := amountColumns{&column{title: title, right: true}, &column{title: "SHARE", right: true}, &column{bars: []gauge{}}}
+	scale := least
+	for i := range nodes {
+		if a := nodes[i].Amounts; a != nil {
+			amount, share, _ := of(a)
+			scale = max(scale, amount, share)
+		}
+	}
+	for i := range nodes {
+		var amount, share float64
+		var value, ratio span
+		if a := nodes[i].Amounts; a != nil {
+			amount, share, value.text = of(a)
+		}
+		if peak != nil && share > 0 {
+			ratio = span{fmt.Sprintf("%.2f×", amount/share), ratioLook(amount / share)}
+		}
+		c.value.cells, c.ratio.cells = append(c.value.cells, value), append(c.ratio.cells, ratio)
+		c.bar.bars = append(c.bar.bars, scaled(amount, share, scale))
+	}
+	return c
+}
+
+func bytesColumns(s *Snapshot, nodes []api.Node) amountColumns {
+	return newAmountColumns("BYTES", nodes, s.spread().Fullest, 1<<20, func(a *api.Amounts) (amount, share float64, text string) {
+		return float64(a.Bytes), float64(a.BytesShare), output.Size(a.Bytes)
+	})
+}
+
+func loadColumns(s *Snapshot, nodes []api.Node) amountColumns {
+	return newAmountColumns("LOAD", nodes, s.spread().Busiest, 20, func(a *api.Amounts) (amount, share float64, text string) {
+		return a.Load, a.LoadShare, output.Rate(a.Load)
+	})
+}
+
+func heavyKind(h *api.HeavyPartition) string {
+	switch {
+	case h.Hot && h.Large:
+		return "hot+large"
+	case h.Hot:
+		return "hot"
+	}
+	return "large"
+}
+
+// heavySection lists the partitions that the planner places by their load or bytes. Hot and large ones take turns, so that a short
+// section has both kinds.
+func heavySection(s *Snapshot, o *Options) (section, bool) {
+	kind, partition := &column{title: "HEAVY"}, &column{title: "PARTITION", right: true}
+	load, bytes := &column{title: "LOAD", right: true}, &column{title: "BYTES", right: true}
+	primary, nodes := &column{title: "PRIMARY", most: o.Width / 5}, &column{title: "COPIES ON", most: o.Width / 3}
+	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
+	b := s.spread()
+	heavy, rank, seen := slices.Clone(b.Heavy), map[uint32]int{}, map[bool]int{}
+	for _, h := range heavy {
+		rank[h.Partition] = seen[h.Hot]
+		seen[h.Hot]++
+	}
+	slices.SortStableFunc(heavy, func(x, y api.HeavyPartition) int { return rank[x.Partition] - rank[y.Partition] })
+	for i := range heavy {
+		h := &heavy[i]
+		add(kind, accent, heavyKind(h))
+		add(partition, strong, strconv.FormatUint(uint64(h.Partition), 10))
+		add(load, normal, output.Rate(h.Load))
+		add(bytes, normal, output.Size(h.Bytes))
+		add(primary, normal, clean(h.Primary))
+		add(nodes, normal, clean(strings.Join(h.Nodes, " ")))
+	}
+	head, rows := table(o.Width, []*column{kind, partition, load, bytes, primary, nodes}, []*column{kind, partition, load, bytes, primary})
+	return section{head: head, rows: rows, least: 2, turns: 1}, len(rows) > 0
+}

@@ -1,0 +1,69 @@
+package api
+
+import "fmt"
+
+// Spread says how evenly load and bytes are spread over the nodes. The leader measures them every 7 s, from cluster level 9 on.
+//
+// Load is in requests a second, and each 16 KiB of a request counts as one more. Bytes are those of keys and values, before
+// compression.
+type Spread struct {
+	Load  float64 `json:"load"`  // of all partitions
+	Bytes uint64  `json:"bytes"` // of one copy of all partitions
+
+	Busiest *Peak `json:"busiest,omitempty"` // nil: the cluster is nearly idle
+	Fullest *Peak `json:"fullest,omitempty"` // nil: the cluster is nearly empty
+
+	HotPartitions   int              `json:"hot_partitions"`
+	LargePartitions int              `json:"large_partitions"`
+	Heavy           []HeavyPartition `json:"heavy"` // the 16 hottest, and then the 16 largest
+}
+
+// HeavyText counts the heavy partitions, such as "6 hot partitions". It is empty if there are none.
+func (s *Spread) HeavyText() string {
+	text, last := fmt.Sprintf("%d hot and %d large", s.HotPartitions, s.LargePartitions), s.LargePartitions
+	switch {
+	case s.HotPartitions+s.LargePartitions == 0:
+		return ""
+	case s.LargePartitions == 0:
+		text, last = fmt.Sprintf("%d hot", s.HotPartitions), s.HotPartitions
+	case s.HotPartitions == 0:
+		text = fmt.Sprintf("%d large", s.LargePartitions)
+	}
+	if last == 1 {
+		return text + " partition"
+	}
+	return text + " partitions"
+}
+
+// Peak is the node that has the most load or bytes against its share.
+type Peak struct {
+	Node  string  `json:"node"`
+	Ratio float64 `json:"ratio"` // 1: it has exactly its share
+}
+
+// HeavyPartition is a partition that the planner places by its load (it is hot), or by its bytes (it is large).
+type HeavyPartition struct {
+	Partition uint32   `json:"partition"`
+	Hot       bool     `json:"hot"`
+	Large     bool     `json:"large"`
+	Load      float64  `json:"load"`
+	Bytes     uint64   `json:"bytes"`
+	Primary   string   `json:"primary"`
+	Nodes     []string `json:"nodes,omitempty"` // that have a copy
+}
+
+// Amounts are the load and the bytes of one node, beside its shares. The units are those of Spread.
+type Amounts struct {
+	Load       float64 `json:"load"` // of the partitions of which it is the primary
+	LoadShare  float64 `json:"load_share"`
+	Bytes      uint64  `json:"bytes"` // of its in-sync copies and standbys
+	BytesShare uint64  `json:"bytes_share"`
+}
+
+// Standbys returns how many copies of the node are out of sync only because it is sidelined. They still receive every write.
+func (n *Node) Standbys() int {
+	if n.Report == nil || !n.Sidelined || n.Standing == "full" || n.Standing == "failed" {
+		return 0
+	}
+	return n.Report.JoiningCopies
+}

@@ -1,0 +1,86 @@
+package view
+
+import (
+	"math"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// noise says when the ratio of an amount to its share means nothing: no node has enough, and none exceeds its share by least.
+type noise struct{ enough, least float64 }
+
+// The planner ignores differences below least. At 100 requests a second, chance changes a node's sample by about 4%.
+var (
+	loadNoise  = noise{enough: 100, least: 20}
+	bytesNoise = noise{enough: 32 << 20, least: 32 << 20}
+)
+
+// peak returns the node with the highest amount against its share, or nil if that is noise. Nodes without a share do not count.
+func (n noise) peak(nodes []*kringv1.Balance_Node, of func(*kringv1.Balance_Node) (amount, share float64)) *api.Peak {
+	var peak api.Peak
+	matters := false
+	for _, node := range nodes {
+		amount, share := of(node)
+		if share <= 0 {
+			continue
+		}
+		matters = matters || amount >= n.enough || amount-share >= n.least
+		if amount/share > peak.Ratio {
+			peak = api.Peak{Node: node.GetNodeId(), Ratio: amount / share}
+		}
+	}
+	if !matters {
+		return nil
+	}
+	peak.Ratio = rounded(peak.Ratio)
+	return &peak
+}
+
+func rounded(v float64) float64 { return math.Round(v*1000) / 1000 }
+
+func viewSpread(b *kringv1.Balance) *api.Spread {
+	if b == nil {
+		return nil
+	}
+	v := &api.Spread{
+		Load: rounded(b.GetLoad()), Bytes: b.GetBytes(), HotPartitions: int(b.GetHotPartitions()), LargePartitions: int(b.GetLargePartitions()),
+		Busiest: loadNoise.peak(b.GetNodes(), func(n *kringv1.Balance_Node) (amount, share float64) { return n.GetLoad(), n.GetLoadShare() }),
+		Fullest: bytesNoise.peak(b.GetNodes(), func(n *kringv1.Balance_Node) (amount, share float64) {
+			return float64(n.GetBytes()), float64(n.GetBytesShare())
+		}),
+		Heavy: []api.HeavyPartition{},
+	}
+	for _, h := range b.GetHeavy() {
+		v.Heavy = append(v.Heavy, api.HeavyPartition{
+			Partition: h.GetPartition(), Hot: h.GetHot(), Large: h.GetLarge(), Load: rounded(h.GetLoad()), Bytes: h.GetBytes(), Primary: h.GetPrimary(),
+		})
+	}
+	return v
+}
+
+// LocateHeavy adds the nodes that have a copy to each heavy partition of s. Both arguments may be nil.
+func LocateHeavy(s *api.Spread, t *ring.Table) {
+	if s == nil || t == nil {
+		return
+	}
+	for i := range s.Heavy {
+		h := &s.Heavy[i]
+		if p := t.Partition(ring.PartitionID(h.Partition)); p != nil {
+			for _, r := range t.Copies(p) {
+				h.Nodes = append(h.Nodes, string(r.Node))
+			}
+		}
+	}
+}
+
+func amountsByNode(b *kringv1.Balance) map[string]*api.Amounts {
+	amounts := make(map[string]*api.Amounts, len(b.GetNodes()))
+	for _, n := range b.GetNodes() {
+		amounts[n.GetNodeId()] = &api.Amounts{
+			Load: rounded(n.GetLoad()), LoadShare: rounded(n.GetLoadShare()), Bytes: n.GetBytes(), BytesShare: n.GetBytesShare(),
+		}
+	}
+	return amounts
+}
