@@ -62,7 +62,7 @@ type Amounts struct {
 
 // Standbys returns how many copies of the node are out of sync only because it is sidelined. They still receive every write.
 func (n *Node) Standbys() int {
-	if n.Report == nil || !n.Sidelined || n.Standing == "full" || n.Standing == "failed" {
+	if n.Report == nil || !n.Sidelined || n.Standing != "aside" && n.Standing != "draining" {
 		return 0
 	}
 	return n.Report.JoiningCopies

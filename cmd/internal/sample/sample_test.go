@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring"
 )
 
 // memory is a store whose values a test can change.
@@ -128,5 +130,57 @@ func TestLoadWaitsForTheCluster(t *testing.T) {
 		m.change(func(m *memory) { m.failing = false })
 		pass(time.Second)
 		require.Equal(t, Running, traffic.Report().Phase)
+	})
+}
+
+// counting counts the reads of each key.
+type counting struct {
+	*memory
+	reads map[string]int
+}
+
+func (c counting) Get(ctx context.Context, key []byte) (rest.Answer, error) {
+	c.change(func(*memory) { c.reads[string(key)]++ })
+	return c.memory.Get(ctx, key)
+}
+
+func TestHotKeysBeginOnOneNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		partitions := make([]api.Partition, 64)
+		for i := range partitions {
+			partitions[i].Primary.Node = []string{"n1", "n2", "n3"}[i%3]
+		}
+		store := counting{&memory{values: map[string][]byte{}, previous: map[string][]byte{}}, map[string]int{}}
+		hotKeys := func() (nodes []string) { // of the next minute
+			store.change(func(*memory) { clear(store.reads) })
+			pass(time.Minute)
+			store.change(func(*memory) {
+				for key, reads := range store.reads {
+					if reads > 500 {
+						nodes = append(nodes, partitions[ring.PartitionOf([]byte(key), 64)].Primary.Node)
+					}
+				}
+			})
+			return nodes
+		}
+		traffic := New(store, Config{Keys: 400, ValueBytes: 100, Rate: 100, Writers: 4})
+		defer traffic.Close()
+		require.ErrorIs(t, traffic.Heat(partitions), ErrNotRunning)
+		traffic.Start()
+		require.Empty(t, hotKeys())
+
+		before := traffic.Report()
+		require.NoError(t, traffic.Heat(partitions))
+		nodes, r := hotKeys(), traffic.Report()
+		require.Equal(t, []string{r.HotNode, r.HotNode, r.HotNode, r.HotNode}, nodes)
+		require.Equal(t, [2]int{4, 60}, [2]int{r.HotKeys, r.HotSeconds})
+		require.InDelta(t, 6000, r.Requests-before.Requests, 30, "the rate stays")
+		require.Zero(t, r.Lost)
+
+		traffic.Cool()
+		require.Empty(t, hotKeys())
+		require.NoError(t, traffic.Heat(partitions))
+		traffic.Stop()
+		require.Zero(t, traffic.Report().HotKeys)
 	})
 }

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "rewrite the pictures")
 
 var fixtures = map[string]func(testing.TB) *Snapshot{
 	"healthy": healthy, "join": joining, "drain": draining, "failure": failing, "starting": starting, "none": without, "lost": lost,
-	"forming": forming, "many": many, "busy": busy,
+	"forming": forming, "many": many, "busy": busy, "skewed": skewed, "sidelined": sidelined,
 }
 
 // golden compares text with a file of testdata.

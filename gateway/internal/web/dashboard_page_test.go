@@ -106,6 +106,13 @@ func TestPageTellsWhatHappens(t *testing.T) {
 		{"join", `run('join', 'n3', 3, 1)`, "n3 takes a little from everyone", "3 of 12 copies move, all to the new node. The other 75% stay where they are."},
 		{"drain", `run('drain', 'n3', 4, 4)`, "n3 hands its copies to the others", "4 of 12 copies move."},
 		{"paused", `run('drain', 'n3', 4, 3); s.operations[0].state = 'paused'`, "Transfers are paused", "3 copies still to move"},
+		{"skew", `s.cluster.balance = { busiest: { node: 'n2', ratio: 2.3 } }`, "n2 has 2.30× its share of the load", "about 45 s"},
+		{
+			"too hot", `s.cluster.balance = { busiest: { node: 'n2', ratio: 2.3 } }; s.cluster.concerns = [{ kind: 'hot_partition' }]`,
+			"n2 has 2.30× its share of the load", "no placement can",
+		},
+		{"evened out", `s.cluster.balance = { hot_partitions: 6 }`, "The ring is balanced around 6 hot partitions", "primary of fewer others"},
+		{"groups", `s.members.nodes.forEach((n, i) => { n.group = i + 1 })`, "4 partitions on 3 nodes in 3 groups", "within one group"},
 		{"levelling", `s.rebalance.moves_left = 1`, "Evening out the load", "1 copy still to move."},
 	} {
 		var told struct{ Title, Text string }

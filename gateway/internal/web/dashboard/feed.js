@@ -94,7 +94,7 @@ function place(table, i, [primary, copies, joining = NONE]) {
 }
 
 // The joiners of a sidelined node are standbys: they receive every write, and count as copies. Those of a full or failed node do not.
-const sidelinedOf = table => new Set((state.members?.nodes ?? []).filter(n => n.sidelined && n.standing !== 'full' && n.standing !== 'failed')
+const sidelinedOf = table => new Set((state.members?.nodes ?? []).filter(n => n.sidelined && (n.standing === 'aside' || n.standing === 'draining'))
   .map(n => table.nodes.indexOf(n.node)))
 
 // copiesOf returns the nodes that have a partition in sync, and then those with a standby.
