@@ -117,7 +117,7 @@ func disagreement(digest uint64, self string, fresh []gossip.Member) string {
 		return ""
 	}
 	return fmt.Sprintf("coordinator %s does not see the same coordinators yet, or was started with other settings (bootstrap-coordinators, "+
-		"partitions, replicas, min-insync)", strings.Join(others, ", "))
+		"partitions, replicas, min-insync, group-size)", strings.Join(others, ", "))
 }
 
 // digestOf returns a digest that is never 0, because 0 means that a coordinator has sent none.
@@ -169,7 +169,11 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	s := c.cfg.settings("")
 	members := c.cfg.Gossip.Members()
-	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, fmt.Sprintf("%d %d %d", s.Partitions, s.Replicas, s.MinInSync), members)
+	settings := fmt.Sprintf("%d %d %d", s.Partitions, s.Replicas, s.MinInSync)
+	if c.cfg.GroupSize > 0 { // without it, the text is that of older releases
+		settings += fmt.Sprint(" ", c.cfg.GroupSize)
+	}
+	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, settings, members)
 	if err := c.cfg.Gossip.SetFreshSeen(census.fresh); err != nil {
 		return err
 	}

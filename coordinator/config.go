@@ -64,6 +64,7 @@ type Config struct {
 	Partitions            uint32 // 1 to ring.MaxPartitions
 	Replicas              uint32 // copies of a partition, 1 to ring.MaxReplicas
 	MinInSync             uint32 // a partition with fewer in-sync copies takes no writes; 1 to Replicas
+	GroupSize             uint32 // see ring.Settings; 0, or Replicas to ring.MaxGroupSize. It has no effect once the cluster has formed
 	// BootstrapLevel is the highest cluster level at which a new cluster forms. It forms at a lower one if a founder does
 	// not support this one. Members that do not support the level are refused afterwards.
 	BootstrapLevel uint32
@@ -186,6 +187,10 @@ func (c *Config) validateCluster() error {
 	}
 	if c.MinInSync < 1 || c.MinInSync > c.Replicas {
 		bad("min-insync is %d: write 1 to the number of replicas, %d", c.MinInSync, c.Replicas)
+	}
+	if c.GroupSize != 0 && (c.GroupSize < c.Replicas || c.GroupSize > ring.MaxGroupSize || c.BootstrapLevel < ring.GroupLevel) {
+		bad("group-size is %d: write 0, or %d (the number of replicas) to %d; groups need a bootstrap-level of at least %d", c.GroupSize, c.Replicas,
+			ring.MaxGroupSize, ring.GroupLevel)
 	}
 	if c.BootstrapLevel > ring.NewestLevel {
 		bad("bootstrap-level is %d: write 0 to %d", c.BootstrapLevel, ring.NewestLevel)

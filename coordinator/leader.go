@@ -79,6 +79,7 @@ type leader struct {
 	concernsLooked time.Time // when noteConcerns last judged the cluster
 	endsLooked     time.Time // when endOperations last looked at the operations
 	starvation     starvation
+	grouped        *ring.Table // the last partition map whose groups were right
 	weigher        weigh.Weigher
 }
 
@@ -171,7 +172,7 @@ func (l *leader) lookAround(ctx context.Context, now time.Time) {
 	}{{"give the cluster its id", l.mint}, {"create the first token", l.createFirstToken},
 		{"lay the cluster out", l.form}, {"fail over", l.failOver},
 		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"weigh partitions", l.weighPartitions},
-		{"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
+		{"group the nodes", l.regroup}, {"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
 		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
 			l.complain(step.name, err)
@@ -229,7 +230,13 @@ func (l *leader) form(now time.Time) error {
 	if err := l.raiseToFounders(t, now); err != nil {
 		return err
 	}
-	partitions, err := ring.Initial(t.Settings, alive)
+	settings := l.mapFeed.table().Settings
+	if settings.Level >= ring.GroupLevel {
+		settings.GroupSize = l.cfg.GroupSize
+	} else if l.cfg.GroupSize > 0 {
+		l.cfg.Logger.Warn("the cluster forms without groups, because a member runs an older release: upgrade it, then run 'kring level raise' and 'kring groups'")
+	}
+	partitions, err := ring.Initial(settings, alive)
 	if err != nil {
 		return fmt.Errorf("initial layout: %w", err)
 	}
@@ -238,7 +245,7 @@ func (l *leader) form(now time.Time) error {
 		wire[i] = ringpb.FromPartition(&partitions[i])
 	}
 	_, err = l.propose("form", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Form{
-		Form: &kringv1.FormClusterCommand{Partitions: wire},
+		Form: &kringv1.FormClusterCommand{Partitions: wire, GroupSize: settings.GroupSize},
 	}})
 	if err == nil {
 		l.setWaiting("")

@@ -152,6 +152,7 @@ func (p *placer) returnCopy(part *placedPartition) bool {
 	if to != none {
 		p.replace(part, from.node, to, ReasonBalance)
 	}
+	part.homing = part.homing || to != none || part.enough && (!part.complete || part.evicted)
 	return to != none
 }
 

@@ -45,8 +45,8 @@ type Placement struct {
 	Primary Replica
 	// Lead is one of Holders that should be primary once all of them are in sync. It is zero unless the partition is hot.
 	Lead Replica
-	// Borrowed is the number of Holders outside the partition's home group. Later plans move them, as far as the group can take them.
-	Borrowed int
+	// Later is the number of further copies that later plans move, because the partition is on its way to another group.
+	Later int
 	// Preferred is the choice of the consistent-hash ring.
 	Preferred NodeID
 	// Reason says why the partition should change.

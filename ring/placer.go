@@ -98,6 +98,7 @@ type placedPartition struct {
 
 	hot, large float64 // its weights; 0: it is ordinary
 	home       int32   // group, or none
+	homing     bool    // a copy moves there in this plan, or is in transfer
 	lead       int32   // of a hot partition, or none; see hot.go
 }
 
@@ -369,7 +370,7 @@ func (p *placer) target(now []Partition) *Target {
 			to.Lead = p.nodes[from.lead].replica
 		}
 		for _, h := range from.holders {
-			to.Borrowed += oneIf(p.borrowed(from, h.node))
+			to.Later += oneIf(from.homing && p.borrowed(from, h.node))
 		}
 		to.Reason = from.reason
 		if to.Reason == ReasonNone && now != nil && to.Primary != now[i].Primary {

@@ -68,6 +68,7 @@ func (r *round) changeNodes() {
 	r.contains(r.call(200, "GET", api.PrimariesPath, "").body, "outside")
 	r.call(200, "PUT", api.PrimariesPath, `{"zones": []}`)
 	r.contains(r.cli("replicas", "4", "--dry-run"), "4 copies")
+	r.contains(r.cli("groups", "3", "--dry-run"), "groups of 3")
 	successor := r.join()
 	r.cli("replace", id, successor, "--yes", "--wait")
 	r.cli("remove", successor, "--yes", "--wait")

@@ -86,6 +86,7 @@ func newCoordinator() *cobra.Command {
 	f.Uint32Var(&config.Partitions, "partitions", defaults.Partitions, "number of partitions of a new cluster; it can never change")
 	f.Uint32Var(&config.Replicas, "replicas", defaults.Replicas, "copies of each partition of a new cluster")
 	f.Uint32Var(&config.MinInSync, "min-insync", defaults.MinInSync, "in-sync copies that a partition needs to serve, in a new cluster")
+	f.Uint32Var(&config.GroupSize, "group-size", 0, "keep each partition of a new cluster within a group of at least so many nodes; 0: no groups")
 	f.DurationVar(&config.SilentAfter, "silent-after", defaults.SilentAfter,
 		"a node is down after this time without heartbeats, if gossip or another node cannot reach it either")
 	f.DurationVar(&config.HungAfter, "hung-after", defaults.HungAfter,

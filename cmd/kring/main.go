@@ -108,7 +108,7 @@ func newRoot() *cobra.Command {
 	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newDu(), newWatch(), newExport(), newImport(), lab.NewCommand())
 	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
 		newProbe(), newDebug())
-	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newOperations(),
+	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newGroups(), newOperations(),
 		newOperation(), newRebalance(), newKeysBackup(), newKeysRestore(), newCheck(), newRecover(), newLevel(), newCerts(), newToken(),
 		newSideline(), newPrimaries(), newDefaultTTL(), newKubernetes())
 	root.AddCommand(newVersion(), newCompletion(), newManual())

@@ -187,6 +187,11 @@ func operationText(r *api.OperationRequest) string {
 		return "zone " + r.Zone + " of " + r.Node
 	case "set_replication":
 		return fmt.Sprintf("%d copies", r.Replicas)
+	case "set_groups":
+		if r.GroupSize == 0 {
+			return "no groups"
+		}
+		return fmt.Sprintf("groups of %d", r.GroupSize)
 	case "rebalance":
 		if r.Add > 0 {
 			return "add " + wording.Plural(int(r.Add), "node")

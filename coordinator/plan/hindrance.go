@@ -19,6 +19,11 @@ func (l *Remaining) unplanned(op *kringv1.Operation) string {
 	switch node := ring.NodeID(op.GetNodeId()); op.GetKind() {
 	case state.OpReplication:
 		return "" // the partition map shows all its work
+	case state.OpGroups:
+		if op.GetGroupSize() == 0 {
+			return "" // no copy has to move
+		}
+		return l.hindrance()
 	case state.OpDrain, state.OpRemove, state.OpReplace:
 		if why := cmp.Or(l.absentSuccessor(op), l.away(ring.NodeID(op.GetOtherNodeId()))); why != "" {
 			return why

@@ -96,6 +96,7 @@ type partitionTarget struct {
 	primary ring.Replica // zero: no node has the data
 	urgent  bool         // computed from the live copies alone
 	bytes   uint64       // the size of a copy for which it was computed
+	later   int          // copies that later plans move
 }
 
 // outgrown reports whether a partition is clearly larger than when its target was computed. Its copy may then no longer fit.
@@ -187,7 +188,8 @@ func (m *Plan) aim(in *Input) error {
 	m.seen = make([]verdict, len(t.Partitions))
 	for i := range m.targets {
 		placed := &target.Placements[i]
-		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i))}
+		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, later: placed.Later,
+			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i))}
 	}
 	m.nodes = target.Nodes
 	m.cramped = slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Cramped })

@@ -62,6 +62,7 @@ func (p *Planner) Tell(l *Remaining) {
 		l.Moves, l.targets, l.Bytes, l.View = p.plan.List(p.in), p.plan.nodes, p.in.Bytes, p.in.View
 		l.settled = p.in.Table == l.Table && p.plan.stale == fresh
 		l.planned, l.out, l.busy = p.plan.version, p.in.Out, !p.plan.rests()
+		l.later = p.plan.later()
 	}
 }
 

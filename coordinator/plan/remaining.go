@@ -18,6 +18,7 @@ type Remaining struct {
 	Table   *ring.Table
 	Control state.Control
 	Moves   []Move
+	later   []ring.PartitionID // see Plan.later
 	targets []ring.NodeTarget
 	out     map[ring.NodeID]bool // as in Input
 	// settled: the plan is up to date with Table, so a step that it does not contain is done.
@@ -76,6 +77,9 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 			if m := &l.Moves[i]; l.belongs(m, op) {
 				l.add(&s, m.Partition, 1, 1, m.UnderWay)
 			}
+		}
+		for _, id := range l.later {
+			l.add(&s, id, 1, 1, false)
 		}
 	}
 	return s
@@ -138,13 +142,13 @@ func (l *Remaining) isDead(node ring.NodeID) bool { return l.View[node].Health =
 
 // belongs reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for repairs and
 // drains only if they bring the node the copies of a higher weight. A zone also waits for the moves between other nodes that
-// spread the copies.
+// spread the copies. With groups, whole partitions move for one node, so all moves for balance count.
 func (l *Remaining) belongs(m *Move, op *kringv1.Operation) bool {
 	node := ring.NodeID(op.GetNodeId())
 	switch kind := op.GetKind(); {
 	case m.To.IsZero():
 		return false
-	case kind == state.OpZone && m.Reason == ring.ReasonSpread:
+	case kind == state.OpZone && m.Reason == ring.ReasonSpread, l.Table.Settings.GroupSize > 0 && m.Reason == ring.ReasonBalance:
 		return true
 	case kind == state.OpJoin || kind == state.OpUndrain || m.Reason != ring.ReasonRepair && m.Reason != ring.ReasonDrain:
 		return m.touches(node)

@@ -10,6 +10,7 @@ import (
 //
 //   - A drain, removal or replacement: each copy of its nodes once.
 //   - More copies of each partition: the missing ones.
+//   - Groups: the copies outside the home groups of the first plan.
 //   - A zone: the copies that must leave a crowded zone.
 //   - A join, an undrain, a weight or a zone: the difference between the node's copies before and after.
 
@@ -29,6 +30,8 @@ func (l *Remaining) Count(op *kringv1.Operation) {
 				l.add(&least, p.ID, lacking, lacking, false)
 			}
 		}
+	} else if op.GetKind() == state.OpGroups {
+		least = s
 	} else {
 		held := l.heldBy(ring.NodeID(op.GetNodeId()))
 		op.HeldBefore = &kringv1.Amount{Copies: held.Copies, Bytes: held.Bytes}
@@ -48,7 +51,7 @@ func (l *Remaining) Minimum(op *kringv1.Operation) *kringv1.Amount {
 		return nil
 	}
 	least := &kringv1.Amount{Copies: op.GetMinimum().GetCopies(), Bytes: op.GetMinimum().GetBytes()}
-	if !state.Leaves(op) && op.GetKind() != state.OpReplication {
+	if !state.Leaves(op) && !state.OfCluster(op) {
 		node := ring.NodeID(op.GetNodeId())
 		held, before := l.heldBy(node), op.GetHeldBefore()
 		for i := range l.Moves {

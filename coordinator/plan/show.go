@@ -85,8 +85,18 @@ func sizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64 {
 func (m *Plan) Remaining(in *Input) *Remaining {
 	return &Remaining{
 		Table: in.Table, Moves: m.List(in), targets: m.nodes, out: in.Out, settled: true, busy: !m.rests(), planned: m.version,
-		Bytes: in.Bytes, View: in.View,
+		Bytes: in.Bytes, View: in.View, later: m.later(),
 	}
+}
+
+// later returns the partitions of which later plans move further copies, once for each copy. A plan that rests has no successor.
+func (m *Plan) later() (ids []ring.PartitionID) {
+	for i := range m.targets {
+		if later := m.targets[i].later; later > 0 && !m.rests() {
+			ids = append(ids, slices.Repeat([]ring.PartitionID{ring.PartitionID(i)}, later)...)
+		}
+	}
+	return ids
 }
 
 func boolCompare(a, b bool) int {

@@ -20,6 +20,9 @@ func (s *State) checkOperation(op *kringv1.Operation) error {
 	if op.GetKind() == OpReplication {
 		return s.checkReplication(op.GetReplicas(), op.GetMinInSync())
 	}
+	if op.GetKind() == OpGroups {
+		return s.checkGroupSize(op.GetGroupSize())
+	}
 	if err := s.checkSubjects(op); err != nil {
 		return err
 	}
@@ -276,6 +279,11 @@ func Describe(op *kringv1.Operation) string {
 		return fmt.Sprintf("zone %q of %s", op.GetZone(), node)
 	case OpReplication:
 		return fmt.Sprintf("replication with %d copies", op.GetReplicas())
+	case OpGroups:
+		if op.GetGroupSize() == 0 {
+			return "end of the groups"
+		}
+		return fmt.Sprintf("groups of %d nodes", op.GetGroupSize())
 	}
 	return "operation of unknown kind"
 }

@@ -22,7 +22,7 @@ func Removes(op *kringv1.Operation) bool {
 
 // Subjects returns the nodes that op changes. Only a drain or a removal has several. The result must not be modified.
 func Subjects(op *kringv1.Operation) []string {
-	if len(op.GetNodeIds()) > 0 || op.GetKind() == OpReplication {
+	if len(op.GetNodeIds()) > 0 || OfCluster(op) {
 		return op.GetNodeIds()
 	}
 	return []string{op.GetNodeId()}
@@ -66,13 +66,17 @@ func (s *State) undoDrains(index uint64, now int64, op *kringv1.Operation) {
 }
 
 // handOn lets the node of a replacement drain, if the successor is a member. A successor without a weight of its own inherits
-// the weight, so that the shares of all other nodes stay as they are.
+// the weight, so that the shares of all other nodes stay as they are. Every successor takes the node's place in its group.
 func (s *State) handOn(index uint64, now int64, op *kringv1.Operation) {
 	old, successor := s.Table.Member(ring.NodeID(op.GetNodeId())), s.Table.Member(ring.NodeID(op.GetOtherNodeId()))
 	if old == nil || successor == nil {
 		return
 	}
 	s.setDraining(index, now, old, true)
+	if old.Group != 0 {
+		s.setGroup(index, now, successor.Node, old.Group)
+		successor = s.Table.Member(successor.Node)
+	}
 	own := successor.Weight != ring.DefaultWeight || s.Overrides[successor.Node].Weight != 0
 	if s.Table.Settings.Level >= ring.OperationsLevel && !own && old.Weight != successor.Weight {
 		op.InheritedWeight, op.WeightBefore = old.Weight, successor.Weight

@@ -31,6 +31,7 @@ const (
 	OpZone        = kringv1.OperationKind_OPERATION_KIND_SET_ZONE
 	OpReplication = kringv1.OperationKind_OPERATION_KIND_SET_REPLICATION
 	OpUndrain     = kringv1.OperationKind_OPERATION_KIND_UNDRAIN
+	OpGroups      = kringv1.OperationKind_OPERATION_KIND_SET_GROUPS
 	OpRebalance   = kringv1.OperationKind_OPERATION_KIND_REBALANCE // never stored
 
 	OpRunning  = kringv1.OperationState_OPERATION_STATE_RUNNING
@@ -51,6 +52,11 @@ type operations struct {
 // Ended reports whether an operation is done, canceled or failed.
 func Ended(op *kringv1.Operation) bool {
 	return op.GetState() != OpRunning && op.GetState() != OpPaused
+}
+
+// OfCluster reports whether op changes a setting of the cluster, and so names no node.
+func OfCluster(op *kringv1.Operation) bool {
+	return op.GetKind() == OpReplication || op.GetKind() == OpGroups
 }
 
 // find returns the position of the operation in List, and whether it exists.
@@ -151,6 +157,8 @@ func requested(in *kringv1.Operation) (*kringv1.Operation, error) {
 		op.Zone, op.NoZone = in.GetZone(), in.GetNoZone()
 	case OpReplication:
 		op.NodeId, op.Replicas, op.MinInSync = "", in.GetReplicas(), in.GetMinInSync()
+	case OpGroups:
+		op.NodeId, op.GroupSize = "", in.GetGroupSize()
 	case OpRebalance:
 		return nil, kverr.New(kverr.BadRequest, "the cluster rebalances automatically: rebalance is only for a dry run")
 	case OpJoin:
@@ -170,7 +178,7 @@ func (s *State) repeated(id uint64, again *kringv1.Operation) (*kringv1.Operatio
 	op := s.Operations.List[at]
 	if op.GetKind() != again.GetKind() || !slices.Equal(Subjects(op), Subjects(again)) || op.GetOtherNodeId() != again.GetOtherNodeId() ||
 		op.GetWeight() != again.GetWeight() || op.GetZone() != again.GetZone() || op.GetNoZone() != again.GetNoZone() ||
-		op.GetReplicas() != again.GetReplicas() ||
+		op.GetReplicas() != again.GetReplicas() || op.GetGroupSize() != again.GetGroupSize() ||
 		again.GetMinInSync() != 0 && op.GetMinInSync() != again.GetMinInSync() {
 		return nil, kverr.Newf(kverr.IdempotencyMismatch, "the token was used for another operation: %d, %s", id, Describe(op))
 	}
@@ -209,13 +217,13 @@ func (s *State) supersede(index uint64, now int64, by *kringv1.Operation) {
 // setting.
 func supersedes(later, earlier *kringv1.Operation) bool {
 	shared := slices.ContainsFunc(Subjects(later), func(id string) bool { return slices.Contains(Subjects(earlier), id) })
-	if !shared && later.GetKind() != OpReplication {
+	if !shared && !OfCluster(later) {
 		return false
 	}
 	switch later.GetKind() {
 	case OpDrain, OpRemove, OpReplace, OpUndrain:
 		return true
-	case OpWeight, OpZone, OpReplication:
+	case OpWeight, OpZone, OpReplication, OpGroups:
 		return later.GetKind() == earlier.GetKind()
 	}
 	return false
@@ -243,6 +251,9 @@ func (s *State) applySetting(index uint64, now int64, op *kringv1.Operation) {
 			op.MinInSync = min(before.MinInSync, op.GetReplicas())
 		}
 		s.setReplication(index, now, op.GetReplicas(), op.GetMinInSync())
+	case OpGroups:
+		op.GroupSizeBefore = s.Table.Settings.GroupSize
+		s.setGroupSize(index, op.GetGroupSize())
 	}
 }
 
@@ -262,6 +273,8 @@ func (s *State) undo(index uint64, now int64, op *kringv1.Operation) {
 		}
 	case OpReplication:
 		s.setReplication(index, now, op.GetReplicasBefore(), op.GetMinInSyncBefore())
+	case OpGroups:
+		s.setGroupSize(index, op.GetGroupSizeBefore())
 	}
 }
 

@@ -32,9 +32,9 @@ func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberComma
 	said := ringpb.ToMember(c.GetMember())
 	said.State = ring.MemberUp
 	old := s.Table.Member(said.Node)
-	said.Sidelined, said.Full, said.Reluctant = false, false, false
+	said.Sidelined, said.Full, said.Reluctant, said.Group = false, false, false, 0
 	if old != nil { // a restart does not show that the host is well
-		said.Sidelined, said.Full, said.Reluctant = old.Sidelined, old.Full, old.Reluctant
+		said.Sidelined, said.Full, said.Reluctant, said.Group = old.Sidelined, old.Full, old.Reluctant, old.Group
 	}
 	if err := s.admit(index, now, c, s.Overridden(said)); err != nil {
 		return err

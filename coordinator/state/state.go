@@ -107,6 +107,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.setPrimaryZones(index, c.SetPrimaryZones)
 	case *kringv1.CoordinatorCommand_SetWeights:
 		r.Err = s.setWeights(c.SetWeights)
+	case *kringv1.CoordinatorCommand_SetGroups:
+		s.setGroups(index, now, c.SetGroups)
 	case *kringv1.CoordinatorCommand_SetToken:
 		r.Err = s.setToken(index, c.SetToken)
 	case *kringv1.CoordinatorCommand_NoteBackup:
@@ -174,7 +176,7 @@ func (s *State) form(index uint64, now int64, c *kringv1.FormClusterCommand) err
 		partitions = append(partitions, p)
 	}
 	next := *t
-	next.Version, next.Partitions = index, partitions
+	next.Version, next.Partitions, next.Settings.GroupSize = index, partitions, min(c.GetGroupSize(), ring.MaxGroupSize)
 	s.Table, s.private = &next, true
 	s.PartitionChanged = make([]int64, len(partitions))
 	s.PartitionShort = make([]int64, len(partitions))

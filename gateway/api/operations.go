@@ -16,12 +16,13 @@ type OperationRequest struct {
 	By        string `json:"by,omitempty"`
 	Weight    uint32 `json:"weight,omitempty"`
 	Zone      string `json:"zone,omitempty"`
-	None      bool   `json:"none,omitempty"` // no zone
+	None      bool   `json:"none,omitempty"` // no zone, or no groups
 	Replicas  uint32 `json:"replicas,omitempty"`
 	MinInSync uint32 `json:"min_in_sync,omitempty"`
 	// Nodes are all nodes of a drain or a removal with several. It is a pointer, so that requests stay comparable.
-	Nodes *[]string `json:"nodes,omitempty"`
-	Add   uint32    `json:"add,omitempty"` // nodes that do not exist yet, for a dry run of the kind rebalance
+	Nodes     *[]string `json:"nodes,omitempty"`
+	Add       uint32    `json:"add,omitempty"`        // nodes that do not exist yet, for a dry run of the kind rebalance
+	GroupSize uint32    `json:"group_size,omitempty"` // for the kind set_groups
 }
 
 // Subjects returns the nodes of r: Nodes, or else Node, or none.

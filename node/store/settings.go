@@ -18,12 +18,13 @@ import (
 //
 // Format 2 adds the cluster level. It is written only from level 1 on, because releases without levels cannot read it.
 // A cluster with a level refuses those releases anyway. Format 3 adds the default TTLs, and is written only if there are
-// some.
+// some. Format 4 also has the size of groups, and is written only if there are groups.
 const (
-	settingsFile        = "SETTINGS"
-	settingsFormat      = "kring-settings 1"
-	settingsFormatLevel = "kring-settings 2"
-	settingsFormatTTLs  = "kring-settings 3"
+	settingsFile         = "SETTINGS"
+	settingsFormat       = "kring-settings 1"
+	settingsFormatLevel  = "kring-settings 2"
+	settingsFormatTTLs   = "kring-settings 3"
+	settingsFormatGroups = "kring-settings 4"
 )
 
 func encodeSettings(s ring.Settings) []byte {
@@ -38,10 +39,14 @@ func encodeSettings(s ring.Settings) []byte {
 		return encodeText(settingsFormat, fields...)
 	}
 	fields = append(fields, textField{"level", number(s.Level)})
-	if s.DefaultTTLs == "" {
-		return encodeText(settingsFormatLevel, fields...)
+	ttls := textField{"default_ttls", hex.EncodeToString([]byte(s.DefaultTTLs))}
+	switch {
+	case s.GroupSize != 0:
+		return encodeText(settingsFormatGroups, append(fields, textField{"group_size", number(s.GroupSize)}, ttls)...)
+	case s.DefaultTTLs != "":
+		return encodeText(settingsFormatTTLs, append(fields, ttls)...)
 	}
-	return encodeText(settingsFormatTTLs, append(fields, textField{"default_ttls", hex.EncodeToString([]byte(s.DefaultTTLs))})...)
+	return encodeText(settingsFormatLevel, fields...)
 }
 
 func decodeSettings(b []byte) (s ring.Settings, err error) {
@@ -54,11 +59,14 @@ func decodeSettings(b []byte) (s ring.Settings, err error) {
 	if bytes.HasPrefix(b, []byte(settingsFormatTTLs+"\n")) {
 		format, names, numbers = settingsFormatTTLs, append(names, "level", "default_ttls"), append(numbers, &s.Level)
 	}
+	if bytes.HasPrefix(b, []byte(settingsFormatGroups+"\n")) {
+		format, names, numbers = settingsFormatGroups, append(names, "level", "group_size", "default_ttls"), append(numbers, &s.Level, &s.GroupSize)
+	}
 	values, err := decodeText(b, format, names...)
 	if err != nil {
 		return ring.Settings{}, err
 	}
-	if format == settingsFormatTTLs {
+	if format == settingsFormatTTLs || format == settingsFormatGroups {
 		rules, err := hex.DecodeString(values[len(values)-1])
 		if err != nil {
 			return ring.Settings{}, err

@@ -24,7 +24,7 @@ func TestSettings(t *testing.T) {
 	require.True(t, strings.HasPrefix(string(readFile(t, fs, fs.PathJoin("node", "SETTINGS"))), "kring-settings 1\n"),
 		"releases without levels read it")
 	second := first
-	second.Replicas, second.Level = 5, 1
+	second.Replicas, second.Level, second.GroupSize = 5, ring.GroupLevel, 5
 	require.NoError(t, s.SetSettings(second))
 	require.NoError(t, s.Close())
 

@@ -29,6 +29,7 @@ type CoordinatorConfig struct {
 	// Settings of a new cluster; see coordinator.Config.
 	BootstrapCoordinators, BootstrapNodes int
 	Partitions, Replicas, MinInSync       uint32
+	GroupSize                             uint32
 	BootstrapLevel                        *uint32 // nil: the newest
 	BootstrapWait                         time.Duration
 	BootstrapToken                        string
@@ -75,7 +76,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	config.RaftListener, config.RaftAdvertise = raftListener, raftAddress
 	config.Release, config.DiskFault = c.Release, c.DiskFault
 	config.BootstrapCoordinators, config.BootstrapNodes = c.BootstrapCoordinators, c.BootstrapNodes
-	config.Partitions, config.Replicas, config.MinInSync = c.Partitions, c.Replicas, c.MinInSync
+	config.Partitions, config.Replicas, config.MinInSync, config.GroupSize = c.Partitions, c.Replicas, c.MinInSync, c.GroupSize
 	config.BootstrapWait, config.BootstrapToken = c.BootstrapWait, c.BootstrapToken
 	if c.BootstrapLevel != nil {
 		config.BootstrapLevel = *c.BootstrapLevel

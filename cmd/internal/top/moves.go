@@ -148,6 +148,8 @@ func describe(op *api.Operation) string {
 		return "zone " + op.Node + " " + op.Zone
 	case "set_replication":
 		return fmt.Sprintf("replicas %d", op.Replicas)
+	case "set_groups":
+		return fmt.Sprintf("groups %d", op.GroupSize)
 	}
 	return op.Kind + " " + op.Node
 }

@@ -105,6 +105,7 @@ func (e *Evidence) settings(newest *ring.Table, f *Finding) ring.Settings {
 			// A node was unreachable when an operator changed the settings. Take the higher values: more copies do no
 			// harm.
 			found.Replicas, found.MinInSync = max(found.Replicas, s.Replicas), max(found.MinInSync, s.MinInSync)
+			found.GroupSize = max(found.GroupSize, s.GroupSize)
 		}
 	}
 	return found
@@ -156,7 +157,7 @@ func (e *Evidence) members(newest *ring.Table, overrides map[ring.NodeID]state.O
 		}
 		said, old := r.member, byID[id]
 		said = set.Overridden(said)
-		said.State = ring.MemberUp
+		said.State, said.Group = ring.MemberUp, old.Group
 		if old.State == ring.MemberDraining {
 			said.State = ring.MemberDraining
 		}

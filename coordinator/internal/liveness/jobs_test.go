@@ -72,6 +72,7 @@ var jobs = []job{
 	{"rolling restart", (*world).restartAll},
 	{"check", (*world).checkData},
 	{"preferred zone", (*world).preferZone},
+	{"groups", func(w *world) { w.setGroups(w.replicas) }},
 }
 
 func (w *world) last() *node { return w.nodes[len(w.nodes)-1] }
@@ -98,6 +99,10 @@ func (w *world) replace(n *node) {
 
 func (w *world) setReplicas(replicas int) {
 	w.operate(state.OpReplication, w.last(), &kringv1.Operation{Replicas: uint32(replicas)})
+}
+
+func (w *world) setGroups(size int) {
+	w.operate(state.OpGroups, w.last(), &kringv1.Operation{GroupSize: uint32(size)})
 }
 
 // await waits for a job. While the job does not end, await follows the remedy: it heals a node that the reason names, or adds one.

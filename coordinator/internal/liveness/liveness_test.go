@@ -99,6 +99,12 @@ func TestRandomWorlds(t *testing.T) {
 			s.zones = [][]string{nil, nil, {"a", "b"}, {"a", "b", "c"}, {"c", "a", "b", "a", "a"}}[random.IntN(5)]
 			w := newWorld(s, seed)
 			w.note("%s", s)
+			if seed%4 == 0 {
+				for len(w.nodes) < 2*s.replicas+int(seed/4%3) {
+					w.addNode()
+				}
+				w.setGroups(s.replicas)
+			}
 			if seed%3 == 0 {
 				w.skew(random)
 			}

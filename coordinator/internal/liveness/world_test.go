@@ -145,6 +145,9 @@ func (w *world) step() {
 	}
 	w.sidelineSlow()
 	w.weigh()
+	if cmd := state.Regroup(w.table()); cmd != nil {
+		w.must(cmd)
+	}
 	w.planMoves()
 	w.endOperations()
 	w.runNodes()

@@ -2,13 +2,16 @@ package preview
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/ring"
 )
 
-const maxAddedNotes = 8
+const maxAddedNotes, maxGroupNotes = 8, 16
 
 // notes tells operators what the figures do not show.
 func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
@@ -38,6 +41,9 @@ func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
 	if op.GetKind() == state.OpReplication {
 		add("each partition has %d copies instead of %d, and serves with %d in sync", op.GetReplicas(), op.GetReplicasBefore(), op.GetMinInSync())
 	}
+	if op.GetKind() == state.OpGroups {
+		notes = append(notes, groupNotes(whole.End.Table)...)
+	}
 	for _, m := range t.added[:min(len(t.added), maxAddedNotes)] {
 		add("%s does not exist yet: the preview assumes the weight %d, the zone %s, and enough disk space", m.Node,
 			c.State.Table.Member(m.Node).Weight, plan.ZoneText(m.Zone))
@@ -47,6 +53,26 @@ func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
 	}
 	if len(whole.Moves) > maxMoves {
 		add("of %d moves the first %d are listed", len(whole.Moves), maxMoves)
+	}
+	return notes
+}
+
+// groupNotes lists the groups of the final partition map.
+func groupNotes(t *ring.Table) (notes []string) {
+	groups := map[uint32][]string{}
+	for i, group := range ring.Groups(t) {
+		if group != 0 {
+			groups[group] = append(groups[group], string(t.Members[i].Node))
+		}
+	}
+	switch len(groups) {
+	case 0:
+		return []string{"the copies stay where they are; later joins and repairs spread them over all nodes"}
+	case 1:
+		return []string{"all nodes form one group, so nothing changes yet: a second group needs more nodes, in all zones"}
+	}
+	for _, group := range slices.Sorted(maps.Keys(groups))[:min(len(groups), maxGroupNotes)] {
+		notes = append(notes, fmt.Sprintf("group %d of %d: %s", group, len(groups), strings.Join(groups[group], ", ")))
 	}
 	return notes
 }

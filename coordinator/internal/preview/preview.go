@@ -133,7 +133,7 @@ func (c *Cluster) nextIndex() uint64 {
 // the former, so that one late heartbeat changes no verdict.
 func (c *Cluster) input() *plan.Input {
 	in := c.Input
-	in.Table, in.View = c.State.Table, maps.Clone(in.View)
+	in.Table, in.View = c.State.Table.Grouped(), maps.Clone(in.View)
 	for id, condition := range in.View {
 		if m := in.Table.Member(id); condition.Health == plan.Suspect && m != nil && m.State != ring.MemberDown {
 			condition.Health = plan.Healthy

@@ -118,8 +118,8 @@ type quantity struct {
 type history struct {
 	complete []window // the oldest first
 	sums     []float64
-	samples  uint32 // in sums
-	wasDue   bool   // the last window has found that the weights should change
+	samples  uint32    // in sums
+	due      []float64 // the parts to which the last window would have changed the weights; nil: no change was due
 }
 
 type window struct {
@@ -148,12 +148,16 @@ func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts 
 	}
 	slices.Sort(totals[:])
 	least := q.least / max(totals[windows/2], q.least)
-	wasDue := h.wasDue
-	h.wasDue = least < 1 && misjudged(t, q, old, partsOf(next, len(amounts))) > max(least, leastShare*float64(q.perPartition)/float64(len(t.Members)))
-	if !wasDue || !h.wasDue {
+	matters := max(least, leastShare*float64(q.perPartition)/float64(len(t.Members)))
+	wasDue, due := h.due, partsOf(next, len(amounts))
+	h.due = nil
+	if least == 1 || misjudged(t, q, old, due) <= matters {
 		return nil
 	}
-	h.wasDue = false
+	if wasDue == nil || misjudged(t, q, wasDue, due) > matters {
+		h.due = due
+		return nil
+	}
 	next.Least, next.SetUnixMillis, next.WindowSamples = uint32(least*ring.WholeWeight), now.UnixMilli(), nextSamples
 	return next
 }

@@ -16,6 +16,7 @@ cluster:
   partitions: 1024 # permanent; plan for at least ten a node
   copies: 3 # later: kring replicas
   minInSync: 2
+  groupSize: 0 # such as 3, from about nine nodes; 0: no groups; later: kring groups
 
 security:
   # Members encrypt their connections, and applications need tokens. With false, everybody who reaches a pod may do everything.

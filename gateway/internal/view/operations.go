@@ -19,6 +19,7 @@ var OperationKinds = map[kringv1.OperationKind]string{
 	kringv1.OperationKind_OPERATION_KIND_SET_ZONE:        "set_zone",
 	kringv1.OperationKind_OPERATION_KIND_SET_REPLICATION: "set_replication",
 	kringv1.OperationKind_OPERATION_KIND_REBALANCE:       "rebalance",
+	kringv1.OperationKind_OPERATION_KIND_SET_GROUPS:      "set_groups",
 }
 
 var operationStates = map[kringv1.OperationState]string{
@@ -41,7 +42,7 @@ func Operation(op *kringv1.Operation) api.Operation {
 	v := api.Operation{
 		ID: op.GetId(), OperationRequest: api.OperationRequest{
 			Kind: OperationKinds[op.GetKind()], Node: op.GetNodeId(), By: op.GetOtherNodeId(), Weight: op.GetWeight(), Zone: op.GetZone(),
-			None: op.GetNoZone(), Replicas: op.GetReplicas(), MinInSync: op.GetMinInSync(), Add: op.GetAdd(),
+			None: op.GetNoZone(), Replicas: op.GetReplicas(), MinInSync: op.GetMinInSync(), Add: op.GetAdd(), GroupSize: op.GetGroupSize(),
 		},
 		State: operationStates[op.GetState()], Message: op.GetMessage(), Ended: moment(op.GetEndedUnixMillis()),
 		CopiesTotal: int(op.GetCopiesTotal()), BytesTotal: op.GetBytesTotal(),

@@ -179,7 +179,7 @@ func (x *exchange) token(r *http.Request) string {
 func operationOf(o *api.OperationRequest) (*kringv1.Operation, error) {
 	op := &kringv1.Operation{
 		OtherNodeId: o.By, Weight: o.Weight, Zone: o.Zone, NoZone: o.None, Replicas: o.Replicas, MinInSync: o.MinInSync,
-		Add: o.Add,
+		Add: o.Add, GroupSize: o.GroupSize,
 	}
 	if nodes := o.Subjects(); len(nodes) == 1 {
 		op.NodeId = nodes[0]
@@ -204,6 +204,7 @@ func operationOf(o *api.OperationRequest) (*kringv1.Operation, error) {
 var operationFields = map[string][]string{
 	"drain": {"node", "nodes"}, "undrain": {"node"}, "remove": {"node", "nodes"}, "replace": {"node", "by"}, "set_weight": {"node", "weight"},
 	"set_zone": {"node", "zone", "none"}, "set_replication": {"replicas", "min_in_sync"}, "rebalance": {"add", "zone", "weight"},
+	"set_groups": {"group_size", "none"},
 }
 
 // checkFields refuses fields that the kind does not use, because the client expects an effect. Zero values are allowed,
@@ -216,6 +217,9 @@ func checkFields(o *api.OperationRequest) error {
 	if several && o.Node != "" {
 		return kverr.New(kverr.BadRequest, "node and nodes at once: give one of them")
 	}
+	if o.Kind == "set_groups" && o.None == (o.GroupSize != 0) {
+		return kverr.New(kverr.BadRequest, "set_groups needs either group_size or none")
+	}
 	takes := operationFields[o.Kind]
 	for _, field := range []struct {
 		name string
@@ -223,6 +227,7 @@ func checkFields(o *api.OperationRequest) error {
 	}{
 		{"node", o.Node != ""}, {"by", o.By != ""}, {"weight", o.Weight != 0}, {"zone", o.Zone != ""}, {"none", o.None},
 		{"replicas", o.Replicas != 0}, {"min_in_sync", o.MinInSync != 0}, {"nodes", several}, {"add", o.Add != 0},
+		{"group_size", o.GroupSize != 0},
 	} {
 		if field.set && !slices.Contains(takes, field.name) {
 			return kverr.Newf(kverr.BadRequest, "%s does not take %s: it takes %s", o.Kind, field.name, strings.Join(takes, ", "))

@@ -67,7 +67,7 @@ func (x ChangeCoordinatorCommand_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeCoordinatorCommand_Kind.Descriptor instead.
 func (ChangeCoordinatorCommand_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15, 0}
 }
 
 // CoordinatorCommand is one entry of the coordinators' raft log. Every coordinator must apply it with the same effect,
@@ -103,6 +103,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_Sideline
 	//	*CoordinatorCommand_SetPrimaryZones
 	//	*CoordinatorCommand_SetWeights
+	//	*CoordinatorCommand_SetGroups
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -366,6 +367,15 @@ func (x *CoordinatorCommand) GetSetWeights() *Weights {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetSetGroups() *SetGroupsCommand {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_SetGroups); ok {
+			return x.SetGroups
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -462,6 +472,10 @@ type CoordinatorCommand_SetWeights struct {
 	SetWeights *Weights `protobuf:"bytes,80,opt,name=set_weights,json=setWeights,proto3,oneof"` // from cluster level 9 on; an absent part stays as it is
 }
 
+type CoordinatorCommand_SetGroups struct {
+	SetGroups *SetGroupsCommand `protobuf:"bytes,81,opt,name=set_groups,json=setGroups,proto3,oneof"` // from cluster level 9 on
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -507,6 +521,8 @@ func (*CoordinatorCommand_Sideline) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_SetPrimaryZones) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_SetWeights) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_SetGroups) isCoordinatorCommand_Command() {}
 
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
@@ -744,6 +760,7 @@ func (x *RegisterMemberCommand) GetStartsJoin() bool {
 type FormClusterCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partitions    []*Partition           `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	GroupSize     uint32                 `protobuf:"varint,2,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"` // from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -785,6 +802,58 @@ func (x *FormClusterCommand) GetPartitions() []*Partition {
 	return nil
 }
 
+func (x *FormClusterCommand) GetGroupSize() uint32 {
+	if x != nil {
+		return x.GroupSize
+	}
+	return 0
+}
+
+// SetGroupsCommand stores the groups that the leader has computed for some members.
+type SetGroupsCommand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Members       []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"` // only node_id and group
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetGroupsCommand) Reset() {
+	*x = SetGroupsCommand{}
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetGroupsCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetGroupsCommand) ProtoMessage() {}
+
+func (x *SetGroupsCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetGroupsCommand.ProtoReflect.Descriptor instead.
+func (*SetGroupsCommand) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SetGroupsCommand) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 // ChangePartitionCommand is a compare-and-set on the partition's epoch.
 type ChangePartitionCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -799,7 +868,7 @@ type ChangePartitionCommand struct {
 
 func (x *ChangePartitionCommand) Reset() {
 	*x = ChangePartitionCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +880,7 @@ func (x *ChangePartitionCommand) String() string {
 func (*ChangePartitionCommand) ProtoMessage() {}
 
 func (x *ChangePartitionCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +893,7 @@ func (x *ChangePartitionCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChangePartitionCommand) GetExpectedEpoch() uint64 {
@@ -872,7 +941,7 @@ type ChangePartitionsCommand struct {
 
 func (x *ChangePartitionsCommand) Reset() {
 	*x = ChangePartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +953,7 @@ func (x *ChangePartitionsCommand) String() string {
 func (*ChangePartitionsCommand) ProtoMessage() {}
 
 func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +966,7 @@ func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangePartitionsCommand) GetChanges() []*ChangePartitionCommand {
@@ -918,7 +987,7 @@ type RecoverPartitionsCommand struct {
 
 func (x *RecoverPartitionsCommand) Reset() {
 	*x = RecoverPartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +999,7 @@ func (x *RecoverPartitionsCommand) String() string {
 func (*RecoverPartitionsCommand) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1012,7 @@ func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RecoverPartitionsCommand) GetItems() []*RecoverPartitionsCommand_Item {
@@ -963,7 +1032,7 @@ type SetMemberStatesCommand struct {
 
 func (x *SetMemberStatesCommand) Reset() {
 	*x = SetMemberStatesCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1044,7 @@ func (x *SetMemberStatesCommand) String() string {
 func (*SetMemberStatesCommand) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1057,7 @@ func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberStatesCommand.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetMemberStatesCommand) GetChanges() []*SetMemberStatesCommand_MemberStateChange {
@@ -1010,7 +1079,7 @@ type StartOperationCommand struct {
 
 func (x *StartOperationCommand) Reset() {
 	*x = StartOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1091,7 @@ func (x *StartOperationCommand) String() string {
 func (*StartOperationCommand) ProtoMessage() {}
 
 func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1104,7 @@ func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationCommand.ProtoReflect.Descriptor instead.
 func (*StartOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StartOperationCommand) GetOperation() *Operation {
@@ -1066,7 +1135,7 @@ type ChangeOperationCommand struct {
 
 func (x *ChangeOperationCommand) Reset() {
 	*x = ChangeOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1147,7 @@ func (x *ChangeOperationCommand) String() string {
 func (*ChangeOperationCommand) ProtoMessage() {}
 
 func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1160,7 @@ func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationCommand.ProtoReflect.Descriptor instead.
 func (*ChangeOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChangeOperationCommand) GetId() uint64 {
@@ -1132,7 +1201,7 @@ type SetRebalanceCommand struct {
 
 func (x *SetRebalanceCommand) Reset() {
 	*x = SetRebalanceCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1213,7 @@ func (x *SetRebalanceCommand) String() string {
 func (*SetRebalanceCommand) ProtoMessage() {}
 
 func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1226,7 @@ func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceCommand.ProtoReflect.Descriptor instead.
 func (*SetRebalanceCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetRebalanceCommand) GetRebalance() *Rebalance {
@@ -1180,7 +1249,7 @@ type RemoveMemberCommand struct {
 
 func (x *RemoveMemberCommand) Reset() {
 	*x = RemoveMemberCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1261,7 @@ func (x *RemoveMemberCommand) String() string {
 func (*RemoveMemberCommand) ProtoMessage() {}
 
 func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1274,7 @@ func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberCommand.ProtoReflect.Descriptor instead.
 func (*RemoveMemberCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveMemberCommand) GetNodeId() string {
@@ -1249,7 +1318,7 @@ type ChangeCoordinatorCommand struct {
 
 func (x *ChangeCoordinatorCommand) Reset() {
 	*x = ChangeCoordinatorCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1261,7 +1330,7 @@ func (x *ChangeCoordinatorCommand) String() string {
 func (*ChangeCoordinatorCommand) ProtoMessage() {}
 
 func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1274,7 +1343,7 @@ func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCoordinatorCommand.ProtoReflect.Descriptor instead.
 func (*ChangeCoordinatorCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeCoordinatorCommand) GetId() string {
@@ -1312,7 +1381,7 @@ type AdoptCommand struct {
 
 func (x *AdoptCommand) Reset() {
 	*x = AdoptCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1393,7 @@ func (x *AdoptCommand) String() string {
 func (*AdoptCommand) ProtoMessage() {}
 
 func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1406,7 @@ func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCommand.ProtoReflect.Descriptor instead.
 func (*AdoptCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AdoptCommand) GetSettings() *Settings {
@@ -1380,7 +1449,7 @@ type RaiseLevelCommand struct {
 
 func (x *RaiseLevelCommand) Reset() {
 	*x = RaiseLevelCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1461,7 @@ func (x *RaiseLevelCommand) String() string {
 func (*RaiseLevelCommand) ProtoMessage() {}
 
 func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1474,7 @@ func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelCommand.ProtoReflect.Descriptor instead.
 func (*RaiseLevelCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaiseLevelCommand) GetLevel() uint32 {
@@ -1432,7 +1501,7 @@ type AcceptMissingCommand struct {
 
 func (x *AcceptMissingCommand) Reset() {
 	*x = AcceptMissingCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1513,7 @@ func (x *AcceptMissingCommand) String() string {
 func (*AcceptMissingCommand) ProtoMessage() {}
 
 func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1526,7 @@ func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptMissingCommand.ProtoReflect.Descriptor instead.
 func (*AcceptMissingCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AcceptMissingCommand) GetNodeIds() []string {
@@ -1496,7 +1565,7 @@ type CoordinatorSnapshot struct {
 
 func (x *CoordinatorSnapshot) Reset() {
 	*x = CoordinatorSnapshot{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1577,7 @@ func (x *CoordinatorSnapshot) String() string {
 func (*CoordinatorSnapshot) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1590,7 @@ func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CoordinatorSnapshot) GetFormat() uint32 {
@@ -1662,7 +1731,7 @@ type RecoverPartitionsCommand_Item struct {
 
 func (x *RecoverPartitionsCommand_Item) Reset() {
 	*x = RecoverPartitionsCommand_Item{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1743,7 @@ func (x *RecoverPartitionsCommand_Item) String() string {
 func (*RecoverPartitionsCommand_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1756,7 @@ func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9, 0}
 }
 
 func (x *RecoverPartitionsCommand_Item) GetPartition() uint32 {
@@ -1732,7 +1801,7 @@ type SetMemberStatesCommand_MemberStateChange struct {
 
 func (x *SetMemberStatesCommand_MemberStateChange) Reset() {
 	*x = SetMemberStatesCommand_MemberStateChange{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1813,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) String() string {
 func (*SetMemberStatesCommand_MemberStateChange) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1826,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.M
 
 // Deprecated: Use SetMemberStatesCommand_MemberStateChange.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand_MemberStateChange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10, 0}
 }
 
 func (x *SetMemberStatesCommand_MemberStateChange) GetNodeId() string {
@@ -1814,7 +1883,7 @@ type CoordinatorSnapshot_Restored struct {
 
 func (x *CoordinatorSnapshot_Restored) Reset() {
 	*x = CoordinatorSnapshot_Restored{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1895,7 @@ func (x *CoordinatorSnapshot_Restored) String() string {
 func (*CoordinatorSnapshot_Restored) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1908,7 @@ func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_Restored.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_Restored) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *CoordinatorSnapshot_Restored) GetRestores() uint32 {
@@ -1867,7 +1936,7 @@ type CoordinatorSnapshot_LeavingCoordinator struct {
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) Reset() {
 	*x = CoordinatorSnapshot_LeavingCoordinator{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1948,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) String() string {
 func (*CoordinatorSnapshot_LeavingCoordinator) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1961,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use CoordinatorSnapshot_LeavingCoordinator.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_LeavingCoordinator) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 1}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 1}
 }
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) GetId() string {
@@ -1919,7 +1988,7 @@ type CoordinatorSnapshot_OperationToken struct {
 
 func (x *CoordinatorSnapshot_OperationToken) Reset() {
 	*x = CoordinatorSnapshot_OperationToken{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2000,7 @@ func (x *CoordinatorSnapshot_OperationToken) String() string {
 func (*CoordinatorSnapshot_OperationToken) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2013,7 @@ func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use CoordinatorSnapshot_OperationToken.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_OperationToken) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 2}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 2}
 }
 
 func (x *CoordinatorSnapshot_OperationToken) GetOperationId() uint64 {
@@ -1973,7 +2042,7 @@ type CoordinatorSnapshot_RetiredStore struct {
 
 func (x *CoordinatorSnapshot_RetiredStore) Reset() {
 	*x = CoordinatorSnapshot_RetiredStore{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2054,7 @@ func (x *CoordinatorSnapshot_RetiredStore) String() string {
 func (*CoordinatorSnapshot_RetiredStore) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2067,7 @@ func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_RetiredStore.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_RetiredStore) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 3}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 3}
 }
 
 func (x *CoordinatorSnapshot_RetiredStore) GetNodeId() string {
@@ -2032,7 +2101,7 @@ type CoordinatorSnapshot_MemberSince struct {
 
 func (x *CoordinatorSnapshot_MemberSince) Reset() {
 	*x = CoordinatorSnapshot_MemberSince{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2113,7 @@ func (x *CoordinatorSnapshot_MemberSince) String() string {
 func (*CoordinatorSnapshot_MemberSince) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2126,7 @@ func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_MemberSince.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_MemberSince) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 4}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19, 4}
 }
 
 func (x *CoordinatorSnapshot_MemberSince) GetNodeId() string {
@@ -2078,7 +2147,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x91\r\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xce\r\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2109,7 +2178,9 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\bsideline\x183 \x01(\v2\x19.kring.v1.SidelineCommandH\x00R\bsideline\x12N\n" +
 	"\x11set_primary_zones\x184 \x01(\v2 .kring.v1.SetPrimaryZonesRequestH\x00R\x0fsetPrimaryZones\x124\n" +
 	"\vset_weights\x18P \x01(\v2\x11.kring.v1.WeightsH\x00R\n" +
-	"setWeightsB\t\n" +
+	"setWeights\x12;\n" +
+	"\n" +
+	"set_groups\x18Q \x01(\v2\x1a.kring.v1.SetGroupsCommandH\x00R\tsetGroupsB\t\n" +
 	"\acommand\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
@@ -2127,11 +2198,15 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"mayReplace\x12#\n" +
 	"\rstarts_before\x18\x04 \x03(\x06R\fstartsBefore\x12\x1f\n" +
 	"\vstarts_join\x18\x05 \x01(\bR\n" +
-	"startsJoin\"I\n" +
+	"startsJoin\"h\n" +
 	"\x12FormClusterCommand\x123\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x13.kring.v1.PartitionR\n" +
-	"partitions\"\xe1\x01\n" +
+	"partitions\x12\x1d\n" +
+	"\n" +
+	"group_size\x18\x02 \x01(\rR\tgroupSize\">\n" +
+	"\x10SetGroupsCommand\x12*\n" +
+	"\amembers\x18\x01 \x03(\v2\x10.kring.v1.MemberR\amembers\"\xe1\x01\n" +
 	"\x16ChangePartitionCommand\x12%\n" +
 	"\x0eexpected_epoch\x18\x01 \x01(\x04R\rexpectedEpoch\x12-\n" +
 	"\adesired\x18\x02 \x01(\v2\x13.kring.v1.PartitionR\adesired\x12\x16\n" +
@@ -2247,7 +2322,7 @@ func file_kring_v1_coordinator_state_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(ChangeCoordinatorCommand_Kind)(0),               // 0: kring.v1.ChangeCoordinatorCommand.Kind
 	(*CoordinatorCommand)(nil),                       // 1: kring.v1.CoordinatorCommand
@@ -2256,116 +2331,119 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*SetTokenCommand)(nil),                          // 4: kring.v1.SetTokenCommand
 	(*RegisterMemberCommand)(nil),                    // 5: kring.v1.RegisterMemberCommand
 	(*FormClusterCommand)(nil),                       // 6: kring.v1.FormClusterCommand
-	(*ChangePartitionCommand)(nil),                   // 7: kring.v1.ChangePartitionCommand
-	(*ChangePartitionsCommand)(nil),                  // 8: kring.v1.ChangePartitionsCommand
-	(*RecoverPartitionsCommand)(nil),                 // 9: kring.v1.RecoverPartitionsCommand
-	(*SetMemberStatesCommand)(nil),                   // 10: kring.v1.SetMemberStatesCommand
-	(*StartOperationCommand)(nil),                    // 11: kring.v1.StartOperationCommand
-	(*ChangeOperationCommand)(nil),                   // 12: kring.v1.ChangeOperationCommand
-	(*SetRebalanceCommand)(nil),                      // 13: kring.v1.SetRebalanceCommand
-	(*RemoveMemberCommand)(nil),                      // 14: kring.v1.RemoveMemberCommand
-	(*ChangeCoordinatorCommand)(nil),                 // 15: kring.v1.ChangeCoordinatorCommand
-	(*AdoptCommand)(nil),                             // 16: kring.v1.AdoptCommand
-	(*RaiseLevelCommand)(nil),                        // 17: kring.v1.RaiseLevelCommand
-	(*AcceptMissingCommand)(nil),                     // 18: kring.v1.AcceptMissingCommand
-	(*CoordinatorSnapshot)(nil),                      // 19: kring.v1.CoordinatorSnapshot
-	(*RecoverPartitionsCommand_Item)(nil),            // 20: kring.v1.RecoverPartitionsCommand.Item
-	(*SetMemberStatesCommand_MemberStateChange)(nil), // 21: kring.v1.SetMemberStatesCommand.MemberStateChange
-	(*CoordinatorSnapshot_Restored)(nil),             // 22: kring.v1.CoordinatorSnapshot.Restored
-	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 23: kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	(*CoordinatorSnapshot_OperationToken)(nil),       // 24: kring.v1.CoordinatorSnapshot.OperationToken
-	(*CoordinatorSnapshot_RetiredStore)(nil),         // 25: kring.v1.CoordinatorSnapshot.RetiredStore
-	(*CoordinatorSnapshot_MemberSince)(nil),          // 26: kring.v1.CoordinatorSnapshot.MemberSince
-	(*NoteBackupRequest)(nil),                        // 27: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),                     // 28: kring.v1.RaiseVersionsRequest
-	(*SetDefaultTTLRequest)(nil),                     // 29: kring.v1.SetDefaultTTLRequest
-	(*SidelineCommand)(nil),                          // 30: kring.v1.SidelineCommand
-	(*SetPrimaryZonesRequest)(nil),                   // 31: kring.v1.SetPrimaryZonesRequest
-	(*Weights)(nil),                                  // 32: kring.v1.Weights
-	(*Event)(nil),                                    // 33: kring.v1.Event
-	(*Settings)(nil),                                 // 34: kring.v1.Settings
-	(*Token)(nil),                                    // 35: kring.v1.Token
-	(*Member)(nil),                                   // 36: kring.v1.Member
-	(*Partition)(nil),                                // 37: kring.v1.Partition
-	(*Replica)(nil),                                  // 38: kring.v1.Replica
-	(*PlannedMove)(nil),                              // 39: kring.v1.PlannedMove
-	(*Operation)(nil),                                // 40: kring.v1.Operation
-	(OperationState)(0),                              // 41: kring.v1.OperationState
-	(*Amount)(nil),                                   // 42: kring.v1.Amount
-	(*Rebalance)(nil),                                // 43: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 44: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 45: kring.v1.Table
-	(*AccessList)(nil),                               // 46: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 47: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 48: kring.v1.Sidelining
-	(MemberState)(0),                                 // 49: kring.v1.MemberState
+	(*SetGroupsCommand)(nil),                         // 7: kring.v1.SetGroupsCommand
+	(*ChangePartitionCommand)(nil),                   // 8: kring.v1.ChangePartitionCommand
+	(*ChangePartitionsCommand)(nil),                  // 9: kring.v1.ChangePartitionsCommand
+	(*RecoverPartitionsCommand)(nil),                 // 10: kring.v1.RecoverPartitionsCommand
+	(*SetMemberStatesCommand)(nil),                   // 11: kring.v1.SetMemberStatesCommand
+	(*StartOperationCommand)(nil),                    // 12: kring.v1.StartOperationCommand
+	(*ChangeOperationCommand)(nil),                   // 13: kring.v1.ChangeOperationCommand
+	(*SetRebalanceCommand)(nil),                      // 14: kring.v1.SetRebalanceCommand
+	(*RemoveMemberCommand)(nil),                      // 15: kring.v1.RemoveMemberCommand
+	(*ChangeCoordinatorCommand)(nil),                 // 16: kring.v1.ChangeCoordinatorCommand
+	(*AdoptCommand)(nil),                             // 17: kring.v1.AdoptCommand
+	(*RaiseLevelCommand)(nil),                        // 18: kring.v1.RaiseLevelCommand
+	(*AcceptMissingCommand)(nil),                     // 19: kring.v1.AcceptMissingCommand
+	(*CoordinatorSnapshot)(nil),                      // 20: kring.v1.CoordinatorSnapshot
+	(*RecoverPartitionsCommand_Item)(nil),            // 21: kring.v1.RecoverPartitionsCommand.Item
+	(*SetMemberStatesCommand_MemberStateChange)(nil), // 22: kring.v1.SetMemberStatesCommand.MemberStateChange
+	(*CoordinatorSnapshot_Restored)(nil),             // 23: kring.v1.CoordinatorSnapshot.Restored
+	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 24: kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	(*CoordinatorSnapshot_OperationToken)(nil),       // 25: kring.v1.CoordinatorSnapshot.OperationToken
+	(*CoordinatorSnapshot_RetiredStore)(nil),         // 26: kring.v1.CoordinatorSnapshot.RetiredStore
+	(*CoordinatorSnapshot_MemberSince)(nil),          // 27: kring.v1.CoordinatorSnapshot.MemberSince
+	(*NoteBackupRequest)(nil),                        // 28: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),                     // 29: kring.v1.RaiseVersionsRequest
+	(*SetDefaultTTLRequest)(nil),                     // 30: kring.v1.SetDefaultTTLRequest
+	(*SidelineCommand)(nil),                          // 31: kring.v1.SidelineCommand
+	(*SetPrimaryZonesRequest)(nil),                   // 32: kring.v1.SetPrimaryZonesRequest
+	(*Weights)(nil),                                  // 33: kring.v1.Weights
+	(*Event)(nil),                                    // 34: kring.v1.Event
+	(*Settings)(nil),                                 // 35: kring.v1.Settings
+	(*Token)(nil),                                    // 36: kring.v1.Token
+	(*Member)(nil),                                   // 37: kring.v1.Member
+	(*Partition)(nil),                                // 38: kring.v1.Partition
+	(*Replica)(nil),                                  // 39: kring.v1.Replica
+	(*PlannedMove)(nil),                              // 40: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 41: kring.v1.Operation
+	(OperationState)(0),                              // 42: kring.v1.OperationState
+	(*Amount)(nil),                                   // 43: kring.v1.Amount
+	(*Rebalance)(nil),                                // 44: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 45: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 46: kring.v1.Table
+	(*AccessList)(nil),                               // 47: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 48: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 49: kring.v1.Sidelining
+	(MemberState)(0),                                 // 50: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
 	5,  // 1: kring.v1.CoordinatorCommand.register:type_name -> kring.v1.RegisterMemberCommand
 	6,  // 2: kring.v1.CoordinatorCommand.form:type_name -> kring.v1.FormClusterCommand
-	7,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
-	10, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
-	8,  // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
-	9,  // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
-	11, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
-	12, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
-	13, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
-	14, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
-	15, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
-	16, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
-	18, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
-	17, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
+	8,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
+	11, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
+	9,  // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
+	10, // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
+	12, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
+	13, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
+	14, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
+	15, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
+	16, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
+	17, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
+	19, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
+	18, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
 	4,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
-	27, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
-	28, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
+	28, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
+	29, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
 	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
-	29, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
-	30, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
-	31, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
-	32, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
-	33, // 23: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	34, // 24: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	35, // 25: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	36, // 26: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	37, // 27: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	37, // 28: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	38, // 29: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	39, // 30: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
-	7,  // 31: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	20, // 32: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	21, // 33: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	40, // 34: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	41, // 35: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	42, // 36: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
-	43, // 37: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	42, // 38: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
-	0,  // 39: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	34, // 40: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	36, // 41: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	37, // 42: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	44, // 43: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	45, // 44: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	26, // 45: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	25, // 46: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	40, // 47: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	24, // 48: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	43, // 49: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	44, // 50: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	33, // 51: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	23, // 52: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	22, // 53: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	46, // 54: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	47, // 55: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	48, // 56: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	32, // 57: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
-	38, // 58: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	49, // 59: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	30, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
+	31, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
+	32, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
+	33, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
+	7,  // 23: kring.v1.CoordinatorCommand.set_groups:type_name -> kring.v1.SetGroupsCommand
+	34, // 24: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	35, // 25: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	36, // 26: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	37, // 27: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	38, // 28: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	37, // 29: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
+	38, // 30: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	39, // 31: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	40, // 32: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	8,  // 33: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	21, // 34: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	22, // 35: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	41, // 36: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	42, // 37: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	43, // 38: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	44, // 39: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	43, // 40: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 41: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	35, // 42: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	37, // 43: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	38, // 44: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	45, // 45: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	46, // 46: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	27, // 47: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	26, // 48: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	41, // 49: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	25, // 50: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	44, // 51: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	45, // 52: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	34, // 53: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	24, // 54: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	23, // 55: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	47, // 56: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	48, // 57: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	49, // 58: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	33, // 59: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	39, // 60: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	50, // 61: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2403,6 +2481,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_Sideline)(nil),
 		(*CoordinatorCommand_SetPrimaryZones)(nil),
 		(*CoordinatorCommand_SetWeights)(nil),
+		(*CoordinatorCommand_SetGroups)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2410,7 +2489,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_state_proto_rawDesc), len(file_kring_v1_coordinator_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -34,6 +34,7 @@ const (
 	OperationKind_OPERATION_KIND_SET_REPLICATION OperationKind = 7  // of the cluster: replicas and min_in_sync; likewise
 	OperationKind_OPERATION_KIND_UNDRAIN         OperationKind = 8  // a node that drains, or has drained, gets its share again
 	OperationKind_OPERATION_KIND_REBALANCE       OperationKind = 50 // only for a dry run: the moves that are due, after the addition of so many nodes
+	OperationKind_OPERATION_KIND_SET_GROUPS      OperationKind = 70 // of the cluster: group_size; ends when the copies are in their groups; from cluster level 9 on
 )
 
 // Enum value maps for OperationKind.
@@ -49,6 +50,7 @@ var (
 		7:  "OPERATION_KIND_SET_REPLICATION",
 		8:  "OPERATION_KIND_UNDRAIN",
 		50: "OPERATION_KIND_REBALANCE",
+		70: "OPERATION_KIND_SET_GROUPS",
 	}
 	OperationKind_value = map[string]int32{
 		"OPERATION_KIND_UNSPECIFIED":     0,
@@ -61,6 +63,7 @@ var (
 		"OPERATION_KIND_SET_REPLICATION": 7,
 		"OPERATION_KIND_UNDRAIN":         8,
 		"OPERATION_KIND_REBALANCE":       50,
+		"OPERATION_KIND_SET_GROUPS":      70,
 	}
 )
 
@@ -334,6 +337,8 @@ type Operation struct {
 	Minimum           *Amount  `protobuf:"bytes,54,opt,name=minimum,proto3" json:"minimum,omitempty"`                                                // that it must move; final when it is done
 	HeldBefore        *Amount  `protobuf:"bytes,55,opt,name=held_before,json=heldBefore,proto3" json:"held_before,omitempty"`                        // by node_id, unless that node leaves
 	Add               uint32   `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                                       // rebalance: nodes that do not exist yet, with weight and zone if those are set
+	GroupSize         uint32   `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`                          // set groups; 0: none
+	GroupSizeBefore   uint32   `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -560,6 +565,20 @@ func (x *Operation) GetHeldBefore() *Amount {
 func (x *Operation) GetAdd() uint32 {
 	if x != nil {
 		return x.Add
+	}
+	return 0
+}
+
+func (x *Operation) GetGroupSize() uint32 {
+	if x != nil {
+		return x.GroupSize
+	}
+	return 0
+}
+
+func (x *Operation) GetGroupSizeBefore() uint32 {
+	if x != nil {
+		return x.GroupSizeBefore
 	}
 	return 0
 }
@@ -2614,7 +2633,7 @@ var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xea\a\n" +
+	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xb5\b\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.kring.v1.OperationKindR\x04kind\x12\x17\n" +
@@ -2647,7 +2666,10 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\aminimum\x186 \x01(\v2\x10.kring.v1.AmountR\aminimum\x121\n" +
 	"\vheld_before\x187 \x01(\v2\x10.kring.v1.AmountR\n" +
 	"heldBefore\x12\x10\n" +
-	"\x03add\x188 \x01(\rR\x03add\"N\n" +
+	"\x03add\x188 \x01(\rR\x03add\x12\x1d\n" +
+	"\n" +
+	"group_size\x18F \x01(\rR\tgroupSize\x12*\n" +
+	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\"N\n" +
 	"\x06Amount\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
@@ -2839,7 +2861,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x16SetPrimaryZonesRequest\x12\x14\n" +
 	"\x05zones\x18\x01 \x03(\tR\x05zones\">\n" +
 	"\x17SetPrimaryZonesResponse\x12#\n" +
-	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion*\xb3\x02\n" +
+	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion*\xd2\x02\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OPERATION_KIND_JOIN\x10\x01\x12\x18\n" +
@@ -2850,7 +2872,8 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x17OPERATION_KIND_SET_ZONE\x10\x06\x12\"\n" +
 	"\x1eOPERATION_KIND_SET_REPLICATION\x10\a\x12\x1a\n" +
 	"\x16OPERATION_KIND_UNDRAIN\x10\b\x12\x1c\n" +
-	"\x18OPERATION_KIND_REBALANCE\x102*\xbe\x01\n" +
+	"\x18OPERATION_KIND_REBALANCE\x102\x12\x1d\n" +
+	"\x19OPERATION_KIND_SET_GROUPS\x10F*\xbe\x01\n" +
 	"\x0eOperationState\x12\x1f\n" +
 	"\x1bOPERATION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_STATE_RUNNING\x10\x01\x12\x1a\n" +

@@ -34,6 +34,9 @@ spec:
             - --partitions={{ .Values.cluster.partitions }}
             - --replicas={{ .Values.cluster.copies }}
             - --min-insync={{ .Values.cluster.minInSync }}
+            {{- with .Values.cluster.groupSize }}
+            - --group-size={{ . }}
+            {{- end }}
             {{- end }}
             {{- if .Values.security.enabled }}
             - --bootstrap-token-file=/client/token

@@ -11,6 +11,7 @@ const words = { // while it runs, and when it is done
   remove: ['is being removed', 'was removed'], replace: ['is being replaced', 'was replaced'],
   set_weight: ['gets a new weight', 'got a new weight'], set_zone: ['moves to another zone', 'moved to another zone'],
   set_replication: ['Number of copies changes', 'Number of copies changed'],
+  set_groups: ['Groups change', 'Groups changed'],
 }
 const ends = { done: '', canceled: 'undone ', failed: 'failed ' }
 
