@@ -11,9 +11,9 @@ import (
 // noise says when the ratio of an amount to its share means nothing: no node has enough, and none exceeds its share by least.
 type noise struct{ enough, least float64 }
 
-// The planner ignores differences below least. At 100 requests a second, chance changes a node's sample by about 4%.
+// The planner ignores differences below least. At 50 requests a second, chance changes a node's sample by about 5%.
 var (
-	loadNoise  = noise{enough: 100, least: 20}
+	loadNoise  = noise{enough: 50, least: 20}
 	bytesNoise = noise{enough: 32 << 20, least: 32 << 20}
 )
 
@@ -44,9 +44,13 @@ func viewSpread(b *kringv1.Balance) *api.Spread {
 	if b == nil {
 		return nil
 	}
+	load := loadNoise
+	if b.GetHotPartitions() > 0 {
+		load.enough = load.least // the planner goes by the load, so no count can stand in for it
+	}
 	v := &api.Spread{
 		Load: rounded(b.GetLoad()), Bytes: b.GetBytes(), HotPartitions: int(b.GetHotPartitions()), LargePartitions: int(b.GetLargePartitions()),
-		Busiest: loadNoise.peak(b.GetNodes(), func(n *kringv1.Balance_Node) (amount, share float64) { return n.GetLoad(), n.GetLoadShare() }),
+		Busiest: load.peak(b.GetNodes(), func(n *kringv1.Balance_Node) (amount, share float64) { return n.GetLoad(), n.GetLoadShare() }),
 		Fullest: bytesNoise.peak(b.GetNodes(), func(n *kringv1.Balance_Node) (amount, share float64) {
 			return float64(n.GetBytes()), float64(n.GetBytesShare())
 		}),

@@ -35,6 +35,13 @@ func TestPeaksAreNoNoise(t *testing.T) {
 	}
 }
 
+func TestALowLoadKeepsItsPeakOnceItIsEven(t *testing.T) {
+	b := &kringv1.Balance{Nodes: []*kringv1.Balance_Node{{NodeId: "n1", Load: 33, LoadShare: 30}, {NodeId: "n2", Load: 27, LoadShare: 30}}}
+	require.Nil(t, viewSpread(b).Busiest)
+	b.HotPartitions = 2
+	require.Equal(t, &api.Peak{Node: "n1", Ratio: 1.1}, viewSpread(b).Busiest)
+}
+
 func TestViewsCarryBalanceAndGroups(t *testing.T) {
 	c := &kringv1.GetClusterResponse{
 		Settings: &kringv1.Settings{GroupSize: 3}, Nodes: []*kringv1.NodeInfo{{Member: &kringv1.Member{NodeId: "n1", Group: 2}}},

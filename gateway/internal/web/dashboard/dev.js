@@ -7,7 +7,8 @@ import { program, quote } from './join.js'
 import { bar, button } from './parts.js'
 import { count, number, span } from './text.js'
 
-const EVERY = 500 // ms
+const EVERY = 500  // ms
+const SAMPLED = 20 // s after a change of the traffic, by which the leader has a whole sample of it
 
 // known is the answer of GET /v1/dev; null: there is none, or the cluster is no kring dev.
 /** @type {{known: any, added: string, busy: boolean}} */ // openapi.json does not describe the routes of kring dev
@@ -68,16 +69,22 @@ export function slowOrHeal(node, attempt) {
     title: verb === 'slow' && `${dev.known.processes ? 'Its process runs 20 ms of each 100 ms' : 'Each sync of its disk takes 100 ms'}. Start the traffic, and watch the latency` })
 }
 
-// heat says what the hot keys do, and what the viewer can expect.
-function heat({ hot_keys: keys, hot_node: node, hot_seconds: seconds = 0 }) {
-  const { balance, level } = state.cluster ?? {}, ratio = balance?.busiest?.ratio ?? 1
-  const outlook = level && level.level < 9 ? 'Kring evens that out from cluster level 9 on: see kring level.'
-    : state.members?.nodes.length === 1 ? 'Add a node, so that Kring can spread them.'
-    : state.rebalance?.settings.paused ? 'Kring spreads them when you resume the transfers.'
-    : seconds < 15 ? 'The next sample shows the load.'
-    : ratio > UNEVEN ? 'Kring spreads them after about 45 s, or after some minutes if it has just done so.'
-    : `The busiest node now has ${times(ratio)} its share.`
-  return h('p', { id: 'heat', class: 'muted' }, `For ${span(seconds * 1000)}, ${count(keys, 'key')} from ${node} get two thirds of the requests. ${outlook}`)
+// outlook says what the viewer can expect while keys are hot.
+function outlook(seconds) {
+  const { balance, level } = state.cluster ?? {}, ratio = balance?.busiest?.ratio
+  if (level && level.level < 9) return 'Kring evens that out from cluster level 9 on: see kring level.'
+  if (state.members?.nodes.length === 1) return 'Add a node, so that Kring can spread them.'
+  if (ratio && ratio <= UNEVEN && balance?.hot_partitions && seconds > SAMPLED) return `Kring has spread them: the busiest node has ${times(ratio)} its share.`
+  if (state.rebalance?.settings.paused) return 'Kring spreads them after you resume the transfers.'
+  return 'Kring spreads them after about a minute, or after several if it has just done so.'
+}
+
+// heat makes some keys hot, and ends that.
+function heat({ phase, hot_keys: keys, hot_node: node, hot_seconds: seconds = 0 }, attempt) {
+  return h('div', { id: 'heat', class: 'traffic' },
+    h('div', {}, h('p', { class: 'muted' }, keys ? `${count(keys, 'key')} from ${node} have had most requests for ${span(seconds * 1000)}. ${outlook(seconds)}`
+      : 'Send most requests to a few keys of one node, and watch the ring even out.')),
+    button(keys ? 'Cool the keys' : 'Make keys hot', () => attempt(order(keys ? 'DELETE' : 'PUT', 'traffic/hot')), { disabled: dev.busy || phase !== 'running' }))
 }
 
 // traffic shows the counts of the sample traffic, and starts and stops it.
@@ -88,13 +95,11 @@ export function traffic(attempt) {
   const doing = { off: 'Loads about 100 MB, then reads and writes, and checks every write.', loading: `Loading ${size}`,
     running: `${number(t.rate)} requests/s on ${size}. Each write is read back.`, checking: 'Reading every key a last time',
     stopped: unread ? `Stopped. ${count(unread, 'more write')} could not be read back.` : 'Stopped.' }[t.phase]
-  return h('div', { class: 'traffic' },
+  return [h('div', { class: 'traffic' },
     h('div', {}, h('p', { id: 'counts' }, t.phase === 'off' ? 'Sample traffic' : [h('b', { class: t.failed ? 'bad' : 'good' }, `${number(t.failed)} failed`), ', ',
       h('b', { class: t.lost ? 'bad' : 'good' }, `${number(t.lost)} of ${number(t.checked)}`), ' acknowledged writes lost']),
     h('p', { class: 'muted doing' }, doing, t.phase === 'loading' && bar(t.loaded / t.keys)),
-    t.hot_keys > 0 && heat(t),
     t.last_loss && h('p', { class: 'muted' }, `Last loss: ${t.last_loss}`), t.last_failure && h('p', { class: 'muted last', title: t.last_failure }, `Last failure: ${t.last_failure}`)),
-    on && button(t.hot_keys ? 'Cool the keys' : 'Make keys hot', () => attempt(order(t.hot_keys ? 'DELETE' : 'PUT', 'traffic/hot')), { key: 'heat',
-      disabled: dev.busy || t.phase !== 'running', title: !t.hot_keys && 'Sends most requests to a few keys of one node. Watch the ring even that out' }),
-    button(on ? 'Stop traffic' : 'Start traffic', () => attempt(order(on ? 'DELETE' : 'PUT', 'traffic')), { class: on ? '' : 'main', disabled: dev.busy || t.phase === 'checking' }))
+    button(on ? 'Stop traffic' : 'Start traffic', () => attempt(order(on ? 'DELETE' : 'PUT', 'traffic')), { class: on ? '' : 'main', disabled: dev.busy || t.phase === 'checking' })),
+  on && heat(t, attempt)]
 }

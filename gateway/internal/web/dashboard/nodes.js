@@ -23,7 +23,7 @@ export function figures() {
       r && r.clients.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(r.clients.errors_per_second)) : line('requests')),
     figure('Latency, p99', r?.clients.p99_us ? latency(r.clients.p99_us) : '–', '', line('p99')),
     figure('Transfers', r?.moves_left ? bytes(r.bytes_per_second) : 'none', r?.moves_left ? '/s' : '', line('moving')),
-    peak('Busiest node', balance?.busiest?.ratio, balance ? 'idle' : '–'), peak('Fullest node', fullest, '–'))
+    peak('Busiest node', balance?.busiest?.ratio, balance ? 'low load' : '–'), peak('Fullest node', fullest, '–'))
 }
 
 const heldBy = name => state.table?.held[state.table.nodes.indexOf(name)]
@@ -94,7 +94,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
       h('th', { scope: 'col', class: 'share wide' }, 'Bytes'), h('th', { scope: 'col', class: 'share' }, measured ? 'Load/s' : 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), !dev.known && h('th', { scope: 'col' }, 'Disk free'),
       dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
     h('tbody', {}, shown.map(row))),
-    h('p', { class: 'foot muted units' }, '| marks the fair share.', measured && ' Load counts requests at their primary, and one more for each 16 KiB.'), added(),
+    h('p', { class: 'foot muted units' }, '| marks the fair share.', measured && ' Load is requests at the primary, plus one for each 16 KiB.'), added(),
     sorted.length > FEW && h('p', { class: 'foot' }, button(all ? 'Show fewer' : `Show all ${sorted.length}`, more)))
 }
 
