@@ -136,35 +136,34 @@ func (t *tally) ratio() float64 {
 	return t.most * t.share / t.amount
 }
 
-// whyFew says why a node has fewer copies, and fewer primaries, than its weight suggests. The texts are empty if it has no reason.
-func whyFew(s *Snapshot, n *api.Node) (copies, primaries string) {
-	hot, large, b := 0, 0, s.spread()
-	listedHot, listedLarge := 0, 0
-	for i := range b.Heavy {
-		h := &b.Heavy[i]
-		hot, listedHot = hot+oneIf(h.Hot && h.Primary == n.Node), listedHot+oneIf(h.Hot)
-		large, listedLarge = large+oneIf(h.Large && slices.Contains(h.Nodes, n.Node)), listedLarge+oneIf(h.Large)
-	}
-	count := func(own int, what string, more bool) string {
-		switch {
-		case own == 0:
-			return ""
-		case more: // the list has only the heaviest
-			return fmt.Sprintf("%d+ %s", own, what)
+// whyFew says why a node has fewer primaries or copies than its weight suggests.
+func whyFew(s *Snapshot, n *api.Node) string {
+	var notes []string
+	b := s.spread()
+	count := func(kind string, all int, of func(*api.HeavyPartition) (isKind, isOwn bool)) {
+		listed, own := 0, 0
+		for i := range b.Heavy {
+			isKind, isOwn := of(&b.Heavy[i])
+			listed, own = listed+oneIf(isKind), own+oneIf(isKind && isOwn)
 		}
-		return fmt.Sprintf("%d %s", own, what)
+		switch {
+		case own > 0 && listed < all: // the list has only the heaviest
+			notes = append(notes, fmt.Sprintf("%d+ %s", own, kind))
+		case own > 0:
+			notes = append(notes, fmt.Sprintf("%d %s", own, kind))
+		}
 	}
-	copies, primaries = count(large, "large", listedLarge < b.LargePartitions), count(hot, "hot", listedHot < b.HotPartitions)
+	count("hot", b.HotPartitions, func(h *api.HeavyPartition) (isKind, isOwn bool) { return h.Hot, h.Primary == n.Node })
+	count("large", b.LargePartitions, func(h *api.HeavyPartition) (isKind, isOwn bool) { return h.Large, slices.Contains(h.Nodes, n.Node) })
 	switch {
+	case n.Standbys() > 0:
+		notes = append(notes, "standby")
 	case n.Standing == "reluctant":
-		primaries = n.Standing
+		notes = append(notes, n.Standing)
 	case n.Primaries == 0 && outsideZones(s, n):
-		primaries = "by zone"
+		notes = append(notes, "other zone")
 	}
-	if n.Standbys() > 0 {
-		copies = "standby"
-	}
-	return copies, primaries
+	return strings.Join(notes, ", ")
 }
 
 func oneIf(b bool) int {

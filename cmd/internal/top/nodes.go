@@ -91,9 +91,9 @@ var stateLooks = map[string]style{
 
 // nodeTable has all columns that the rows of nodes can have.
 type nodeTable struct {
-	node, state, zone, group, weight, moves                     *column
-	copies, copyBar, copyNote, primaries, primaryBar, leadsNote *column
-	disk, free, reads, writes, requests, latency, failed        *column
+	node, state, zone, group, weight, moves              *column
+	copies, copyBar, primaries, primaryBar, note         *column
+	disk, free, reads, writes, requests, latency, failed *column
 }
 
 func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
@@ -101,8 +101,8 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 	t := &nodeTable{
 		node: &column{title: "NODE", most: max(8, o.Width/5)}, state: &column{title: "STATE"}, zone: &column{title: "ZONE", most: max(6, o.Width/8)},
 		group: number("GROUP"), weight: number("WEIGHT"), moves: number("MOVES"),
-		copies: number("COPIES"), copyBar: &column{bars: []gauge{}}, copyNote: &column{},
-		primaries: number("LEADS"), primaryBar: &column{bars: []gauge{}}, leadsNote: &column{},
+		copies: number("COPIES"), copyBar: &column{bars: []gauge{}},
+		primaries: number("LEADS"), primaryBar: &column{bars: []gauge{}}, note: &column{title: "NOTE"},
 		disk: number("DISK"), free: number("FREE"), reads: number("READS/S"), writes: number("WRITES/S"), requests: number("REQ/S"),
 		latency: number("P99"), failed: number("ERRORS/S"),
 	}
@@ -118,9 +118,7 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		add(t.weight, normal, strconv.FormatUint(uint64(n.Weight), 10))
 		add(t.copies, normal, copiesText(n))
 		add(t.primaries, normal, strconv.Itoa(n.Primaries))
-		copyNote, leadsNote := whyFew(s, n)
-		add(t.copyNote, accent, copyNote)
-		add(t.leadsNote, accent, leadsNote)
+		add(t.note, accent, whyFew(s, n))
 		t.copyBar.bars, t.primaryBar.bars = append(t.copyBar.bars, bars.copies(n)), append(t.primaryBar.bars, bars.primaries(s, n))
 		add(t.moves, accent, movesText(to[n.Node], from[n.Node]))
 		if n.Report == nil || n.Report.Load == nil || n.State == "down" {
@@ -169,21 +167,21 @@ func narrowing(all []*column, steps ...[]*column) [][]*column {
 
 // countedSets compare the copies and primaries with their shares.
 func (t *nodeTable) countedSets() [][]*column {
-	first := []*column{t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyBar, t.copyNote, t.primaries}
+	first := []*column{t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyBar, t.primaries}
 	return slices.Concat(
-		narrowing(slices.Concat(first, []*column{t.primaryBar, t.leadsNote, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
+		narrowing(slices.Concat(first, []*column{t.primaryBar, t.note, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
 			[]*column{t.primaryBar}),
-		narrowing(slices.Concat(first, []*column{t.leadsNote, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
-			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.zone, t.group}, []*column{t.latency, t.copyNote, t.leadsNote}, []*column{t.moves}))
+		narrowing(slices.Concat(first, []*column{t.note, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
+			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.zone, t.group}, []*column{t.latency, t.note}, []*column{t.moves}))
 }
 
 // measuredSets compare the bytes and the load with their shares.
 func (t *nodeTable) measuredSets(bytes, load amountColumns) [][]*column {
 	return narrowing([]*column{
-		t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyNote, t.primaries, t.leadsNote, t.moves,
+		t.node, t.state, t.zone, t.group, t.weight, t.copies, t.primaries, t.note, t.moves,
 		bytes.value, bytes.bar, bytes.ratio, load.value, load.bar, load.ratio, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
 	}, []*column{t.reads, t.writes}, []*column{t.weight, t.disk}, []*column{bytes.bar}, []*column{load.bar}, []*column{t.free}, []*column{t.latency},
-		[]*column{t.group}, []*column{t.moves}, []*column{t.copyNote, t.leadsNote}, []*column{t.zone}, []*column{bytes.value, bytes.ratio})
+		[]*column{t.group}, []*column{t.moves}, []*column{load.value}, []*column{t.note}, []*column{t.zone}, []*column{bytes.value, bytes.ratio})
 }
 
 func groupText(group uint32) string {
