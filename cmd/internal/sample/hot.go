@@ -10,8 +10,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// hotReads is the number of reads of its hot key that a writer sends before each other request.
-const hotReads = 2
+const (
+	hotKeys  = 15 // at most, so that the leader lists all their partitions
+	hotReads = 2  // of its hot key, that a writer sends before each other request
+)
 
 // ErrNotRunning is the error of Heat in any phase but Running.
 var ErrNotRunning = errors.New("the sample traffic does not run: start it, and wait until it has loaded its keys")
@@ -23,7 +25,7 @@ type hotSpot struct {
 	since time.Time
 }
 
-// Heat sends two thirds of the requests to a few keys, until Cool or Stop. By the partition map, all these keys have the same
+// Heat makes a few keys hot, until Cool or Stop. With Default, they get half of the requests. By the partition map, they all have the same
 // primary. The rate stays the same. If keys are hot already, they stay. Heat fails unless the phase is Running.
 func (t *Traffic) Heat(partitions []api.Partition) error {
 	t.mu.Lock()
@@ -37,7 +39,7 @@ func (t *Traffic) Heat(partitions []api.Partition) error {
 	partitionOf := func(i int) ring.PartitionID { return ring.PartitionOf(key(i), uint32(len(partitions))) }
 	spot := &hotSpot{node: partitions[partitionOf(0)].Primary.Node, since: time.Now()}
 	taken := map[ring.PartitionID]bool{}
-	for w := range t.config.Writers {
+	for w := range min(t.config.Writers, hotKeys) {
 		from, to := t.config.keysOf(w)
 		for i := from; i < to; i++ {
 			if p := partitionOf(i); partitions[p].Primary.Node == spot.node && !taken[p] {

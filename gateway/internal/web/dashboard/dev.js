@@ -82,8 +82,8 @@ function outlook(seconds) {
 // heat makes some keys hot, and ends that.
 function heat({ phase, hot_keys: keys, hot_node: node, hot_seconds: seconds = 0 }, attempt) {
   return h('div', { id: 'heat', class: 'traffic' },
-    h('div', {}, h('p', { class: 'muted' }, keys ? `${count(keys, 'key')} from ${node} have had most requests for ${span(seconds * 1000)}. ${outlook(seconds)}`
-      : 'Send most requests to a few keys of one node, and watch the ring even out.')),
+    h('div', {}, h('p', { class: 'muted' }, keys ? `${count(keys, 'key')} from ${node} have had half of the requests for ${span(seconds * 1000)}. ${outlook(seconds)}`
+      : 'Send half of the requests to a few keys of one node, and watch the ring even out.')),
     button(keys ? 'Cool the keys' : 'Make keys hot', () => attempt(order(keys ? 'DELETE' : 'PUT', 'traffic/hot')), { disabled: dev.busy || phase !== 'running' }))
 }
 

@@ -150,7 +150,7 @@ function skewed({ cluster: { balance, concerns = [] }, rebalance }) {
   if (fullest && fullest.ratio > UNEVEN) return { title: `${fullest.node} has ${times(fullest.ratio)} its share of the bytes`,
     text: outlook('large_partition', 'moves copies to other nodes where that helps') }
   if (!heavy) return null
-  return { title: `The ring is balanced around ${heavy}`,
+  return { title: `Balanced, with ${heavy}`,
     text: [balance.hot_partitions && 'A node with hot partitions is the primary of fewer others.', balance.large_partitions && 'A node with large partitions has fewer other copies.',
       busiest && `The busiest node has ${times(busiest.ratio)} its share.`].filter(Boolean).join(' ') }
 }
