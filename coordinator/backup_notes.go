@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"crypto/sha256"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,6 +17,8 @@ import (
 
 // The coordinators keep notes of the backups and restores of keys. So monitoring needs no access to the backups, and a
 // restore can resume on any machine. backup.go is about the coordinators' own state.
+
+const maxTargetIDBytes = 32
 
 func (s server) NoteBackup(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	return onLeader(ctx, s.Coordinator, "NoteBackup", req, s.noteBackup, peer.NoteBackup)
@@ -32,6 +35,13 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	}
 	if at := req.GetRestore().GetMomentUnixMillis(); at < 0 || at > time.Now().AddDate(100, 0, 0).UnixMilli() {
 		return nil, kverr.New(kverr.BadRequest, "the moment of the restore is out of range")
+	}
+	if t := req.GetStreamTarget(); t != nil && (t.GetName() == "" || len(t.GetName()) > ring.MaxTargetNameBytes || len(t.GetId()) > maxTargetIDBytes ||
+		strings.ContainsFunc(t.GetName(), func(r rune) bool { return r < ' ' })) {
+		return nil, kverr.New(kverr.BadRequest, "the name or the ID of the stream's target is not valid")
+	}
+	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all streams
+		req.StreamTarget = nil
 	}
 	level := uint32(ring.BackupLevel)
 	if req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
@@ -92,7 +102,7 @@ func backupMetrics(c *Coordinator) []prometheus.Collector {
 		gauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
 			return float64(c.machine.backups().GetNewestUnixMillis()) / 1000
 		}),
-		gauge("backup_stream_timestamp_seconds", "The newest moment that a continuous backup has reported as saved; 0: there is none.", func() float64 {
+		gauge("backup_stream_timestamp_seconds", "The newest moment that all continuous backups have reported as saved; 0: there is none.", func() float64 {
 			return float64(c.machine.backups().GetStreamUnixMillis()) / 1000
 		}),
 		gauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {

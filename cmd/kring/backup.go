@@ -27,7 +27,8 @@ first backup is full; later ones add what has changed. After an interruption, th
 flag, all backups stay.
 
 With --continuous, the command keeps running, and also saves the changes of every second. 'kring restore --at' then
-restores any of these seconds. --keep and --keep-within say how far back.
+restores any of these seconds. --keep and --keep-within say how far back. After SIGTERM or Ctrl-C, it saves the last
+writes. If it cannot, its exit code is not 0.
 
 A token needs --read ''. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
 from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. The limits of 'kring rebalance' apply:
@@ -73,7 +74,7 @@ func newKeysBackup() *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
 	flags.BoolVar(&f.continuous, "continuous", false, "keep running, and save the changes of every second; implies --every 1h")
-	flags.BoolVar(&f.abandonStream, "abandon-stream", false, "take no backup, and end the warning that --continuous has stopped")
+	flags.BoolVar(&f.abandonStream, "abandon-stream", false, "take no backup, and end the warning that the stream into TARGET has stopped")
 	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
 	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
@@ -85,7 +86,7 @@ func newKeysBackup() *cobra.Command {
 func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.abandonStream:
-		return f.forgetStream(cmd)
+		return f.forgetStream(cmd, args)
 	case f.every < 0:
 		return exit.Usagef("--every must not be negative")
 	case f.take.Plain && len(f.public.items) > 0:
@@ -94,10 +95,11 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 		return exit.Usagef("%q is no command: there are 'kring backup list', verify, changes, prune, delete and keygen, and "+
 			"'kring restore'; for a directory, write ./%[1]s", args[0])
 	}
-	if f.continuous {
-		f.every = cmp.Or(f.every, streamBackupEvery)
+	interval := f.every
+	if f.continuous { // its window has every second, however rare the backups are
+		f.every, interval = cmp.Or(f.every, streamBackupEvery), 0
 	}
-	if err := checkRetention(cmd.ErrOrStderr(), f.take.Keep, f.every); err != nil {
+	if err := checkRetention(cmd.ErrOrStderr(), f.take.Keep, interval); err != nil {
 		return err
 	}
 	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)

@@ -22,7 +22,9 @@ const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what 
 with earlier ones. A backup is complete if all its files are there with their sizes, and no check has found damage. No
 cluster and no secret key is needed.
 
-A second table shows the periods of 'kring backup --continuous'. Any second of a period can be restored.`
+A second table shows the periods of 'kring backup --continuous'. Any second of a period can be restored. Between two
+periods lies a gap of more than 3 s, in which keys may have changed. While no key changes, a running stream extends its
+period only every 5 minutes.`
 
 const backupVerifyHelp = `Read every file of the backups in TARGET and check its checksum. Then read the newest backup as a restore does, and count
 its keys. If it is encrypted, that last step needs --decrypt-with. Then read every segment of the periods. No cluster is
@@ -78,7 +80,8 @@ func inspectBackups(
 		case err != nil || !strict:
 			return err
 		case has(backup.Damaged):
-			return fmt.Errorf("%s has damaged backups: if the newest is one of them, run 'kring backup --full'", t)
+			return fmt.Errorf("%s has damaged backups. If the newest is one of them, take another: it is full. 'kring backup delete' then "+
+				"removes the damaged ones", t)
 		case has(backup.Unreadable):
 			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
 		case slices.ContainsFunc(periods, func(p backup.Period) bool { return p.State != backup.Complete }):
@@ -125,14 +128,24 @@ func printBackups(w io.Writer, format string, t target.Target, infos []backup.In
 
 func printPeriods(w io.Writer, periods []backup.Period) error {
 	var rows [][]string
-	for _, p := range periods {
-		rows = append(rows, []string{backup.Stamp(p.From), backup.Stamp(p.To), output.Span(p.To.Sub(p.From)), cmp.Or(p.Problem, p.State)})
+	for len(periods) > 0 {
+		p, count, apart := periods[0], 1, time.Duration(0)
+		state := cmp.Or(p.Problem, p.State)
+		// A stream that takes fewer cuts would get a row for each.
+		for ; count < len(periods) && isSingleMoment(periods[count-1]) && isSingleMoment(periods[count]) && periods[count].From.After(p.To); count++ {
+			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
+			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
+		}
+		rows = append(rows, []string{backup.Stamp(p.From), backup.Stamp(p.To), output.Span(p.To.Sub(p.From)), state})
+		periods = periods[count:]
 	}
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
 	}
 	return output.Rows(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
 }
+
+func isSingleMoment(p backup.Period) bool { return p.State == backup.Complete && p.From.Equal(p.To) }
 
 func describeContents(i *backup.Info) (text string) {
 	if i.Encrypted {
@@ -152,8 +165,16 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 	if !b.Newest.IsZero() {
 		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
 	}
-	if !b.Stream.IsZero() {
-		rows = append(rows, []string{"stream", "saved up to " + output.Span(max(now.Sub(b.Stream), 0)) + " ago"})
+	streams := b.Streams
+	if len(streams) == 0 && !b.Stream.IsZero() {
+		streams = []api.Stream{{Saved: b.Stream}}
+	}
+	for _, s := range streams {
+		text := "saved up to " + output.Span(max(now.Sub(s.Saved), 0)) + " ago"
+		if s.Target != "" {
+			text += " in " + output.Printable(s.Target)
+		}
+		rows = append(rows, []string{"stream", text})
 	}
 	for _, r := range b.Restores {
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,

@@ -20,7 +20,8 @@ import (
 
 const backupPruneHelp = `Delete the backups in TARGET that no --keep flag keeps, and the files that no backup needs. Days, weeks and months are
 those of UTC, and count only if they have a backup. The command works in a full target, and beside a running backup.
-The seconds of a continuous backup stay from the oldest backup on that --keep or --keep-within keeps.
+The seconds of a continuous backup stay for the whole time of --keep-within, and from the oldest backup of --keep on.
+So does the earlier backup that they need.
 
 The backup of an unfinished restore stays. Before the command deletes a backup, it reads enough of a remaining one to
 know that the last intact backup stays. It needs no secret key.`
@@ -33,7 +34,7 @@ The word unfinished as MOMENT deletes the backup that was interrupted.`
 func registerRetention(cmd *cobra.Command, r *backup.Retention) {
 	flags := cmd.Flags()
 	flags.IntVar(&r.Last, "keep", 0, "keep this many of the newest complete backups")
-	flags.DurationVar(&r.Within, "keep-within", 0, "keep the backups of this time before the newest one, such as 2d")
+	flags.DurationVar(&r.Within, "keep-within", 0, "keep the backups and seconds of this time before the newest backup, such as 2d")
 	flags.IntVar(&r.Daily, "keep-daily", 0, "keep the newest backup of this many days")
 	flags.IntVar(&r.Weekly, "keep-weekly", 0, "keep the newest backup of this many weeks")
 	flags.IntVar(&r.Monthly, "keep-monthly", 0, "keep the newest backup of this many months")

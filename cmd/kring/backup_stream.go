@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -19,22 +20,23 @@ import (
 const (
 	// streamBackupEvery is the default of --every for a stream. A restore reads the segments of at most this time.
 	streamBackupEvery = time.Hour
-	// A stream that has failed tries again after these pauses. They are short, because it saves nothing meanwhile.
-	firstStreamPause, longestStreamPause = time.Second, 10 * time.Second
+	// A stream that has failed tries again after this pause. It is short, because the stream saves nothing meanwhile.
+	streamPause = time.Second
 )
 
-// stream runs a continuous backup until a signal. Like repeat, it ends if it fails before it has begun.
+// stream runs a continuous backup until a signal. Like repeat, it ends if it fails before it has begun. After a signal, it
+// succeeds only if the target has the last writes.
 func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
 	signaled, stop := service.UntilSignal(cmd.Context())
 	defer stop()
-	wait, begun := backoff.Backoff{Base: firstStreamPause, Max: longestStreamPause}, false
+	var begun bool
+	var told time.Time
 	for {
-		began, interrupted := time.Now(), false
-		err := f.connected(cmd, args, func(ctx context.Context, _ *cobra.Command, r *backupRun) error {
+		err := f.connected(cmd, args, func(_ context.Context, _ *cobra.Command, r *backupRun) error {
 			defer r.end()
 			o := backup.StreamOptions{TakeOptions: r.options, Every: f.every}
 			o.OnBegin = func(cluster string) {
-				begun = true
+				begun, told = true, time.Time{}
 				f.remember(cmd, cluster, r.target)
 			}
 			o.OnTaken = func(taken *backup.Taken, took time.Duration) {
@@ -42,37 +44,39 @@ func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
 					o.Say(fmt.Sprintf("a backup is complete, and its report is lost: %v", err))
 				}
 			}
-			err := backup.Stream(ctx, r.cluster, r.target, o)
-			interrupted = ctx.Err() != nil // ctx receives the signal too, and may end before signaled
-			return err
+			return backup.Stream(signaled, r.cluster, r.target, o) // this context also has a signal from before this attempt
 		})
-		switch {
-		case begun && (interrupted || signaled.Err() != nil):
-			return nil
-		case !begun || errors.Is(err, backup.ErrSuperseded):
+		if err == nil || !begun || signaled.Err() != nil || errors.Is(err, backup.ErrSuperseded) {
 			return err
-		case time.Since(began) > retryBackupAfter:
-			wait.Reset()
 		}
-		pause := wait.Exact()
-		fmt.Fprintf(cmd.ErrOrStderr(), "kring: the stream has stopped, and the next attempt is in %s: %v\n", output.Span(pause), err)
-		if !backoff.Pause(signaled, pause) {
-			return nil
+		if time.Since(told) >= retryBackupAfter {
+			told = time.Now()
+			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the stream has stopped, and tries again every %s: %v\n", output.Span(streamPause), err)
 		}
+		backoff.Pause(signaled, streamPause)
 	}
 }
 
-func (f *keysBackupFlags) forgetStream(cmd *cobra.Command) error {
+func (f *keysBackupFlags) forgetStream(cmd *cobra.Command, args []string) error {
 	if err := output.Check(f.target.format, output.Table, output.JSON); err != nil {
 		return exit.With(exit.Usage, err)
 	}
+	// The target may be gone, and its credentials too.
+	locations := args
+	if len(args) > 0 {
+		if place, err := target.Parse(args[0], true); err == nil {
+			locations = []string{place.String(), args[0]}
+		}
+	}
 	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
-		switch expected, err := backup.AbandonStream(ctx, f.client.backups(c, 1)); {
+		switch err := backup.AbandonStream(ctx, f.client.backups(c, 1), locations...); {
+		case errors.Is(err, backup.ErrNoStream):
+			return exit.With(exit.NotFound, err)
+		case errors.Is(err, backup.ErrWhichStream):
+			return exit.With(exit.Usage, err)
 		case err != nil:
 			return err
-		case !expected:
-			return exit.With(exit.NotFound, errors.New("the cluster expects no continuous backup"))
 		}
-		return f.target.print(cmd.OutOrStdout(), map[string]any{"abandoned": true}, "the cluster no longer expects a continuous backup; its files stay")
+		return f.target.print(cmd.OutOrStdout(), map[string]any{"abandoned": true}, "the cluster no longer expects this continuous backup; its files stay")
 	})
 }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,7 +15,18 @@ var (
 	zonedLayouts = []string{
 		time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05 Z07:00", "2006-01-02T15:04:05 Z0700",
 		"2006-01-02T15:04:05 UTC", "20060102T150405Z",
+		"2006-01-02T15:04:05Z07", "2006-01-02T15:04:05 Z07", "2006-01-02T15:04Z07", // PostgreSQL
 	}
+	// namedLayouts are those of date in common locales, of PostgreSQL's log and of mail. The zone is the last word, or the one
+	// before the year. They do not include it, because package time reads an unknown name as UTC.
+	namedLayouts = []string{
+		"Mon Jan 2 15:04:05 2006", "Mon Jan 2 03:04:05 PM 2006", "Mon 2 Jan 15:04:05 2006", "Mon 2 Jan 2006 15:04:05", "Mon 2 Jan 2006 03:04:05 PM",
+		"Mon, 2 Jan 2006 15:04:05", time.DateTime,
+	}
+	unixSeconds = regexp.MustCompile(`^@?(\d{9,10})(?:\.(\d{1,9}))?$`) // 1973 to 2286; a shorter number may be a year or a date
+	// goSuffix matches what time.Time.String adds after the offset.
+	goSuffix   = regexp.MustCompile(`( [-+]\d{4}) (?:[A-Za-z]+|[-+]\d+)(?: m=[-+][\d.]+)?$`)
+	zoneWord   = regexp.MustCompile(`^(.*) ([A-Z][A-Za-z]{2,4}|[-+]\d\d(?::?\d\d)?)( \d{4})?$`)
 	utcLayouts = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
 )
 
@@ -36,16 +49,64 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	if t, ok := parseRecent(text, now); ok {
 		return t, nil
 	}
-	// A number without a unit may be meant as a year or as Unix time.
+	if t, ok := parseUnix(text); ok {
+		return t, nil
+	}
+	if t, err := parseNamed(text, now.Location()); err != nil || !t.IsZero() {
+		return t, err
+	}
+	// Another number without a unit may be meant as a year, or as Unix milliseconds.
 	if age, err := parse.Duration(strings.TrimSuffix(text, " ago")); err == nil && age >= 0 && strings.Trim(text, "0123456789.:") != "" {
 		return now.Add(-age), nil
 	}
-	return time.Time{}, exit.Usagef("%q is no time: give a moment from 'kring backup list', a time such as 2026-03-01T04:00 (UTC), or an age such as 2h", text)
+	return time.Time{}, exit.Usagef("%q is no time: give a moment from 'kring backup list', a time such as 2026-03-01T04:00 (UTC), Unix seconds, "+
+		"or an age such as 2h", text)
+}
+
+func parseUnix(text string) (time.Time, bool) {
+	m := unixSeconds.FindStringSubmatch(strings.TrimSpace(text))
+	if m == nil {
+		return time.Time{}, false
+	}
+	seconds, err := strconv.ParseInt(m[1], 10, 64)
+	nanos, fractionErr := strconv.ParseInt((m[2] + "000000000")[:9], 10, 64)
+	return time.Unix(seconds, nanos), err == nil && fractionErr == nil
+}
+
+// parseNamed parses a time in one of namedLayouts; zero: it is in none. The name of a zone is ambiguous: CST lies in America and
+// in China. So it accepts only UTC, GMT and the names of the local zone.
+func parseNamed(text string, local *time.Location) (time.Time, error) {
+	m := zoneWord.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
+	if m == nil {
+		return time.Time{}, nil
+	}
+	rest, zone := m[1]+m[3], m[2]
+	for _, layout := range namedLayouts {
+		wall, err := time.Parse(layout, rest)
+		if err != nil {
+			continue
+		}
+		if zone == "UTC" || zone == "GMT" {
+			return wall, nil
+		}
+		for _, offset := range []string{" -07", " -0700", " -07:00"} {
+			if t, err := time.Parse(layout+offset, rest+" "+zone); err == nil {
+				return t, nil
+			}
+		}
+		if t, err := time.ParseInLocation(layout+" MST", rest+" "+zone, local); err == nil && t.Location() == local {
+			return t, nil
+		}
+		return time.Time{}, exit.Usagef("%q: %s is not a zone of this machine, and such names are ambiguous. Write its offset instead, "+
+			"such as +02:00", text, zone)
+	}
+	return time.Time{}, nil
 }
 
 func parseDate(text string, layouts []string) (time.Time, bool) {
+	text = strings.Replace(goSuffix.ReplaceAllString(strings.TrimSpace(text), "$1"), " ", "T", 1)
 	for _, layout := range layouts {
-		if t, err := time.Parse(layout, strings.Replace(strings.TrimSpace(text), " ", "T", 1)); err == nil && !t.IsZero() {
+		if t, err := time.Parse(layout, text); err == nil && !t.IsZero() {
 			return t, true
 		}
 	}

@@ -22,6 +22,8 @@ restore checks all data before it writes the first key, and never deletes a key.
 refuses a range that has keys.
 
 After 'kring backup --continuous', --at selects any second. 'kring backup changes' finds the one before a mistake.
+The restore prints the moment that it has used. If that lies more than 3 s before --at, and keys may have changed in
+between, it warns. With --fail-on-gap, it fails instead, and writes nothing.
 
 Clients see the keys as they arrive. After an interruption, the same command resumes, on any machine. It checks that the
 keys of the earlier run are still there. Until then, 'kring status' shows the restore as not finished.
@@ -54,7 +56,9 @@ func newKeysRestore() *cobra.Command {
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
-	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00 (UTC), a time that kring has printed, or an age such as 2h")
+	flags.StringVar(&f.at, "at", "", "use the newest saved moment up to this time: 2026-03-01T04:00 (UTC), Unix seconds, "+
+		"a time as kring, PostgreSQL, Go or date prints it, or an age such as 2h")
+	flags.BoolVar(&o.FailOnGap, "fail-on-gap", false, "fail if the target may lack writes of more than 3 s before --at")
 	flags.StringVar(&f.prefix, "prefix", "", "restore only the keys that begin with this")
 	flags.StringVar(&f.toPrefix, "to-prefix", "", "put this in the place of --prefix")
 	flags.BoolVar(&o.Merge, "merge", false, "add missing keys to a range that has keys; those keep their values")
@@ -122,6 +126,8 @@ func (f *keysRestoreFlags) check(cmd *cobra.Command) (o backup.RestoreOptions, e
 		return o, exit.Usagef("--to-prefix is empty, so --overwrite would replace the live keys: give a prefix, or omit --to-prefix")
 	case o.Overwrite && given("at") && f.at == "":
 		return o, exit.Usagef("--at is empty: give a time, or omit --at to mean the newest backup")
+	case o.FailOnGap && f.at == "":
+		return o, exit.Usagef("--fail-on-gap needs --at: for the present, give --at 0s")
 	case o.NoKeys && !o.Tokens && !o.Settings:
 		return o, exit.Usagef("--no-keys leaves nothing to restore: add --tokens or --settings")
 	}
@@ -153,6 +159,9 @@ func describeRestored(r *backup.Restored, o *backup.RestoreOptions) string {
 	text := "restored the backup of " + backup.Stamp(r.Moment)
 	if r.DryRun {
 		text = "would restore the backup of " + backup.Stamp(r.Moment)
+	}
+	if r.Gap != nil {
+		text += "\nnot restored: the writes from then until " + backup.Stamp(r.Gap.To)
 	}
 	if !o.NoKeys {
 		text += describeRestoredKeys(r, o)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
@@ -83,10 +84,18 @@ func (l *list) addWaits(waits []*kringv1.Wait) {
 }
 
 func (l *list) addStream(in *Input) {
-	if millis := in.State.Backups.GetStreamUnixMillis(); millis != 0 && in.Now.Sub(time.UnixMilli(millis)) > maxStreamLag {
+	for _, n := range state.Streams(in.State.Backups) {
+		saved := time.UnixMilli(n.GetSavedUnixMillis())
+		if in.Now.Sub(saved) <= maxStreamLag {
+			continue
+		}
+		var into, argument string
+		if name := n.GetTarget().GetName(); name != "" {
+			into, argument = " into "+name, " "+wording.ShellWord(name)
+		}
 		l.add("", concern.New(concern.StreamStopped,
-			"start 'kring backup --continuous', or read its log; if it is no longer wanted, run 'kring backup --abandon-stream'",
-			"the continuous backup has saved nothing since %s", time.UnixMilli(millis).UTC().Format(time.RFC3339)))
+			"start 'kring backup --continuous' again, or read its log; if it is no longer wanted, run: kring backup --abandon-stream"+argument,
+			"the continuous backup%s has saved nothing since %s", into, saved.UTC().Format(time.RFC3339)))
 	}
 }
 

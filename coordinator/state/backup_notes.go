@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -13,7 +14,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const maxRestoreNotes = 64
+const (
+	maxRestoreNotes = 64
+	maxStreamNotes  = 16
+)
 
 // noteBackup applies the command. The notes are replaced and never modified, because others read them.
 func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
@@ -22,8 +26,15 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
 		Restores:         slices.Clone(s.Backups.GetRestores()),
 	}
-	if !c.GetForgetStream() {
-		next.StreamUnixMillis = min(max(s.Backups.GetStreamUnixMillis(), c.GetStreamUnixMillis()), now)
+	streams, err := noteStream(Streams(s.Backups), now, c)
+	if err != nil {
+		return err
+	}
+	for _, n := range streams {
+		next.StreamUnixMillis = min(cmp.Or(next.StreamUnixMillis, n.GetSavedUnixMillis()), n.GetSavedUnixMillis())
+		if n.GetTarget() != nil { // otherwise the state is that of older releases
+			next.Streams = streams
+		}
 	}
 	if r := proto.CloneOf(c.GetRestore()); r != nil {
 		next.Restores = slices.DeleteFunc(next.Restores, func(old *kringv1.RestoreNote) bool {
@@ -39,6 +50,42 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 	}
 	s.Backups = next
 	return nil
+}
+
+// Streams returns a note for each stream that the cluster expects. The notes must not be modified.
+func Streams(notes *kringv1.BackupNotes) []*kringv1.StreamNote {
+	if len(notes.GetStreams()) == 0 && notes.GetStreamUnixMillis() != 0 {
+		return []*kringv1.StreamNote{{SavedUnixMillis: notes.GetStreamUnixMillis()}}
+	}
+	return notes.GetStreams()
+}
+
+// noteStream returns the notes of the streams after a command.
+func noteStream(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupRequest) (next []*kringv1.StreamNote, _ error) {
+	target := c.GetStreamTarget()
+	own := slices.IndexFunc(old, func(n *kringv1.StreamNote) bool { return proto.Equal(n.GetTarget(), target) })
+	reports := c.GetStreamUnixMillis() > 0 && !c.GetForgetStream()
+	for i, n := range old {
+		saved := n.GetSavedUnixMillis()
+		switch {
+		case c.GetForgetStream() && (n.GetTarget().GetName() == target.GetName() || target == nil && own < 0):
+			continue
+		case reports && own < 0 && n.GetTarget() == nil:
+			// The stream has probably named no target before its upgrade. If another one still names none, its note returns.
+			continue
+		case reports && i == own:
+			saved = max(saved, c.GetStreamUnixMillis())
+		}
+		next = append(next, &kringv1.StreamNote{Target: n.GetTarget(), SavedUnixMillis: min(saved, now)})
+	}
+	if reports && own < 0 {
+		next = append(next, &kringv1.StreamNote{Target: proto.CloneOf(target), SavedUnixMillis: min(c.GetStreamUnixMillis(), now)})
+	}
+	if len(next) > maxStreamNotes {
+		return nil, kverr.Newf(kverr.BadRequest, "the cluster watches at most %d continuous backups: retire one that 'kring status' "+
+			"lists, with 'kring backup --abandon-stream TARGET'", maxStreamNotes)
+	}
+	return next, nil
 }
 
 // raiseVersions gives partitions a floor. Only a primary that is alone in its in-sync set can jump to one, so this is an

@@ -24,8 +24,15 @@ const MaxRestoreKeys = 16384
 // Backups is what the coordinators know of backups and restores of the keys.
 type Backups struct {
 	Newest   time.Time `json:"newest,omitzero"`    // the moment of the newest complete backup
-	Stream   time.Time `json:"stream,omitzero"`    // the newest moment that a continuous backup has reported as saved
+	Stream   time.Time `json:"stream,omitzero"`    // the newest moment that all continuous backups have reported as saved
+	Streams  []Stream  `json:"streams,omitempty"`  // from cluster level 9 on
 	Restores []Restore `json:"restores,omitempty"` // that are not finished
+}
+
+// Stream is a continuous backup that the cluster expects.
+type Stream struct {
+	Target string    `json:"target,omitempty"` // empty: its release names no target
+	Saved  time.Time `json:"saved"`            // the newest moment that it has reported
 }
 
 // Restore is a restore that is running or was interrupted.

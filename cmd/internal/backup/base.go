@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -17,29 +16,6 @@ const maxIncrements = 23 // so a damaged file costs at most a day of hourly back
 type obstacle struct{ error }
 
 func obstaclef(format string, args ...any) error { return obstacle{fmt.Errorf(format, args...)} }
-
-// admit returns an error unless a cluster may add a backup to the target. It refuses the target of another cluster:
-// otherwise the backups of a new, empty cluster would push out those of the lost one.
-func (c *catalog) admit(cluster string, o *TakeOptions) error {
-	if len(c.backups) == 0 && o.OnEmpty != nil {
-		return o.OnEmpty(cluster)
-	}
-	for _, info := range slices.Backward(c.backups) {
-		switch {
-		case info.m == nil && (errors.Is(info.err, ErrDamaged) || errors.Is(info.err, target.ErrArchived)):
-			continue
-		case info.m == nil:
-			return info.err
-		case info.Cluster != cluster && !o.TakeOver && !listed(c.sizes, successorName(c.last().Moment, cluster)):
-			return fmt.Errorf("%s has backups of cluster %s, and this is cluster %s: give each cluster its own target. If this cluster "+
-				"replaces that one, restore it from this target first, or give --take-over", c.target, info.Cluster, cluster)
-		case info.Encrypted && len(o.PublicKeys.Names()) == 0 && !o.Plain:
-			return fmt.Errorf("the backups in %s are encrypted: give --encrypt-to %.200s, or --no-encryption", c.target, info.m.PublicKeys[0])
-		}
-		return nil
-	}
-	return nil
-}
 
 // chooseBase returns the manifest with which the backup begins: the checkpoint, the files of the last backup, or none.
 func (r *taker) chooseBase(ctx context.Context, c *catalog) (*manifest, error) {

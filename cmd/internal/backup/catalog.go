@@ -98,13 +98,22 @@ type catalog struct {
 	barriers []string // see barrier.go; they are not in sizes
 }
 
-// readCatalog lists a target and reads its manifests. If near is not zero, it reads only the newest ones, and the newest
-// up to that time. Those include the backup that was taken last, also if a clock was wrong.
+// readCatalog lists a target and reads its manifests. If near is not zero and the target has no stream, it reads only those
+// around that time. A stream may have begun at any backup, however many were taken beside it since.
 func readCatalog(ctx context.Context, t target.Target, o Common, near time.Time) (*catalog, error) {
 	sizes, err := t.List(ctx)
 	if err != nil {
 		return nil, err
 	}
+	if len(folders(sizes)) > 0 {
+		near = time.Time{}
+	}
+	return readManifests(ctx, t, o, sizes, near)
+}
+
+// readManifests reads the manifests of a listing. If near is not zero, it reads only the newest ones, and the newest up to
+// that time. Those include the backup that was taken last, also if a clock was wrong. Such a catalog may lack chains.
+func readManifests(ctx context.Context, t target.Target, o Common, sizes map[string]int64, near time.Time) (*catalog, error) {
 	c := &catalog{target: t, sizes: sizes}
 	c.setAsideBarriers(ctx)
 	wanted := moments(sizes)
@@ -114,7 +123,7 @@ func readCatalog(ctx context.Context, t target.Target, o Common, near time.Time)
 	}
 	c.backups = make([]*Info, len(wanted))
 	var p patience
-	err = each(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
+	err := each(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
 		info := c.read(ctx, wanted[i])
 		if !errors.Is(info.err, fs.ErrNotExist) { // deleted meanwhile
 			c.backups[i] = info

@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -37,35 +38,52 @@ func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(
 	if err != nil {
 		return time.Time{}, err
 	}
-	bases := slices.DeleteFunc(c.streamingBases(), func(i *Info) bool { return i.Moment.After(o.Until) })
-	if len(bases) == 0 {
+	chains := slices.DeleteFunc(c.chains(), func(ch chain) bool { return !ch.live || ch.base.Moment.After(o.Until) })
+	if len(chains) == 0 {
 		return time.Time{}, fmt.Errorf("%s has %w of 'kring backup --continuous' up to %s", t, ErrNoBackup, Stamp(o.Until))
 	}
 	reached := o.Since
-	for i, base := range bases {
-		if i+1 < len(bases) && !bases[i+1].Moment.After(o.Since) {
+	for i, ch := range chains {
+		switch reaches, err := c.reaches(ctx, ch, o.Since); {
+		case err != nil:
+			return reached, err
+		case !reaches && i+1 < len(chains):
 			continue
+		case ch.base.err != nil:
+			return reached, fmt.Errorf("the moments after the backup of %s cannot be restored: %w\n%s", Stamp(ch.base.Moment), ch.base.err, skipAdvice(chains[i+1:]))
+		case ch.base.Moment.After(reached) && !sameCut(ch.base.Moment, reached):
+			o.Say(fmt.Sprintf("warning: the changes between %s and %s are not in the stream", Stamp(reached), Stamp(ch.base.Moment)))
 		}
-		if base.Moment.After(reached) && !sameCut(base.Moment, reached) {
-			o.Say(fmt.Sprintf("the changes between %s and %s are not in the stream", Stamp(reached), Stamp(base.Moment)))
-		}
-		r := replay{Common: o.Common, catalog: c, base: base.m, from: o.Since.UnixMilli() + 1}
+		r := replay{Common: o.Common, catalog: c, chain: ch, from: o.Since.UnixMilli() + 1}
 		r.ends = func(n segmentName) bool { return !n.partial && n.moment >= o.Until.UnixMilli() }
 		r.visit = func(n segmentName, pages []logPage) error { return o.visitPages(n, pages, visit) }
-		if err := r.run(ctx); err != nil {
+		err := r.run(ctx)
+		if broken := new(interruption); errors.As(err, &broken) {
+			err = fmt.Errorf("%w\nThe moments after %s cannot be restored. %s", broken.cause, Stamp(broken.lastGood), skipAdvice(chains[i+1:]))
+		}
+		if err != nil {
 			return r.lastGood, err
 		}
-		reached = latest(r.lastGood, o.Since)
-		if i+1 == len(bases) {
-			reached = r.lastGood
-		}
+		reached = r.lastGood
 	}
 	return reached, nil
+}
+
+// skipAdvice says how to read the chains after a damaged one.
+func skipAdvice(later []chain) string {
+	if len(later) == 0 {
+		return "'kring backup list' shows the periods that remain"
+	}
+	return fmt.Sprintf("For the changes after the damage, give --since %s", Stamp(later[0].base.Moment))
 }
 
 func (o *ChangesOptions) visitPages(n segmentName, pages []logPage, visit func(Change) error) error {
 	if !timeOf(n.after).Before(o.Until) {
 		return nil
+	}
+	if !n.partial && timeOf(n.moment).Sub(timeOf(n.after)) > maxPause {
+		o.Say(fmt.Sprintf("warning: the stream has no moment between %s and %s, so it has only the last change of each key in that time",
+			Stamp(timeOf(n.after)), Stamp(timeOf(n.moment))))
 	}
 	for _, p := range pages {
 		for _, rec := range p.records {

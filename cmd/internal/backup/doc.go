@@ -27,13 +27,20 @@
 //
 // # Streams
 //
-// A stream takes exact positions, a cut, every second, and saves the logs up to them as a segment (stream_step.go). It takes
-// backups beside that. The moment of each is one of its cuts, and its manifest names the folder of the segments that follow. So
+// A stream takes exact positions, a cut, every second (stream_cuts.go). It reads the logs up to them (stream_step.go), and saves
+// them as a segment (stream_outbox.go). Each stage has a bounded queue, so a slow target does not delay the cuts. The stream
+// takes backups beside that. The moment of each is one of its cuts, and its manifest names the folder of the segments that follow. So
 // a restore of any cut is a backup and the segments after it (restore_stream.go). Marks prove that each page continues the
 // one before. If they cannot, a backup begins a new period.
 //
-// A standby could follow a target: it lists the last folder for new segments, and the markers for a new folder. Each record is
-// the whole state of its key, so it may apply a segment twice. It is at a cut after each segment that is not partial.
+// # Moments
+//
+// The catalog alone decides which moments a target has (chain.go). A chain is a backup and its segments. A span is the time for
+// which one cut of a chain is valid. Periods, restores, changes, retention and the target's owner all derive from these.
+//
+// A reader can follow a target: it takes the spans of the last chain that end after its own moment, and continues with the
+// chain's next backup. A chain without a next one ends in a gap. Each record is the whole state of its key, so the reader may
+// apply a segment twice.
 //
 // # Files
 //

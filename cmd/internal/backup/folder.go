@@ -5,10 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"iter"
 	"regexp"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,7 +31,17 @@ type folder struct {
 	after  int    // how many segments of parent count; its writer may have added more before it noticed its successor
 }
 
-func newFolderID() string { return fmt.Sprintf("%013d%.8s", time.Now().UnixMilli(), rand.Text()) }
+// lastFolderMillis makes the IDs of one process rise, also within a millisecond.
+var lastFolderMillis atomic.Int64
+
+func newFolderID() string {
+	for {
+		last := lastFolderMillis.Load()
+		if next := max(last+1, time.Now().UnixMilli()); lastFolderMillis.CompareAndSwap(last, next) {
+			return fmt.Sprintf("%013d%.8s", next, rand.Text())
+		}
+	}
+}
 
 func folderPath(id string) string { return "stream/" + id }
 
@@ -50,82 +60,25 @@ func folders(sizes map[string]int64) (all []folder) {
 	return all
 }
 
-// stretch is a folder, and how many of its segments count; -1: all.
-type stretch struct {
-	folder string
-	count  int
-}
-
-// path returns the folders from a backup up to the next one of its stream. If two folders continue the same one, a process
-// has taken over from another. Both have exact moments. The one that has branched off first is of the newer process.
-func (c *catalog) path(base *manifest) (path []stretch) {
-	next, ends := make(map[string]folder), map[string]bool{}
-	for _, f := range folders(c.sizes) {
-		if other, ok := next[f.parent]; !ok || f.after <= other.after {
-			next[f.parent] = f
-		}
-	}
-	for _, info := range c.bases() {
-		ends[info.m.Stream] = true
-	}
-	for id := base.Stream; ; {
-		f, ok := next[id]
-		if !ok {
-			return append(path, stretch{id, -1})
-		}
-		path, ends[id] = append(path, stretch{id, f.after}), true
-		if ends[f.id] {
-			return path
-		}
-		id = f.id
-	}
-}
-
-// bases returns the backups at which a stream continues, in the order in which they were taken.
-func (c *catalog) bases() []*Info {
-	return slices.DeleteFunc(slices.Clone(c.backups), func(i *Info) bool { return i.m == nil || i.m.Stream == "" })
-}
-
-// segments returns the names of the segments on a path, in order. In the place of missing ones, it returns ErrDamaged and
-// continues. It ends after any other error.
-func (c *catalog) segments(ctx context.Context, path []stretch) iter.Seq2[segmentName, error] {
-	return func(yield func(segmentName, error) bool) {
-		for _, s := range path {
-			names, err := c.listFolder(ctx, s)
-			if err == nil && len(names) > 0 && names[len(names)-1].number != len(names) { // a listing can miss a file that is being added
-				names, err = c.listFolder(ctx, s)
-			}
-			if err != nil {
-				yield(segmentName{}, err)
-				return
-			}
-			if len(names) == 0 && !liveFolders(c.sizes)[s.folder] { // pruning has kept the backup without its segments
-				return
-			}
-			next := 1
-			missing := func() error { return damaged(folderPath(s.folder), "segment %d is missing", next) }
-			for _, n := range names {
-				if n.number != next && !yield(segmentName{}, missing()) || !yield(n, nil) {
-					return
-				}
-				next = n.number + 1
-			}
-			if next <= s.count && !yield(segmentName{}, missing()) {
-				return
-			}
-		}
-	}
-}
-
+// listFolder returns the segments of a stretch that the target has, in order.
 func (c *catalog) listFolder(ctx context.Context, s stretch) (names []segmentName, _ error) {
-	sizes, err := c.target.ListFolder(ctx, folderPath(s.folder))
-	for file := range sizes {
-		if n, ok := parseSegmentName(s.folder, file); ok && (s.count < 0 || n.number <= s.count) {
-			names = append(names, n)
+	for range 2 { // a listing can miss a file that is being added
+		sizes, err := c.target.ListFolder(ctx, folderPath(s.folder))
+		if err != nil {
+			return nil, err
+		}
+		names = nil
+		for file := range sizes {
+			if n, ok := parseSegmentName(s.folder, file); ok && (s.count < 0 || n.number <= s.count) {
+				names = append(names, n)
+			}
+		}
+		slices.SortFunc(names, func(a, b segmentName) int { return cmp.Compare(a.number, b.number) })
+		if len(names) == 0 || names[len(names)-1].number == len(names) {
+			break
 		}
 	}
-	slices.SortFunc(names, func(a, b segmentName) int { return cmp.Compare(a.number, b.number) })
-	return names, err
+	return names, nil
 }
 
 // liveFolders returns the folders of a listing that pruning has not deleted. If a stream was killed just after the backup that

@@ -13,15 +13,21 @@ import (
 // Markers are empty files. Their names say everything, so a listing is enough to see them, whichever user wrote them.
 //
 //	damaged-FILE                        a check has found FILE damaged
+//	damaged-segment-FOLDER-NUMBER       the same for a segment
+//	identity-RANDOM                     tells the coordinators which target a stream writes to
 //	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
 //	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
+//	successor-MOMENT-WHERE-FOLDER-COUNT the same, and its stream ended after COUNT segments of FOLDER
 //	stream-FOLDER-PARENT-COUNT          the segments in FOLDER continue the first COUNT of PARENT
 //
 // Times are Unix milliseconds. WHERE is a hash of a cluster's ID, and RANGE one of a prefix.
 const (
-	damagedPrefix   = "damaged-"
-	pinLayout       = "restoring-%d-%d-%8s-%8s"
-	successorPrefix = "successor-"
+	damagedPrefix        = "damaged-"
+	damagedSegmentPrefix = damagedPrefix + "segment-"
+	identityPrefix       = "identity-"
+	identityLetters      = 16
+	pinLayout            = "restoring-%d-%d-%8s-%8s"
+	successorPrefix      = "successor-"
 	// pinLasts is how long a pin counts after the last start of its restore. Nothing else ends the pin of a lost cluster.
 	pinLasts = 7 * 24 * time.Hour
 )
@@ -79,10 +85,4 @@ func pins(sizes map[string]int64) (all []pin) {
 		}
 	}
 	return all
-}
-
-// successorName returns the marker that allows a cluster to continue after a backup. It no longer counts once the old
-// cluster has taken another backup. So a rehearsal in a second cluster does not give away the target of a live one.
-func successorName(last time.Time, cluster string) string {
-	return fmt.Sprintf("%s%d-%s", successorPrefix, last.UnixMilli(), shortHash(cluster))
 }

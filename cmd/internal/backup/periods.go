@@ -1,19 +1,20 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
-// maxPause is the longest time between two moments of one period. It exceeds longestInterval, and the time of a failover.
-const maxPause = 15 * time.Second
-
-// Period is a time in which a stream has saved a moment about every second.
+// Period is a time without a gap: its moments are at most maxPause apart, unless no key has changed between them.
 type Period struct {
 	From    time.Time `json:"from"`
 	To      time.Time `json:"to"`
@@ -22,9 +23,9 @@ type Period struct {
 }
 
 // Periods returns the periods in a target, in the order in which they were saved. It checks that no segment is missing. With
-// verify, it also reads every segment.
+// verify, it also reads every segment, and renews the marks of damaged ones.
 func Periods(ctx context.Context, t target.Target, o Common, verify bool) ([]Period, error) {
-	all := periods{}
+	all := []Period{}
 	if sizes, err := t.List(ctx); err != nil || len(folders(sizes)) == 0 {
 		return all, err
 	}
@@ -32,15 +33,15 @@ func Periods(ctx context.Context, t target.Target, o Common, verify bool) ([]Per
 	if err != nil {
 		return nil, err
 	}
-	bases, parallel := c.streamingBases(), o.Parallel
+	chains, parallel := slices.DeleteFunc(c.chains(), func(ch chain) bool { return !ch.live }), o.Parallel
 	if verify { // it reads the segments of one backup in parallel
 		parallel = 1
 	}
-	parts, p := make([]periods, len(bases)), new(patience)
+	parts, p := make([][]Period, len(chains)), new(patience)
 	var done atomic.Int64
-	err = each(ctx, parallel, len(bases), func(ctx context.Context, i int) (err error) {
-		parts[i], err = c.periodsAfter(ctx, o, bases[i], verify, p)
-		o.Progress("reading the stream", done.Add(1), int64(len(bases)))
+	err = each(ctx, parallel, len(chains), func(ctx context.Context, i int) (err error) {
+		parts[i], err = c.periodsOf(ctx, o, chains[i], verify, p)
+		o.Progress("reading the stream", done.Add(1), int64(len(chains)))
 		return err
 	})
 	if err != nil {
@@ -55,73 +56,60 @@ func Periods(ctx context.Context, t target.Target, o Common, verify bool) ([]Per
 	return all, nil
 }
 
-// periodsAfter returns the periods from a backup up to the next one of its stream.
-func (c *catalog) periodsAfter(ctx context.Context, o Common, base *Info, verify bool, p *patience) (all periods, _ error) {
-	all.begin(base.Moment)
-	problem := base.err
-	if problem == nil {
-		problem = c.follow(ctx, o, base.m, verify, all.add)
+// sameCut allows for the millisecond by which a backup avoids the name of another one.
+func sameCut(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Millisecond }
+
+// periodsOf returns the periods of a chain, up to its first problem.
+func (c *catalog) periodsOf(ctx context.Context, o Common, ch chain, verify bool, p *patience) ([]Period, error) {
+	all, problem, lastGood := []Period{{From: ch.base.Moment, To: ch.base.Moment, State: Complete}}, ch.base.err, ch.base.Moment
+	if problem == nil && verify {
+		c, lastGood, problem = c.verifySegments(ctx, o, ch)
+	}
+	for s, err := range c.spans(ctx, ch) {
+		if err = cmp.Or(err, s.problem); err != nil || problem != nil && s.from.After(lastGood) || ch.base.err != nil {
+			problem = cmp.Or(problem, err)
+			break
+		}
+		if s.from.Sub(all[len(all)-1].To) > maxPause {
+			all = append(all, Period{From: s.from, State: Complete})
+		}
+		all[len(all)-1].To = s.to
 	}
 	if err := p.fatal(ctx, problem); err != nil || problem == nil {
 		return all, err
 	}
 	sizes, err := c.target.List(ctx)
-	if err != nil || !liveFolders(sizes)[base.m.Stream] || !listed(sizes, manifestName(base.Moment)) { // pruned meanwhile
+	if err != nil || !liveFolders(sizes)[ch.base.m.Stream] || !listed(sizes, manifestName(ch.base.Moment)) { // pruned meanwhile
 		return nil, err
 	}
-	all.end(problem)
-	return all, nil
-}
-
-// streamingBases returns the backups of streams whose segments were not pruned.
-func (c *catalog) streamingBases() []*Info {
-	live := liveFolders(c.sizes)
-	return slices.DeleteFunc(c.bases(), func(i *Info) bool { return !live[i.m.Stream] })
-}
-
-// follow calls visit for the good segments after a backup, and returns the problem of the next one.
-func (c *catalog) follow(ctx context.Context, o Common, base *manifest, verify bool, visit func(segmentName)) error {
-	if verify {
-		r := replay{Common: o, catalog: c, base: base, sealed: base.encrypted() && o.SecretKeys.Empty()}
-		r.visit = func(n segmentName, _ []logPage) error { visit(n); return nil }
-		return r.run(ctx)
-	}
-	for n, err := range c.segments(ctx, c.path(base)) {
-		if err != nil {
-			return err
-		}
-		visit(n)
-	}
-	return nil
-}
-
-type periods []Period
-
-func (all *periods) begin(moment time.Time) {
-	*all = append(*all, Period{From: moment, To: moment, State: Complete})
-}
-
-// sameCut allows for the millisecond by which a backup avoids the name of another one.
-func sameCut(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Millisecond }
-
-func (all *periods) add(n segmentName) {
-	last, moment := &(*all)[len(*all)-1], timeOf(n.moment)
-	last.To = latest(last.To, timeOf(n.after))
-	switch {
-	case n.partial:
-	case moment.Sub(last.To) > maxPause:
-		all.begin(moment)
-	default:
-		last.To = moment
-	}
-}
-
-func (all *periods) end(problem error) {
 	if i := new(interruption); errors.As(problem, &i) {
 		problem = i.cause
 	}
 	var judged Info
 	judged.judge(problem)
-	last := &(*all)[len(*all)-1]
-	last.State, last.Problem = judged.State, judged.Problem
+	all[len(all)-1].State, all[len(all)-1].Problem = judged.State, judged.Problem
+	return all, nil
+}
+
+// verifySegments reads the segments of a chain, whatever earlier checks have found, and removes the marks of intact ones. It
+// returns the catalog with only the mark that it has set, the last good moment, and the problem after that.
+func (c *catalog) verifySegments(ctx context.Context, o Common, ch chain) (*catalog, time.Time, error) {
+	checked := *c
+	checked.sizes = maps.Clone(c.sizes)
+	maps.DeleteFunc(checked.sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, damagedSegmentPrefix) })
+	r := replay{Common: o, catalog: &checked, chain: ch, sealed: ch.base.Encrypted && o.SecretKeys.Empty()}
+	r.visit = func(n segmentName, _ []logPage) error {
+		if !listed(c.sizes, n.damageMarker()) {
+			return nil
+		}
+		if err := c.target.Delete(ctx, n.damageMarker()); err != nil {
+			o.Say(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", n, err))
+		}
+		return nil
+	}
+	err := r.run(ctx)
+	if r.damaged != (segmentName{}) {
+		checked.sizes[r.damaged.damageMarker()] = 0
+	}
+	return &checked, r.lastGood, err
 }

@@ -54,6 +54,11 @@ func (p *position) samePrimary(at *kringv1.BackupPosition) bool {
 	return p.Epoch == at.GetEpoch() && mark.GetRun() == at.GetRun() && mark.GetSeq() <= at.GetSeq()
 }
 
+// stillAt reports whether the process that made the mark has provably logged nothing from p up to at.
+func (p *position) stillAt(at *kringv1.BackupPosition) bool {
+	return p.Mark != nil && p.Seq == at.GetSeq() && p.samePrimary(at)
+}
+
 // continuedBy reports whether a page continues p. The request must have had p's mark.
 func (p *position) continuedBy(resp *kringv1.ReadPageResponse) bool {
 	switch {

@@ -34,7 +34,8 @@ type pruner struct {
 	strict bool                                 // a backup that must stay is an error
 
 	catalog *catalog
-	stopped bool // the checkpoint no longer counts
+	streams map[*Info]bool // the backups whose segments keep keeps
+	stopped bool           // the checkpoint no longer counts
 	result  Pruned
 }
 
@@ -46,14 +47,15 @@ func Prune(ctx context.Context, c Cluster, t target.Target, o Common, keep Reten
 	}
 	p := newPruner(ctx, c, t, o, dryRun)
 	p.keep = keep
-	return &p.result, p.run(ctx, keep.doomed)
+	return &p.result, p.run(ctx, p.expired)
 }
 
 // Delete is Prune for the backup of one moment. It refuses the last intact backup, and one that a restore needs.
 func Delete(ctx context.Context, c Cluster, t target.Target, o Common, moment time.Time, dryRun bool) (*Pruned, error) {
 	p := newPruner(ctx, c, t, o, dryRun)
 	p.strict = true
-	return &p.result, p.run(ctx, func(backups []*Info) ([]*Info, error) {
+	return &p.result, p.run(ctx, func(context.Context) ([]*Info, error) {
+		backups := p.catalog.backups
 		i := slices.IndexFunc(backups, func(i *Info) bool { return i.Moment.Equal(moment) })
 		if i < 0 {
 			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, ErrNoBackup, Stamp(moment))
@@ -101,7 +103,7 @@ func newPruner(ctx context.Context, c Cluster, t target.Target, o Common, dryRun
 }
 
 // run deletes the backups that choose returns. It calls choose again if it finds that a backup is not intact.
-func (p *pruner) run(ctx context.Context, choose func([]*Info) ([]*Info, error)) (err error) {
+func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*Info, error)) (err error) {
 	if p.catalog, err = readCatalog(ctx, p.target, p.Common, time.Time{}); err != nil {
 		return err
 	}
@@ -130,14 +132,23 @@ func (p *pruner) run(ctx context.Context, choose func([]*Info) ([]*Info, error))
 	return cmp.Or(p.sweep(ctx, deleted), refused)
 }
 
+// expired returns the backups that keep needs neither for themselves nor for the moments after them.
+func (p *pruner) expired(ctx context.Context) (doomed []*Info, err error) {
+	if p.streams, err = p.catalog.withSegments(ctx, p.keep); err != nil {
+		return nil, err
+	}
+	doomed, err = p.keep.doomed(p.catalog.backups)
+	return slices.DeleteFunc(doomed, func(i *Info) bool { return p.streams[i] }), err
+}
+
 // plan returns the backups that may go.
-func (p *pruner) plan(ctx context.Context, choose func([]*Info) ([]*Info, error)) ([]*Info, error) {
+func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*Info, error)) ([]*Info, error) {
 	for { // each round ends the plan, or finds a problem in a backup that counted as complete
-		doomed, err := choose(p.catalog.backups)
+		doomed, err := choose(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if doomed, err = p.spareUsed(p.spareLastCopies(doomed)); err != nil {
+		if doomed, err = p.spareUsed(ctx, p.spareLastCopies(doomed)); err != nil {
 			return nil, err
 		}
 		files, err := p.filesToCheck(doomed)
@@ -156,7 +167,7 @@ func (p *pruner) plan(ctx context.Context, choose func([]*Info) ([]*Info, error)
 	}
 }
 
-// spareLastCopies removes the backups with the newest tokens, settings and stream from doomed. An operator who names such a
+// spareLastCopies removes the backups with the newest tokens and settings from doomed. An operator who names such a
 // backup may delete it.
 func (p *pruner) spareLastCopies(doomed []*Info) []*Info {
 	last := lastCopies(p.catalog.backups)
@@ -171,7 +182,7 @@ func (p *pruner) spareLastCopies(doomed []*Info) []*Info {
 
 // spareUsed removes the backups of unfinished restores from doomed. Newer backups may lack the keys that such a restore has
 // not written yet.
-func (p *pruner) spareUsed(doomed []*Info) (free []*Info, err error) {
+func (p *pruner) spareUsed(ctx context.Context, doomed []*Info) (free []*Info, err error) {
 	if len(doomed) == 0 {
 		return nil, nil
 	}
@@ -181,9 +192,12 @@ func (p *pruner) spareUsed(doomed []*Info) (free []*Info, err error) {
 			return nil, fmt.Errorf("cannot ask the coordinators whether a restore needs them: %w", err)
 		}
 	}
-	all := pins(p.catalog.sizes)
+	used, err := p.catalog.usedBackups(ctx, notes)
+	if err != nil {
+		return nil, err
+	}
 	for _, info := range doomed {
-		switch reason := p.catalog.usedBy(info.Moment.UnixMilli(), notes, all); {
+		switch reason := used[info.Moment.UnixMilli()]; {
 		case reason == "":
 			free = append(free, info)
 		case p.strict:
@@ -195,21 +209,29 @@ func (p *pruner) spareUsed(doomed []*Info) (free []*Info, err error) {
 	return free, nil
 }
 
-// usedBy says which restore needs the backup of a moment; empty: none. For the cluster that has answered, its notes decide.
-func (c *catalog) usedBy(moment int64, notes *kringv1.BackupNotes, all []pin) string {
-	needs := func(r *kringv1.RestoreNote) bool {
-		return c.backupFor(timeOf(r.GetMomentUnixMillis())).UnixMilli() == moment
-	}
-	if slices.ContainsFunc(notes.GetRestores(), needs) {
-		return "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
-	}
-	for _, pin := range all {
-		if pin.moment == moment && !pin.expired() && (notes == nil || pin.cluster != shortHash(notes.GetClusterId())) {
-			return fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
+// usedBackups says which restore needs the backup of each moment. For the cluster that has answered, its notes decide.
+func (c *catalog) usedBackups(ctx context.Context, notes *kringv1.BackupNotes) (map[int64]string, error) {
+	used := make(map[int64]string)
+	for _, pin := range pins(c.sizes) {
+		if !pin.expired() && (notes == nil || pin.cluster != shortHash(notes.GetClusterId())) {
+			used[pin.moment] = fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
 				Stamp(time.UnixMilli(pin.since)), pin.name())
 		}
 	}
-	return ""
+	for _, r := range notes.GetRestores() {
+		moment := timeOf(r.GetMomentUnixMillis())
+		if !listed(c.sizes, manifestName(moment)) {
+			found, err := c.findInStreams(ctx, moment)
+			if err != nil {
+				return nil, err
+			}
+			if found.moment.Equal(moment) {
+				moment = found.backup
+			}
+		}
+		used[moment.UnixMilli()] = "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
+	}
+	return used, nil
 }
 
 // filesToCheck returns the fewest files that prove that no last intact backup is among doomed. They are the files of one

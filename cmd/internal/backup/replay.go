@@ -33,7 +33,7 @@ func timeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
 type replay struct {
 	Common
 	catalog *catalog
-	base    *manifest
+	chain   chain
 	sealed  bool                                       // check only what needs no secret key; visit gets no pages
 	from    int64                                      // skip the segments of earlier moments
 	ends    func(n segmentName) bool                   // reports that n is the last one to read; nil: read all
@@ -42,24 +42,24 @@ type replay struct {
 	seqs     map[uint32]uint64 // at which the next page of a partition must begin, if that is known
 	lastGood time.Time
 	waiting  []segmentName
+	damaged  segmentName // at which the run has ended; zero: none
 }
 
 // run returns an interruption if a segment is missing or damaged.
 func (r *replay) run(ctx context.Context) error {
-	r.seqs, r.lastGood = make(map[uint32]uint64), r.base.Moment
-	for id, p := range r.base.Partitions {
+	r.seqs, r.lastGood = make(map[uint32]uint64), r.chain.base.Moment
+	for id, p := range r.chain.base.m.Partitions {
 		r.seqs[uint32(id)] = p.Seq
 	}
 	var missing error
-	for n, err := range r.catalog.segments(ctx, r.catalog.path(r.base)) {
+	for n, err := range r.catalog.segments(ctx, r.chain) {
 		switch {
 		case err != nil && !errors.Is(err, ErrDamaged):
 			return err
 		case err != nil:
 			missing = err
 			continue
-		case n.moment < r.from:
-			missing = nil
+		case n.moment < r.from && missing == nil:
 			r.skip(n)
 			continue
 		}
@@ -107,11 +107,11 @@ func (r *replay) readWaiting(ctx context.Context) error {
 	}
 	for i, n := range names {
 		if problems[i] != nil {
-			return interrupted(problems[i], r.lastGood)
+			return r.fail(ctx, n, problems[i])
 		}
 		for _, p := range pages[i] {
 			if seq, known := r.seqs[p.partition]; known && seq != p.since {
-				return interrupted(damaged(n.String(), "it continues partition %d after entry %d instead of %d", p.partition, p.since, seq), r.lastGood)
+				return r.fail(ctx, n, damaged(n.String(), "it continues partition %d after entry %d instead of %d", p.partition, p.since, seq))
 			}
 			r.seqs[p.partition] = p.seq
 		}
@@ -123,10 +123,23 @@ func (r *replay) readWaiting(ctx context.Context) error {
 	return nil
 }
 
+// fail marks a damaged segment. Other commands, which see only names, then agree, and a running stream begins a new period.
+func (r *replay) fail(ctx context.Context, n segmentName, problem error) error {
+	if !errors.Is(problem, ErrDamaged) {
+		return problem
+	}
+	r.damaged = n
+	if err := putOnce(ctx, r.catalog.target, n.damageMarker(), nil); err != nil {
+		r.Say(fmt.Sprintf("other commands cannot learn that %s is damaged: %v", n, err))
+	}
+	return interrupted(problem, r.lastGood)
+}
+
 func (r *replay) read(ctx context.Context, n segmentName) ([]logPage, error) {
-	s, err := readSegment(ctx, r.catalog.target, n, len(r.base.Partitions))
+	base := r.chain.base.m
+	s, err := readSegment(ctx, r.catalog.target, n, len(base.Partitions))
 	if err != nil || r.sealed {
 		return nil, err
 	}
-	return s.pages(r.base.unpacker(r.SecretKeys), len(r.base.Partitions))
+	return s.pages(base.unpacker(r.SecretKeys), len(base.Partitions))
 }

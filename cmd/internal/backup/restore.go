@@ -19,6 +19,7 @@ import (
 type RestoreOptions struct {
 	Common
 	At        time.Time // use the newest moment up to this time; zero: that of an unfinished restore, or the newest
+	FailOnGap bool      // refuse a moment long before At, unless no key has changed in between
 	Prefix    []byte    // of the keys in the backup
 	ToPrefix  []byte    // replaces Prefix
 	Merge     bool      // the cluster may have keys with ToPrefix
@@ -39,6 +40,7 @@ type RestoreOptions struct {
 // Restored says what one run has done, or would do.
 type Restored struct {
 	Moment   time.Time `json:"moment"`
+	Gap      *Gap      `json:"gap,omitempty"`
 	DryRun   bool      `json:"dry_run"`
 	Written  int64     `json:"written"`
 	Kept     int64     `json:"kept"`               // keys that exist, and keep their present value
@@ -60,19 +62,21 @@ func (r *Restored) omit(format string, args ...any) {
 // restoring is one run of Restore.
 type restoring struct {
 	RestoreOptions
-	cluster  Cluster
-	id       string // of the cluster
-	target   target.Target
-	catalog  *catalog
-	point    point
-	m        *manifest      // of the point's backup
-	spool    *spool         // nil: the point has no segments
-	settings *savedSettings // nil: the backup has none
-	reader   *reader
-	resumes  bool
-	first    int // partitions of the backup that earlier runs have restored
-	held     bool
-	pins     []pin // to delete at the end
+	cluster   Cluster
+	id        string // of the cluster
+	target    target.Target
+	catalog   *catalog
+	point     point
+	gap       *Gap           // nil: none
+	successor string         // the marker that passes the target on, as of the beginning; empty: the restore does not
+	m         *manifest      // of the point's backup
+	spool     *spool         // nil: the point has no segments
+	settings  *savedSettings // nil: the backup has none
+	reader    *reader
+	resumes   bool
+	first     int // partitions of the backup that earlier runs have restored
+	held      bool
+	pins      []pin // to delete at the end
 }
 
 // Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The coordinators
@@ -88,21 +92,22 @@ func Restore(ctx context.Context, c Cluster, t target.Target, o RestoreOptions) 
 		}
 		return nil, fmt.Errorf("%w\nThis run has written no keys", err)
 	}
-	result := &Restored{Moment: r.point.moment, DryRun: r.DryRun, Target: t.String()}
+	result := &Restored{Moment: r.point.moment, Gap: r.gap, DryRun: r.DryRun, Target: t.String()}
 	if !r.NoKeys {
 		if err := r.load(ctx, counts, result); err != nil {
 			return nil, err
 		}
 	}
-	whole := len(r.Prefix) == 0 && len(r.ToPrefix) == 0
-	if whole && !r.NoKeys && !r.DryRun && r.catalog.last().Cluster != r.id {
+	if r.successor != "" {
 		result.Continues = r.succeed(ctx)
 	}
-	if err := r.restoreSettings(ctx, r.settings, whole && r.m.Cluster != r.id, result); err != nil {
+	if err := r.restoreSettings(ctx, r.settings, r.whole() && r.m.Cluster != r.id, result); err != nil {
 		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, Stamp(r.m.Moment))
 	}
 	return result, nil
 }
+
+func (r *restoring) whole() bool { return len(r.Prefix) == 0 && len(r.ToPrefix) == 0 }
 
 // prepare does everything before the first write. It returns the number of keys to restore from each partition.
 func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
@@ -110,6 +115,12 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 		return nil, err
 	}
 	raise, err := r.mustRaise(ctx, r.m)
+	if err == nil {
+		err = r.checkGap(ctx)
+	}
+	if err == nil && r.whole() && !r.DryRun && r.catalog.last().Cluster != r.id {
+		r.successor, err = r.catalog.successorMarker(ctx, r.id)
+	}
 	if err != nil {
 		return nil, err
 	}

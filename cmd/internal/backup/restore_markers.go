@@ -65,13 +65,22 @@ func (r *restoring) note(ctx context.Context, done int, finished bool) error {
 	return err
 }
 
-// succeed allows the cluster to continue the target's backups. It reports whether that has worked.
+// succeed allows the cluster to continue the target's backups, unless the old cluster has saved more during the restore. It
+// reports whether that has worked.
 func (r *restoring) succeed(ctx context.Context) bool {
-	name := successorName(r.catalog.last().Moment, r.id)
-	if listed(r.catalog.sizes, name) {
-		return true
+	var marker string
+	now, err := readCatalog(ctx, r.target, r.Common, time.Now())
+	if err == nil {
+		marker, err = now.successorMarker(ctx, r.id)
 	}
-	err := r.target.Put(ctx, name, nil)
+	switch {
+	case err != nil:
+	case marker != r.successor:
+		r.Say(fmt.Sprintf("cluster %s still saves into %s, so give this cluster a target of its own", now.last().Cluster, r.target))
+		return false
+	case !listed(now.sizes, marker):
+		err = r.target.Put(ctx, marker, nil)
+	}
 	if err != nil {
 		r.Say(fmt.Sprintf("the first backup of this cluster to this target needs --take-over: %v", err))
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -10,7 +11,7 @@ import (
 // count only if they have a backup.
 type Retention struct {
 	Last int // the newest backups
-	// Within keeps the backups of this time before the newest one. So nothing ages out while backups fail.
+	// Within keeps the backups and the streams' moments of this time before the newest backup. So nothing ages out while backups fail.
 	Within                 time.Duration
 	Daily, Weekly, Monthly int // the newest backup of each
 }
@@ -23,19 +24,59 @@ func (r Retention) KeepsAll() bool { return r == Retention{} }
 func (r Retention) doomed(backups []*Info) ([]*Info, error) {
 	kept := make(map[*Info]bool)
 	r.keep(backups, kept)
-	r.keep(slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return i.State != Complete }), kept)
+	r.keep(complete(backups), kept)
 	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return kept[i] }), nil
 }
 
-// lastCopies returns the backups that have the newest tokens, settings and stream, with the name of what they have.
+// horizon returns the time from which on Last and Within promise every moment of a stream.
+func (r Retention) horizon(backups []*Info) time.Time {
+	horizon := backups[len(backups)-1].Moment
+	if r.Within > 0 {
+		horizon = r.windowStart(backups)
+	}
+	if oldest := backups[r.first(backups)].Moment; oldest.Before(horizon) {
+		return oldest
+	}
+	return horizon
+}
+
+// withSegments returns the backups whose segments r keeps. Beside those that Last and Within keep, these are the earlier ones
+// whose chains reach beyond the horizon, and the one that a stream continues.
+func (c *catalog) withSegments(ctx context.Context, r Retention) (map[*Info]bool, error) {
+	kept, chains := make(map[*Info]bool), c.chains()
+	for _, backups := range [][]*Info{c.backups, complete(c.backups)} {
+		if len(backups) == 0 {
+			continue
+		}
+		for _, info := range backups[r.first(backups):] {
+			kept[info] = true
+		}
+		for _, ch := range chains {
+			if horizon := r.horizon(backups); !kept[ch.base] && !ch.base.Moment.After(horizon) {
+				reaches, err := c.reaches(ctx, ch, horizon)
+				if err != nil {
+					return nil, err
+				}
+				kept[ch.base] = reaches
+			}
+		}
+	}
+	if len(chains) > 0 {
+		kept[chains[len(chains)-1].base] = true
+	}
+	return kept, nil
+}
+
+func complete(backups []*Info) []*Info {
+	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return i.State != Complete })
+}
+
+// lastCopies returns the backups that have the newest tokens and settings, with the name of what they have.
 // A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
 // manifest alone, so damaged data files do not matter.
 func lastCopies(backups []*Info) map[*Info]string {
-	var tokens, settings, stream *Info
+	var tokens, settings *Info
 	for _, info := range backups {
-		if info.m != nil && info.m.Stream != "" {
-			stream = info
-		}
 		if info.m == nil || info.m.Settings == nil {
 			continue
 		}
@@ -45,7 +86,6 @@ func lastCopies(backups []*Info) map[*Info]string {
 		}
 	}
 	last := map[*Info]string{settings: "settings"}
-	last[stream] = "stream"
 	last[tokens] = "tokens"
 	delete(last, nil)
 	return last
@@ -56,8 +96,7 @@ func (r Retention) keep(backups []*Info, kept map[*Info]bool) {
 	if len(backups) == 0 {
 		return
 	}
-	first := min(max(len(backups)-max(r.Last, 1), 0), r.firstWithin(backups))
-	for _, info := range backups[first:] {
+	for _, info := range backups[r.first(backups):] {
 		kept[info] = true
 	}
 	keepPeriods(backups, kept, r.Daily, func(t time.Time) string { return t.Format(time.DateOnly) })
@@ -65,16 +104,25 @@ func (r Retention) keep(backups []*Info, kept map[*Info]bool) {
 	keepPeriods(backups, kept, r.Monthly, func(t time.Time) string { return t.Format("2006-01") })
 }
 
+// first returns the first backup that Last or Within keeps.
+func (r Retention) first(backups []*Info) int {
+	return min(max(len(backups)-max(r.Last, 1), 0), r.firstWithin(backups))
+}
+
+// windowStart returns when the time of Within begins.
+func (r Retention) windowStart(backups []*Info) time.Time {
+	end := backups[len(backups)-1].Moment
+	if now := time.Now(); end.After(now) {
+		end = now
+	}
+	return end.Add(-r.Within)
+}
+
 // firstWithin returns the first backup that Within keeps. All later ones stay too, whatever their dates. A date in the
 // future neither ages the other backups, nor keeps them.
 func (r Retention) firstWithin(backups []*Info) int {
-	end, now := backups[len(backups)-1].Moment, time.Now()
-	if end.After(now) {
-		end = now
-	}
-	first := slices.IndexFunc(backups, func(i *Info) bool {
-		return !i.Moment.Before(end.Add(-r.Within)) && !i.Moment.After(now.Add(clockSlack))
-	})
+	start := r.windowStart(backups)
+	first := slices.IndexFunc(backups, func(i *Info) bool { return !i.Moment.Before(start) && time.Until(i.Moment) <= clockSlack })
 	switch {
 	case r.Within == 0:
 		return len(backups)

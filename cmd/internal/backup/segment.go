@@ -46,6 +46,10 @@ func (n segmentName) file() string {
 
 func (n segmentName) String() string { return folderPath(n.folder) + "/" + n.file() }
 
+func (n segmentName) damageMarker() string {
+	return fmt.Sprintf("%s%s-%d", damagedSegmentPrefix, n.folder, n.number)
+}
+
 func (n segmentName) hasAllPositions() bool { return n.number%allPositionsEvery == 1 }
 
 func parseSegmentName(folder, file string) (segmentName, bool) {
@@ -66,19 +70,21 @@ type segment struct {
 	body []byte // as it is stored
 }
 
-func encodeSegment(h segmentHeader, pages []*kringv1.LogPage, keys crypt.PublicKeys) ([]byte, error) {
+// encodePages returns the body of a segment.
+func encodePages(pages []*kringv1.LogPage, keys crypt.PublicKeys) ([]byte, error) {
+	body, err := (&kringv1.LogPages{Pages: pages}).MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	return pack(body, keys)
+}
+
+func encodeSegment(h segmentHeader, body []byte) ([]byte, error) {
 	header, err := json.Marshal(h)
 	if err != nil {
 		return nil, err
 	}
 	if header, err = compress(header); err != nil {
-		return nil, err
-	}
-	body, err := (&kringv1.LogPages{Pages: pages}).MarshalVT()
-	if err != nil {
-		return nil, err
-	}
-	if body, err = pack(body, keys); err != nil {
 		return nil, err
 	}
 	return sealSegment(append(append(binary.AppendUvarint(nil, uint64(len(header))), header...), body...)), nil

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 // StreamCluster is what a stream needs of a cluster. rest.Backups implements it.
@@ -40,47 +42,189 @@ const (
 	// of the time. Cuts are still at most longestInterval apart.
 	holdPart        = 50
 	longestInterval = 10 * time.Second
-	reportEvery     = 5 * time.Second // each report is a decision of the coordinators
-	// A backup of unchanged keys would cost more requests than a day of the stream. One a day keeps the tokens and the settings
-	// fresh, and KringBackupOld silent.
-	idleBackupEvery  = 24 * time.Hour
-	retryBackupAfter = time.Minute
+	// stopWithin limits the saving after a signal. Kubernetes kills a process 30 s after that.
+	stopWithin = 25 * time.Second
 )
 
-// ErrSuperseded means that another process has begun to stream into the target.
-var ErrSuperseded = errors.New("a newer kring backup --continuous has taken over")
+// ErrSuperseded means that another process has begun to stream into the target, or that another cluster has taken it over.
+var ErrSuperseded = errors.New("a newer kring backup has taken over the stream into")
 
-// streamer is one run of Stream.
-type streamer struct {
-	StreamOptions
-	cluster StreamCluster
-	target  target.Target
-	id      string // of the cluster
-	claim   *claim
-	saved   atomic.Int64 // the newest moment whose state is in the target
+// final is an error that only a new run can overcome.
+type final struct{ error }
 
-	mu      sync.Mutex // of a whole step, and of the fields below
-	tip     *tip       // nil: a backup must begin a period
-	base    *manifest  // the newest backup of the period
-	failure error      // of a step; tip is then ahead of the target
-	held    time.Duration
+func (e final) Unwrap() error { return e.error }
+
+// ends reports whether it is useless to repeat what has failed with err.
+func ends(err error) bool {
+	return errors.As(err, new(obstacle)) || errors.As(err, new(final)) || errors.Is(err, ErrSuperseded)
 }
 
-// Stream saves every change of the keys in a target, and takes backups beside that. It returns only with an error. The
-// next call resumes where the target ends.
+// streamer is one run of Stream. Changes pass three stages, so that a slow stage costs no moment: cuts takes the cuts, tip
+// reads their logs, and out writes the segments.
+type streamer struct {
+	StreamOptions
+	cluster      StreamCluster
+	target       target.Target
+	id           string // of the cluster
+	named        *kringv1.StreamTarget
+	claim        *claim
+	sayUnwatched func()
+	mustWrite    atomic.Bool // the next cut needs a segment
+
+	cuts            cutter
+	reading         sync.Mutex // of tip, during a request too
+	tip             *tip       // nil: a backup must begin a period
+	out             outbox
+	toRead, toWrite chan struct{} // wake the loops
+
+	mu    sync.Mutex
+	base  *manifest // the newest backup of the period; nil: none has begun
+	doubt error     // of the last audit
+}
+
+// Stream saves every change of the keys in a target, and takes backups beside that. When ctx ends, it takes a last cut. It
+// returns nil only if the target then has that cut. The next call resumes where the target ends.
 func Stream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) error {
-	s, err := openStream(ctx, c, t, o)
+	saving, cancel := outlast(ctx, stopWithin)
+	defer cancel()
+	s, err := openStream(saving, c, t, o)
+	if err == nil {
+		err = s.run(ctx)
+	}
+	if ctx.Err() == nil {
+		return err
+	}
+	if s == nil {
+		return fmt.Errorf("the last writes are not saved: %w", err)
+	}
+	return s.stop(saving)
+}
+
+// outlast returns a context that ends some time after parent.
+func outlast(parent context.Context, by time.Duration) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() {
+		if backoff.Pause(ctx, by) {
+			cancel(fmt.Errorf("the cluster or the target has not answered within %s after the signal", by))
+		}
+	})
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// openStream claims the target's stream, and resumes it if that is possible.
+func openStream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) (*streamer, error) {
+	at, backups, err := look(ctx, c, t, &o.TakeOptions)
+	if err != nil {
+		return nil, err
+	}
+	s := &streamer{StreamOptions: o, cluster: c, target: t, id: at.GetClusterId(), toRead: make(chan struct{}, 1), toWrite: make(chan struct{}, 1)}
+	s.sayUnwatched = sync.OnceFunc(func() {
+		s.Say(fmt.Sprintf("warning: below cluster level %d, this stream hides that another one has stopped. Once all members run this "+
+			"release, run 'kring level raise'", ring.StreamTargetLevel))
+	})
+	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve streams
+		return nil, err
+	}
+	s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes)
+	if errors.Is(err, target.ErrFull) {
+		newTaker(ctx, c, t, o.TakeOptions).makeRoom(ctx)
+		s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.cuts.cluster, s.out.target, s.out.claim = c, t, s.claim
+	// The earlier stream may have begun a folder before the claim.
+	if backups, err = readCatalog(ctx, t, o.Common, timeOf(at.GetUnixMillis())); err != nil {
+		return nil, err
+	}
+	if s.named, err = identify(ctx, t, backups.sizes); err != nil {
+		return nil, err
+	}
+	if err := s.endPeriod(s.resume(ctx, backups)); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// resume continues after the last segment of the newest backup. The next step proves that the logs continue there.
+func (s *streamer) resume(ctx context.Context, c *catalog) error {
+	ch, ok := c.lastChain()
+	switch {
+	case ch.base == nil:
+		return nil
+	case !ok || ch.base.Cluster != s.id:
+		return obstaclef("another cluster has used the target")
+	case ch.base.State != Complete:
+		return obstacle{ch.base.err}
+	case !slices.Equal(ch.base.m.PublicKeys, s.PublicKeys.Names()):
+		return obstaclef("the encryption has changed")
+	}
+	end, err := c.end(ctx)
 	if err != nil {
 		return err
 	}
+	ch.path[len(ch.path)-1] = end // the earlier stream may still add segments
+	t, err := c.readTip(ctx, ch, segmentName{})
+	if errors.Is(err, ErrDamaged) || errors.Is(err, target.ErrArchived) {
+		return obstacle{err}
+	}
+	if err != nil {
+		return err
+	}
+	s.begin(ch.base.m, t, end, newFolderID())
+	if err := cmp.Or(s.out.flush(ctx), s.cuts.restart(func() error { return nil })); err != nil {
+		return err
+	}
+	s.TakeOver = false
+	s.Say(fmt.Sprintf("resuming the stream in %s after %s", s.target, Stamp(timeOf(t.moment))))
+	s.OnBegin(s.id)
+	return nil
+}
+
+// begin continues the stream after t in a new folder. The target has it up to end.
+func (s *streamer) begin(base *manifest, t *tip, end stretch, folder string) {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	s.tip = t
+	s.out.reset(t, end)
+	t.emitFolder(&s.out, folder)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.base, s.doubt = base, nil
+}
+
+func (s *streamer) begun() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.base != nil
+}
+
+// endPeriod prepares a new period if err is an obstacle. It returns any other error. No loop may run.
+func (s *streamer) endPeriod(err error) error {
+	if !errors.As(err, new(obstacle)) {
+		return err
+	}
+	s.Say(fmt.Sprintf("the period has ended, because %v. A backup begins the next one, and no moment is saved until then", err))
+	s.tip, s.base, s.doubt = nil, nil, nil
+	s.out.reset(new(tip), stretch{folder: noFolder})
+	return s.cuts.restart(nil)
+}
+
+// run runs one period after the other, until ctx ends or the cluster fails.
+func (s *streamer) run(ctx context.Context) error {
 	// If no period lasts, the backups that begin them must not push out all older ones at once.
 	for wait := (backoff.Backoff{Base: cutEvery, Max: retryBackupAfter}); ; {
 		began := time.Now()
 		group, period := errgroup.WithContext(ctx)
-		for _, loop := range []func(context.Context) error{s.cutLoop, s.backupLoop, s.reportLoop} {
+		for _, loop := range []func(context.Context) error{s.cutLoop, s.readLoop, s.writeLoop, s.backupLoop, s.auditLoop, s.reportLoop} {
 			group.Go(func() error { return loop(period) })
 		}
-		if err := s.endPeriod(group.Wait()); err != nil {
+		failure := group.Wait()
+		if err := s.drain(ctx); ctx.Err() != nil || errors.Is(err, ErrSuperseded) {
+			return err
+		}
+		if err := s.endPeriod(failure); err != nil {
 			return err
 		}
 		if time.Since(began) > retryBackupAfter {
@@ -92,209 +236,81 @@ func Stream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptio
 	}
 }
 
-// AbandonStream tells the coordinators to expect no stream any more. It reports whether they had expected one.
-func AbandonStream(ctx context.Context, c Cluster) (bool, error) {
-	notes, err := c.Note(ctx, &kringv1.NoteBackupRequest{})
-	if err != nil || notes.GetStreamUnixMillis() == 0 {
-		return false, err
-	}
-	_, err = c.Note(ctx, &kringv1.NoteBackupRequest{ForgetStream: true})
-	return true, err
-}
-
-// openStream claims the target's stream, and resumes it if that is possible.
-func openStream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) (*streamer, error) {
-	at, backups, err := look(ctx, c, t, &o.TakeOptions)
-	if err != nil {
-		return nil, err
-	}
-	s := &streamer{StreamOptions: o, cluster: c, target: t, id: at.GetClusterId()}
-	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve streams
-		return nil, err
-	}
-	if s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes); err != nil {
-		return nil, err
-	}
-	if _, backups, err = look(ctx, c, t, &o.TakeOptions); err != nil { // the earlier stream may have begun a folder before the claim
-		return nil, err
-	}
-	return s, s.endPeriod(s.resume(ctx, backups))
-}
-
-// endPeriod prepares a new period if err is an obstacle. It returns any other error.
-func (s *streamer) endPeriod(err error) error {
-	if !errors.As(err, new(obstacle)) {
-		return err
-	}
-	s.Say(fmt.Sprintf("the period has ended, because %v. A backup begins the next one, and no moment is saved until then", err))
-	s.tip, s.base, s.failure = nil, nil, nil
-	return nil
-}
-
-// resume continues after the last segment of the newest backup. The next step proves that the logs continue there.
-func (s *streamer) resume(ctx context.Context, c *catalog) error {
-	bases := c.bases()
-	if len(bases) == 0 {
-		return nil
-	}
-	base := bases[len(bases)-1]
-	switch {
-	case base.State != Complete:
-		return obstacle{base.err}
-	case base.Cluster != s.id:
-		return obstaclef("the earlier stream is of another cluster")
-	case !slices.Equal(base.m.PublicKeys, s.PublicKeys.Names()):
-		return obstaclef("the encryption has changed")
-	}
-	end, err := c.readTip(ctx, base.m)
-	if errors.Is(err, ErrDamaged) || errors.Is(err, target.ErrArchived) {
-		return obstacle{err}
-	}
-	if err != nil {
-		return err
-	}
-	if err := end.beginFolder(ctx, s.target, newFolderID()); err != nil {
-		return err
-	}
-	s.tip, s.base = end, base.m
-	s.Say(fmt.Sprintf("resuming the stream in %s after %s", s.target, Stamp(timeOf(end.moment))))
-	s.OnBegin(s.id)
-	return nil
-}
-
-func (s *streamer) cutLoop(ctx context.Context) error {
-	for {
-		began := time.Now()
-		s.mu.Lock()
-		_, err := s.step(ctx, false)
-		interval := min(max(holdPart*s.held, cutEvery), longestInterval)
-		s.mu.Unlock()
-		if err != nil {
+// drain saves the cuts that were taken, as far as the cluster still gives their logs. It waits for the target.
+func (s *streamer) drain(ctx context.Context) error {
+	for more := true; more && ctx.Err() == nil; {
+		var failure error
+		for more && failure == nil {
+			more, failure = s.readNext(ctx)
+		}
+		more = failure == nil && s.out.full()
+		if err := s.saveIdleTime(); err != nil {
 			return err
 		}
-		if !backoff.Pause(ctx, interval-time.Since(began)) {
-			return context.Cause(ctx)
-		}
-	}
-}
-
-// backupLoop returns the error of a backup that should begin a period. It repeats other backups.
-func (s *streamer) backupLoop(ctx context.Context) error {
-	for wait := time.Duration(0); backoff.Pause(ctx, wait); {
-		wait = cutEvery
-		if !s.backupDue() {
-			continue
-		}
-		err := s.takeBackup(ctx)
-		s.mu.Lock()
-		begun, failure := s.tip != nil, s.failure
-		s.mu.Unlock()
-		switch {
-		case failure != nil:
-			return failure
-		case err == nil:
-		case !begun || ctx.Err() != nil:
-			return err
-		default:
-			wait = min(s.Every, retryBackupAfter)
-			s.Say(fmt.Sprintf("the stream continues, but a backup beside it has failed: %v", err))
+		if err := s.persist(ctx, s.out.flush); err != nil || failure != nil {
+			return cmp.Or(err, failure)
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func (s *streamer) backupDue() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.tip == nil {
-		return true
+// stop takes a last cut, and returns an error unless a restore finds it in the target.
+func (s *streamer) stop(ctx context.Context) error {
+	if !s.begun() {
+		return errors.New("the last writes are not saved, because the backup that begins a period is not complete: run the command again")
 	}
-	age := timeOf(s.tip.moment).Sub(s.base.Moment)
-	idle := slices.EqualFunc(s.tip.positions, s.base.Partitions, func(a, b position) bool { return a.Seq == b.Seq })
-	return age >= s.Every && (!idle || age >= idleBackupEvery)
-}
-
-func (s *streamer) takeBackup(ctx context.Context) error {
-	o, began := s.TakeOptions, time.Now()
-	o.stream = &streamBackup{StreamCluster: s.cluster, streamer: s, period: ctx}
-	s.mu.Lock()
-	if s.tip != nil { // no operator waits for this backup
-		o.Progress = func(string, int64, int64) {}
-	}
-	s.mu.Unlock()
-	taken, err := Take(ctx, o.stream, s.target, o)
-	if taken != nil {
-		s.OnTaken(taken, time.Since(began))
-	}
-	return err
-}
-
-// streamBackup is the cluster for a backup whose moment is a cut of the stream. So a folder begins exactly at the backup's
-// state, and the holds of both cannot collide.
-type streamBackup struct {
-	StreamCluster
-	streamer *streamer
-	period   context.Context // for steps, which must not fail with the backup
-	folder   string          // that begins at the last exact positions
-}
-
-func (b *streamBackup) Positions(ctx context.Context, exact bool) (*kringv1.BackupPositions, error) {
-	s := b.streamer
-	if !exact {
-		return s.cluster.Positions(ctx, false)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b.folder = newFolderID()
-	if s.tip == nil {
-		return s.cluster.Positions(ctx, true)
-	}
-	at, err := s.step(b.period, true)
+	s.Say("stopping: saving the last changes; a second signal ends the command at once")
+	var last *kringv1.BackupPositions
+	err := s.saveIdleTime()
 	if err == nil {
-		s.failure = s.tip.beginFolder(b.period, s.target, b.folder)
+		var writing errgroup.Group // the segments that wait are saved even if the cluster is gone
+		writing.Go(func() error { return s.persist(ctx, s.out.flush) })
+		err = s.persist(ctx, func(ctx context.Context) (err error) {
+			if last, err = s.step(ctx, true); err == nil {
+				_, err = s.audit(ctx)
+			}
+			if errors.Is(err, ErrDamaged) {
+				return final{err}
+			}
+			return err
+		})
+		err = cmp.Or(err, writing.Wait())
 	}
-	if s.failure == nil { // a stream that claims the target after this check sees the folder, and continues it
-		s.failure = s.claim.check(b.period)
+	if err != nil {
+		return fmt.Errorf("the last writes are not saved: %w\nTo save them, start the stream again while the cluster and the target answer", err)
 	}
-	return at, s.failure
+	limited, cancel := context.WithTimeout(ctx, cutEvery)
+	defer cancel()
+	if _, err := s.report(limited, last.GetUnixMillis()); err != nil {
+		s.Say(fmt.Sprintf("kring status does not show the last moment: %v", err))
+	}
+	s.Say(fmt.Sprintf("the stream has ended, and %s has all writes up to %s", s.target, Stamp(timeOf(last.GetUnixMillis()))))
+	return nil
 }
 
-// folderID returns the folder for the manifest. b may be nil.
-func (b *streamBackup) folderID() string {
-	if b == nil {
-		return ""
-	}
-	return b.folder
-}
-
-// complete is called when the manifest is in the target. A new period does not wait for the pruning, which may take longer than
-// the logs last.
-func (b *streamBackup) complete(ctx context.Context, m *manifest) {
-	s := b.streamer
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.base, s.TakeOver = m, false
-	if s.tip == nil {
-		s.tip = newTip(m, noFolder)
-		s.failure = s.tip.beginFolder(ctx, s.target, b.folder)
-		s.Say(fmt.Sprintf("a period begins at %s: the stream now saves the changes of every second", Stamp(m.Moment)))
-		s.OnBegin(s.id)
-	}
-}
-
-// reportLoop tells the coordinators how far the stream is. The stream continues without them.
-func (s *streamer) reportLoop(ctx context.Context) error {
-	var reported int64
-	for failed := false; backoff.Pause(ctx, cutEvery); {
-		saved := s.saved.Load()
-		if timeOf(saved).Sub(timeOf(reported)).Abs() < reportEvery {
-			continue
+// persist repeats do until it succeeds, or until that is useless. It tells the operator of the first failure, and of the success
+// after that.
+func (s *streamer) persist(ctx context.Context, do func(context.Context) error) error {
+	var last error
+	var said time.Time
+	for wait := (backoff.Backoff{Base: cutEvery / 4, Max: 2 * cutEvery}); ; {
+		switch err := do(ctx); {
+		case err == nil && last != nil:
+			s.Say("the stream saves again")
+			return nil
+		case err == nil || ends(err):
+			return err
+		case ctx.Err() != nil:
+			return cmp.Or(last, err)
+		default:
+			last = err
 		}
-		_, err := noteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved})()
-		if err != nil && !failed && ctx.Err() == nil {
-			s.Say(fmt.Sprintf("the stream continues, but kring status and the metrics do not show that: %v", err))
+		if time.Since(said) >= retryBackupAfter {
+			said = time.Now()
+			s.Say(fmt.Sprintf("warning: the stream cannot save its changes now. It keeps them, and tries again: %v", last))
 		}
-		reported, failed = saved, err != nil
+		if !backoff.Pause(ctx, wait.Next()) {
+			return last
+		}
 	}
-	return context.Cause(ctx)
 }

@@ -3,18 +3,17 @@ package backup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 const (
-	// An idle cluster gets an empty segment this often, so that the target shows that the stream has run. With the checks of the
-	// claim, that makes 48 requests an hour.
+	// An idle cluster gets an empty segment this often, so that the target shows that the stream has run.
 	idleSegmentEvery = 5 * time.Minute
 	checkClaimEvery  = 30 * time.Second
 	// A clock may step back this far within a period. The moments then rise by a millisecond until it has caught up.
@@ -23,113 +22,190 @@ const (
 	witnessLasts = 10 * time.Minute
 )
 
-// step takes a cut, and saves the changes up to it. Unless force is set, it may omit a segment without changes. It does
-// nothing before a period has begun. s.mu must be held.
-func (s *streamer) step(ctx context.Context, force bool) (at *kringv1.BackupPositions, _ error) {
-	for reached := s.tip == nil; !reached && s.failure == nil; {
-		at, s.failure = s.cluster.Cut(ctx)
-		if s.failure == nil {
-			reached, s.failure = s.save(ctx, at, force)
-		}
+func wake(loop chan struct{}) {
+	select {
+	case loop <- struct{}{}:
+	default:
 	}
-	return at, s.failure
 }
 
-// save reads the logs up to a cut, and writes them. It returns false if the caller must take another cut. It may correct
-// the time in at.
-func (s *streamer) save(ctx context.Context, at *kringv1.BackupPositions, force bool) (bool, error) {
-	t := s.tip
-	switch back := timeOf(t.moment).Sub(timeOf(at.GetUnixMillis())); {
-	case at.GetClusterId() != s.id || len(at.GetPartitions()) != len(t.positions):
-		return false, fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", s.id, at.GetClusterId())
-	case back > maxStepBack:
-		return false, obstaclef("the cluster's clock has stepped back by %s", back.Round(time.Second))
-	}
-	at.UnixMillis = max(at.GetUnixMillis(), t.moment+1)
-	s.held += (time.Duration(at.GetHeldMicros())*time.Microsecond - s.held) / 16 // so one slow hold delays no cut
-	c := newCut(at, t)
-	if err := s.readLogs(ctx, c); err != nil || c.void {
-		return false, err
-	}
-	if !t.unfinished {
-		t.moment = at.GetUnixMillis() // no key has changed
-	}
-	if force || t.unfinished || len(t.changed) > 0 || timeOf(t.moment).Sub(timeOf(t.written)) >= idleSegmentEvery {
-		if err := s.write(ctx, at.GetUnixMillis(), false); err != nil {
-			return false, err
+// whenWoken calls do at once, and again after each wake, until do fails.
+func whenWoken(ctx context.Context, woken chan struct{}, do func() error) error {
+	for {
+		if err := do(); err != nil {
+			return err
+		}
+		select {
+		case <-woken:
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
-	s.saved.Store(t.moment)
+}
+
+func (s *streamer) cutLoop(ctx context.Context) error {
+	for {
+		began := time.Now()
+		due, interval := s.cuts.due()
+		if due {
+			if _, err := s.cuts.take(ctx, s.mustWrite.Swap(false), ""); err != nil {
+				return err
+			}
+			wake(s.toRead)
+		}
+		if !backoff.Pause(ctx, interval-time.Since(began)) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (s *streamer) readLoop(ctx context.Context) error {
+	return whenWoken(ctx, s.toRead, func() error {
+		more, err := s.readNext(ctx)
+		if more {
+			wake(s.toRead)
+		}
+		wake(s.toWrite)
+		return err
+	})
+}
+
+func (s *streamer) writeLoop(ctx context.Context) error {
+	return whenWoken(ctx, s.toWrite, func() error {
+		err := s.persist(ctx, s.out.flush)
+		if s.begun() && s.cuts.first() != nil { // the outbox may have been full
+			wake(s.toRead)
+		}
+		return err
+	})
+}
+
+// step takes a cut, and returns when the target has it. Unless force is set, it may omit a segment without changes. A period
+// must have begun. After an error, the cut still waits.
+func (s *streamer) step(ctx context.Context, force bool) (*kringv1.BackupPositions, error) {
+	return s.stepInto(ctx, force, "")
+}
+
+// stepInto is step, and begins a folder after the cut.
+func (s *streamer) stepInto(ctx context.Context, force bool, folder string) (*kringv1.BackupPositions, error) {
+	for {
+		c, err := s.cuts.take(ctx, force, folder)
+		for err == nil && !c.done.Load() {
+			var more bool
+			if more, err = s.readNext(ctx); err == nil && !more {
+				err = s.out.flush(ctx)
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !c.void {
+			return c.BackupPositions, s.out.flush(ctx)
+		}
+	}
+}
+
+// readNext makes one request for the logs of the first waiting cut, or completes that cut. It returns false if no cut waits,
+// if the outbox is full, or if no period has begun.
+func (s *streamer) readNext(ctx context.Context) (bool, error) {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	c, t := s.cuts.first(), s.tip
+	if c == nil || t == nil || s.out.full() {
+		return false, nil
+	}
+	if err := c.follow(t, s.id); err != nil {
+		return false, err
+	}
+	ranges, err := c.missing(t.positions)
+	switch {
+	case c.void:
+		s.cuts.finish()
+		return true, nil
+	case err != nil:
+		return false, err
+	case len(ranges) == 0:
+		return true, s.complete(c)
+	case t.bytes >= cmp.Or(s.segmentBytes, fileBytes):
+		return true, t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), true)
+	}
+	resp, err := s.cluster.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id, Ranges: ranges})
+	if err != nil {
+		return false, err
+	}
+	for _, page := range resp.GetPages() {
+		if err := c.advance(t.positions, page); err != nil {
+			return false, err
+		}
+		t.add(page)
+	}
 	return true, nil
 }
 
-// readLogs moves the tip to a cut. It writes the segments that become full on the way.
-func (s *streamer) readLogs(ctx context.Context, c *cut) error {
-	for t := s.tip; ; {
-		ranges, err := c.missing(t.positions)
-		if err != nil || len(ranges) == 0 {
+// complete hands the segment of a cut to the outbox, once the tip has reached that cut.
+func (s *streamer) complete(c *cut) error {
+	t := s.tip
+	if !t.unfinished {
+		t.moment = c.GetUnixMillis() // no key has changed
+	}
+	if c.force || t.unfinished || len(t.changed) > 0 || timeOf(t.moment).Sub(timeOf(t.written)) >= idleSegmentEvery {
+		if err := t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), false); err != nil {
 			return err
-		}
-		if t.bytes >= cmp.Or(s.segmentBytes, fileBytes) {
-			if err := s.write(ctx, c.GetUnixMillis(), true); err != nil {
-				return err
-			}
-		}
-		resp, err := s.cluster.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id, Ranges: ranges})
-		if err != nil {
-			return err
-		}
-		for _, page := range resp.GetPages() {
-			if err := c.advance(t.positions, page); err != nil {
-				return err
-			}
-			t.add(page)
-		}
-		if c.void {
-			return nil
 		}
 	}
+	if c.folder != "" {
+		t.emitFolder(&s.out, c.folder)
+	}
+	s.out.reach(t.moment)
+	s.cuts.finish()
+	return nil
 }
 
-// write writes a segment. From time to time, it checks that readers can still find it.
-func (s *streamer) write(ctx context.Context, moment int64, partial bool) error {
-	t := s.tip
-	if err := t.write(ctx, s.target, s.PublicKeys, moment, partial); err != nil {
-		return err
-	}
-	if timeOf(moment).Sub(timeOf(t.checked)) < checkClaimEvery && t.count < folderSegments {
+// saveIdleTime makes the target show how long the last state has lasted.
+func (s *streamer) saveIdleTime() error {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	if s.tip == nil {
 		return nil
 	}
-	t.checked = moment
-	next := newFolderID() // sorts before the folder of a stream that takes over after the check; see catalog.path
-	if err := s.claim.check(ctx); err != nil {
-		return err
-	}
-	switch _, err := s.target.Get(ctx, t.folder.marker(), 0, 1); {
-	case errors.Is(err, fs.ErrNotExist):
-		return obstaclef("its segments were deleted")
-	case err != nil || t.count < folderSegments:
-		return err
-	}
-	return t.beginFolder(ctx, s.target, next)
+	return s.tip.emitIdleTime(&s.out, s.PublicKeys)
 }
 
-// cut is a cut while the stream reads the logs up to it.
+// cut is a cut until the stream has read the logs up to it.
 type cut struct {
 	*kringv1.BackupPositions
-	runs      map[uint64]bool // of its primaries
-	witnessed bool            // the last cut was recent, and one of its primaries is still running
-	void      bool            // a page is of a process that may have started after the cut, and so of other disks
+	runs   map[uint64]bool // of its primaries
+	force  bool            // it needs a segment, even without changes
+	folder string          // begins after it; empty: none
+	done   atomic.Bool     // it no longer waits, and no field changes
+
+	begun     bool // follow has accepted it
+	witnessed bool // the last cut was recent, and one of its primaries is still running
+	void      bool // a page is of a process that may have started after the cut, and so of other disks
 }
 
-func newCut(at *kringv1.BackupPositions, t *tip) *cut {
+func newCut(at *kringv1.BackupPositions) *cut {
 	c := &cut{BackupPositions: at, runs: make(map[uint64]bool)}
 	for _, p := range at.GetPartitions() {
 		c.runs[p.GetRun()] = true
 	}
-	c.witnessed = timeOf(at.GetUnixMillis()).Sub(timeOf(t.moment)) < witnessLasts &&
-		slices.ContainsFunc(t.positions, func(p position) bool { return c.runs[p.mark().GetRun()] })
 	return c
+}
+
+// follow makes c the cut after the tip's. It may correct the time of c.
+func (c *cut) follow(t *tip, cluster string) error {
+	switch back := timeOf(t.moment).Sub(timeOf(c.GetUnixMillis())); {
+	case c.begun:
+		return nil
+	case c.GetClusterId() != cluster || len(c.GetPartitions()) != len(t.positions):
+		return final{fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", cluster, c.GetClusterId())}
+	case back > maxStepBack:
+		return obstaclef("the cluster's clock has stepped back by %s", back.Round(time.Second))
+	}
+	c.begun, c.UnixMillis = true, max(c.GetUnixMillis(), t.moment+1)
+	c.witnessed = timeOf(c.GetUnixMillis()).Sub(timeOf(t.moment)) < witnessLasts &&
+		slices.ContainsFunc(t.positions, func(p position) bool { return c.runs[p.mark().GetRun()] })
+	return nil
 }
 
 // missing returns the ranges of the partitions that have not reached the cut, or whose new primary must give a proof.

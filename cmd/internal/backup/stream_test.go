@@ -579,7 +579,8 @@ func TestMemoryOfRestore(t *testing.T) {
 		require.NoError(t, err)
 		s.tip.add(&kringv1.LogPage{Partition: uint32(second % partitions), Since: p.Seq, Seq: p.Seq + 1, Records: b})
 		p.Seq++
-		require.NoError(t, s.write(ctx, s.tip.moment+1000, false))
+		require.NoError(t, s.tip.emit(&s.out, s.PublicKeys, s.tip.moment+1000, false))
+		require.NoError(t, s.out.flush(ctx))
 		if !slices.Contains([]int{3600, 6 * 3600, 24 * 3600}, second) {
 			continue
 		}

@@ -5,20 +5,16 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
-	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// tip is the end of a stream. Times are Unix milliseconds by the cluster's clock.
+// tip is how far a stream has read the logs. Times are Unix milliseconds by the cluster's clock.
 type tip struct {
-	folder    folder
-	count     int        // of its segments
 	positions []position // they include pages
 
 	moment     int64 // of the last cut that was reached
 	unfinished bool  // keys have changed after that cut
 	written    int64 // the moment of the last segment
-	checked    int64 // when the claim was last checked
 
 	// The next segment.
 	pages   []*kringv1.LogPage
@@ -26,21 +22,16 @@ type tip struct {
 	changed map[uint32]bool // partitions
 }
 
-// newTip returns the end of a stream that has no segment after a backup.
-func newTip(base *manifest, id string) *tip {
+// newTip returns the tip of a stream that has no segment after a backup.
+func newTip(base *manifest) *tip {
 	moment := base.Moment.UnixMilli()
-	return &tip{
-		folder: folder{id: id}, positions: slices.Clone(base.Partitions), moment: moment, written: moment, checked: moment,
-		changed: make(map[uint32]bool),
-	}
+	return &tip{positions: slices.Clone(base.Partitions), moment: moment, written: moment, changed: make(map[uint32]bool)}
 }
 
-// readTip returns the end of the stream after its newest backup.
-func (c *catalog) readTip(ctx context.Context, base *manifest) (*tip, error) {
-	path := c.path(base)
-	t := newTip(base, path[len(path)-1].folder)
+// readTip returns the tip after a segment of a chain. If the chain does not have that one, it returns the tip after all.
+func (c *catalog) readTip(ctx context.Context, ch chain, last segmentName) (*tip, error) {
 	var recent []segmentName // together, they have the position of every partition that has changed
-	for n, err := range c.segments(ctx, path) {
+	for n, err := range c.segments(ctx, ch) {
 		if err != nil {
 			return nil, err
 		}
@@ -48,7 +39,11 @@ func (c *catalog) readTip(ctx context.Context, base *manifest) (*tip, error) {
 			recent = nil
 		}
 		recent = append(recent, n)
+		if n == last {
+			break
+		}
 	}
+	t := newTip(ch.base.m)
 	for _, n := range recent {
 		s, err := readSegment(ctx, c.target, n, len(t.positions))
 		if err != nil {
@@ -62,21 +57,12 @@ func (c *catalog) readTip(ctx context.Context, base *manifest) (*tip, error) {
 	return t, nil
 }
 
-// pass moves the tip past a segment that is in the target.
+// pass moves the tip past a segment.
 func (t *tip) pass(n segmentName) {
 	t.moment, t.unfinished, t.written = n.moment, n.partial, n.moment
 	if n.partial {
 		t.moment = n.after
 	}
-	if n.folder == t.folder.id {
-		t.count = n.number
-	}
-}
-
-// beginFolder continues the stream in a new folder.
-func (t *tip) beginFolder(ctx context.Context, to target.Target, id string) error {
-	t.folder, t.count = folder{id: id, parent: t.folder.id, after: t.count}, 0
-	return to.Put(ctx, t.folder.marker(), nil)
 }
 
 // add adds a page to the next segment.
@@ -88,24 +74,32 @@ func (t *tip) add(page *kringv1.LogPage) {
 	}
 }
 
-// write writes the next segment.
-func (t *tip) write(ctx context.Context, to target.Target, keys crypt.PublicKeys, moment int64, partial bool) error {
-	n := segmentName{folder: t.folder.id, number: t.count + 1, after: t.moment, moment: moment, partial: partial}
-	h := segmentHeader{Name: n.String(), Positions: make(map[uint32]position)}
-	for id, p := range t.positions {
-		if t.changed[uint32(id)] || n.hasAllPositions() {
-			h.Positions[uint32(id)] = p
-		}
+// emit hands the next segment to an outbox.
+func (t *tip) emit(to *outbox, keys crypt.PublicKeys, moment int64, partial bool) (err error) {
+	u := &unsaved{name: segmentName{after: t.moment, moment: moment, partial: partial}, changed: make(map[uint32]position, len(t.changed))}
+	for id := range t.changed {
+		u.changed[id] = t.positions[id]
 	}
-	b, err := encodeSegment(h, t.pages, keys)
-	if err != nil {
+	if u.body, err = encodePages(t.pages, keys); err != nil {
 		return err
 	}
-	if err := to.Put(ctx, h.Name, b); err != nil {
-		return err
-	}
+	to.add(u)
 	t.pages, t.bytes = nil, 0
 	clear(t.changed)
-	t.pass(n)
+	t.pass(u.name)
 	return nil
+}
+
+// emitIdleTime hands an empty segment to an outbox if the keys have provably stayed unchanged since the last one.
+func (t *tip) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
+	if t.moment <= t.written {
+		return nil
+	}
+	t.written = t.moment
+	return (&tip{moment: t.moment}).emit(to, keys, t.moment, false)
+}
+
+// emitFolder makes the segments after the tip go into a new folder.
+func (t *tip) emitFolder(to *outbox, id string) {
+	to.add(&unsaved{name: segmentName{after: t.moment, moment: t.moment}, begins: id})
 }

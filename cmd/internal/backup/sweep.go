@@ -114,9 +114,12 @@ func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted 
 
 // unusedMarkers returns the markers that no longer say anything, once garbage is deleted.
 func (p *pruner) unusedMarkers(garbage []string) (names []string) {
-	sizes := p.catalog.sizes
+	sizes, live := p.catalog.sizes, liveFolders(p.catalog.sizes)
 	for name := range sizes {
 		if file, ok := strings.CutPrefix(name, damagedPrefix); ok && dataName.MatchString(file) && (!listed(sizes, file) || slices.Contains(garbage, file)) {
+			names = append(names, name)
+		}
+		if segment, ok := strings.CutPrefix(name, damagedSegmentPrefix); ok && !live[strings.Split(segment, "-")[0]] {
 			names = append(names, name)
 		}
 		if p.own != nil && strings.HasPrefix(name, successorPrefix) {

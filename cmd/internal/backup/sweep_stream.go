@@ -14,7 +14,7 @@ func (p *pruner) sweepStream(ctx context.Context, deleted []*Info) error {
 	if len(candidates) == 0 {
 		return nil
 	}
-	alone, err := p.keptAlone()
+	alone, err := p.keptAlone(ctx)
 	if err != nil {
 		return err
 	}
@@ -40,11 +40,17 @@ func (p *pruner) sweepStream(ctx context.Context, deleted []*Info) error {
 			needed[id], reached = true, append(reached, next[id]...)
 		}
 	}
-	for _, f := range slices.Backward(candidates) {
+	for _, f := range candidates {
+		// An interrupted run may have left segments without a marker.
+		if f.after > 0 && !needed[f.parent] && !slices.ContainsFunc(candidates, func(other folder) bool { return other.id == f.parent }) {
+			if err := p.deleteSegments(ctx, f.parent); err != nil {
+				return err
+			}
+		}
 		if needed[f.id] {
 			continue
 		}
-		if err := p.deleteFolder(ctx, f); err != nil {
+		if err := p.deleteFolder(ctx, f, len(next[f.id]) > 0); err != nil {
 			return err
 		}
 	}
@@ -52,25 +58,31 @@ func (p *pruner) sweepStream(ctx context.Context, deleted []*Info) error {
 }
 
 // keptAlone returns the backups that keep no segments. Otherwise the oldest monthly backup would keep every segment since.
-func (p *pruner) keptAlone() ([]*Info, error) {
+func (p *pruner) keptAlone(ctx context.Context) ([]*Info, error) {
 	if p.keep.KeepsAll() {
 		return nil, nil
 	}
-	old, err := Retention{Last: p.keep.Last, Within: p.keep.Within}.doomed(p.catalog.backups)
-	if err != nil {
-		return nil, err
-	}
-	if bases := p.catalog.bases(); len(bases) > 0 { // a running stream continues it
-		old = slices.DeleteFunc(old, func(i *Info) bool { return i == bases[len(bases)-1] })
-	}
 	silent := *p
 	silent.Say = func(string) {}
-	return silent.spareUsed(old)
+	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.backups), func(i *Info) bool { return p.streams[i] }))
 }
 
-// deleteFolder deletes the marker last, so that the next run finds the rest after an interruption.
-func (p *pruner) deleteFolder(ctx context.Context, f folder) error {
-	sizes, err := p.target.ListFolder(ctx, folderPath(f.id))
+// deleteFolder deletes a folder so that no reader takes a part of it for damage, and the next run finds the rest after an
+// interruption. If another folder continues it, that one's marker names it and counts its segments, so its own marker goes first.
+func (p *pruner) deleteFolder(ctx context.Context, f folder, continued bool) error {
+	if continued {
+		if err := p.delete(ctx, f.marker()); err != nil {
+			return err
+		}
+	}
+	if err := p.deleteSegments(ctx, f.id); err != nil || continued {
+		return err
+	}
+	return p.delete(ctx, f.marker())
+}
+
+func (p *pruner) deleteSegments(ctx context.Context, folder string) error {
+	sizes, err := p.target.ListFolder(ctx, folderPath(folder))
 	if err != nil {
 		return err
 	}
@@ -79,7 +91,7 @@ func (p *pruner) deleteFolder(ctx context.Context, f folder) error {
 	err = each(ctx, p.Parallel, len(names), func(ctx context.Context, i int) error {
 		name := names[len(names)-1-i] // what remains still has no gap
 		if !p.result.DryRun {
-			if err := p.target.Delete(ctx, folderPath(f.id)+"/"+name); err != nil {
+			if err := p.target.Delete(ctx, folderPath(folder)+"/"+name); err != nil {
 				return err
 			}
 		}
@@ -87,8 +99,5 @@ func (p *pruner) deleteFolder(ctx context.Context, f folder) error {
 		return nil
 	})
 	p.result.FreedBytes += freed.Load()
-	if err != nil {
-		return err
-	}
-	return p.delete(ctx, f.marker())
+	return err
 }

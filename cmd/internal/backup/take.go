@@ -53,9 +53,13 @@ type taker struct {
 	deleted int
 }
 
+func newTaker(ctx context.Context, c Cluster, t target.Target, o TakeOptions) *taker {
+	return &taker{TakeOptions: o, cluster: c, target: t, notes: noteOnce(ctx, c, &kringv1.NoteBackupRequest{})}
+}
+
 // Take adds a backup to a target. If it returns both a result and an error, the backup is complete, and old ones stay.
 func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Taken, error) {
-	r := &taker{TakeOptions: o, cluster: c, target: t, notes: noteOnce(ctx, c, &kringv1.NoteBackupRequest{})}
+	r := newTaker(ctx, c, t, o)
 	w, before, err := r.begin(ctx)
 	if err != nil {
 		return nil, err
@@ -107,11 +111,15 @@ func look(ctx context.Context, c Cluster, t target.Target, o *TakeOptions) (*kri
 	if err != nil {
 		return nil, nil, err
 	}
-	backups, err := readCatalog(ctx, t, o.Common, time.UnixMilli(at.GetUnixMillis()))
+	sizes, err := t.List(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	return at, backups, backups.admit(at.GetClusterId(), o)
+	backups, err := readManifests(ctx, t, o.Common, sizes, time.UnixMilli(at.GetUnixMillis()))
+	if err != nil {
+		return nil, nil, err
+	}
+	return at, backups, backups.admit(ctx, at.GetClusterId(), o)
 }
 
 // begin makes room, claims the target, and chooses what the backup builds on. It returns the target's state after the claim.
@@ -122,9 +130,7 @@ func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
 		return nil, nil, err
 	}
 	r.id = at.GetClusterId()
-	if err := r.prune(ctx, nil); err != nil { // a full target has no room even for the claim
-		r.Say(fmt.Sprintf("old backups stay for now: %v", err))
-	}
+	r.makeRoom(ctx)
 	w := &writer{target: r.target, keys: r.PublicKeys, limit: cmp.Or(r.fileBytes, fileBytes), flushed: time.Now()}
 	w.claim, err = newClaim(ctx, r.target, claims, backups.sizes)
 	if errors.Is(err, target.ErrFull) && deletePartialFiles(ctx, r.target, backups.sizes) == nil {
@@ -136,9 +142,21 @@ func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
 	if _, backups, err = look(ctx, r.cluster, r.target, &r.TakeOptions); err != nil {
 		return nil, nil, err
 	}
+	if r.stream == nil { // a stream has done that with its own claim
+		if err := backups.stopForeignStream(ctx, r.id); err != nil {
+			return nil, nil, err
+		}
+	}
 	r.starts, w.checkpoint = askStarts(ctx, r.cluster, r.Common), checkpoints.newest(backups.sizes)
 	w.m, err = r.chooseBase(ctx, backups)
 	return w, backups, err
+}
+
+// makeRoom applies Keep before anything is written, because a full target has no room even for a claim.
+func (r *taker) makeRoom(ctx context.Context) {
+	if err := r.prune(ctx, nil); err != nil {
+		r.Say(fmt.Sprintf("old backups stay for now: %v", err))
+	}
 }
 
 // copyTo runs a copier beside the writer, and returns the exact positions that the pages reach.
@@ -199,7 +217,7 @@ func (r *taker) prune(ctx context.Context, finished *writer) error {
 	if finished == nil {
 		p.Say = func(string) {}
 	}
-	err := p.run(ctx, r.Keep.doomed)
+	err := p.run(ctx, p.expired)
 	r.deleted += len(p.result.Deleted)
 	if finished == nil && errors.Is(err, target.ErrRefused) {
 		return nil

@@ -237,6 +237,9 @@ func viewBackups(notes *kringv1.BackupNotes) *api.Backups {
 	if millis := notes.GetStreamUnixMillis(); millis != 0 {
 		v.Stream = time.UnixMilli(millis).UTC()
 	}
+	for _, n := range notes.GetStreams() {
+		v.Streams = append(v.Streams, api.Stream{Target: n.GetTarget().GetName(), Saved: time.UnixMilli(n.GetSavedUnixMillis()).UTC()})
+	}
 	for _, r := range notes.GetRestores() {
 		v.Restores = append(v.Restores, api.Restore{
 			Moment: time.UnixMilli(r.GetMomentUnixMillis()).UTC(), Reported: time.UnixMilli(r.GetNotedUnixMillis()).UTC(),

@@ -1313,7 +1313,8 @@ type BackupNotes struct {
 	NewestUnixMillis int64                  `protobuf:"varint,1,opt,name=newest_unix_millis,json=newestUnixMillis,proto3" json:"newest_unix_millis,omitempty"` // the moment of the newest complete backup; 0: none
 	Restores         []*RestoreNote         `protobuf:"bytes,2,rep,name=restores,proto3" json:"restores,omitempty"`                                            // that are not finished
 	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                         // from a gateway
-	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // the newest moment that a stream has saved; 0: no stream is expected
+	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // the newest moment that all streams have saved; 0: no stream is expected
+	Streams          []*StreamNote          `protobuf:"bytes,5,rep,name=streams,proto3" json:"streams,omitempty"`                                              // from cluster level 9 on; empty unless a stream has named its target
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1376,6 +1377,118 @@ func (x *BackupNotes) GetStreamUnixMillis() int64 {
 	return 0
 }
 
+func (x *BackupNotes) GetStreams() []*StreamNote {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+// StreamNote is the progress of the stream into one target.
+type StreamNote struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Target          *StreamTarget          `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`                                             // not set: the streams that name no target
+	SavedUnixMillis int64                  `protobuf:"varint,2,opt,name=saved_unix_millis,json=savedUnixMillis,proto3" json:"saved_unix_millis,omitempty"` // the newest moment that it has saved
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *StreamNote) Reset() {
+	*x = StreamNote{}
+	mi := &file_kring_v1_backup_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamNote) ProtoMessage() {}
+
+func (x *StreamNote) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamNote.ProtoReflect.Descriptor instead.
+func (*StreamNote) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *StreamNote) GetTarget() *StreamTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *StreamNote) GetSavedUnixMillis() int64 {
+	if x != nil {
+		return x.SavedUnixMillis
+	}
+	return 0
+}
+
+type StreamTarget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // its location, at most 256 bytes
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`     // random, and stored in the target; at most 32 bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamTarget) Reset() {
+	*x = StreamTarget{}
+	mi := &file_kring_v1_backup_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamTarget) ProtoMessage() {}
+
+func (x *StreamTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamTarget.ProtoReflect.Descriptor instead.
+func (*StreamTarget) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *StreamTarget) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StreamTarget) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // RestoreNote is the progress of a restore. There is at most one for each to_prefix.
 type RestoreNote struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -1391,7 +1504,7 @@ type RestoreNote struct {
 
 func (x *RestoreNote) Reset() {
 	*x = RestoreNote{}
-	mi := &file_kring_v1_backup_proto_msgTypes[20]
+	mi := &file_kring_v1_backup_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1516,7 @@ func (x *RestoreNote) String() string {
 func (*RestoreNote) ProtoMessage() {}
 
 func (x *RestoreNote) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[20]
+	mi := &file_kring_v1_backup_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1529,7 @@ func (x *RestoreNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreNote.ProtoReflect.Descriptor instead.
 func (*RestoreNote) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RestoreNote) GetToPrefix() []byte {
@@ -1467,14 +1580,17 @@ type NoteBackupRequest struct {
 	Restore          *RestoreNote           `protobuf:"bytes,2,opt,name=restore,proto3" json:"restore,omitempty"`
 	Forget           bool                   `protobuf:"varint,3,opt,name=forget,proto3" json:"forget,omitempty"`                                               // remove the note of restore
 	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // a stream has saved this moment; from cluster level 8 on
-	ForgetStream     bool                   `protobuf:"varint,5,opt,name=forget_stream,json=forgetStream,proto3" json:"forget_stream,omitempty"`               // expect no stream any more; from cluster level 8 on
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// No longer expect the streams with the name of stream_target. Without that, it means the streams that name no target, or all
+	// if there are none such. From cluster level 8 on.
+	ForgetStream  bool          `protobuf:"varint,5,opt,name=forget_stream,json=forgetStream,proto3" json:"forget_stream,omitempty"`
+	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"` // of the stream; ignored below cluster level 9
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NoteBackupRequest) Reset() {
 	*x = NoteBackupRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[21]
+	mi := &file_kring_v1_backup_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1602,7 @@ func (x *NoteBackupRequest) String() string {
 func (*NoteBackupRequest) ProtoMessage() {}
 
 func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[21]
+	mi := &file_kring_v1_backup_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1615,7 @@ func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBackupRequest.ProtoReflect.Descriptor instead.
 func (*NoteBackupRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NoteBackupRequest) GetBackupUnixMillis() int64 {
@@ -1537,6 +1653,13 @@ func (x *NoteBackupRequest) GetForgetStream() bool {
 	return false
 }
 
+func (x *NoteBackupRequest) GetStreamTarget() *StreamTarget {
+	if x != nil {
+		return x.StreamTarget
+	}
+	return nil
+}
+
 // RaiseVersionsRequest skips a partition that has another epoch, or joiners.
 type RaiseVersionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1549,7 +1672,7 @@ type RaiseVersionsRequest struct {
 
 func (x *RaiseVersionsRequest) Reset() {
 	*x = RaiseVersionsRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[22]
+	mi := &file_kring_v1_backup_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1684,7 @@ func (x *RaiseVersionsRequest) String() string {
 func (*RaiseVersionsRequest) ProtoMessage() {}
 
 func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[22]
+	mi := &file_kring_v1_backup_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1697,7 @@ func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsRequest.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RaiseVersionsRequest) GetClusterId() string {
@@ -1606,7 +1729,7 @@ type RaiseVersionsResponse struct {
 
 func (x *RaiseVersionsResponse) Reset() {
 	*x = RaiseVersionsResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[23]
+	mi := &file_kring_v1_backup_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1741,7 @@ func (x *RaiseVersionsResponse) String() string {
 func (*RaiseVersionsResponse) ProtoMessage() {}
 
 func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[23]
+	mi := &file_kring_v1_backup_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1754,7 @@ func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsResponse.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{25}
 }
 
 var File_kring_v1_backup_proto protoreflect.FileDescriptor
@@ -1742,13 +1865,21 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"M\n" +
 	"\x13RestoreKeysResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\rR\aexisted\x12\x1c\n" +
-	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xbb\x01\n" +
+	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xeb\x01\n" +
 	"\vBackupNotes\x12,\n" +
 	"\x12newest_unix_millis\x18\x01 \x01(\x03R\x10newestUnixMillis\x121\n" +
 	"\brestores\x18\x02 \x03(\v2\x15.kring.v1.RestoreNoteR\brestores\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
-	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\"\xd2\x01\n" +
+	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12.\n" +
+	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\"h\n" +
+	"\n" +
+	"StreamNote\x12.\n" +
+	"\x06target\x18\x01 \x01(\v2\x16.kring.v1.StreamTargetR\x06target\x12*\n" +
+	"\x11saved_unix_millis\x18\x02 \x01(\x03R\x0fsavedUnixMillis\"2\n" +
+	"\fStreamTarget\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xd2\x01\n" +
 	"\vRestoreNote\x12\x1b\n" +
 	"\tto_prefix\x18\x01 \x01(\fR\btoPrefix\x12\x18\n" +
 	"\aoptions\x18\x02 \x01(\fR\aoptions\x12,\n" +
@@ -1757,13 +1888,14 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12*\n" +
-	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\xdd\x01\n" +
+	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\x9a\x02\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
 	"\x06forget\x18\x03 \x01(\bR\x06forget\x12,\n" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12#\n" +
-	"\rforget_stream\x18\x05 \x01(\bR\fforgetStream\"\x85\x01\n" +
+	"\rforget_stream\x18\x05 \x01(\bR\fforgetStream\x12;\n" +
+	"\rstream_target\x18\x06 \x01(\v2\x16.kring.v1.StreamTargetR\fstreamTarget\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -1797,7 +1929,7 @@ func file_kring_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_kring_v1_backup_proto_goTypes = []any{
 	(BackupRecord_Kind)(0),         // 0: kring.v1.BackupRecord.Kind
 	(*HoldWritesRequest)(nil),      // 1: kring.v1.HoldWritesRequest
@@ -1820,11 +1952,13 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*RestoreKeysRequest)(nil),     // 18: kring.v1.RestoreKeysRequest
 	(*RestoreKeysResponse)(nil),    // 19: kring.v1.RestoreKeysResponse
 	(*BackupNotes)(nil),            // 20: kring.v1.BackupNotes
-	(*RestoreNote)(nil),            // 21: kring.v1.RestoreNote
-	(*NoteBackupRequest)(nil),      // 22: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),   // 23: kring.v1.RaiseVersionsRequest
-	(*RaiseVersionsResponse)(nil),  // 24: kring.v1.RaiseVersionsResponse
-	(*Attributes)(nil),             // 25: kring.v1.Attributes
+	(*StreamNote)(nil),             // 21: kring.v1.StreamNote
+	(*StreamTarget)(nil),           // 22: kring.v1.StreamTarget
+	(*RestoreNote)(nil),            // 23: kring.v1.RestoreNote
+	(*NoteBackupRequest)(nil),      // 24: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),   // 25: kring.v1.RaiseVersionsRequest
+	(*RaiseVersionsResponse)(nil),  // 26: kring.v1.RaiseVersionsResponse
+	(*Attributes)(nil),             // 27: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
 	6,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
@@ -1834,31 +1968,34 @@ var file_kring_v1_backup_proto_depIdxs = []int32{
 	11, // 4: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
 	13, // 5: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
 	15, // 6: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	25, // 7: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	27, // 7: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
 	0,  // 8: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
 	15, // 9: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
-	21, // 10: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
-	21, // 11: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
-	6,  // 12: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	1,  // 13: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 14: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	8,  // 15: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	10, // 16: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
-	16, // 17: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	22, // 18: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	23, // 19: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 20: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 21: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	9,  // 22: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	12, // 23: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
-	17, // 24: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	20, // 25: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	24, // 26: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	20, // [20:27] is the sub-list for method output_type
-	13, // [13:20] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	23, // 10: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
+	21, // 11: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
+	22, // 12: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
+	23, // 13: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
+	22, // 14: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
+	6,  // 15: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
+	1,  // 16: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 17: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	8,  // 18: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	10, // 19: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
+	16, // 20: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	24, // 21: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	25, // 22: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 23: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 24: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	9,  // 25: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	12, // 26: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
+	17, // 27: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	20, // 28: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	26, // 29: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	23, // [23:30] is the sub-list for method output_type
+	16, // [16:23] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -1873,7 +2010,7 @@ func file_kring_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_backup_proto_rawDesc), len(file_kring_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -22,7 +23,21 @@ func (d directory) String() string { return string(d) }
 func (d directory) folder(name string) directory { return directory(filepath.Join(string(d), name)) }
 
 func (d directory) Put(_ context.Context, name string, data []byte) error {
+	if path.Dir(name) != "." && d.vanished() {
+		return ErrVanished
+	}
 	return explainPut(d.folder(path.Dir(name)).put(path.Base(name), data))
+}
+
+// vanished reports whether the directory is missing or empty. Files in folders are never the first of a target, so its disk is
+// then probably not mounted. A file that is written there would be hidden when the disk returns.
+func (d directory) vanished() bool {
+	f, err := os.Open(string(d))
+	if err == nil {
+		_, err = f.Readdirnames(1)
+		err = errors.Join(err, f.Close())
+	}
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF)
 }
 
 func explainPut(err error) error {

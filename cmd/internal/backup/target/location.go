@@ -17,6 +17,14 @@ type Place struct {
 	Path   string // absolute, or the prefix in the bucket without slashes at its ends
 }
 
+// String returns the location as Target.String does.
+func (p Place) String() string {
+	if p.Bucket == "" {
+		return p.Path
+	}
+	return strings.TrimSuffix("s3://"+p.Bucket+"/"+p.Path, "/")
+}
+
 // mistakes are locations that are valid names of directories, but are meant as something else. A backup would create a
 // local directory of that name, and report success.
 var mistakes = []struct {

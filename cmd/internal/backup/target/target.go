@@ -33,6 +33,7 @@ var (
 	ErrFull     = errors.New("the target is full")
 	ErrRefused  = errors.New("the target refuses this") // because of rights, or of a rule against overwrites or deletes
 	ErrArchived = errors.New("the file is in an archive class")
+	ErrVanished = errors.New("the target has lost all its files: check that its disk is mounted. If you have removed them, start again with --new-target")
 	ErrTimeout  = errors.New("the time is over")
 )
 
@@ -84,5 +85,5 @@ type ofKind struct {
 func (e ofKind) Unwrap() []error { return []error{e.error, e.kind} }
 
 func full(err error) error {
-	return fmt.Errorf("%w: free some space, lower --keep, or run 'kring backup prune' (%w)", ErrFull, err)
+	return fmt.Errorf("%w: free some space, lower --keep, or run 'kring backup prune' with a --keep flag (%w)", ErrFull, err)
 }

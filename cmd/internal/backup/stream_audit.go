@@ -1,0 +1,164 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	auditEvery      = 2 * time.Minute
+	retryAuditAfter = 10 * time.Second
+	reportEvery     = 5 * time.Second // each report is a decision of the coordinators
+)
+
+// auditLoop has a backup begin a new period if the target has lost a file that the newest moments need.
+func (s *streamer) auditLoop(ctx context.Context) error {
+	for wait := auditEvery; backoff.Pause(ctx, wait); {
+		base, err := s.audit(ctx)
+		if ends(err) {
+			return err
+		}
+		s.mu.Lock()
+		news := s.base == base && s.doubt == nil && err != nil && ctx.Err() == nil
+		if s.base == base && ctx.Err() == nil {
+			s.doubt = err
+		}
+		s.mu.Unlock()
+		wait = auditEvery
+		switch {
+		case news && errors.Is(err, ErrDamaged):
+			s.Say(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
+		case news:
+			s.Say(fmt.Sprintf("warning: the stream cannot check its files, and tries again: %v", err))
+		}
+		if err != nil && !errors.Is(err, ErrDamaged) {
+			wait = retryAuditAfter
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// audit returns ErrDamaged unless the target lists every file that a restore of the newest saved moment needs. It also
+// returns the backup with which that restore begins.
+func (s *streamer) audit(ctx context.Context) (*manifest, error) {
+	s.mu.Lock()
+	base := s.base
+	s.mu.Unlock()
+	_, end := s.out.saved()
+	if err := checkStreamClaim(ctx, s.claim); err != nil || base == nil || end.folder == noFolder {
+		return base, err
+	}
+	sizes, err := s.target.List(ctx)
+	if err != nil {
+		return base, err
+	}
+	for name := range sizes {
+		if strings.HasPrefix(name, successorPrefix) && strings.HasSuffix(name, end.suffix()) {
+			s.mustWrite.Store(true) // a segment shows that this cluster is alive, and so keeps its target
+		}
+	}
+	if !listed(sizes, manifestName(base.Moment)) {
+		return base, damaged(manifestName(base.Moment), "it is missing")
+	}
+	if err := base.checkListing(sizes); err != nil {
+		return base, err
+	}
+	c := &catalog{target: s.target, sizes: sizes, backups: []*Info{new(base.info())}}
+	ch := c.chains()[0]
+	last := slices.IndexFunc(ch.path, func(s stretch) bool { return s.folder == end.folder })
+	if last < 0 || !ch.live {
+		return base, damaged(folderPath(end.folder), "the marker of this folder or of an earlier one is missing")
+	}
+	ch.path = append(ch.path[:last], end)
+	for _, err := range c.segments(ctx, ch) {
+		if err != nil {
+			return base, err
+		}
+	}
+	return base, nil
+}
+
+// checkStreamClaim is claim.check for a stream. A target without any backup may be an unmounted disk, which may return. If
+// only the claim is gone, the next run claims the target again.
+func checkStreamClaim(ctx context.Context, c *claim) error {
+	err := c.check(ctx)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	switch sizes, failure := c.target.List(ctx); {
+	case failure != nil:
+		return failure
+	case listed(sizes, c.slot.file()): // the disk has just returned
+		return c.check(ctx)
+	case len(moments(sizes)) > 0:
+		return final{fmt.Errorf("the file %s has disappeared from %s", c.slot.file(), c.target)}
+	}
+	return fmt.Errorf("%s: %w", c.target, target.ErrVanished)
+}
+
+// identify returns the name under which the coordinators watch a target. Its random ID tells two targets apart that have the
+// same path on different machines.
+func identify(ctx context.Context, t target.Target, sizes map[string]int64) (*kringv1.StreamTarget, error) {
+	named := &kringv1.StreamTarget{Name: TargetName(t.String())}
+	for _, name := range slices.Sorted(maps.Keys(sizes)) {
+		if id, ok := strings.CutPrefix(name, identityPrefix); ok && len(id) == identityLetters {
+			named.Id = strings.ToValidUTF8(id, "?")
+			return named, nil
+		}
+	}
+	named.Id = rand.Text()[:identityLetters]
+	return named, t.Put(ctx, identityPrefix+named.Id, nil)
+}
+
+// TargetName returns a location as the coordinators note it: printable, and shortened at its beginning.
+func TargetName(location string) string {
+	name := strings.Map(func(r rune) rune {
+		if r < ' ' || r == 0x7f {
+			return '?'
+		}
+		return r
+	}, location)
+	if len(name) > ring.MaxTargetNameBytes {
+		name = "..." + name[len(name)-ring.MaxTargetNameBytes+3:]
+	}
+	return strings.ToValidUTF8(name, "")
+}
+
+// reportLoop tells the coordinators how far the stream is. The stream continues without them.
+func (s *streamer) reportLoop(ctx context.Context) error {
+	var reported int64
+	for failed := false; backoff.Pause(ctx, cutEvery); {
+		saved, _ := s.out.saved()
+		s.mu.Lock()
+		proven := s.base != nil && s.doubt == nil
+		s.mu.Unlock()
+		if !proven || timeOf(saved).Sub(timeOf(reported)).Abs() < reportEvery {
+			continue
+		}
+		notes, err := s.report(ctx, saved)
+		switch {
+		case err != nil && !failed && ctx.Err() == nil:
+			s.Say(fmt.Sprintf("the stream continues, but kring status and the metrics do not show that: %v", err))
+		case err == nil && len(notes.GetStreams()) == 0:
+			s.sayUnwatched()
+		}
+		reported, failed = saved, err != nil
+	}
+	return context.Cause(ctx)
+}
+
+func (s *streamer) report(ctx context.Context, saved int64) (*kringv1.BackupNotes, error) {
+	return noteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named})()
+}

@@ -1,0 +1,238 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"sync"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+const (
+	outboxBytes   = 32 << 20 // above this, cuts wait until the target has taken some segments
+	positionBytes = 150      // that a position takes in memory
+	// From batchFrom waiting segments on, the outbox writes batchUploads at a time. So it catches up even with a target that
+	// needs more than a second for each request.
+	batchFrom, batchMost, batchUploads = 8, 256, 16
+)
+
+// unsaved is a segment that waits for the target, or the beginning of a folder.
+type unsaved struct {
+	name    segmentName // without a folder and a number
+	changed map[uint32]position
+	body    []byte // as it is stored
+	begins  string // the folder; empty: this is a segment
+}
+
+func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+1) }
+
+// outbox writes segments in order. An error leaves it as it was, so the caller may try again.
+type outbox struct {
+	target target.Target
+	claim  *claim
+
+	mu             sync.Mutex // of the next fields; never held during a request
+	waiting        []*unsaved
+	bytes          int
+	added, written int     // of all items so far
+	reached        int64   // the newest moment whose state is in the target or in waiting
+	end            stretch // in the target
+
+	writing   sync.Mutex // of the next fields, and of changes to end
+	marker    string     // of end's folder
+	positions []position // at end
+	checked   int64      // the moment at which the claim was last checked
+	batch     *batch     // whose attempt has failed; nil: none
+}
+
+// batch is the files of the first waiting items. Readers must never see a segment without the one before. So several segments
+// go into a new folder, whose marker is written last.
+type batch struct {
+	items  int
+	names  []string
+	files  [][]byte // nil: written
+	marker string   // empty: the batch continues the folder
+	end    stretch
+	moment int64
+}
+
+// reset drops what waits, and continues after t, which ends at end in the target.
+func (o *outbox) reset(t *tip, end stretch) {
+	o.writing.Lock()
+	defer o.writing.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.waiting, o.bytes, o.written, o.reached, o.end = nil, 0, o.added, t.moment, end
+	o.positions, o.checked, o.batch = slices.Clone(t.positions), t.moment, nil
+}
+
+func (o *outbox) add(u *unsaved) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.waiting, o.bytes, o.added = append(o.waiting, u), o.bytes+u.bytes(), o.added+1
+}
+
+// reach notes that the added segments lead to the state of a moment.
+func (o *outbox) reach(moment int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.reached = moment
+}
+
+func (o *outbox) full() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.bytes >= outboxBytes
+}
+
+// saved returns the newest moment whose state is in the target, and where the stream ends there.
+func (o *outbox) saved() (int64, stretch) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.waiting) > 0 {
+		return o.waiting[0].name.after, o.end
+	}
+	return o.reached, o.end
+}
+
+// flush writes what was added before the call.
+func (o *outbox) flush(ctx context.Context) error {
+	o.mu.Lock()
+	goal := o.added
+	o.mu.Unlock()
+	for {
+		if done, err := o.writeNext(ctx, goal); done || err != nil {
+			return err
+		}
+	}
+}
+
+// writeNext writes one batch. It returns true instead if goal items are written.
+func (o *outbox) writeNext(ctx context.Context, goal int) (done bool, err error) {
+	o.writing.Lock()
+	defer o.writing.Unlock()
+	o.mu.Lock()
+	waiting, done := o.waiting, o.written >= goal
+	o.mu.Unlock()
+	if done {
+		return true, nil
+	}
+	if o.batch == nil {
+		if o.batch, err = o.newBatch(waiting); err != nil {
+			return false, err
+		}
+	}
+	b := o.batch
+	if err := o.write(ctx, b); err != nil {
+		return false, err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, u := range waiting[:b.items] {
+		o.bytes -= u.bytes()
+	}
+	o.waiting, o.written, o.end, o.batch = slices.Delete(o.waiting, 0, b.items), o.written+b.items, b.end, nil
+	return false, nil
+}
+
+// newBatch encodes the first waiting items, and moves positions past them.
+func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
+	b, begins := &batch{items: 1, end: o.end}, waiting[0].begins
+	segments := waiting[:min(len(waiting), batchMost)]
+	if i := slices.IndexFunc(segments, func(u *unsaved) bool { return u.begins != "" }); i >= 0 {
+		segments = segments[:i]
+	}
+	switch {
+	case len(segments) >= batchFrom, len(segments) > 0 && o.end.count >= folderSegments:
+		// The ID sorts before that of a stream that takes over after the check of the claim; see catalog.chains.
+		b.items, begins = len(segments), newFolderID()
+	case len(segments) > 0:
+		segments = segments[:1]
+	}
+	if begins != "" {
+		b.marker, b.end = folder{id: begins, parent: o.end.folder, after: o.end.count}.marker(), stretch{folder: begins}
+	}
+	b.moment = waiting[b.items-1].name.moment
+	for _, u := range segments {
+		b.end.count++
+		n := u.name
+		n.folder, n.number = b.end.folder, b.end.count
+		for id, p := range u.changed {
+			o.positions[id] = p
+		}
+		h := segmentHeader{Name: n.String(), Positions: u.changed}
+		if n.hasAllPositions() {
+			h.Positions = make(map[uint32]position, len(o.positions))
+			for id, p := range o.positions {
+				h.Positions[uint32(id)] = p
+			}
+		}
+		file, err := encodeSegment(h, u.body)
+		if err != nil {
+			return nil, final{err}
+		}
+		b.names, b.files = append(b.names, h.Name), append(b.files, file)
+	}
+	return b, nil
+}
+
+func (o *outbox) write(ctx context.Context, b *batch) error {
+	if b.marker == "" && timeOf(b.moment).Sub(timeOf(o.checked)) >= checkClaimEvery {
+		if err := o.check(ctx, b); err != nil {
+			return err
+		}
+	}
+	err := each(ctx, batchUploads, len(b.files), func(ctx context.Context, i int) error {
+		if b.files[i] == nil {
+			return nil
+		}
+		err := putOnce(ctx, o.target, b.names[i], b.files[i])
+		if err == nil {
+			b.files[i] = nil
+		}
+		return err
+	})
+	if err != nil || b.marker == "" {
+		return err
+	}
+	if err := o.check(ctx, b); err != nil {
+		return err
+	}
+	if err := putOnce(ctx, o.target, b.marker, nil); err != nil {
+		return err
+	}
+	o.marker = b.marker
+	return nil
+}
+
+// check checks that this process still has the stream, and that readers can find the segments of a batch.
+func (o *outbox) check(ctx context.Context, b *batch) error {
+	if err := checkStreamClaim(ctx, o.claim); err != nil {
+		return err
+	}
+	if len(b.files) > 0 {
+		_, err := o.target.Get(ctx, o.marker, 0, 1)
+		if errors.Is(err, fs.ErrNotExist) {
+			return obstaclef("its segments were deleted")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	o.checked = b.moment
+	return nil
+}
+
+// putOnce is Put for a file that an earlier attempt may have written. A target may refuse to overwrite it.
+func putOnce(ctx context.Context, t target.Target, name string, data []byte) error {
+	err := t.Put(ctx, name, data)
+	if !errors.Is(err, target.ErrRefused) {
+		return err
+	}
+	if stored, failure := t.Get(ctx, name, 0, int64(len(data))+1); failure == nil && slices.Equal(stored, data) {
+		return nil
+	}
+	return err
+}
