@@ -124,6 +124,7 @@ type model struct {
 	restored int    // records
 
 	run, epoch uint64 // of all primaries
+	steady     bool   // only exact positions take time
 	noMarks    bool   // like the nodes of an older release
 }
 
@@ -285,7 +286,9 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.between()
-	m.millis += 1000
+	if exact || !m.steady {
+		m.millis += 1000
+	}
 	if exact {
 		m.moments[m.millis] = m.values()
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("history.seed", 0, "first seed of TestExitZeroMeansTheKeys")
-	seedCount = flag.Uint64("history.seeds", 42, "number of seeds of TestExitZeroMeansTheKeys")
+	firstSeed = flag.Uint64("history.seed", 0, "first seed of the tests with a model")
+	seedCount = flag.Uint64("history.seeds", 42, "number of seeds of the tests with a model")
 )
 
 // history is a cluster, a target and an operator to whom random things happen.

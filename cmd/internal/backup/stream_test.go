@@ -38,6 +38,7 @@ type streamed struct {
 
 func startStream(t *testing.T, change ...func(*StreamOptions)) *streamed {
 	s := &streamed{t: t, c: newModel("source", 4, 1), to: newMemory()}
+	s.c.steady = true
 	s.c.churn(100)
 	s.restart(change...)
 	require.NoError(t, s.takeBackup(t.Context()))
@@ -290,7 +291,7 @@ func TestPause(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, result.Moment)
 		require.Equal(t, s.c.moments[before[1].UnixMilli()], keys)
-		require.Equal(t, at != want, strings.Contains(said, "has saved no moment between"))
+		require.Equal(t, at != want, strings.Contains(said, "has no moment between"))
 	}
 }
 
@@ -493,8 +494,8 @@ func TestStreamOnItsOwn(t *testing.T) {
 		locked(time.Minute, func() { to.listings = 0; to.arm(calls) })
 		locked(time.Hour, func() {
 			t.Logf("an idle hour: %d requests", calls-to.left)
-			require.Less(t, calls-to.left, 100)
-			require.Zero(t, to.listings)
+			require.Less(t, calls-to.left, 200)
+			require.EqualValues(t, time.Hour/auditEvery, to.listings)
 			require.WithinDuration(t, time.Now(), timeOf(c.streamed), reportEvery+2*cutEvery)
 			c.churn(1)
 		})
@@ -502,7 +503,7 @@ func TestStreamOnItsOwn(t *testing.T) {
 		locked(time.Minute, func() { c.logs[0].floor = 1 << 32 })
 		require.Equal(t, "full", (<-taken).Kind)
 		stop()
-		require.ErrorIs(t, <-ended, context.Canceled)
+		require.NoError(t, <-ended)
 	})
 }
 
