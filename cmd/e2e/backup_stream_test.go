@@ -94,7 +94,9 @@ func TestStream(t *testing.T) {
 		await.Until(t, "the status warns", func() bool { return strings.Contains(s.ok(t, "status"), "has saved nothing since") })
 		t.Log(s.ok(t, "status"))
 	}
-	s.ok(t, "backup", "--abandon-stream")
+	require.Contains(t, string(messages), "has all writes up to")
+	require.Contains(t, s.ok(t, "status"), "ago in "+s.target)
+	s.ok(t, "backup", "--abandon-stream", s.target)
 	require.NotContains(t, s.ok(t, "status"), "saved up to")
 }
 

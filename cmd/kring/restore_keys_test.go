@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	_ "time/tzdata"
 
 	"github.com/stretchr/testify/require"
 
@@ -20,6 +21,56 @@ func TestParseMoment(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, want, got.UTC(), text)
 	}
+}
+
+func TestTimesOfOtherPrograms(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	require.NoError(t, err)
+	want := time.Date(2026, 3, 1, 14, 5, 6, 0, time.UTC)
+	now := want.Add(time.Hour).In(berlin)
+	for _, text := range []string{
+		"1772373906", "@1772373906", "1772373906.000",
+		"2026-03-01 14:05:06+00", "2026-03-01 15:05:06.000000+01", "2026-03-01 19:35:06+05:30", "2026-03-01 15:05:06.000 CET", // PostgreSQL
+		"2026-03-01 14:05:06 +0000 UTC", "2026-03-01 09:05:06 -0500 EST m=+0.000012", "2026-03-01 11:05:06 -0300 -03", // Go
+		"Sun Mar  1 14:05:06 UTC 2026", "Sun Mar  1 15:05:06 CET 2026", "Sun Mar  1 03:05:06 PM CET 2026", "Sun Mar  1 11:05:06 -03 2026", // date
+		"Sun  1 Mar 14:05:06 GMT 2026", "Sun 01 Mar 2026 02:05:06 PM UTC", "Sun, 01 Mar 2026 15:05:06 +0100", "2026-03-01T15:05:06,000000000+01:00",
+	} {
+		got, err := parseMoment(text, now)
+		require.NoError(t, err, text)
+		require.Equal(t, want, got.UTC(), text)
+	}
+	got, err := parseMoment("1772373906.25", now)
+	require.NoError(t, err)
+	require.Equal(t, want.Add(250*time.Millisecond), got.UTC())
+	for text, says := range map[string]string{"Sun Mar  1 08:05:06 CST 2026": "offset", "1772373906000": "no time", "20260301": "no time"} {
+		_, err := parseMoment(text, now)
+		require.ErrorContains(t, err, says, text)
+	}
+	got, err = parseMoment("Sun Mar  1 08:05:06 -06:00 2026", now)
+	require.NoError(t, err, "the remedy")
+	require.Equal(t, want, got.UTC())
+}
+
+func FuzzParseMoment(f *testing.F) {
+	for _, text := range []string{"1772373906.25", "Sun Mar  1 14:05:06 UTC 2026", "2026-03-01 09:05:06 -0500 EST m=+0.1"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if _, err := parseMoment(text, time.Now()); err != nil {
+			require.Equal(t, exit.Usage, exit.Code(err))
+		}
+	})
+}
+
+func TestListFoldsSingleMoments(t *testing.T) {
+	var periods []backup.Period
+	for _, p := range [][2]int64{{0, 9}, {15, 15}, {20, 20}, {28, 28}, {35, 40}} {
+		periods = append(periods, backup.Period{From: time.Unix(p[0], 0), To: time.Unix(p[1], 0), State: backup.Complete})
+	}
+	var text strings.Builder
+	require.NoError(t, printPeriods(&text, periods))
+	require.Contains(t, text.String(), "gaps: only 3 moments, up to 8s apart")
+	require.Equal(t, 2, strings.Count(text.String(), backup.Complete))
 }
 
 // TestPrintedTimesCanBePasted uses the layouts of kring events, operations, top and ls, in a zone east of Greenwich.
@@ -44,7 +95,7 @@ func TestBackupUsage(t *testing.T) {
 		"restore d --at 2026", "restore d --at yesterday", "restore d --versions up", "restore --abandon --dry-run",
 		"backup user@nas:/srv", "backup check", "backup prun", "backup word --backup-target d", "backup d --keep-daily -1",
 		"backup d --encrypt-to=", "backup d --encrypt-to age1wrong", "backup prune d", "backup delete d", "backup delete d 2h",
-		"restore d --overwrite --prefix=", "restore d --overwrite --at=", "restore d --no-keys", "restore d --decrypt-with none",
+		"restore d --overwrite --prefix=", "restore d --overwrite --at=", "restore d --no-keys", "restore d --fail-on-gap", "restore d --decrypt-with none",
 		"coordinator backup nas:/srv --coordinator 127.0.0.1:1",
 	} {
 		require.Equal(t, exit.Usage, run(strings.Fields(line+" --addr 127.0.0.1:1"), nil, io.Discard, io.Discard), line)

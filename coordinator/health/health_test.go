@@ -51,6 +51,17 @@ func (c *cluster) stall(by ring.NodeID, cause kringv1.Stall_Cause, about string)
 	c.Nodes[by] = Node{Stalls: []*kringv1.Stall{{Cause: cause, NodeId: about, Partitions: []uint32{0, 77}}}}
 }
 
+func TestRunningStreamHidesNoStoppedOne(t *testing.T) {
+	in := Input{Now: time.UnixMilli(100_000), State: &state.State{Backups: &kringv1.BackupNotes{Streams: []*kringv1.StreamNote{
+		{Target: &kringv1.StreamTarget{Name: "/near"}, SavedUnixMillis: 99_000},
+		{Target: &kringv1.StreamTarget{Name: "/far away"}, SavedUnixMillis: 60_000},
+	}}}}
+	var l list
+	l.addStream(&in)
+	require.Len(t, l, 1)
+	require.Contains(t, l[0].GetRemedy(), "kring backup --abandon-stream '/far away'")
+}
+
 func TestEveryPartitionThatWaitsSaysWhy(t *testing.T) {
 	const (
 		under, blocked      = kringv1.PartitionProblem_KIND_UNDER_REPLICATED, kringv1.PartitionProblem_KIND_BLOCKED

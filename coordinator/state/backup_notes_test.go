@@ -34,6 +34,44 @@ func TestBackupNotes(t *testing.T) {
 	require.Zero(t, s.State.Backups.GetStreamUnixMillis())
 }
 
+func TestEachStreamHasItsNote(t *testing.T) {
+	s := statetest.Formed(t)
+	note := func(name, id string, saved int64) error {
+		req := &kringv1.NoteBackupRequest{StreamUnixMillis: saved, ForgetStream: saved == 0}
+		if name != "" {
+			req.StreamTarget = &kringv1.StreamTarget{Name: name, Id: id}
+		}
+		return s.Apply(&kringv1.CoordinatorCommand{UnixMillis: 1000, Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
+	}
+	for i, c := range []struct {
+		name, id      string
+		saved, oldest int64 // saved 0: retire it
+		notes         int
+	}{
+		{"", "", 10, 10, 0},      // the state of older releases
+		{"near", "1", 20, 20, 1}, // the same stream after its upgrade
+		{"far", "2", 30, 20, 2},
+		{"near", "1", 40, 30, 2},
+		{"near", "3", 50, 30, 3}, // the same path on another machine
+		{"", "", 60, 30, 4},      // an older release beside them
+		{"near", "3", 70, 30, 4},
+		{"", "", 0, 30, 3},
+		{"far", "", 0, 40, 2},
+		{"", "", 0, 0, 0},
+	} {
+		require.NoError(t, note(c.name, c.id, c.saved))
+		s.ThroughSnapshot()
+		require.Equal(t, c.oldest, s.State.Backups.GetStreamUnixMillis(), i)
+		require.Len(t, s.State.Backups.GetStreams(), c.notes, i)
+	}
+	for i := range 16 {
+		require.NoError(t, note(string(rune('a'+i)), "", 1))
+	}
+	statetest.Refused(t, kverr.BadRequest, note("z", "", 1))
+	require.NoError(t, note("a", "", 0))
+	require.NoError(t, note("z", "", 1))
+}
+
 func TestRaiseVersions(t *testing.T) {
 	s := statetest.Formed(t)
 	raise := func(at ...*kringv1.BackupPosition) error {

@@ -28,6 +28,9 @@ const (
 	pauseOfHold = 5
 	// A stream never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
 	restOfHold = 10
+	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The stream then rests only as long as
+	// the nodes demand, because a join or a drain has hundreds of handovers.
+	restOfHandover = 4
 )
 
 // Backups returns the calls for backups and restores. They need cluster level 4.
@@ -84,7 +87,11 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 		began = time.Now()
 		resp, failure = b.cut(ctx, t, limit, req.GetStream())
 		if failure != nil && req.GetStream() {
-			return kverr.Retry(failure.Code, max(failure.RetryAfter, restOfHold*min(time.Since(began), pauseBefore(limit))), failure.Message)
+			rest := time.Duration(restOfHold)
+			if b.client.Table().Version != t.Version {
+				rest = restOfHandover
+			}
+			return kverr.Retry(failure.Code, max(failure.RetryAfter, rest*min(time.Since(began), pauseBefore(limit))), failure.Message)
 		}
 		return failure
 	})
@@ -211,10 +218,17 @@ func (b Backups) onNode(ctx context.Context, t *ring.Table, id ring.NodeID, call
 	return nil
 }
 
-// retry repeats an attempt with the newest partition map. When ctx ends, it returns why the attempts have failed.
+// retry repeats an attempt with the newest partition map. When ctx ends, it returns why the attempts have failed. Its pauses
+// stay short while the map changes: between two handovers, all partitions serve only briefly.
 func (b Backups) retry(ctx context.Context, attempt func(t *ring.Table) *kverr.Error) error {
+	var last *ring.Table
 	for wait := (backoff.Backoff{Base: retryBase, Max: retryMax}); ; {
-		failure := attempt(b.client.Table())
+		t := b.client.Table()
+		if last != nil && t.Version != last.Version {
+			wait.Reset()
+		}
+		last = t
+		failure := attempt(t)
 		switch {
 		case failure == nil:
 			return nil

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -33,4 +34,22 @@ func TestBackupsFollowARotatedToken(t *testing.T) {
 		_, err = b.Positions(t.Context(), false)
 		require.Equal(t, token == "new", err == nil, "%s: %v", token, err)
 	}
+}
+
+// TestCutLeavesAGatewayThatHangs fails at its deadline if an attempt takes half of the timeout.
+func TestCutLeavesAGatewayThatHangs(t *testing.T) {
+	t.Setenv(TokenVariable, "")
+	released := make(chan struct{})
+	frozen := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-released }))
+	defer frozen.Close()
+	defer close(released)
+	well := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Type", api.ProtobufType) }))
+	defer well.Close()
+	c, err := NewWith([]string{frozen.URL, well.URL}, Options{})
+	require.NoError(t, err)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err = c.Backups(time.Hour, 1).Cut(ctx)
+	require.NoError(t, err)
 }

@@ -52,6 +52,14 @@ func TestFileThatVanishes(t *testing.T) {
 	require.ErrorContains(t, explainPut(directory(t.TempDir()).put("missing/f", nil)), "another kring backup")
 }
 
+// TestNoSegmentGoesUnderAMountPoint: the file would be hidden when the disk returns.
+func TestNoSegmentGoesUnderAMountPoint(t *testing.T) {
+	for _, dir := range []string{t.TempDir(), t.TempDir() + "/missing"} {
+		require.ErrorIs(t, directory(dir).Put(t.Context(), "a/b/1", nil), ErrVanished)
+		require.NoDirExists(t, dir+"/a")
+	}
+}
+
 func TestFolders(t *testing.T) {
 	ctx, dir := t.Context(), t.TempDir()
 	for name, value := range s3test.Start(t).Environment(t) {

@@ -218,12 +218,13 @@ groups:
           summary: "The keys have no complete backup of the last 26 hours"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#schedule
       # The nodes keep 10 minutes of log by default. A stream that resumes within that time loses no change.
+      # With several targets, the metric has the one that is furthest behind.
       - alert: KringBackupStreamStopped
         expr: 'time() - (max by (cluster, namespace, job) (kring_coordinator_backup_stream_timestamp_seconds) > 0) > 60'
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The continuous backup has saved nothing for {{ $value | humanizeDuration }}"
+          summary: "A continuous backup has saved nothing for {{ $value | humanizeDuration }}; kring status names its target"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#when-the-stream-stops
       - alert: KringRestoreUnfinished
         expr: 'max by (cluster, namespace, job) (kring_coordinator_restore_idle_seconds) > 300'
