@@ -113,6 +113,15 @@ func outlast(parent context.Context, by time.Duration) (context.Context, func())
 
 // openStream claims the target's stream, and resumes it if that is possible.
 func openStream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) (*streamer, error) {
+	s, err := claimStream(ctx, c, t, o)
+	if !errors.Is(err, target.ErrFull) {
+		return s, err
+	}
+	newTaker(ctx, c, t, o.TakeOptions).makeRoom(ctx)
+	return claimStream(ctx, c, t, o)
+}
+
+func claimStream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) (*streamer, error) {
 	at, backups, err := look(ctx, c, t, &o.TakeOptions)
 	if err != nil {
 		return nil, err
@@ -125,12 +134,7 @@ func openStream(ctx context.Context, c StreamCluster, t target.Target, o StreamO
 	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve streams
 		return nil, err
 	}
-	s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes)
-	if errors.Is(err, target.ErrFull) {
-		newTaker(ctx, c, t, o.TakeOptions).makeRoom(ctx)
-		s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes)
-	}
-	if err != nil {
+	if s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes); err != nil {
 		return nil, err
 	}
 	s.cuts.cluster, s.out.target, s.out.claim = c, t, s.claim
@@ -288,8 +292,8 @@ func (s *streamer) stop(ctx context.Context) error {
 	return nil
 }
 
-// persist repeats do until it succeeds, or until that is useless. It tells the operator of the first failure, and of the success
-// after that.
+// persist repeats do until it succeeds, or until that is useless. It tells the operator of failures once a minute, and of the
+// success after them.
 func (s *streamer) persist(ctx context.Context, do func(context.Context) error) error {
 	var last error
 	var said time.Time
@@ -308,6 +312,9 @@ func (s *streamer) persist(ctx context.Context, do func(context.Context) error) 
 		if time.Since(said) >= retryBackupAfter {
 			said = time.Now()
 			s.Say(fmt.Sprintf("warning: the stream cannot save its changes now. It keeps them, and tries again: %v", last))
+			if errors.Is(last, target.ErrFull) { // the next backup, which would prune, may be hours away
+				newTaker(ctx, s.cluster, s.target, TakeOptions{Common: s.Common, Keep: s.Keep}).makeRoom(ctx)
+			}
 		}
 		if !backoff.Pause(ctx, wait.Next()) {
 			return last

@@ -353,8 +353,15 @@ func TestStreamMakesRoom(t *testing.T) {
 	s.to.full = func() bool { return len(s.to.files) >= quota }
 	_, err := openStream(t.Context(), s.c, s.to, streaming())
 	require.ErrorIs(t, err, target.ErrFull)
-	s.restart(func(o *StreamOptions) { o.Keep.Last = 1 })
+	s.restart(func(o *StreamOptions) { o.Keep.Last = 3 })
 	s.requireMoments(s.seconds(1))
+
+	quota, s.Keep.Last = len(s.to.files), 1 // the room has sufficed only for the claim
+	s.c.churn(1)
+	_, err = s.step(t.Context(), false)
+	require.ErrorIs(t, err, target.ErrFull)
+	require.NoError(t, s.drain(t.Context()))
+	s.requireMoments([]time.Time{timeOf(s.c.millis)})
 }
 
 // TestChangesAfterDamage follows the remedy of kring backup changes.
