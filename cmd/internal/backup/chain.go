@@ -163,7 +163,8 @@ func (c *catalog) end(ctx context.Context) (stretch, error) {
 	}
 	last := ch.path[len(ch.path)-1]
 	names, err := c.listFolder(ctx, last)
-	if last.count = 0; len(names) > 0 {
+	last.count = 0
+	if len(names) > 0 {
 		last.count = names[len(names)-1].number
 	}
 	return last, err

@@ -29,9 +29,9 @@
 //
 // A stream takes exact positions, a cut, every second (stream_cuts.go). It reads the logs up to them (stream_step.go), and saves
 // them as a segment (stream_outbox.go). Each stage has a bounded queue, so a slow target does not delay the cuts. The stream
-// takes backups beside that. The moment of each is one of its cuts, and its manifest names the folder of the segments that follow. So
-// a restore of any cut is a backup and the segments after it (restore_stream.go). Marks prove that each page continues the
-// one before. If they cannot, a backup begins a new period.
+// takes backups beside that. The moment of each is one of its cuts, and its manifest names the folder of the segments that
+// follow. So a restore of any cut is a backup and the segments after it (restore_stream.go). Marks prove that each page
+// continues the one before. If they cannot, a backup begins a new period.
 //
 // # Moments
 //
