@@ -32,30 +32,6 @@ type Backups struct {
 	token     atomic.Pointer[string]
 	turn      atomic.Uint64 // selects the gateway
 	answered  atomic.Bool   // until then, an unreachable gateway is probably a wrong address
-
-	positions, cuts, logs pace
-}
-
-// minPatience is the shortest time for which a stream waits for a gateway, before it tries the next one. With the interval of
-// the cuts, it stays below the 3 s that count as a gap.
-const minPatience = 1500 * time.Millisecond
-
-// pace is how long the last successful attempt of a kind of call has taken. A stream saves no moment while it waits for a
-// gateway that hangs. So its calls wait only a few times that long at first.
-type pace struct{ last atomic.Int64 }
-
-// patience returns the limit of a first attempt. A nil pace sets none below most.
-func (p *pace) patience(most time.Duration) time.Duration {
-	if p == nil {
-		return most
-	}
-	return min(max(minPatience, 3*time.Duration(p.last.Load())), most)
-}
-
-func (p *pace) note(took time.Duration) {
-	if p != nil {
-		p.last.Store(int64(took))
-	}
 }
 
 // Backups returns calls that fail after timeout, and keeps connections for parallel of them. Call it before any request.
@@ -76,7 +52,7 @@ func (c *Client) BackupsWith(timeout time.Duration, parallel int, tokenFile stri
 // Positions returns the positions of all partitions.
 func (b *Backups) Positions(ctx context.Context, exact bool) (*kringv1.BackupPositions, error) {
 	resp := new(kringv1.BackupPositions)
-	return resp, b.postAt(ctx, &b.positions, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: exact}, resp)
+	return resp, b.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: exact}, resp)
 }
 
 // ReadPage reads keys or log entries of a partition.
@@ -88,13 +64,13 @@ func (b *Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*
 // Cut returns exact positions for a stream.
 func (b *Backups) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
 	resp := new(kringv1.BackupPositions)
-	return resp, b.postAt(ctx, &b.cuts, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: true, Stream: true}, resp)
+	return resp, b.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: true, Stream: true}, resp)
 }
 
 // ReadLogs reads log entries of many partitions.
 func (b *Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
 	resp := new(kringv1.LogPages)
-	return resp, b.postAt(ctx, &b.logs, api.BackupLogsPath, req, resp)
+	return resp, b.post(ctx, api.BackupLogsPath, req, resp)
 }
 
 // Note changes the coordinators' notes and returns them.
@@ -206,16 +182,12 @@ func (b *Backups) get(ctx context.Context, path string, out any) error {
 }
 
 func (b *Backups) post(ctx context.Context, path string, req, resp proto.Message) error {
-	return b.postAt(ctx, nil, path, req, resp)
-}
-
-func (b *Backups) postAt(ctx context.Context, p *pace, path string, req, resp proto.Message) error {
 	body, err := wire.Marshal(req)
 	if err != nil {
 		return err
 	}
 	var answer bytes.Buffer
-	err = b.retryAt(ctx, p, func(ctx context.Context, c *Client) error {
+	err = b.retry(ctx, func(ctx context.Context, c *Client) error {
 		r, err := c.Do(ctx, Request{Method: http.MethodPost, Path: path, Body: body, Header: http.Header{"Content-Type": {api.ProtobufType}}})
 		if err != nil {
 			return err
@@ -235,26 +207,23 @@ func (b *Backups) postAt(ctx context.Context, p *pace, path string, req, resp pr
 	return wire.Unmarshal(answer.Bytes(), resp)
 }
 
+// retry gives each attempt half of the time, so that a gateway that fails leaves time for the next one. It leaves a gateway that
+// hangs much sooner, because a stream saves no moment meanwhile.
 func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Client) error) error {
-	return b.retryAt(ctx, nil, attempt)
-}
-
-// retryAt gives each attempt at most half of the time, so that a gateway that hangs leaves time for the next one. With a pace,
-// the first attempts get less. Their limit doubles after each round of the gateways.
-func (b *Backups) retryAt(ctx context.Context, usual *pace, attempt func(context.Context, *Client) error) error {
-	end, limit := time.Now().Add(b.timeout), usual.patience(b.timeout/2)
+	end, patience := time.Now().Add(b.timeout), firstPatience
 	wait := backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}
-	for attempts, hurried := 1, 0; ; attempts++ {
-		turn, bases, token, began := b.turn.Load(), b.client.bases, *b.token.Load(), time.Now()
-		limited, cancel := context.WithTimeout(ctx, limit)
-		err := attempt(limited, &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token})
-		if limited.Err() != nil && limit < b.timeout/2 { // that says nothing about the address
-			hurried++
-			if hurried%len(bases) == 0 {
-				limit = min(2*limit, b.timeout/2)
+	for attempts, left := 1, 0; ; attempts++ {
+		turn, bases, token := b.turn.Load(), b.client.bases, *b.token.Load()
+		gateway := &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token}
+		limited, cancel := context.WithTimeout(ctx, b.timeout/2)
+		hangs, err := gateway.unlessHung(limited, patience, attempt)
+		cancel()
+		if hangs { // the network or this machine may be slow instead
+			left++
+			if left%len(bases) == 0 {
+				patience *= 2
 			}
 		}
-		cancel()
 		var p *Problem
 		if err == nil || errors.As(err, &p) {
 			b.answered.Store(true)
@@ -264,7 +233,6 @@ func (b *Backups) retryAt(ctx context.Context, usual *pace, attempt func(context
 		}
 		switch {
 		case err == nil:
-			usual.note(time.Since(began))
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -274,7 +242,7 @@ func (b *Backups) retryAt(ctx context.Context, usual *pace, attempt func(context
 			continue
 		case p != nil && !p.Retryable && (p.Code != "" || p.Status < http.StatusInternalServerError):
 			return err
-		case !b.answered.Load() && attempts-hurried >= len(bases):
+		case !b.answered.Load() && attempts-left >= len(bases):
 			return err
 		case time.Until(end) < b.timeout/10:
 			return fmt.Errorf("the cluster has not served for %s (--timeout allows more): %w", b.timeout, err)

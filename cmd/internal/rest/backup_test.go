@@ -53,3 +53,37 @@ func TestCutLeavesAGatewayThatHangs(t *testing.T) {
 	_, err = c.Backups(time.Hour, 1).Cut(ctx)
 	require.NoError(t, err)
 }
+
+// TestSlowCutIsNotRepeated: the gateway lengthens its holds within one call, so a new call would begin again.
+func TestSlowCutIsNotRepeated(t *testing.T) {
+	t.Setenv(TokenVariable, "")
+	probes := make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			select {
+			case probes <- struct{}{}:
+			default:
+			}
+			return
+		}
+		for range 4 { // longer than a gateway that hangs would get
+			select {
+			case <-probes:
+			case <-t.Context().Done():
+			}
+		}
+		w.Header().Set("Content-Type", api.ProtobufType)
+	}))
+	t.Cleanup(server.Close)
+	c, err := NewWith([]string{server.URL}, Options{})
+	require.NoError(t, err)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	hangs, err := c.unlessHung(ctx, time.Minute, func(ctx context.Context, c *Client) error {
+		_, err := c.Do(ctx, Request{Method: http.MethodPost, Path: api.BackupPositionsPath})
+		return err
+	})
+	require.NoError(t, err)
+	require.False(t, hangs)
+}

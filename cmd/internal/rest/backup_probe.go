@@ -1,0 +1,49 @@
+package rest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+)
+
+// With the second between two cuts of a stream, these stay below the 3 s that count as a gap.
+const (
+	probeEvery    = 500 * time.Millisecond
+	firstPatience = time.Second // for the answer to a probe
+)
+
+// unlessHung runs a call, and ends it if the only gateway of c leaves a probe unanswered for patience. A mere time limit would
+// also end the calls that wait for a slow cluster, and so keep them from ever succeeding.
+func (c *Client) unlessHung(ctx context.Context, patience time.Duration, call func(context.Context, *Client) error) (hangs bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var probing sync.WaitGroup
+	probing.Go(func() {
+		for !hangs && backoff.Pause(ctx, probeEvery) {
+			hangs = c.silentFor(ctx, patience)
+		}
+		cancel()
+	})
+	err = call(ctx, c)
+	cancel()
+	probing.Wait()
+	if err == nil || !hangs {
+		return false, err
+	}
+	return true, fmt.Errorf("%w: %s has not answered for %s", ErrUnreachable, c.bases[0].Host, patience)
+}
+
+// silentFor reports whether the gateway has neither answered nor refused a probe within patience. Any status is an answer.
+func (c *Client) silentFor(ctx context.Context, patience time.Duration) bool {
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	r, err := c.Do(limited, Request{Method: http.MethodGet, Path: "/livez"})
+	if err == nil {
+		defer r.Body.Close()
+	}
+	return err != nil && ctx.Err() == nil && errors.Is(limited.Err(), context.DeadlineExceeded)
+}
