@@ -8,7 +8,7 @@
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
 #                 types; needs npm
 #   make proto    regenerate the protocol's Go code
-#   make soak     hours of faults under load: DURATION=1h SEED=7 LASTING=slow-disk; reports go to reports/
+#   make soak     hours of faults under load: DURATION=1h SEED=7 LASTING=slow-disk GROUP_SIZE=3 SKEW=1; reports go to reports/
 #   make measure  all figures, into bench/results and the README: PARTS='compare redis' for some of them
 #   make figures  times, gaps and moves during faults, printed: RUN=Kill for one measurement
 #   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient NODES=200 on a busy machine,
@@ -93,11 +93,13 @@ race:
 DURATION ?= 1h
 SEED     ?=
 LASTING  ?=
+GROUP_SIZE ?=
+SKEW     ?=
 REPORTS  ?= $(CURDIR)/reports
 
 soak:
 	KRING_E2E_SOAK=$(DURATION) KRING_E2E_SEED=$(SEED) KRING_E2E_LASTING=$(LASTING) KRING_E2E_REPORTS=$(REPORTS) \
-		$(GO) test -timeout 0 $(TEST_FLAGS) -count=1 -v -run '^TestSoak$$' ./cmd/e2e
+		KRING_E2E_GROUPS=$(GROUP_SIZE) KRING_E2E_SKEW=$(SKEW) $(GO) test -timeout 0 $(TEST_FLAGS) -count=1 -v -run '^TestSoak$$' ./cmd/e2e
 
 measure:
 	bench/measure $(PARTS)

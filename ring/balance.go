@@ -192,7 +192,8 @@ func (p *placer) fillNode(node int32) {
 	}
 	var candidates []candidate
 	for i := range p.partitions {
-		if part := &p.partitions[i]; !part.offline && part.large == 0 && !part.holds(node) {
+		part := &p.partitions[i]
+		if part.large == 0 && !part.holds(node) && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) }) {
 			candidates = append(candidates, candidate{part, p.cost(part, node)})
 		}
 	}

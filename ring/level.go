@@ -15,7 +15,7 @@ package ring
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
-//	9  coordinators keep the weights of heavy partitions and groups of nodes, and report what operations have moved
+//	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup
 const NewestLevel = 9
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -82,3 +82,13 @@ const WeightLevel = 9
 
 // GroupLevel is the cluster level from which the partition map has Settings.GroupSize and Member.Group.
 const GroupLevel = 9
+
+// OperationsLevel is the cluster level from which coordinators count what each operation moves. From this level on, a drain or
+// a removal may have several nodes, and a successor may start after its replacement and inherits the weight.
+const OperationsLevel = 9
+
+// StreamTargetLevel is the cluster level from which coordinators note the progress of each continuous backup on its own.
+const StreamTargetLevel = 9
+
+// MaxTargetNameBytes limits the name under which coordinators note the target of a continuous backup.
+const MaxTargetNameBytes = 256

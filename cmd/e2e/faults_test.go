@@ -94,7 +94,14 @@ func TestSoak(t *testing.T) {
 	duration, err := time.ParseDuration(text)
 	require.NoError(t, err, "KRING_E2E_SOAK")
 	chosen := kinds(faults.Kinds()...)
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Redis: true}, possible(t, chosen))
+	groups := setting(t, "KRING_E2E_GROUPS", 0, strconv.Atoi)
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: max(5, 2*groups), Gateways: 2, Redis: true}, possible(t, chosen))
+	if groups > 0 {
+		b.succeeds(t, "groups", strconv.Itoa(groups), "--wait")
+	}
+	if setting(t, "KRING_E2E_SKEW", false, strconv.ParseBool) {
+		b.skew(t, ill, 3)
+	}
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = duration

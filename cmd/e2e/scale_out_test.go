@@ -1,17 +1,24 @@
 package e2e
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/sheet"
 )
 
@@ -25,40 +32,70 @@ const (
 // scaleOutRun is the result of one workload on one cluster. Frames and syncs are those of all nodes, for one operation.
 type scaleOutRun struct{ rate, frames, syncs float64 }
 
-// figureScaleOut adds callers with the nodes. With perfect scaling, the rate is in proportion to the nodes.
+// shape is the size of a cluster and of its groups; 0: it has none.
+type shape struct{ nodes, groupSize int }
+
+func (l shape) cells() []string {
+	return []string{strconv.Itoa(l.nodes), cmp.Or(strings.TrimPrefix(strconv.Itoa(l.groupSize), "0"), "none")}
+}
+
+// figureScaleOut adds callers with the nodes. With perfect scaling, the rate is in proportion to the nodes. The largest clusters then
+// lose a node.
 func figureScaleOut(t *testing.T) {
-	sizes, workloads := []int{3, 6, 12}, []string{"get", "put", "transfer"}
+	layouts, workloads := []shape{{3, 0}, {6, 0}, {6, 3}, {12, 0}, {12, 3}}, []string{"get", "put", "transfer"}
 	rounds := setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi)
 	type cell struct {
-		nodes    int
+		shape
 		workload string
 	}
-	rates, frames, syncs := map[cell][]float64{}, map[cell][]float64{}, map[cell][]float64{}
+	rates, frames, syncs, repairs := map[cell][]float64{}, map[cell][]float64{}, map[cell][]float64{}, map[shape][]float64{}
 	for range rounds {
-		for _, nodes := range sizes {
-			require.True(t, t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-				o := startOperated(t, nodes, 0)
+		for _, l := range layouts {
+			require.True(t, t.Run(fmt.Sprint(l), func(t *testing.T) {
+				o := startOperated(t, l.nodes, 0)
+				if l.groupSize > 0 {
+					o.ok(t, "groups", strconv.Itoa(l.groupSize), "--wait")
+				}
 				o.ok(t, "bench", "load", "--keys", scaleOutKeys, "--quiet")
 				for _, m := range o.Topology().Of(local.Node) {
 					limitCPU(t, o.Handle(m.ID).(*local.Process).Pid())
 				}
 				for _, workload := range workloads {
-					c, run := cell{nodes, workload}, o.runShared(t, workload, nodes*callersOfNode)
+					c, run := cell{l, workload}, o.runShared(t, workload, l.nodes*callersOfNode)
 					rates[c], frames[c], syncs[c] = append(rates[c], run.rate), append(frames[c], run.frames), append(syncs[c], run.syncs)
+				}
+				if l.nodes == 12 {
+					repairs[l] = append(repairs[l], o.repair(t, "n1").Seconds())
 				}
 			}))
 		}
 	}
-	out := sheet.New("scale-out", "workload", "nodes", "operations/s", "of perfect scaling", "frames between nodes, an operation", "syncs an operation")
+	out := sheet.New("scale-out", "workload", "nodes", "groups of", "operations/s", "of perfect scaling", "frames between nodes, an operation",
+		"syncs an operation")
 	out.Note(t, fmt.Sprintf("Medians of %d rounds.", rounds))
 	for _, workload := range workloads {
-		perfect := median(rates[cell{sizes[0], workload}]) / float64(sizes[0])
-		for _, nodes := range sizes {
-			c := cell{nodes, workload}
-			out.Row(t, workload, strconv.Itoa(nodes), fmt.Sprintf("%.0f", median(rates[c])), fmt.Sprintf("%.0f%%", 100*median(rates[c])/float64(nodes)/perfect),
-				fmt.Sprintf("%.2f", median(frames[c])), fmt.Sprintf("%.2f", median(syncs[c])))
+		perfect := median(rates[cell{layouts[0], workload}]) / float64(layouts[0].nodes)
+		for _, l := range layouts {
+			c := cell{l, workload}
+			out.Row(t, slices.Concat([]string{workload}, l.cells(), []string{
+				fmt.Sprintf("%.0f", median(rates[c])), fmt.Sprintf("%.0f%%", 100*median(rates[c])/float64(l.nodes)/perfect),
+				fmt.Sprintf("%.2f", median(frames[c])), fmt.Sprintf("%.2f", median(syncs[c])),
+			})...)
 		}
 	}
+	out = sheet.New("scale-out-repair", "nodes", "groups of", "seconds to re-replicate a node")
+	for _, l := range layouts[len(layouts)-2:] {
+		out.Row(t, append(l.cells(), fmt.Sprintf("%.1f", median(repairs[l])))...)
+	}
+}
+
+// repair kills a node, and returns how long the re-replication of its copies takes.
+func (o *operated) repair(t *testing.T, id string) time.Duration {
+	require.NoError(t, o.Kill(id))
+	await.Until(t, id+" is down", func() bool { return o.member(t, id).State == "down" })
+	began := time.Now()
+	o.ok(t, "remove", id, "--yes", "--wait")
+	return time.Since(began)
 }
 
 func (o *operated) runShared(t *testing.T, workload string, callers int) scaleOutRun {
@@ -94,7 +131,9 @@ func limitCPU(t *testing.T, pid int) {
 	group, err := os.MkdirTemp(root, "kring-node-")
 	require.NoError(t, err, "this measurement needs root and control groups")
 	t.Cleanup(func() {
-		write(root, "cgroup.procs", strconv.Itoa(pid))
+		if err := os.WriteFile(filepath.Join(root, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o600); !errors.Is(err, syscall.ESRCH) {
+			require.NoError(t, err)
+		}
 		require.NoError(t, os.Remove(group))
 	})
 	for _, limit := range limits {
