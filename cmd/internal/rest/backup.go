@@ -207,15 +207,23 @@ func (b *Backups) post(ctx context.Context, path string, req, resp proto.Message
 	return wire.Unmarshal(answer.Bytes(), resp)
 }
 
-// retry gives each attempt half of the time, so that a gateway that hangs leaves time for the next one.
+// retry gives each attempt half of the time, so that a gateway that fails leaves time for the next one. It leaves a gateway that
+// hangs much sooner, because a stream saves no moment meanwhile.
 func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Client) error) error {
-	end := time.Now().Add(b.timeout)
+	end, patience := time.Now().Add(b.timeout), firstPatience
 	wait := backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}
-	for attempts := 1; ; attempts++ {
+	for attempts, left := 1, 0; ; attempts++ {
 		turn, bases, token := b.turn.Load(), b.client.bases, *b.token.Load()
+		gateway := &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token}
 		limited, cancel := context.WithTimeout(ctx, b.timeout/2)
-		err := attempt(limited, &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token})
+		hangs, err := gateway.unlessHung(limited, patience, attempt)
 		cancel()
+		if hangs { // the network or this machine may be slow instead
+			left++
+			if left%len(bases) == 0 {
+				patience *= 2
+			}
+		}
 		var p *Problem
 		if err == nil || errors.As(err, &p) {
 			b.answered.Store(true)
@@ -234,7 +242,7 @@ func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Clie
 			continue
 		case p != nil && !p.Retryable && (p.Code != "" || p.Status < http.StatusInternalServerError):
 			return err
-		case !b.answered.Load() && attempts >= len(bases):
+		case !b.answered.Load() && attempts-left >= len(bases):
 			return err
 		case time.Until(end) < b.timeout/10:
 			return fmt.Errorf("the cluster has not served for %s (--timeout allows more): %w", b.timeout, err)
