@@ -22,7 +22,8 @@ import (
 
 const (
 	driftShare = 8 // a size may be wrong by one part in so many
-	// A routine survey leaves a change of less than smallDrift alone for smallDriftFor. Small partitions are many, and weigh nothing.
+	// If the last writes have not changed a size, a routine survey leaves less than smallDrift alone for smallDriftFor. Otherwise a node
+	// would read all its small partitions in each survey while clients overwrite them.
 	smallDrift, smallDriftFor = 1 << 20, time.Minute
 	// The store reads exactFactor times the written bytes in order, and only samples the rest. Samples cannot see what is not flushed.
 	exactFactor, mostExact = 4, 256 << 20
@@ -72,6 +73,7 @@ type size struct {
 	store.Measured
 	churn   store.Churn // before it
 	at      time.Time
+	steady  bool   // the one before had about the same result
 	largest []byte // key; nil: not looked for
 }
 
@@ -148,7 +150,7 @@ func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error)
 			delete(s.sizes, id)
 			drifts[id] = s.cfg.Store.Size(id) + churn.Written
 			s.pause(ctx)
-		} else if drift := old.drift(churn); drift > old.Bytes/driftShare && (!wanted.routine || drift >= smallDrift || time.Since(old.at) >= smallDriftFor) {
+		} else if drift := old.drift(churn); drift > old.Bytes/driftShare && (!wanted.routine || !old.mayWait(drift)) {
 			drifts[id] = drift
 		}
 	}
@@ -157,8 +159,8 @@ func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error)
 			break
 		}
 		next := &size{churn: s.cfg.Store.Churn(id), at: time.Now()}
-		written := next.churn.Written
-		if old := s.sizes[id]; old != nil {
+		written, old := next.churn.Written, s.sizes[id]
+		if old != nil {
 			written -= old.churn.Written
 		}
 		var err error
@@ -166,6 +168,7 @@ func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error)
 			failure = err
 			continue
 		}
+		next.steady = old != nil && distance(next.Bytes, old.Bytes) <= old.Bytes/driftShare
 		s.sizes[id] = next
 	}
 	return failure
@@ -173,9 +176,14 @@ func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error)
 
 // drift returns by how many bytes a size may be wrong now. Each change may have replaced or deleted an average record.
 func (s *size) drift(now store.Churn) uint64 {
-	separated := max(now.Separated, s.churn.Separated) - min(now.Separated, s.churn.Separated)
-	return max(now.Written-s.churn.Written, (now.Changes-s.churn.Changes)*(s.Bytes/max(s.Records, 1)), separated)
+	return max(now.Written-s.churn.Written, (now.Changes-s.churn.Changes)*(s.Bytes/max(s.Records, 1)), distance(now.Separated, s.churn.Separated))
 }
+
+func (s *size) mayWait(drift uint64) bool {
+	return s.steady && drift < smallDrift && time.Since(s.at) < smallDriftFor
+}
+
+func distance(a, b uint64) uint64 { return max(a, b) - min(a, b) }
 
 // pause lets requests pass, and answers a survey that has waited for long. It returns false if ctx has ended.
 func (s *Surveyor) pause(ctx context.Context) bool {

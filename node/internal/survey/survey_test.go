@@ -96,9 +96,12 @@ func TestOnlyDoubtfulSizesAreReadAgain(t *testing.T) {
 		n.churn[5].Separated += 2 << 20
 		n.churn[6].Generation++
 		n.survey(true)
-		require.ElementsMatch(t, []ring.PartitionID{3, 4, 5, 6}, n.read)
+		require.ElementsMatch(t, []ring.PartitionID{2, 3, 4, 5, 6}, n.read)
+		n.churn[4].Written += 500 << 10 // overwrites, as before
+		n.survey(true)
+		require.Empty(t, n.read)
 		n.survey(false)
-		require.Equal(t, []ring.PartitionID{2}, n.read)
+		require.Equal(t, []ring.PartitionID{4}, n.read)
 	})
 }
 
