@@ -70,6 +70,10 @@ func (c *collector) census(ctx context.Context) (_ []*fileUse, worked time.Durat
 			return nil, 0, err
 		}
 	}
+	c.live = 0
+	for _, bytes := range sizes {
+		c.live += bytes
+	}
 	c.sizes.endCensus(sizes)
 	worked = pause.worked
 	for _, u := range uses {

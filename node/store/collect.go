@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -37,6 +38,12 @@ type collector struct {
 	running sync.Mutex  // held during a round; taken before all other locks
 	worker              // due: pointers may have changed
 	sawFull atomic.Bool // the disk was full at the last look
+	sawLow  atomic.Bool // the same for low
+
+	// Guarded by running; see tightBelow.
+	live     int64  // bytes of all separated values, by the last census
+	mostLive int64  // since lowMark was set
+	lowMark  uint64 // a file number; 0: the disk is not low
 }
 
 // pointerStore is the collector's only access to Pebble and to the store's locks (pointer_store.go).
@@ -54,8 +61,10 @@ const (
 	spaceTarget = 1.35
 	// A file is rewritten in any case if no more than this share of it is needed, because that is cheap.
 	sparseShare = 1.0 / 8
-	// On a full disk, a file is rewritten if no more than this share of it is needed. So few deletes free space too.
-	fullShare = 0.95
+	// On a low disk, a file is rewritten if no more than this share of it is needed. So few deletes free space too.
+	tightShare = 0.95
+	// The values have shrunk if they have lost one in so many bytes.
+	shrunkShare = 50
 	// If a round rewrites anything, it also merges the files below this share of a segment.
 	smallShare = 1.0 / 16
 	// rewriteSegments limits a round, because its files are freed only at its end. In a large store, the limit is an
@@ -138,9 +147,11 @@ func (c *collector) collect(ctx context.Context) (worked time.Duration, more boo
 	if err := c.retire(dead); err != nil {
 		return 0, false, err
 	}
-	victims, more := pickVictims(uses, c.options.SegmentBytes, c.rewriteBudget(), c.space.full.Load())
+	budget := c.rewriteBudget() // asks for the free space, which tightBelow needs too
+	tight := c.tightBelow()
+	victims, more := pickVictims(uses, c.options.SegmentBytes, budget, tight)
 	if len(victims) == 0 && more && c.space.full.Load() && c.ballast.release() {
-		victims, more = pickVictims(uses, c.options.SegmentBytes, c.rewriteBudget(), true)
+		victims, more = pickVictims(uses, c.options.SegmentBytes, c.rewriteBudget(), tight)
 	}
 	if len(victims) == 0 {
 		if more {
@@ -160,6 +171,25 @@ func (c *collector) collect(ctx context.Context) (worked time.Duration, more boo
 	return worked, more, c.retire(victims)
 }
 
+// tightBelow returns the file number below which tightShare applies. On a full disk, it applies to all files.
+//
+// Such a rewrite may write 19 bytes to free one, which a disk that stays low cannot afford for every overwritten value. There it
+// applies only to the files that existed when the disk became low, or when the values last shrank. So each such event costs at
+// most one rewrite of the values.
+func (c *collector) tightBelow() uint64 {
+	switch {
+	case c.space.full.Load():
+		return math.MaxUint64
+	case !c.space.low():
+		c.lowMark = 0
+	case c.lowMark == 0 || c.live < c.mostLive-c.mostLive/shrunkShare:
+		c.lowMark, c.mostLive = c.log.NextNumber(), c.live
+	default:
+		c.mostLive = max(c.mostLive, c.live)
+	}
+	return c.lowMark
+}
+
 // rewriteBudget returns how many bytes a round may write: a quarter of the free space, or as much as one file needs.
 func (c *collector) rewriteBudget() int64 {
 	_, bytes := c.files.usage()
@@ -174,19 +204,20 @@ func (c *collector) rewriteBudget() int64 {
 
 // pickVictims returns the files to rewrite, which need at most budget bytes. more means that the budget has left some
 // out.
-func pickVictims(uses []*fileUse, segmentBytes, budget int64, full bool) (victims []*valueFile, more bool) {
+func pickVictims(uses []*fileUse, segmentBytes, budget int64, tightBelow uint64) (victims []*valueFile, more bool) {
 	slices.SortFunc(uses, func(a, b *fileUse) int { return cmp.Compare(a.share(), b.share()) })
 	var size, needed int64
 	for _, u := range uses {
 		size, needed = size+u.file.size, needed+u.needed()
 	}
 	for _, u := range uses {
-		wanted := float64(size) > spaceTarget*float64(needed) || u.share() <= sparseShare || full && u.share() <= fullShare
+		wanted := float64(size) > spaceTarget*float64(needed) || u.share() <= sparseShare || u.file.number < tightBelow && u.share() <= tightShare
 		small := len(victims) > 0 && float64(u.file.size) < smallShare*float64(segmentBytes)
 		switch {
 		case !wanted && !small:
+		case u.needed() > budget && wanted:
+			return victims, true
 		case u.needed() > budget:
-			return victims, wanted
 		default:
 			victims = append(victims, u.file)
 			budget -= u.needed()

@@ -160,6 +160,7 @@ func newDisk(dir string, options Options) *disk {
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
+	d.space.onLow = func() { notify(d.flusher.full) } // another program may have filled the disk of an idle store
 	d.collector = collector{
 		store: d, options: &d.options, files: &d.files, sizes: &d.sizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
 		worker: newWorker(),

@@ -208,8 +208,11 @@ func (d *disk) RetainMore(on bool) {
 
 // retention returns how long the log is kept at present. mu must be held.
 func (d *disk) retention() wal.Retention {
-	if d.retainMore && !d.space.full.Load() {
-		return wal.Retention{Age: math.MaxInt64, Bytes: d.options.RetainMoreBytes}
+	switch {
+	case !d.retainMore || d.space.full.Load():
+		return wal.Retention{Age: d.options.RetainFor, Bytes: d.options.RetainBytes}
+	case d.space.low(): // the copies that leave a low disk must not make its log grow
+		return wal.Retention{Age: math.MaxInt64, Bytes: d.options.RetainBytes}
 	}
-	return wal.Retention{Age: d.options.RetainFor, Bytes: d.options.RetainBytes}
+	return wal.Retention{Age: math.MaxInt64, Bytes: d.options.RetainMoreBytes}
 }

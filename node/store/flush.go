@@ -34,7 +34,7 @@ import (
 type flusher struct {
 	flushing sync.Mutex    // one flush at a time
 	worker                 // due: something changed since the last flush, or the disk is full
-	full     chan struct{} // capacity 1: enough was applied for a flush
+	full     chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
 }
 
 // flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
@@ -130,8 +130,9 @@ func (d *disk) askSpace() {
 	if d.space.scarce() {
 		d.reclaimer.wake() // compact deleted data without a wait
 	}
-	if full := d.space.full.Load(); d.collector.sawFull.Swap(full) != full {
-		d.collector.wake() // on a full disk, less garbage is worth a rewrite
+	full, low := d.space.full.Load(), d.space.low()
+	if wasFull, wasLow := d.collector.sawFull.Swap(full), d.collector.sawLow.Swap(low); wasFull != full || wasLow != low {
+		d.collector.wake() // with less space, less garbage is worth a rewrite
 		d.reclaimer.noteFlush()
 	}
 }

@@ -15,16 +15,16 @@ import (
 // The reclaimer (reclaim.go) compacts three kinds of garbage:
 //
 //   - Voids, the ranges of deleted generations. Pebble removes files that lie wholly in them, but small partitions share files.
-//   - Tombstones, if they cover much of the data or the disk is full. A sweep compacts one table of the lowest level at a time.
+//   - Tombstones, if they cover much of the data or the disk is low. A sweep compacts one table of the lowest level at a time.
 //   - The ranges in which listings have wasted many steps on tombstones, as at the head of a queue.
 const (
-	reclaimLeast = 64 << 10 // bytes of tombstones' data, or of a void in one key space; less is left to Pebble
+	reclaimLeast = 64 << 10 // bytes of tombstones' data, or of all voids together; less is left to Pebble
 	// reclaimAtMost limits the wait since the first deletion, as a multiple of the wait since the last one.
 	reclaimAtMost = 30
 
-	// A sweep begins if tombstones cover one in so many bytes. A full disk frees any amount, but rests after a sweep for less than
-	// sweepShareFull.
-	sweepShare, sweepShareFull = 4, 20
+	// A sweep is urgent if tombstones cover one in sweepShare bytes, or on a full disk one in sweepShareLow. With rests, a low disk
+	// sweeps from sweepShareLow on, and a full one sweeps any amount.
+	sweepShare, sweepShareLow = 4, 20
 	// sweepRest is the rest after a round that is not urgent, as a multiple of its time.
 	sweepRest = 10
 
@@ -42,7 +42,7 @@ type void struct {
 	since     time.Time
 }
 
-// noteFlush says that Pebble has flushed, or that the disk has become full or has room again. The reclaimer looks at the tombstones
+// noteFlush says that Pebble has flushed, or that the disk has become low or full, or has room again. The reclaimer looks at the tombstones
 // some time later. Pebble needs that time for its estimate, and further deletes share the sweep.
 func (r *reclaimer) noteFlush() {
 	r.mu.Lock()
@@ -88,7 +88,7 @@ func (r *reclaimer) add(v void) {
 }
 
 // planVoid returns the ranges of the next void. After each void, the chore rests for as long as it has worked. So voids take at
-// most half of the disk's time.
+// most half of the disk's time. Small voids wait until they are worth a compaction together.
 func (r *reclaimer) planVoid(c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
 	if wait := c.rest(1); wait > 0 {
 		return nil, wait, nil
@@ -98,15 +98,20 @@ func (r *reclaimer) planVoid(c *chore) (ranges []keyspan.Span, wait time.Duratio
 		return nil, wait, nil
 	}
 	r.current = v
+	ranges, total := r.small, r.smallBytes
 	for _, space := range generationSpaces {
 		s := keyspan.Span{From: appendPrefix(nil, space, v.partition, v.from), To: appendPrefix(nil, space, v.partition, v.to)}
 		bytes, err := r.db.EstimateDiskUsage(s.From, s.To)
 		if err := r.store.unlessConfined(diskio.DataError(err)); err != nil {
 			return nil, 0, err
 		}
-		if bytes >= reclaimLeast {
-			ranges = append(ranges, s)
+		if bytes > 0 {
+			ranges, total = append(ranges, s), total+bytes
 		}
+	}
+	if total < reclaimLeast {
+		r.small, r.smallBytes = ranges, total
+		return nil, 0, nil
 	}
 	return ranges, 0, nil
 }
@@ -114,6 +119,8 @@ func (r *reclaimer) planVoid(c *chore) (ranges []keyspan.Span, wait time.Duratio
 func (r *reclaimer) finishVoid(cramped bool) {
 	if cramped {
 		r.add(r.current)
+	} else {
+		r.small, r.smallBytes = nil, 0
 	}
 }
 
@@ -138,7 +145,7 @@ func (r *reclaimer) nextVoid(now time.Time) (next void, ok bool, wait time.Durat
 	return void{}, false, never
 }
 
-// ripensIn returns how long the voids still wait for further ones. If space is short, they do not wait. mu must be held.
+// ripensIn returns how long the voids still wait for further ones. On a low disk, they do not wait. mu must be held.
 //
 // A compaction rewrites whole files, including the data that stays. If copies leave a node one by one, a compaction for each
 // would rewrite nearly all data each time. In a growing cluster of 100,000 keys, that takes a third of all CPU time. The wait is
@@ -157,10 +164,12 @@ func (r *reclaimer) planSweep(c *chore) (ranges []keyspan.Span, wait time.Durati
 	}
 	m := r.db.Metrics()
 	garbage, all := int64(m.Table.Garbage.PointDeletionsBytesEstimate), m.Total().TablesSize
-	if garbage < reclaimLeast || !r.space.full.Load() && garbage*sweepShare < all {
+	full, some := r.space.full.Load(), garbage*sweepShareLow >= all
+	urgent := garbage*sweepShare >= all || full && some
+	if wanted := urgent || full || r.space.low() && some; !wanted || garbage < reclaimLeast {
 		return nil, never, nil
 	}
-	if rest := c.rest(sweepRest); garbage*sweepShareFull < all && rest > 0 {
+	if rest := c.rest(sweepRest); !urgent && rest > 0 {
 		r.sweepIn(rest)
 		return nil, rest, nil
 	}

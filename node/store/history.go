@@ -103,7 +103,7 @@ func (r *run) find(seq uint64) wal.Location {
 // The L record that has made the segments the past must be durable. flushing must be held.
 func (d *disk) dropPast() error {
 	keep := wal.Retention{Age: d.options.HistoryFor, Bytes: d.options.HistoryBytes}
-	if free := d.space.free.Load(); d.space.full.Load() || free > 0 && d.space.scarce() {
+	if free := d.space.free.Load(); d.space.low() {
 		keep.Bytes = 0
 	} else if free > 0 {
 		if usage, err := d.options.FS.GetDiskUsage(d.logDir()); err == nil { // the log may have a disk of its own

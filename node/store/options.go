@@ -51,10 +51,10 @@ type Options struct {
 	// RetainBytes is the log size above which applied and flushed entries are dropped before RetainFor. Other entries
 	// always stay, even if the log grows beyond it.
 	RetainBytes int64
-	// RetainMoreBytes replaces RetainBytes and RetainFor while Store.RetainMore is on.
+	// RetainMoreBytes replaces RetainBytes and RetainFor while Store.RetainMore is on. On a low disk, RetainBytes still applies.
 	RetainMoreBytes int64
 	// HistoryBytes is the log size up to which Historian can read older entries, too. The index takes 12 bytes of memory
-	// for each entry. The store keeps less if disk space is short. Default: none.
+	// for each entry. The store keeps none on a low disk. Default: none.
 	HistoryBytes int64
 	// HistoryFor is how long these entries stay, if HistoryBytes allows.
 	HistoryFor time.Duration
@@ -71,11 +71,11 @@ type Options struct {
 	// ReclaimAfter is the least time from the deletion of a partition's old data to the compaction that frees its disk
 	// space. The wait is random, up to twice as long, so that nodes do not compact at the same time. Each further
 	// deletion starts it again, so that deletions in a row cost one compaction. In total it is at most thirty times as
-	// long. If disk space is short, there is no wait. A twelfth of it is the least time between two searches for garbage
+	// long. On a low disk, there is no wait. A twelfth of it is the least time between two searches for garbage
 	// in value files.
 	ReclaimAfter time.Duration
 	// ReserveBytes is how much of the disk should stay free. With less, the store is full (Store.Full). Default: four
-	// segments and two memtables.
+	// segments and two memtables. With less than three times as much, or less than 24 segments, the disk is low.
 	ReserveBytes int64
 
 	// OnStop is called once, with the reason, when an error stops the store. Calls in progress may never return then.

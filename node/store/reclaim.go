@@ -32,6 +32,9 @@ type reclaimer struct {
 	worker                // due: a chore may have become due
 	flushes atomic.Uint64 // calls of noteFlush
 
+	small      []keyspan.Span // of voids that are not worth a compaction yet; used only by loop
+	smallBytes uint64
+
 	mu      sync.Mutex    // no other lock is taken while it is held
 	voids   []void        // deleted, oldest first; to be compacted after a wait
 	ripe    []void        // to be compacted now

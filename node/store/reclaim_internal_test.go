@@ -23,7 +23,7 @@ type deleting struct {
 
 func newDeleting(free uint64) *deleting {
 	d := &deleting{
-		disk:  newDisk("node", Options{ReclaimAfter: testReclaimAfter, ReserveBytes: testReserve, ValueCacheBytes: -1}),
+		disk:  newDisk("node", Options{ReclaimAfter: testReclaimAfter, ReserveBytes: testReserve, SegmentBytes: minSegmentBytes, ValueCacheBytes: -1}),
 		began: time.Now(),
 	}
 	d.reclaimer.wait = testReclaimAfter
@@ -59,7 +59,7 @@ func (d *deleting) requireNext(t *testing.T, at time.Duration, partitions ...rin
 // TestDeletesAreCoalesced checks that data that is deleted within a short time is compacted together, some time after
 // the last deletion.
 func TestDeletesAreCoalesced(t *testing.T) {
-	d := newDeleting(2 * testReserve)
+	d := newDeleting(lowReserves * testReserve)
 	d.requireWait(t, 0, never)
 	d.drop(1, 0)
 	d.requireWait(t, 0, 30*time.Second)
@@ -106,13 +106,13 @@ func TestReclaimWaitsDiffer(t *testing.T) {
 // TestShortSpaceIsGivenBackAtOnce checks that deleted data is compacted without a wait if free space is low or unknown.
 // That includes a full disk.
 func TestShortSpaceIsGivenBackAtOnce(t *testing.T) {
-	for _, free := range []uint64{0, 2*testReserve - 1} {
+	for _, free := range []uint64{0, lowReserves*testReserve - 1} {
 		d := newDeleting(free)
 		d.drop(1, 0)
 		d.drop(2, 0)
 		d.requireNext(t, 0, 1, 2)
 	}
-	d := newDeleting(2 * testReserve)
+	d := newDeleting(lowReserves * testReserve)
 	d.drop(1, 0)
 	d.requireWait(t, 0, 30*time.Second)
 	d.space.free.Store(testReserve - 1)
@@ -150,7 +150,7 @@ func TestFlushAfter(t *testing.T) {
 	} {
 		d := &disk{options: Options{FlushEvery: c.every}, space: space{reserve: testReserve}}
 		if !c.scarce {
-			d.space.free.Store(2 * testReserve)
+			d.space.free.Store(lowReserves * testReserve)
 		}
 		d.space.full.Store(c.full)
 		if c.left {
@@ -184,10 +184,23 @@ func TestScarceSpaceWakesTheReclaimer(t *testing.T) {
 	fs := &roomFS{FS: vfs.NewMem()}
 	d.space.fs, d.space.reserve, d.space.onFull = fs, testReserve, func() {}
 	d.ballast = ballast{fs: fs, dir: "node", warn: func(string, ...any) {}}
-	fs.free = 2 * testReserve
+	fs.free = lowReserves * testReserve
 	d.askSpace()
 	require.Empty(t, d.reclaimer.due)
 	fs.free--
 	d.askSpace()
 	require.Len(t, d.reclaimer.due, 1)
+	require.Len(t, d.collector.due, 1)
+	require.Len(t, d.flusher.full, 1)
+}
+
+// TestLowCoversTheCoordinatorsLimit: the coordinators count a disk as low until 320 MiB are free, whatever memory the node has.
+func TestLowCoversTheCoordinatorsLimit(t *testing.T) {
+	for _, memTable := range []int64{1 << 20, DefaultMemTableBytes} {
+		d := newDisk("node", Options{MemTableBytes: memTable, ValueCacheBytes: -1})
+		d.space.free.Store(320<<20 + DefaultFlushBytes)
+		require.True(t, d.space.low())
+		d.space.free.Store(384 << 20)
+		require.False(t, d.space.low())
+	}
 }

@@ -19,6 +19,7 @@ type space struct {
 	reserve uint64
 	segment uint64 // Options.SegmentBytes
 	onFull  func() // called each time the disk is found to be full
+	onLow   func() // called when a disk that had room is found to be low
 	opened  time.Time
 
 	asked        atomic.Int64 // nanoseconds since opened
@@ -38,10 +39,13 @@ func (s *space) ask() {
 		usage.AvailBytes = 0 // unknown, which does not count as full
 	}
 	full := err == nil && usage.AvailBytes < s.reserve
+	hadRoom := !s.scarce()
 	s.free.Store(usage.AvailBytes)
 	s.full.Store(full)
 	if full {
 		s.onFull()
+	} else if hadRoom && s.low() {
+		s.onLow()
 	}
 }
 
@@ -60,9 +64,17 @@ func (d *disk) Exhausted() bool {
 	return d.space.full.Load() && d.space.free.Load() < d.space.reserve/2
 }
 
-// scarce reports whether so little disk space is free that deleted data must be compacted at once. It returns true if
-// the free space is unknown.
-func (s *space) scarce() bool { return s.free.Load() < 2*s.reserve }
+// The coordinators count a disk as low until 320 MiB have been free for some seconds. So the store's limit lies above that, by
+// what the log grows between two flushes. With the default segments it is 384 MiB, also if small memtables make the reserve small.
+const lowReserves, lowSegments = 3, 24
+
+// scarce reports whether the disk is low, or its free space is unknown. Then nothing that frees space waits.
+func (s *space) scarce() bool {
+	return s.free.Load() < max(lowReserves*s.reserve, lowSegments*s.segment)
+}
+
+// low reports whether the disk is known to be low. Then the store also gives up history and work for space. A full disk is low.
+func (s *space) low() bool { return s.full.Load() || s.free.Load() > 0 && s.scarce() }
 
 // margin returns how much a compaction leaves free for flushes. If the disk has room for a new segment of the log, that stays too.
 func (s *space) margin() uint64 {
