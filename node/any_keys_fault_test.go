@@ -125,7 +125,7 @@ func withTraps(t *testing.T, settings ring.Settings, f func(t *testing.T, c *tra
 			}
 			return &trappedStore{s, s.(store.Checker), s.(store.PendingKeeper), s.(store.Walker), c}, nil
 		}
-		c.startAll(3, settings)
+		c.startAll(max(3, 3*int(settings.GroupSize)), settings)
 		c.cl = c.client()
 		c.separate()
 		f(t, c)

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -43,26 +44,33 @@ type distance struct {
 	shortest time.Duration
 }
 
-// updated returns the distances to the members of t, after the round trips in peers. A member in another zone begins again.
+// updated returns the distances after the round trips in peers. It may modify d. A member in another zone begins again.
 func (d distances) updated(t *ring.Table, peers []replica.Delay) distances {
 	if t == nil {
 		return nil
 	}
-	next := make(distances, len(t.Members))
-	for i := range t.Members {
-		m := &t.Members[i]
-		zone, _ := ring.SplitZone(m.Zone)
-		next[m.Node] = distance{zone: zone}
-		if known := d[m.Node]; known.zone == zone {
-			next[m.Node] = known
-		}
+	if d == nil {
+		d = distances{}
 	}
 	for _, p := range peers {
-		if known, ok := next[p.Node]; ok && p.Shortest > 0 {
-			next[p.Node] = distance{known.zone, min(p.Shortest, cmp.Or(known.shortest, p.Shortest))}
+		m := t.Member(p.Node)
+		if m == nil {
+			continue
 		}
+		zone, _ := ring.SplitZone(m.Zone)
+		known := d[p.Node]
+		if known.zone != zone {
+			known = distance{zone: zone}
+		}
+		if p.Shortest > 0 {
+			known.shortest = min(p.Shortest, cmp.Or(known.shortest, p.Shortest))
+		}
+		d[p.Node] = known
 	}
-	return next
+	if len(d) > len(t.Members) {
+		maps.DeleteFunc(d, func(id ring.NodeID, _ distance) bool { return t.Member(id) == nil })
+	}
+	return d
 }
 
 // report adds the delays to a heartbeat if they are due.
@@ -108,7 +116,7 @@ func (n *Node) probeDisk(ctx context.Context) {
 	disk, ok := n.cfg.Store.(interface{ Probe() (bool, error) })
 	var syncs uint64
 	for ok && backoff.Pause(ctx, delaysEvery) {
-		if !slices.Contains(sidelinedIn(n.table.Load()), n.cfg.ID) {
+		if !isSidelined(n.table.Load(), n.cfg.ID) {
 			continue
 		}
 		before := syncs
@@ -132,24 +140,20 @@ func micros(d time.Duration) uint32 {
 	return uint32((min(d, time.Hour) + time.Microsecond - 1) / time.Microsecond)
 }
 
-// sidelinedIn returns the sidelined members of t, which may be nil.
-func sidelinedIn(t *ring.Table) (nodes []ring.NodeID) {
+// isSidelined reports whether id is a sidelined member of t, which may be nil.
+func isSidelined(t *ring.Table, id ring.NodeID) bool {
 	if t == nil {
-		return nil
+		return false
 	}
-	for i := range t.Members {
-		if t.Members[i].Aside() {
-			nodes = append(nodes, t.Members[i].Node)
-		}
-	}
-	return nodes
+	m := t.Member(id)
+	return m != nil && m.Aside()
 }
 
 // transfersTold returns the copies that this node receives. A sidelined node is a joiner of all its partitions, but only a snapshot
 // counts as a transfer there.
 func (n *Node) transfersTold() []*kringv1.TransferProgress {
 	told := n.arrivals.tell()
-	if !slices.Contains(sidelinedIn(n.table.Load()), n.cfg.ID) {
+	if !isSidelined(n.table.Load(), n.cfg.ID) {
 		return told
 	}
 	return slices.DeleteFunc(told, func(t *kringv1.TransferProgress) bool { return t.GetPhase() != kringv1.TransferProgress_PHASE_SNAPSHOT })

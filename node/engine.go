@@ -26,9 +26,9 @@ type engine struct {
 
 	mu    sync.Mutex
 	core  *replica.Core
-	clock keptClock              // guarded by mu
-	links map[ring.Replica]*link // guarded by mu
-	spare []replica.Answer       // buffer to swap with core.Out.Answers
+	clock keptClock        // guarded by mu
+	links linkSet          // guarded by mu
+	spare []replica.Answer // buffer to swap with core.Out.Answers
 
 	changes *changer
 	joins   *changer // for changes that can wait, so that they do not delay urgent ones
@@ -62,7 +62,7 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 		reader:  reader,
 		now:     clock,
 		loads:   loadQueue{due: make(chan struct{}, 1)},
-		links:   make(map[ring.Replica]*link),
+		links:   linkSet{all: make(map[ring.Replica]*link)},
 		applies: make(chan struct{}, 1),
 		hurry:   make(chan struct{}, 1),
 		failed:  make(chan error, 1),
@@ -71,7 +71,7 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 	}
 	at := clock()
 	e.clock.offset = time.Duration(wallclock.UnixNano(time.Now())) - time.Duration(at)
-	cfg.DefersReads = true
+	cfg.DefersReads, cfg.DialsOnDemand = true, true
 	core, err := replica.New(cfg, reader, e.clock.millis, disk.Recovered(), at)
 	e.core = core
 	return e, err
@@ -159,9 +159,12 @@ func (e *engine) drain() []replica.Answer {
 		e.store.Append(out.Records)
 	}
 	for _, r := range out.Wake {
-		if l := e.links[r]; l != nil {
+		if l := e.links.all[r]; l != nil {
 			l.signal()
 		}
+	}
+	for _, r := range out.Dials {
+		e.links.use(r)
 	}
 	if out.Applies {
 		wake(e.applies)
@@ -325,6 +328,7 @@ func (e *engine) tick(every time.Duration) time.Duration {
 	}
 	e.tickAt = at + replica.Time(every)
 	e.resetSilent(at)
+	e.links.endIdle(at)
 	e.retain()
 	answers := e.drain()
 	e.mu.Unlock()
@@ -344,7 +348,10 @@ func (e *engine) retain() {
 func (e *engine) receive(ev *replica.Received) {
 	e.mu.Lock()
 	at := e.now()
-	if l := e.links[ev.From]; l != nil {
+	if needsLink(ev.Frame) {
+		e.links.use(ev.From)
+	}
+	if l := e.links.all[ev.From]; l != nil {
 		l.heard = at
 	}
 	e.core.Step(at, ev)

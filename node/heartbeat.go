@@ -153,7 +153,7 @@ func (n *Node) silentPeers() []string {
 func (n *Node) refusingPeers() (refusing []string) {
 	n.engine.mu.Lock()
 	defer n.engine.mu.Unlock()
-	for _, l := range n.engine.links {
+	for _, l := range n.engine.links.all {
 		if l.refused {
 			refusing = append(refusing, string(l.peer.Node))
 		}

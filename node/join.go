@@ -37,7 +37,7 @@ func (n *Node) join(ctx context.Context) error {
 	var beside sync.WaitGroup
 	beside.Go(func() { n.heartbeats(ctx) })
 	beside.Go(func() { n.staysMember(ctx, expel) })
-	err = watcher.Run(ctx, func(t *ring.Table) { n.take(ctx, t) })
+	err = watcher.Run(ctx, n.take)
 	beside.Wait()
 	if expelled := context.Cause(ctx); err == nil && !errors.Is(expelled, context.Canceled) {
 		return expelled
@@ -149,7 +149,7 @@ func (n *Node) reaches(ctx context.Context, clusterID string) bool {
 // take adopts a newer partition map, and passes its changes to the protocol. It ignores maps from before this node's
 // registration. They may name this node as primary in an epoch from before its restart, which it must never resume
 // (rule 6).
-func (n *Node) take(ctx context.Context, t *ring.Table) {
+func (n *Node) take(t *ring.Table) {
 	n.taking.Lock()
 	defer n.taking.Unlock()
 	if t.Version < n.minVersion || n.outdated(t.Version) {
@@ -164,7 +164,7 @@ func (n *Node) take(ctx context.Context, t *ring.Table) {
 	}
 	n.table.Store(t)
 	n.keepSettings(t)
-	n.updateLinks(ctx, t)
+	n.engine.keepLinks(neighbours(t, n.self()))
 	if len(retired) > 0 {
 		n.engine.step(&replica.Configure{Retired: retired})
 	}

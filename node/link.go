@@ -30,10 +30,11 @@ type link struct {
 	address string
 	due     chan struct{} // capacity 1
 	cancel  context.CancelFunc
-	done    chan struct{}
 	loss    lossMeter
 
 	// Guarded by engine.mu.
+	ended   bool               // the protocol no longer hears of this link, because another one may have replaced it
+	used    replica.Time       // when the link was last needed; see needsLink
 	heard   replica.Time       // when the last frame came from the peer, or when the link was made
 	refused bool               // the peer's address refuses connections: its process has ended
 	reset   context.CancelFunc // ends the connection; nil without one
@@ -55,7 +56,6 @@ func (l *link) signal() { wake(l.due) }
 
 // run keeps the stream open until ctx ends.
 func (l *link) run(ctx context.Context) {
-	defer close(l.done)
 	log := l.node.log.With("peer", l.peer.Node)
 	retry := backoff.Backoff{Base: linkRetryMin, Max: linkRetryMax}
 	for ctx.Err() == nil {
@@ -104,26 +104,28 @@ func isRefused(err error) bool {
 
 // up records that frames can be sent, and down that they cannot. Both tell the protocol.
 func (l *link) up(boot uint64, reset context.CancelFunc) {
-	e := l.node.engine
-	e.mu.Lock()
-	l.refused, l.reset, l.since = false, reset, e.now()
-	e.mu.Unlock()
-	e.step(&replica.PeerUp{Peer: l.peer, Boot: boot})
+	l.node.engine.do(func(now replica.Time, core *replica.Core) {
+		if !l.ended {
+			l.refused, l.reset, l.since = false, reset, now
+			core.Step(now, &replica.PeerUp{Peer: l.peer, Boot: boot})
+		}
+	})
 }
 
 func (l *link) down() {
-	e := l.node.engine
-	e.mu.Lock()
-	l.reset = nil
-	e.mu.Unlock()
-	e.step(&replica.PeerDown{Peer: l.peer})
+	l.node.engine.do(func(now replica.Time, core *replica.Core) {
+		if !l.ended {
+			l.reset = nil
+			core.Step(now, &replica.PeerDown{Peer: l.peer})
+		}
+	})
 }
 
 // resetSilent ends the connection to each peer that has been silent for longer than resetAfter, because a new one is
 // more likely to work. A peer that has nothing to send does not count as silent. mu must be held.
 func (e *engine) resetSilent(at replica.Time) {
 	var overdue []*link
-	for _, l := range e.links {
+	for _, l := range e.links.all {
 		if l.reset != nil && at-max(l.heard, l.since) > replica.Time(resetAfter) {
 			overdue = append(overdue, l)
 		}
@@ -224,7 +226,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 			frame = replica.Frame{Appends: frame.Appends[:0], Acks: frame.Acks[:0], Messages: frame.Messages[:0], Pace: pace}
 			frame.PreferSnapshots = l.node.pacer.yieldsToClients()
 			pace.reset()
-			if more, err = l.node.engine.collect(l.peer, &frame); err != nil {
+			if more, err = l.collect(&frame); err != nil {
 				l.node.engine.fail(fmt.Errorf("node: the log cannot be read, so this node stops: %w", err))
 				return err
 			}
@@ -264,85 +266,18 @@ func (l *link) count(frame *replica.Frame) {
 	}
 }
 
-// collect fills f with what the protocol has for a peer, and reports whether more is left.
-func (e *engine) collect(to ring.Replica, f *replica.Frame) (more bool, err error) {
+// collect fills f with what the protocol has for the peer, and reports whether more is left.
+func (l *link) collect(f *replica.Frame) (more bool, err error) {
+	e := l.node.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if l.ended {
+		return false, nil
+	}
 	defer e.startLoads()
-	return e.core.Collect(e.now(), to, f)
-}
-
-// updateLinks opens a link to every neighbour of this node. It ends the links to all others,
-// and those whose address has changed.
-func (n *Node) updateLinks(ctx context.Context, t *ring.Table) {
-	wanted := n.neighbours(t)
-	n.endLinks(func(l *link) bool { return wanted[l.peer] != l.address })
-	e := n.engine
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for r, address := range wanted {
-		if e.links[r] == nil && address != "" {
-			linkCtx, cancel := context.WithCancel(ctx)
-			l := &link{
-				node: n, peer: r, address: address,
-				due: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}), heard: e.now(),
-			}
-			e.links[r] = l
-			go l.run(linkCtx)
-		}
+	more, err = e.core.Collect(e.now(), l.peer, f)
+	if needsLink(f) {
+		l.used = f.SentAt
 	}
-}
-
-// endLinks ends the selected links. It waits for their end, so that their PeerDown cannot follow the PeerUp of a new
-// link.
-func (n *Node) endLinks(which func(*link) bool) {
-	var ended []*link
-	e := n.engine
-	e.mu.Lock()
-	for r, l := range e.links {
-		if which(l) {
-			l.cancel()
-			delete(e.links, r)
-			ended = append(ended, l)
-		}
-	}
-	e.mu.Unlock()
-	for _, l := range ended {
-		<-l.done
-	}
-}
-
-// neighbours maps each replica that shares a partition with this node to its address. From ring.AnyKeysLevel on, all other
-// members are neighbours, because any two primaries may share a transaction.
-func (n *Node) neighbours(t *ring.Table) map[ring.Replica]string {
-	self := n.self()
-	found := make(map[ring.Replica]string)
-	if t.Settings.Level >= ring.AnyKeysLevel {
-		for i := range t.Members {
-			if m := &t.Members[i]; m.Node != self.Node {
-				found[m.Replica()] = m.Address
-			}
-		}
-		return found
-	}
-	// A map of StoreIDs is much faster than one of Replicas, and there are thousands of look-ups here.
-	seen := map[ring.StoreID]bool{self.Store: true}
-	for i := range t.Partitions {
-		p := &t.Partitions[i]
-		if !p.IsInSync(self) && !p.IsJoining(self) {
-			continue
-		}
-		for _, set := range [][]ring.Replica{p.InSync, p.Joining} {
-			for _, r := range set {
-				if seen[r.Store] {
-					continue
-				}
-				seen[r.Store] = true
-				if m := t.Member(r.Node); m != nil && m.Store == r.Store {
-					found[r] = m.Address
-				}
-			}
-		}
-	}
-	return found
+	return more, err
 }

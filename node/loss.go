@@ -44,7 +44,7 @@ func (m *lossMeter) take() uint32 {
 // takeLosses returns the result of lossMeter.take for each peer.
 func (e *engine) takeLosses() map[ring.NodeID]uint32 {
 	e.mu.Lock()
-	links := slices.Collect(maps.Values(e.links))
+	links := slices.Collect(maps.Values(e.links.all))
 	e.mu.Unlock()
 	losses := make(map[ring.NodeID]uint32, len(links))
 	for _, l := range links {

@@ -136,6 +136,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.engine.changes, n.engine.joins, n.engine.fetches, n.engine.setBack = n.changer, n.joins, n.fetcher, n.reportSetBack
+	n.engine.links.node = n
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
 	})
@@ -256,9 +257,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.stopServer(server, err == nil)
 	end()
+	n.engine.closeLinks()
 	tasks.Wait()
 	n.receiving.Wait()
-	n.endLinks(func(*link) bool { return true })
 	n.transfers.Wait()
 	n.pins.end()
 	n.traffic.Audit.Flush()

@@ -79,7 +79,7 @@ func TestDecisionsOfBeforeARestoreAreRefused(t *testing.T) {
 	take := func(version uint64) bool {
 		table := *held
 		table.Version = version
-		n.take(t.Context(), &table)
+		n.take(&table)
 		return n.tableVersion() == version
 	}
 	v := held.Version
@@ -116,7 +116,7 @@ func TestDecisionsOfBeforeARestoreAreRefusedAfterARestart(t *testing.T) {
 	n := m.node
 	table := *held
 	table.Version = above
-	n.take(t.Context(), &table)
+	n.take(&table)
 	require.Zero(t, n.tableVersion())
 	require.Equal(t, above, records(t, n, &kringv1.GetRecordsRequest{}).GetTablesAbove())
 

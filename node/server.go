@@ -90,6 +90,7 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 	if refusal != nil {
 		return kverr.ToGRPC(refusal)
 	}
+	n.engine.expect(from)
 	if err := stream.Send(&kringv1.PeerFrame{Hello: n.hello()}); err != nil {
 		return err
 	}

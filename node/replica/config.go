@@ -37,6 +37,9 @@ type Config struct {
 
 	// DefersReads makes the core ask for reads from the disk through Output.Loads. Otherwise Step waits for them.
 	DefersReads bool
+	// DialsOnDemand makes the core ask for missing connections through Output.Dials. Otherwise the caller must keep a connection
+	// to every node that may get a message.
+	DialsOnDemand bool
 
 	// Settings of the cluster. Configure sets them if they are not known at start. The primary requests no removal that
 	// would leave fewer than MinInSync replicas in sync, and takes no writes with fewer (rule 30). While MinInSync is 0, it

@@ -38,7 +38,7 @@ type Core struct {
 	partitions map[ring.PartitionID]*partition
 	all        []*partition // in the order of their first appearance; loops use it, so that replays are exact
 	peers      map[ring.Replica]*peer
-	order      []*peer // the same for peers
+	order      []*peer // the same for peers, without those that dropIdlePeers has removed
 
 	transactions *txn.Machine
 	router       router
@@ -231,6 +231,7 @@ func (c *Core) tick() {
 		c.awake = c.now // this node was paused, so the silence of its peers proves nothing
 	}
 	c.lastTick = c.now
+	c.dropIdlePeers()
 	for _, q := range c.order {
 		c.beaconIfDue(q)
 		c.noticeSilence(q)

@@ -321,6 +321,7 @@ type Output struct {
 	Records []entry.Record // to be appended to the log, in this order
 	Answers []Answer
 	Wake    []ring.Replica  // peers for which Collect has something to send
+	Dials   []ring.Replica  // peers that a message needs a connection to, perhaps repeated; only with Config.DialsOnDemand
 	Applies bool            // there is something to apply
 	Changes []ChangeRequest // to be requested from the coordinators; the core repeats a request that stays undecided
 	Fetches []Fetch         // snapshots to be fetched
@@ -363,7 +364,7 @@ func (o *Output) Reset() {
 	o.Records, o.Answers, o.Wake, o.Applies = o.Records[:0], o.Answers[:0], o.Wake[:0], false
 	o.Changes, o.Fetches, o.SetBack = o.Changes[:0], o.Fetches[:0], o.SetBack[:0]
 	clear(o.Loads)
-	o.Loads, o.TickAt = o.Loads[:0], 0
+	o.Loads, o.Dials, o.TickAt = o.Loads[:0], o.Dials[:0], 0
 }
 
 // Frame is one message from one node to another.

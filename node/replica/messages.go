@@ -8,6 +8,7 @@ import (
 // The messages of transactions travel in the frames of replication, so they share frames with each other and with entries.
 // A message names a partition, and goes to the newest primary that this node knows. If that node does not answer, the message
 // goes to another peer. A node that is not the primary forwards a message once. So a single cut link keeps no key locked.
+// If there is no connection yet, the message waits for it (demand.go).
 //
 // Any message may be dropped. Package txn repeats what it needs.
 
@@ -47,15 +48,25 @@ func (r *router) send(m *txn.Message) {
 		r.local.push(m)
 		return
 	}
+	if waits, alone := r.node.dial(to); waits != nil {
+		r.queue(waits, m)
+		if alone {
+			return
+		}
+	}
 	q := r.node.peers[to]
 	if (q == nil || !r.node.usable(q)) && !m.Forwarded {
 		if other := r.nextRelay(); other != nil {
 			q = other
 		}
 	}
-	if q == nil || !q.connected {
-		return
+	if q != nil && q.connected {
+		r.queue(q, m)
 	}
+}
+
+// queue adds m to the messages that wait for q, unless they have reached their limit.
+func (r *router) queue(q *peer, m *txn.Message) {
 	bytes, limit := m.Bytes(), maxMessageBytes
 	if bytes >= largeMessageBytes {
 		limit = maxLargeMessageBytes

@@ -24,6 +24,7 @@ type peer struct {
 	leaving   bool        // by its last beacon
 	delays    peerDelays
 	backlog   backlog
+	demand    demand
 
 	due      []*partition // this node is the primary and has something to send; member.due is set
 	spare    []*partition // the other buffer of due
@@ -60,8 +61,11 @@ func (c *Core) peer(r ring.Replica) *peer {
 	q := c.peers[r]
 	if q == nil {
 		q = &peer{replica: r, nextBeacon: c.now, answered: c.now}
-		c.advise(q)
 		c.peers[r] = q
+	}
+	if !q.demand.listed {
+		q.demand = demand{listed: true, needed: c.now}
+		c.advise(q)
 		c.order = append(c.order, q)
 	}
 	return q
@@ -84,7 +88,7 @@ func (c *Core) usable(q *peer) bool {
 // peerUp starts a connection. Everything that was in transfer before counts as lost.
 func (c *Core) peerUp(ev *PeerUp) {
 	q := c.peer(ev.Peer)
-	q.connected, q.wake = true, false
+	q.connected, q.wake, q.demand.dialing = true, false, false
 	c.bootOf(q, ev.Boot)
 	if !q.credited { // connections that break before any answer must not hide that q is silent
 		q.answered, q.credited = c.now, true
