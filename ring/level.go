@@ -15,7 +15,8 @@ package ring
 //	7  coordinators sideline slow nodes; snapshots carry lost values; transactions have up to 10,000 keys; gateways store trees
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
-//	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup
+//	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup;
+//	   nodes open links on demand
 const NewestLevel = 9
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
