@@ -87,11 +87,12 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 		began = time.Now()
 		resp, failure = b.cut(ctx, t, limit, req.GetStream())
 		if failure != nil && req.GetStream() {
-			rest := time.Duration(restOfHold)
+			held := min(time.Since(began), pauseBefore(limit))
+			rest := restOfHold * held
 			if b.client.Table().Version != t.Version {
-				rest = restOfHandover
+				rest = restOfHandover * held
 			}
-			return kverr.Retry(failure.Code, max(failure.RetryAfter, rest*min(time.Since(began), pauseBefore(limit))), failure.Message)
+			return kverr.Retry(failure.Code, max(failure.RetryAfter, rest), failure.Message)
 		}
 		return failure
 	})

@@ -301,7 +301,7 @@ func (s *streamer) persist(ctx context.Context, do func(context.Context) error) 
 		switch err := do(ctx); {
 		case err == nil && last != nil:
 			s.Say("the stream saves again")
-			return nil
+			return nil //nolint:nilerr // last is an earlier failure
 		case err == nil || ends(err):
 			return err
 		case ctx.Err() != nil:
