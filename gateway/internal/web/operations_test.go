@@ -110,7 +110,7 @@ func TestOperationsRefused(t *testing.T) {
 		"no settings":         {"PUT", "/v1/cluster/rebalance", "", 400, "bad_request", `the body is empty: send JSON such as {"paused":true}`},
 		"no level":            {"PUT", "/v1/cluster/level", "", 400, "bad_request", `the body is empty: send JSON such as {"level":0}`},
 		"unknown field":       {"POST", "/v1/operations", `{"kind":"drain","nod":"n3"}`, 400, "bad_request", "nod"},
-		"unknown kind":        {"POST", "/v1/operations", `{"kind":"explode"}`, 400, "bad_request", "drain, rebalance, remove, replace, set_replication"},
+		"unknown kind":        {"POST", "/v1/operations", `{"kind":"explode"}`, 400, "bad_request", "drain, rebalance, remove, replace, set_groups, set_replication"},
 		"no weight":           {"POST", "/v1/operations", `{"kind":"set_weight","node":"n3"}`, 400, "bad_request", "needs the field weight"},
 		"no replicas":         {"POST", "/v1/operations", `{"kind":"set_replication","replicas":null}`, 400, "bad_request", "needs the field replicas"},
 		"too long":            {"POST", "/v1/operations", strings.Repeat(" ", maxControlBytes+1), 400, "bad_request", "at most 65536"},
