@@ -51,7 +51,19 @@ func (p *placer) setHome(part *placedPartition, home int32) {
 		}
 		p.groups[home].load++
 	}
+	p.promise(part, -part.bytes)
 	part.home = home
+	p.promise(part, part.bytes)
+}
+
+// promise notes the room that part still needs in its home. Otherwise several partitions would set out for a group that has room for one.
+// They would return, and set out again.
+func (p *placer) promise(part *placedPartition, bytes int64) {
+	if part.home != none && p.copiesIn(part, part.home) < p.copies {
+		for _, i := range p.groups[part.home].nodes {
+			p.nodes[i].promised += bytes * int64(oneIf(!part.holds(i)))
+		}
+	}
 }
 
 // copiesIn counts the copies of part in a group, joiners included.
@@ -145,7 +157,12 @@ func (p *placer) mayMoveTo(part *placedPartition, to int32) bool {
 	}
 	places := 0
 	for _, i := range p.groups[to].nodes {
-		places += oneIf(part.holds(i) || p.nodes[i].takes(part))
+		n := &p.nodes[i]
+		needed := n.promised + part.bytes
+		if p.copiesIn(part, to) == 0 { // the room shrinks by more than the copies take
+			needed += needed / 8
+		}
+		places += oneIf(part.holds(i) || n.takes(part) && needed <= n.room.Ample)
 	}
 	return places >= p.copies
 }

@@ -25,8 +25,9 @@ type placedNode struct {
 	// Its group gives it clearly less than its share, or clearly more.
 	lends, overflows bool
 
-	room    Room // after the copies that the plan has added so far
-	cramped bool
+	room     Room // after the copies that the plan has added so far
+	cramped  bool
+	promised int64 // bytes of the copies that are on their way to its group
 
 	fair        float64 // copies it would hold if all partitions were equal
 	large       float64 // weight of its large copies in the plan so far
