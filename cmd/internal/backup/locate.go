@@ -68,7 +68,12 @@ func (c *catalog) findInStreams(ctx context.Context, at time.Time) (best finding
 		case ch.base == c.last():
 			return c.find(ctx, ch, timeOf(math.MaxInt64/2))
 		}
-		return c.find(ctx, ch, time.Now().Add(clockSlack)) // only the dates say whether the stream is newer than the last backup
+		// Only the dates say whether segments are newer than the last backup. The chain's own backup is older, whatever its date.
+		found, err := c.find(ctx, ch, time.Now().Add(clockSlack))
+		if found.last == (segmentName{}) && found.problem == nil {
+			return best, err
+		}
+		return found, err
 	}
 	for _, ch := range slices.Backward(c.chains()) {
 		if ch.base.Moment.After(at) || ch.endsBy(at) {
