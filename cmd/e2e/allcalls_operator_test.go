@@ -40,9 +40,10 @@ func (r *round) copiesOf(id string) int {
 	return 0
 }
 
-// changeNodes adds a node, changes it in every way, replaces it, and removes its successor.
-func (r *round) changeNodes() {
-	id := r.join()
+// drainInSteps pauses, resumes and cancels drains while no copy may move, and then lets one finish.
+func (r *round) drainInSteps(id string) {
+	r.rebalance.Lock()
+	defer r.rebalance.Unlock()
 	r.cli("rebalance pause")
 	var op api.Operation
 	const drain = `{"kind":"drain","node":%q}`
@@ -59,6 +60,12 @@ func (r *round) changeNodes() {
 	r.decode(r.cli("drain", id, "-o", "json"), &op)
 	r.cli("rebalance resume")
 	r.cli("operation wait", fmt.Sprint(op.ID))
+}
+
+// changeNodes adds a node, changes it in every way, replaces it, and removes its successor.
+func (r *round) changeNodes() {
+	id := r.join()
+	r.drainInSteps(id)
 	r.until("the gateways know that the node is empty", func() bool { return r.copiesOf(id) == 0 })
 	r.sideline(id)
 	r.cli("undrain", id, "--wait")
@@ -163,10 +170,17 @@ func (r *round) changeSettings() {
 
 	r.call(200, "PUT", "/v1/cluster/level", fmt.Sprintf(`{"level":%d}`, ring.NewestLevel))
 	r.cli("level raise")
+	r.changeLimits()
+	r.changeTokens()
+}
+
+// changeLimits replaces all settings of kring rebalance, and so ends a pause.
+func (r *round) changeLimits() {
+	r.rebalance.Lock()
+	defer r.rebalance.Unlock()
 	r.call(200, "PUT", "/v1/cluster/rebalance", `{"transfers":12}`)
 	r.contains(r.call(200, "GET", "/v1/cluster/rebalance", "").body, `"transfers": 12`)
 	r.cli("rebalance limits")
-	r.changeTokens()
 }
 
 // changeTokens leaves the rights of requests without a token as they are.

@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,10 +22,20 @@ func (r *round) cliStream() {
 	stream.Env, stream.Stderr = []string{"HOME=" + r.dir, "SSL_CERT_FILE=" + r.certificate}, &messages
 	r.ok(stream.Start())
 	stop := sync.OnceValue(func() error {
-		r.ok(stream.Process.Signal(os.Interrupt))
-		return stream.Wait()
+		err := stream.Process.Signal(os.Interrupt)
+		return errors.Join(err, stream.Wait())
 	})
-	defer stop() //nolint:errcheck // only after another finding
+	defer func() {
+		ended := recover()
+		if f, failed := ended.(finding); failed {
+			err := stop()
+			f.text += fmt.Sprintf("; the stream ends with %v, and says: %s", err, &messages)
+			ended = f
+		}
+		if ended != nil {
+			panic(ended)
+		}
+	}()
 	c := r.dial()
 	defer c.Close()
 	r.within(roundWithin, "the stream has begun", func() bool { return len(periodsIn(r.offline("backup list", dir, "-o", "json"))) > 0 })
@@ -31,15 +43,23 @@ func (r *round) cliStream() {
 		Before        string
 		Puts, Deletes int
 	}
+	changes := func(key string) []row {
+		code, out, complaint := r.try("", "backup changes", dir, "--key", r.prefix+key, "-o", "json")
+		r.true(code == exit.OK || code == exit.NotFound, "kring backup changes: %s", complaint)
+		return linesOf[row](r, out)
+	}
 	await := func(key string, found func(row) bool) (rows []row) {
 		r.until("the stream has a change of "+key, func() bool {
-			code, out, complaint := r.try("", "backup changes", dir, "--key", r.prefix+key, "-o", "json")
-			r.true(code == exit.OK || code == exit.NotFound, "kring backup changes: %s", complaint)
-			rows = slices.DeleteFunc(linesOf[row](r, out), func(c row) bool { return !found(c) })
+			rows = slices.DeleteFunc(changes(key), func(c row) bool { return !found(c) })
 			return len(rows) > 0
 		})
 		return rows
 	}
+	// A new copy has no history. If all copies of a partition move during the first backup, the first period ends at once.
+	r.within(roundWithin, "the stream has caught up", func() bool {
+		c.expect("set @probe 1 => OK")
+		return len(changes("probe")) > 0
+	})
 	r.fillTrees(c)
 	await("trees/h", func(c row) bool { return c.Puts > 0 })
 	c.expect("del @trees/h @trees/l @trees/x => 3")

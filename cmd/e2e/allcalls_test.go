@@ -68,6 +68,7 @@ type allCalls struct {
 	kring, dir string
 	client     *client.Client
 	bank       bank
+	rebalance  sync.Mutex // of a scene that needs the settings of kring rebalance as it has set them
 
 	mu       sync.Mutex
 	used     map[string]bool // names of the calls that were made
