@@ -190,7 +190,7 @@ func (p *placer) fillNode(node int32) {
 		part *placedPartition
 		cost float64
 	}
-	var candidates []candidate
+	candidates := make([]candidate, 0, len(p.partitions))
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		if part.large == 0 && !part.holds(node) && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) }) {
@@ -199,7 +199,10 @@ func (p *placer) fillNode(node int32) {
 	}
 	// The partition ID decides between equal costs. A stable sort would take five times as long.
 	slices.SortFunc(candidates, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.cost, b.cost), cmp.Compare(a.part.id, b.part.id))
+		if a.cost != b.cost {
+			return cmpFloat(a.cost, b.cost)
+		}
+		return cmp.Compare(a.part.id, b.part.id)
 	})
 	n := &p.nodes[node]
 	// The first round takes partitions that prefer the node, from every holder that can spare them. Each later round

@@ -229,7 +229,7 @@ func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool) b
 				continue
 			}
 			for _, h := range part.holders {
-				if h.node == node || came[h.node].part != nil || !p.canBePrimary(part, h.node) {
+				if h.node == node || came[h.node].part != nil || !h.data || !p.nodes[h.node].mayLead(part) {
 					continue
 				}
 				came[h.node] = handover{at, part}
