@@ -1,7 +1,7 @@
 package ring
 
 import (
-	"cmp"
+	"container/heap"
 	"slices"
 )
 
@@ -186,31 +186,21 @@ func (p *placer) fillLow() {
 }
 
 func (p *placer) fillNode(node int32) {
-	type candidate struct {
-		part *placedPartition
-		cost float64
-	}
-	candidates := make([]candidate, 0, len(p.partitions))
+	candidates := cheapestFirst{rest: make(candidateHeap, 0, len(p.partitions))}
 	for i := range p.partitions {
 		part := &p.partitions[i]
 		if part.large == 0 && !part.holds(node) && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) }) {
-			candidates = append(candidates, candidate{part, p.cost(part, node)})
+			candidates.rest = append(candidates.rest, candidate{part, p.cost(part, node)})
 		}
 	}
-	// The partition ID decides between equal costs. A stable sort would take five times as long.
-	slices.SortFunc(candidates, func(a, b candidate) int {
-		if a.cost != b.cost {
-			return cmpFloat(a.cost, b.cost)
-		}
-		return cmp.Compare(a.part.id, b.part.id)
-	})
+	heap.Init(&candidates.rest)
 	n := &p.nodes[node]
 	// The first round takes partitions that prefer the node, from every holder that can spare them. Each later round
 	// accepts less loaded givers, so that taking copies also levels the other nodes. If the followers' copies are not enough, as in
 	// a preferred zone, the rounds repeat with the primaries' copies.
 	for turn := range 2 * giverRounds {
 		round, primaries := turn%giverRounds, turn >= giverRounds || p.copies == 1
-		for _, c := range candidates {
+		for c := range candidates.all {
 			if n.load >= n.low {
 				return
 			}

@@ -201,9 +201,10 @@ func (p *placer) levelPrimaries() {
 			primaryOf[part.primary] = append(primaryOf[part.primary], part)
 		}
 	}
+	noShare, noRoom := make([]bool, len(p.nodes)), make([]bool, len(p.nodes))
 	for i := range p.nodes {
 		for n := &p.nodes[i]; n.standing < StandingAway && n.primaries > n.primaryHigh; {
-			if !p.passOn(int32(i), primaryOf, false) && !p.passOn(int32(i), primaryOf, true) {
+			if !p.passOn(int32(i), primaryOf, false, noShare) && !p.passOn(int32(i), primaryOf, true, noRoom) {
 				break
 			}
 		}
@@ -218,18 +219,21 @@ type handover struct {
 
 // passOn takes one primary from node, along the shortest chain of co-holders. The chain ends at a
 // node below its share or, if need is set, below its cap. passOn reports whether there is such a chain.
-func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool) bool {
+// If there is none, it adds the nodes that it has reached to deadEnds. No later handover opens a way out of those nodes.
+func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool, deadEnds []bool) bool {
+	if deadEnds[node] {
+		return false
+	}
 	came := make([]handover, len(p.nodes))
 	queue := []int32{node}
-	for len(queue) > 0 {
-		at := queue[0]
-		queue = queue[1:]
+	for next := 0; next < len(queue); next++ {
+		at := queue[next]
 		for _, part := range primaryOf[at] {
 			if part.primary != at {
 				continue
 			}
 			for _, h := range part.holders {
-				if h.node == node || came[h.node].part != nil || !h.data || !p.nodes[h.node].mayLead(part) {
+				if h.node == node || deadEnds[h.node] || came[h.node].part != nil || !h.data || !p.nodes[h.node].mayLead(part) {
 					continue
 				}
 				came[h.node] = handover{at, part}
@@ -240,6 +244,9 @@ func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool) b
 				queue = append(queue, h.node)
 			}
 		}
+	}
+	for _, at := range queue {
+		deadEnds[at] = true
 	}
 	return false
 }
