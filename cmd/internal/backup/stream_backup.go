@@ -81,6 +81,7 @@ func (b *streamBackup) Positions(ctx context.Context, exact bool) (at *kringv1.B
 	}
 	b.folder = newFolderID()
 	if !s.begun() { // the cuts after this one wait until the backup is complete
+		s.cuts.setEarly(true)
 		err = s.cuts.restart(func() error {
 			at, err = s.cluster.Positions(ctx, true)
 			return err
@@ -114,6 +115,7 @@ func (b *streamBackup) complete(ctx context.Context, m *manifest) {
 	}
 	s.mu.Unlock()
 	if first {
+		s.cuts.setEarly(false)
 		s.begin(m, newTip(m), stretch{folder: noFolder}, b.folder)
 		if err := s.out.flush(ctx); err != nil && ctx.Err() == nil {
 			s.Say(fmt.Sprintf("the stream cannot begin its folder yet: %v", err))

@@ -21,6 +21,7 @@ type cutter struct {
 
 	mu      sync.Mutex
 	active  bool // a period has begun, or its backup has chosen a moment
+	early   bool // that backup is not complete
 	waiting []*cut
 	held    time.Duration // average of the recent holds
 }
@@ -30,12 +31,15 @@ type cutter struct {
 func (c *cutter) take(ctx context.Context, force bool, folder string) (*cut, error) {
 	c.taking.Lock()
 	defer c.taking.Unlock()
+	c.mu.Lock()
+	early := c.early
+	c.mu.Unlock()
 	at, err := c.cluster.Cut(ctx)
 	if err != nil {
 		return nil, err
 	}
 	taken := newCut(at)
-	taken.force, taken.folder = force, folder
+	taken.force, taken.folder, taken.early = force, folder, early
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.held += (time.Duration(at.GetHeldMicros())*time.Microsecond - c.held) / 16 // so one slow hold delays no cut
@@ -54,6 +58,13 @@ func (c *cutter) restart(first func() error) (err error) {
 	defer c.mu.Unlock()
 	c.waiting, c.active = nil, first != nil && err == nil
 	return err
+}
+
+// setEarly says whether the next cuts are early; see cut.early.
+func (c *cutter) setEarly(early bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.early = early
 }
 
 // due reports whether another cut is of use, and returns the time between two.

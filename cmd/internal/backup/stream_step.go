@@ -177,6 +177,7 @@ type cut struct {
 	runs   map[uint64]bool // of its primaries
 	force  bool            // it needs a segment, even without changes
 	folder string          // begins after it; empty: none
+	early  bool            // it was taken while the backup that begins the period could still make marks
 	done   atomic.Bool     // it no longer waits, and no field changes
 
 	begun     bool // follow has accepted it
@@ -212,6 +213,11 @@ func (c *cut) follow(t *tip, cluster string) error {
 func (c *cut) missing(positions []position) (ranges []*kringv1.LogRange, _ error) {
 	for i, at := range c.GetPartitions() {
 		p := &positions[i]
+		if c.early && p.mark().GetSeq() > at.GetSeq() {
+			if err := c.precedeMark(p, at); c.void || err != nil {
+				return nil, err
+			}
+		}
 		marked := max(p.mark().GetSeq(), p.Seq)
 		switch {
 		case !p.leadsTo(at) || marked > at.GetSeq():
@@ -222,6 +228,17 @@ func (c *cut) missing(positions []position) (ranges []*kringv1.LogRange, _ error
 		}
 	}
 	return ranges, nil
+}
+
+// precedeMark handles a cut that is older than the backup's mark. One primary has one log, so the mark moves back to the
+// position. If the primary has changed, nothing proves the cut.
+func (c *cut) precedeMark(p *position, at *kringv1.BackupPosition) (err error) {
+	if p.Epoch != at.GetEpoch() || p.mark().GetRun() != at.GetRun() {
+		c.void = true
+		return nil
+	}
+	p.Mark, err = (&kringv1.BackupMark{Seq: p.Seq, Epoch: p.Epoch, Run: at.GetRun()}).MarshalVT()
+	return err
 }
 
 // advance moves the position of a partition to the end of a page. It returns an obstacle unless the page continues it.
