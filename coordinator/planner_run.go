@@ -15,11 +15,10 @@ func (l *leader) planMoves(now time.Time) error {
 		return nil
 	}
 	control := l.machine.control()
-	held, _ := control.Paused()
 	in := &plan.Input{
 		Table: t, View: v, Preferred: l.preferredOf(t),
 		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
-		Rebalance: control.Rebalance, Held: held, Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
+		Rebalance: control.Rebalance, Held: plan.Held(&control, v), Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
 		Weights: weigh.ForPlan(control.Weights, l.beats.wall(t, now)),
 	}
 	took, err := l.planner.Refresh(in, time.Now)

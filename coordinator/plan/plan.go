@@ -28,7 +28,7 @@ type Input struct {
 	Out       map[ring.NodeID]bool // members that have been down or sidelined for so long that their copies are replaced
 	Preferred []ring.NodeID        // preferred node of each partition; nil: no preferences
 	Rebalance *kringv1.Rebalance   // limits and the pause, with defaults for zero fields
-	// Held are the nodes of paused operations. No move from or to them starts, except repairs.
+	// Held are the nodes of operations that are paused or must wait. No move from or to them starts, except repairs.
 	Held  map[ring.NodeID]bool
 	Bytes func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
 	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.
