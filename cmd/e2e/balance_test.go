@@ -88,7 +88,7 @@ func TestSkewInGroups(t *testing.T) {
 		return len(primaries) == len(tags) && withinGroups()
 	})
 	await.Until(t, "the status names the large partition", func() bool {
-		return strings.Contains(b.status(t), `its largest key is "`+tags[0])
+		return strings.Contains(strings.Join(strings.Fields(b.status(t)), " "), `its largest key is "`+tags[0])
 	})
 	b.succeeds(t, "groups", "--none", "--wait")
 	await.Until(t, "no node has a group", func() bool {
