@@ -53,6 +53,14 @@ linters:
             - {pkg: github.com/stretchr/testify, desc: tests only}
             - {pkg: go.uber.org/goleak, desc: tests only}
             - {pkg: pgregory.net/rapid, desc: tests only}
+        no-testkit-in-code:
+          files: ["!$test", "!${base-path}/internal/testkit/**"]
+          deny:
+            - {pkg: github.com/kringdb/kring/internal/testkit, desc: tests only}
+            - {pkg: github.com/kringdb/kring/bench/targettest, desc: tests only}
+            - {pkg: github.com/kringdb/kring/cmd/internal/backup/target/s3test, desc: tests only}
+            - {pkg: github.com/kringdb/kring/coordinator/state/statetest, desc: tests only}
+            - {pkg: github.com/kringdb/kring/node/store/storetest, desc: tests only}
         only-coordinator-knows-gossip-and-raft:
           files: ["!${base-path}/coordinator/**"]
           deny:

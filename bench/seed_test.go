@@ -1,5 +1,5 @@
 package bench_test
 
-import "github.com/kringdb/kring/internal/seeded"
+import "github.com/kringdb/kring/internal/testkit/seeded"
 
 func init() { seeded.Properties() }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"

@@ -23,8 +23,8 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/state/statetest"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/fixture"
+	"github.com/kringdb/kring/internal/testkit/fixture"
 )
 
 // testdata/released.tar.gz contains the data directory of a coordinator of the first release after a kill -9, and a

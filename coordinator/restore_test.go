@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"

@@ -19,8 +19,8 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/plan"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"

@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )

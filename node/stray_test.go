@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/store"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/netns"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // etcdSettle is the time that etcd gets to react to an illness. It is longer than an election, which is all that etcd does.

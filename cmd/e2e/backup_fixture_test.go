@@ -22,8 +22,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

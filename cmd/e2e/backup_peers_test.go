@@ -19,7 +19,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // figureBackupStream measures writes with and without a continuous backup, in turns: first on a schedule, then as fast as

@@ -22,8 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // periodsIn returns the periods in the JSON of kring backup list; nil if the text is something else.

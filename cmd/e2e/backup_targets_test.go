@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 func needPrograms(t *testing.T, names ...string) {

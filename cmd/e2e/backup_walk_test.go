@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target/s3test"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // The addresses of the secure cluster in the docs.

@@ -16,8 +16,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/sample"
-	"github.com/kringdb/kring/internal/await"
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/browser"
 )
 
 // TestDemonstration clicks through what `make run` shows: sample traffic, a join, a kill, a return and a removal.

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/ring/client"
 )
 

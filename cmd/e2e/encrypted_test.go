@@ -25,8 +25,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // startEncrypted is startProcesses with ports for TLS at the last gateway. env is added to that gateway's environment.

@@ -17,7 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // This file has the sources of imports, and a comparison that shares no code with kring import.

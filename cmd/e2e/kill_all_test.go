@@ -14,7 +14,7 @@ import (
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/ring/client"
 )
 

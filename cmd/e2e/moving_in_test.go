@@ -16,7 +16,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

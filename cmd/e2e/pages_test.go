@@ -12,8 +12,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/browser"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/browser"
 	"github.com/kringdb/kring/internal/tree"
 )
 

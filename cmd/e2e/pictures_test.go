@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/browser"
 )
 
 // TestPictures takes pictures of the demonstration for a review, and makes the README's animation. Run `make pictures` on an

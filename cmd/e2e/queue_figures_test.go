@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // figureQueues compares queues and large collections with redis-server, in turns. It needs Redis's tools in PATH. For BullMQ,

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // redisClient returns a go-redis client that sends no command twice.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // One machine has too few cores to give each node its own. So each node gets a tenth of a core.

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // securable is a cluster of processes without identities, which then gets them.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/await"
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/browser"
 )
 
 // TestSideline follows an operator who sidelines a node and loses another one. The result depends on no latency.

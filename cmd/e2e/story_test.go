@@ -16,8 +16,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
-	"github.com/kringdb/kring/internal/await"
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/browser"
 	"github.com/kringdb/kring/ring"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // TestSeedsFollowMostOfJoin: the first address in Join has passed to another cluster, whose coordinator has started later.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/golden"
+	"github.com/kringdb/kring/internal/testkit/golden"
 	"github.com/kringdb/kring/ring"
 )
 

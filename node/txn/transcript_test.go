@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kringdb/kring/internal/golden"
+	"github.com/kringdb/kring/internal/testkit/golden"
 )
 
 // TestTranscripts runs the commands of each transcript, and compares what the partitions do with its indented lines.

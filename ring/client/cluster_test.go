@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/kverr"
 )
 

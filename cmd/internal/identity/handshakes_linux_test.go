@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/admission"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // TestHandshakesTakeTurns has a host that has used up its turns.

@@ -22,8 +22,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/admin"
 	"github.com/kringdb/kring/cmd/internal/identity"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // TestAbandonedBatchResetsItsConnection has a gateway that reads nothing, as in an outage.

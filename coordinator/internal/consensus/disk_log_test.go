@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // frozenMeta does not save that a segment is sealed, like a process that dies at that moment.

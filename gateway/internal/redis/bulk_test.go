@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/internal/await"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"

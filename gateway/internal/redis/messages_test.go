@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/ring/client"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // The forms of TestRandomClients. L is a list, Z a sorted set, X a stream, S a string, K any of them, and v a value that is never used again.

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 var twinSeeds = flag.Uint64("twin.seeds", 3, "seeds of TestRandomCommands")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/internal/await"
+	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/browser"
 )
 
 // TestBusyMergesNodes checks the order over all nodes, keys that are not text, and that a node of an older release does

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/view"
-	"github.com/kringdb/kring/internal/await"
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/browser"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/browser"
+	"github.com/kringdb/kring/internal/testkit/browser"
 )
 
 func TestFilesAreUnchanged(t *testing.T) {
