@@ -1,18 +1,21 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // site is a cluster in a world. Its key "site" has its ID, so that restored keys show whose they are.
@@ -69,7 +72,7 @@ func TestEveryPromisedMomentRestores(t *testing.T) {
 	}
 	t.Log(counts)
 	if *seedCount > 40 {
-		for _, risk := range []string{"promised", "listed", "gap", "dropped", "refused", "inherited", "full"} {
+		for _, risk := range []string{"promised", "listed", "gap", "dropped", "refused", "inherited", "full", "early"} {
 			require.Positive(t, counts[risk], "the worlds must not avoid the risk %q", risk)
 		}
 	}
@@ -215,7 +218,7 @@ func (w *world) steps(s *shelf) (err error) {
 	if s.stream == nil {
 		o := streaming()
 		o.segmentBytes, s.streams, s.pending = 20, c, nil
-		if s.stream, err = openStream(ctx, c, s, o); err != nil {
+		if s.stream, err = openStream(ctx, &cutting{site: c, w: w, s: s}, s, o); err != nil {
 			return err
 		}
 	}
@@ -242,6 +245,32 @@ func (w *world) steps(s *shelf) (err error) {
 		}
 	}
 	return nil
+}
+
+// cutting takes cuts and changes keys while the backup that begins a period reads its pages, as cutLoop and clients do.
+type cutting struct {
+	*site
+	w     *world
+	s     *shelf
+	pages sync.Mutex // a backup reads several pages at once
+}
+
+func (c *cutting) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
+	c.pages.Lock()
+	defer c.pages.Unlock()
+	if c.s.stream.begun() || c.w.chance(2) {
+		return c.site.ReadPage(ctx, req)
+	}
+	if due, _ := c.s.stream.cuts.due(); due {
+		taken, err := c.s.stream.cuts.take(ctx, false, "")
+		if err != nil {
+			return nil, err
+		}
+		c.s.pending = append(c.s.pending, taken.GetUnixMillis())
+		c.w.counts["early"]++
+	}
+	c.w.write(c.site)
+	return c.site.ReadPage(ctx, req)
 }
 
 func (w *world) streamBackup(s *shelf) error {
