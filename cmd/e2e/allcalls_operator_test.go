@@ -76,8 +76,10 @@ func (r *round) changeNodes() {
 	r.call(200, "PUT", api.PrimariesPath, `{"zones": []}`)
 	r.contains(r.cli("replicas", "4", "--dry-run"), "4 copies")
 	r.contains(r.cli("groups", "3", "--dry-run"), "groups of 3")
+	r.cli("groups", "3", "--wait")
 	successor := r.join()
 	r.cli("replace", id, successor, "--yes", "--wait")
+	r.cli("groups", "--none")
 	r.cli("remove", successor, "--yes", "--wait")
 	for _, gone := range []string{id, successor} {
 		r.equal(0, r.copiesOf(gone))

@@ -115,11 +115,13 @@ func TestDevSettingsAndOrders(t *testing.T) {
 	for _, processes := range []string{"--processes=false", "--processes"} {
 		t.Run(processes, func(t *testing.T) {
 			data := filepath.Join(t.TempDir(), "cluster")
-			d := startDev(t, processes, "--secure", "--nodes", "1", "--data", data, "--max-value-bytes", "3M", "--allow-host", "kv.example.org")
+			d := startDev(t, processes, "--secure", "--nodes", "1", "--data", data, "--max-value-bytes", "3M", "--allow-host", "kv.example.org",
+				"--partitions", "16")
 			token, err := os.ReadFile(filepath.Join(data, "token"))
 			require.NoError(t, err)
 			admin := strings.TrimSpace(string(token))
 			d.env = append(d.env, "KRING_TOKEN="+admin, "KRING_CA="+filepath.Join(data, "identities", "ca.pem"))
+			require.Regexp(t, `partitions +16,`, d.ok(t, "status"))
 			reader := strings.TrimSpace(d.ok(t, "token", "create", "reader", "--read", ""))
 			status := func(method, path, token string, change func(*http.Request)) int {
 				r, err := http.NewRequestWithContext(t.Context(), method, d.addr+path, http.NoBody)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/testkit/await"
 )
@@ -39,6 +40,25 @@ func (l shape) cells() []string {
 	return []string{strconv.Itoa(l.nodes), cmp.Or(strings.TrimPrefix(strconv.Itoa(l.groupSize), "0"), "none")}
 }
 
+// start starts a cluster of this shape. One with groups begins as one group, and grows by one node at a time.
+func (l shape) start(t *testing.T) *operated {
+	if l.groupSize == 0 {
+		return startOperated(t, l.nodes, 0)
+	}
+	o := startOperated(t, l.groupSize, 0)
+	o.ok(t, "groups", strconv.Itoa(l.groupSize), "--wait")
+	for range l.nodes - l.groupSize {
+		id, err := o.AddNode(filepath.Dir(o.Topology().Of(local.Node)[0].Data), nil)
+		require.NoError(t, err)
+		await.Until(t, id+" has joined", func() bool {
+			var all api.Operations
+			require.NoError(t, json.Unmarshal([]byte(o.ok(t, "operations", "-o", "json")), &all))
+			return slices.ContainsFunc(all.Operations, func(op api.Operation) bool { return op.Node == id && op.State == "done" })
+		})
+	}
+	return o
+}
+
 // figureScaleOut adds callers with the nodes. With perfect scaling, the rate is in proportion to the nodes. The largest clusters then
 // lose a node.
 func figureScaleOut(t *testing.T) {
@@ -52,10 +72,7 @@ func figureScaleOut(t *testing.T) {
 	for range rounds {
 		for _, l := range layouts {
 			require.True(t, t.Run(fmt.Sprint(l), func(t *testing.T) {
-				o := startOperated(t, l.nodes, 0)
-				if l.groupSize > 0 {
-					o.ok(t, "groups", strconv.Itoa(l.groupSize), "--wait")
-				}
+				o := l.start(t)
 				o.ok(t, "bench", "load", "--keys", scaleOutKeys, "--quiet")
 				for _, m := range o.Topology().Of(local.Node) {
 					limitCPU(t, o.Handle(m.ID).(*local.Process).Pid())

@@ -56,6 +56,7 @@ const (
 // devFlags are the flags of kring dev.
 type devFlags struct {
 	nodes, coordinators, gateways int
+	partitions                    uint32
 	data, http                    string
 	processes, secure, insecure   bool
 	demo                          bool
@@ -79,6 +80,7 @@ func newDev() *cobra.Command {
 	f.IntVar(&flags.nodes, "nodes", 3, "storage nodes; fewer than 3 keep as many copies as there are nodes")
 	f.IntVar(&flags.coordinators, "coordinators", 1, "coordinators: 1, 3 or 5")
 	f.IntVar(&flags.gateways, "gateways", 1, "gateways; the first is at --http")
+	f.Uint32Var(&flags.partitions, "partitions", 0, "number of partitions of a new cluster; 0: 1024")
 	f.StringVar(&flags.data, "data", "", "directory of the cluster; empty: a temporary one")
 	f.StringVar(&flags.http, "http", gatewayHTTP, "IP:PORT of the first gateway; port 0: a free one")
 	f.BoolVar(&flags.insecure, "insecure", false, "allow other machines to use --http and --redis, which are not encrypted: you trust the network")
@@ -197,6 +199,7 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 	if t == nil {
 		t, err = local.NewTopology(local.Request{
 			Dir: dir, Coordinators: flags.coordinators, Nodes: flags.nodes, Gateways: flags.gateways, HTTP: flags.http,
+			Partitions: flags.partitions,
 		})
 		if err != nil {
 			return nil, false, exit.With(exit.Usage, err)
