@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -65,7 +66,7 @@ func newKeysBackup() *cobra.Command {
 	var f keysBackupFlags
 	cmd := &cobra.Command{
 		Use: "backup TARGET", Short: "Back up all keys as of one moment", Long: keysBackupHelp, Example: keysBackupExamples,
-		Args: arguments(0, 1, "one TARGET"), RunE: f.run,
+		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
 	f.client.registerWith(cmd, waitTimeout)
 	f.target.register(cmd)
@@ -149,7 +150,7 @@ func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(c
 	}
 	r := &backupRun{target: t, options: f.take}
 	return useClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
-		cluster := f.client.backups(c, f.target.parallel)
+		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, r.options.Common, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
 		r.cluster, r.options.Control = cluster, cluster
 		r.options.OnEmpty = func(id string) error { return f.checkEmpty(id, t, r.options.Say) }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -39,7 +40,7 @@ func newBackupChanges() *cobra.Command {
 	var f backupChangesFlags
 	cmd := &cobra.Command{
 		Use: "changes TARGET", Short: "Show when keys were written and deleted", Long: backupChangesHelp, Example: backupChangesExamples,
-		Args: arguments(0, 1, "one TARGET"), RunE: f.run,
+		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
 	f.target.register(cmd)
 	f.target.secret.register(cmd)

@@ -19,7 +19,7 @@ type backupCluster struct {
 	flags *clientFlags
 }
 
-func (f *clientFlags) backups(c *rest.Client, parallel int) backupCluster {
+func newBackupCluster(f *clientFlags, c *rest.Client, parallel int) backupCluster {
 	return backupCluster{c.BackupsWith(f.timeout, parallel, f.tokenFile), f}
 }
 

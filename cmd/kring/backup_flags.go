@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -77,7 +78,7 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.location, "backup-target", "", "TARGET, for the environment and the settings file")
 	registerS3(cmd, &f.options)
 	flags.IntVar(&f.parallel, "parallel", 4, fmt.Sprintf("requests at a time, 1 to %d", maxParallel))
-	outputFlag(cmd, &f.format)
+	cli.OutputFlag(cmd, &f.format)
 }
 
 // openExisting is open for a command that takes no backup.
@@ -121,7 +122,7 @@ func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target,
 // begin prepares one operation, which shows its progress and reports a signal as an interruption. The caller must call
 // end before it prints the result.
 func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ backup.Common, end func()) {
-	p := &phases{w: w, terminal: isTerminal(w), told: time.Now()}
+	p := &phases{progress: newProgress(w)}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(exit.ErrInterrupted) })
 	return ctx, backup.Common{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
@@ -131,15 +132,12 @@ func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Cont
 	}
 }
 
-// phases shows the progress of work in several phases: as one line that changes on a terminal, otherwise as lines from
-// time to time.
+// phases shows the progress of work in several phases.
 type phases struct {
-	w        io.Writer
-	terminal bool
+	progress
 
 	mu    sync.Mutex
 	phase string
-	told  time.Time
 	// The remaining time follows from the speed since marks[0]. The limit for transfers changes that speed.
 	marks [2]phaseMark
 }
@@ -149,17 +147,10 @@ type phaseMark struct {
 	done int64
 }
 
-func (p *phases) erase() {
-	if p.terminal {
-		fmt.Fprint(p.w, "\r\x1b[K")
-	}
-}
-
 func (p *phases) say(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.erase()
-	fmt.Fprintln(p.w, text)
+	p.println(text)
 }
 
 func (p *phases) show(phase string, done, total int64) {
@@ -171,18 +162,11 @@ func (p *phases) show(phase string, done, total int64) {
 	} else if now.at.Sub(p.marks[1].at) > 10*time.Second && done-p.marks[1].done > total/50 {
 		p.marks = [2]phaseMark{p.marks[1], now}
 	}
-	every, end := tellBarEach, "\n"
-	if p.terminal {
-		every, end = waitEvery, ""
-	}
-	if now.at.Sub(p.told) < every {
-		return
-	}
-	p.told = now.at
-	text := fmt.Sprintf("%s: %d%%", phase, 100*done/max(total, 1))
-	if from := p.marks[0]; done > from.done {
-		text += ", " + output.Span(time.Duration(float64(now.at.Sub(from.at))*float64(total-done)/float64(done-from.done))) + " left"
-	}
-	p.erase()
-	fmt.Fprint(p.w, text+end)
+	p.report(now.at, func() string {
+		text := fmt.Sprintf("%s: %d%%", phase, 100*done/max(total, 1))
+		if from := p.marks[0]; done > from.done {
+			text += ", " + output.Span(time.Duration(float64(now.at.Sub(from.at))*float64(total-done)/float64(done-from.done))) + " left"
+		}
+		return text
+	})
 }

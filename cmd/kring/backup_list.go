@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -55,7 +56,7 @@ func inspectBackups(
 		f.secret.register(cmd)
 	}
 	timeout := cmd.Flags().Duration("timeout", waitTimeout, "how long to wait for one file")
-	cmd.Args = arguments(0, 1, "one TARGET")
+	cmd.Args = cli.Arguments(0, 1, "one TARGET")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := f.openExisting(args, *timeout)
 		if err != nil {

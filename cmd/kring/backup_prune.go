@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -75,7 +76,7 @@ func newBackupPrune() *cobra.Command {
 	var f pruneFlags
 	var keep backup.Retention
 	cmd := &cobra.Command{
-		Use: "prune TARGET", Short: "Delete old backups", Long: backupPruneHelp, Args: arguments(0, 1, "one TARGET"),
+		Use: "prune TARGET", Short: "Delete old backups", Long: backupPruneHelp, Args: cli.Arguments(0, 1, "one TARGET"),
 		Example: "  kring backup prune DIR --keep-within 2d --keep-daily 14 --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keep.KeepsAll() {
@@ -102,7 +103,7 @@ func newBackupDelete() *cobra.Command {
 	var f pruneFlags
 	cmd := &cobra.Command{
 		Use: "delete TARGET MOMENT", Aliases: []string{"del", "rm"}, Short: "Delete one backup", Long: backupDeleteHelp,
-		Example: "  kring backup delete s3://backups/kring 2026-03-01T04:00:00.125Z", Args: arguments(1, 2, "a TARGET and a MOMENT"),
+		Example: "  kring backup delete s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.Arguments(1, 2, "a TARGET and a MOMENT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text := args[len(args)-1]
 			moment, ok := parseDate(text, zonedLayouts)
@@ -151,7 +152,7 @@ func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o backup.Commo
 	if f.noCluster {
 		return nil, nil
 	}
-	cluster := f.client.backups(c, 1)
+	cluster := newBackupCluster(&f.client, c, 1)
 	ctx, cancel := context.WithTimeout(ctx, min(f.client.timeout, 10*time.Second))
 	defer cancel()
 	switch _, err := cluster.Note(ctx, &kringv1.NoteBackupRequest{}); {

@@ -69,7 +69,7 @@ func (f *keysBackupFlags) forgetStream(cmd *cobra.Command, args []string) error 
 		}
 	}
 	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
-		switch err := backup.AbandonStream(ctx, f.client.backups(c, 1), locations...); {
+		switch err := backup.AbandonStream(ctx, newBackupCluster(&f.client, c, 1), locations...); {
 		case errors.Is(err, backup.ErrNoStream):
 			return exit.With(exit.NotFound, err)
 		case errors.Is(err, backup.ErrWhichStream):

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
 )
@@ -23,7 +24,7 @@ func newBusy() *cobra.Command {
 	return look[api.Busy]{
 		use: "busy", short: "List the busiest clients, prefixes and keys", long: busyHelp,
 		example:   "  kring busy\n  kring busy -o json | jq -r '.clients[0].client'",
-		arguments: arguments(0, 0, "no arguments"),
+		arguments: cli.Arguments(0, 0, "no arguments"),
 		request:   func(*cobra.Command, []string) (string, url.Values, error) { return api.BusyPath, nil, nil },
 		table:     printBusy,
 	}.command()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -37,7 +39,7 @@ act as a node. The key that signed them is not stored anywhere.`
 func newCerts() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "certs", Short: "Create and renew the identities of members", Long: certsHelp, Example: "  kring certs new prod",
-		Args: arguments(0, 0, "new or rotate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args: cli.Arguments(0, 0, "new or rotate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newCertsNew(), newCertsRotate())
 	return cmd
@@ -51,7 +53,7 @@ func newCertsNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "new NAME", Short: "Create the identities of a cluster", Long: certsNewHelp,
 		Example: "  kring certs new prod\n  scp prod/node.pem n1:/etc/kring/identity.pem",
-		Args:    arguments(1, 1, "the NAME of the cluster"),
+		Args:    cli.Arguments(1, 1, "the NAME of the cluster"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := identity.CheckName(args[0]); err != nil {
 				return exit.With(exit.Usage, err)
@@ -59,9 +61,7 @@ func newCertsNew() *cobra.Command {
 			if days < 1 {
 				return exit.Usagef("--days %d: must be 1 or more", days)
 			}
-			if dir == "" {
-				dir = args[0]
-			}
+			dir = cmp.Or(dir, args[0])
 			a, err := identity.NewAuthority(args[0], time.Duration(days)*24*time.Hour)
 			if err != nil {
 				return err
@@ -102,14 +102,12 @@ func newCertsRotate() *cobra.Command {
 	days := defaultDays
 	cmd := &cobra.Command{
 		Use: "rotate DIR", Short: "Replace the identities of a running cluster", Long: certsRotateHelp,
-		Example: "  kring certs rotate prod --coordinator 10.0.0.1:7100", Args: arguments(1, 1, "the DIR that 'kring certs new' wrote"),
+		Example: "  kring certs rotate prod --coordinator 10.0.0.1:7100", Args: cli.Arguments(1, 1, "the DIR that 'kring certs new' wrote"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if days < 1 {
 				return exit.Usagef("--days %d: must be 1 or more", days)
 			}
-			if flags.identity == "" {
-				flags.identity = filepath.Join(args[0], "admin.pem")
-			}
+			flags.identity = cmp.Or(flags.identity, filepath.Join(args[0], "admin.pem"))
 			now, err := identity.Read(args[0])
 			if err != nil {
 				return err

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -45,16 +45,13 @@ func newCheck() *cobra.Command {
 	var flags checkFlags
 	cmd := &cobra.Command{
 		Use: "check", Short: "Verify all stored data, and compare the replicas", Long: checkHelp,
-		Example: "  kring check --wait\n  kring check --status", Args: arguments(0, 0, "no arguments"),
+		Example: "  kring check --wait\n  kring check --status", Args: cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(flags.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c) })
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &flags.format)
+	cli.CheckedOutputFlag(cmd, &flags.format)
 	cmd.Flags().BoolVar(&flags.wait, "wait", false, "show the progress until the check ends")
 	cmd.Flags().BoolVar(&flags.status, "status", false, "start nothing: show the running check, or the last one")
 	return cmd
@@ -65,7 +62,7 @@ func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	if f.status {
 		first = c.Check
 	}
-	v, err := f.ask(ctx, first)
+	v, err := within(ctx, f.timeout, first)
 	if err != nil {
 		return err
 	}
@@ -94,12 +91,6 @@ func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	return err
 }
 
-func (f *checkFlags) ask(ctx context.Context, call func(context.Context) (*api.Check, error)) (*api.Check, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
-	defer cancel()
-	return call(ctx)
-}
-
 // follow returns the state once the nodes that were checking in begun have ended.
 func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Client, begun *api.Check) (*api.Check, error) {
 	ticker := time.NewTicker(checkPollEvery)
@@ -110,7 +101,7 @@ func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Cli
 			return nil, errors.New("interrupted; the check continues: kring check --status")
 		case <-ticker.C:
 		}
-		v, err := f.ask(ctx, c.Check)
+		v, err := within(ctx, f.timeout, c.Check)
 		if err != nil {
 			if time.Since(heard) > checkPatience {
 				return nil, err

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -29,10 +31,10 @@ type clientFlags struct {
 func (f *clientFlags) register(cmd *cobra.Command) { f.registerWith(cmd, callTimeout) }
 
 func (f *clientFlags) registerWith(cmd *cobra.Command, timeout time.Duration) {
-	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{defaultAddr},
+	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr},
 		"gateways, separated by commas; tried in turn")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", timeout, "how long to wait")
-	secretFlags(cmd, &f.ca, &f.tokenFile)
+	cli.SecretFlags(cmd, &f.ca, &f.tokenFile)
 }
 
 // call calls do with a client, for at most --timeout. It sets the exit codes of the errors.
@@ -114,9 +116,7 @@ func decodeBase64(s string) ([]byte, error) {
 		if err == nil {
 			return b, nil
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	return nil, first
 }

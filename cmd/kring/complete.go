@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/local"
@@ -108,7 +109,7 @@ func coordinatorNames(cmd *cobra.Command, args []string, _ string) ([]string, co
 
 // membersFor requests the members from the gateway in --addr, KRING_ADDR or the file. Without an answer, it has none.
 func membersFor(cmd *cobra.Command) *api.Members {
-	addresses := []string{defaultAddr}
+	addresses := []string{cli.DefaultAddr}
 	if err := config.Apply(cmd, os.LookupEnv); err == nil {
 		if given, err := cmd.Flags().GetStringSlice("addr"); err == nil {
 			addresses = given

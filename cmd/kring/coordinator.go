@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -43,7 +44,7 @@ func newCoordinator() *cobra.Command {
 		Short:   "Run a coordinator",
 		Long:    coordinatorHelp,
 		Example: coordinatorExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := needData(config.Data, "/var/lib/kring/c1"); err != nil {
 				return err
@@ -67,9 +68,9 @@ func newCoordinator() *cobra.Command {
 	f, defaults := cmd.Flags(), coordinator.DefaultConfig()
 	f.StringVar(&config.Data, "data", "", "directory for the cluster's metadata")
 	settings.DataDirectory(f, "data", datadir.Coordinator)
-	f.StringVar(&config.Listen, "listen", coordinatorListen, "IP:PORT for gRPC, from nodes and gateways")
+	f.StringVar(&config.Listen, "listen", cli.CoordinatorListen, "IP:PORT for gRPC, from nodes and gateways")
 	f.StringVar(&config.AdvertiseListen, "advertise-listen", "", "IP:PORT or NAME:PORT at which others reach --listen, if different")
-	f.StringVar(&config.Raft, "raft", coordinatorRaft, "IP:PORT for raft, from other coordinators")
+	f.StringVar(&config.Raft, "raft", cli.CoordinatorRaft, "IP:PORT for raft, from other coordinators")
 	f.StringVar(&config.AdvertiseRaft, "advertise-raft", "", "IP:PORT or NAME:PORT at which others reach --raft, if different")
 	f.StringVar(&config.Metrics, "metrics", coordinatorMetrics, "IP:PORT for /metrics, /livez and /readyz; empty: none")
 	settings.MayBeEmpty(f, "metrics")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -41,7 +43,7 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup TARGET", Short: "Back up the coordinators' state", Long: backupHelp,
 		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n  kring coordinator backup s3://backups/kring\n" +
-			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: arguments(1, 1, "TARGET"),
+			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: cli.Arguments(1, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keys, err := public.read(cmd)
 			if err != nil {
@@ -126,7 +128,7 @@ func (f *restoreFlags) register(cmd *cobra.Command) {
 	idFlag(cmd.Flags(), &f.id, "ID of the coordinator that will use the directory (default: the machine's host name)")
 	cmd.Flags().StringVar(&f.data, "data", "", "directory to create; it must be empty or missing")
 	settings.DataDirectory(cmd.Flags(), "data", datadir.Coordinator)
-	cmd.Flags().StringVar(&f.raft, "raft", coordinatorRaft, "the coordinator's --raft, IP:PORT")
+	cmd.Flags().StringVar(&f.raft, "raft", cli.CoordinatorRaft, "the coordinator's --raft, IP:PORT")
 	cmd.Flags().StringVar(&f.advertise, "advertise-raft", "", "IP:PORT at which others reach --raft, if different")
 }
 
@@ -134,10 +136,7 @@ func (f *restoreFlags) config() (coordinator.RestoreConfig, error) {
 	if f.id == "" {
 		return coordinator.RestoreConfig{}, exit.Usagef("no --id: name the coordinator")
 	}
-	c := coordinator.RestoreConfig{ID: f.id, DataDir: f.data, RaftAdvertise: f.raft}
-	if f.advertise != "" {
-		c.RaftAdvertise = f.advertise
-	}
+	c := coordinator.RestoreConfig{ID: f.id, DataDir: f.data, RaftAdvertise: cmp.Or(f.advertise, f.raft)}
 	if f.data == "" {
 		return c, exit.Usagef("no --data: say which directory to make, such as --data /var/lib/kring/c1")
 	}
@@ -165,7 +164,7 @@ func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore TARGET", Short: "Create a coordinator's data directory from a backup", Long: restoreHelp,
 		Example: "  kring coordinator restore /backup/kring-2026-01-31 --id c1 \\\n      --data /var/lib/kring/c1 --raft 10.0.0.1:7101",
-		Args:    arguments(1, 1, "TARGET"),
+		Args:    cli.Arguments(1, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			config, err := flags.config()
 			if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +14,14 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -33,13 +36,13 @@ type coordinatorClientFlags struct {
 }
 
 func (f *coordinatorClientFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&f.addresses, "coordinator", []string{coordinatorListen},
+	cmd.Flags().StringSliceVar(&f.addresses, "coordinator", []string{cli.CoordinatorListen},
 		"the --listen addresses of coordinators, separated by commas")
-	cmd.Flags().StringSliceVar(&f.gateways, "addr", []string{defaultAddr},
+	cmd.Flags().StringSliceVar(&f.gateways, "addr", []string{cli.DefaultAddr},
 		"gateways that are asked for the coordinators if --coordinator is not set and none runs at its default")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", waitTimeout, "how long to wait")
 	cmd.Flags().StringVar(&f.identity, "identity", "", "admin.pem of a cluster with identities")
-	secretFlags(cmd, &f.ca, &f.tokenFile)
+	cli.SecretFlags(cmd, &f.ca, &f.tokenFile)
 }
 
 // dialOptions returns the options for a cluster with identities: with admin.pem, or with an administrator's token.
@@ -83,11 +86,7 @@ func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Co
 		return exit.With(exit.Usage, err)
 	}
 	c.Waiting = func(err error) { waiting(f.explain(err)) }
-	err = f.explain(do(ctx, c))
-	if cerr := c.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(f.explain(do(ctx, c)), c.Close())
 }
 
 // explain adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.
@@ -121,11 +120,9 @@ func (f *coordinatorClientFlags) find(ctx context.Context) ([]string, error) {
 				return addresses, nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Pause(ctx, findEvery) {
 			return nil, fmt.Errorf("name a coordinator with --coordinator IP:7100: none listens at %s, and no gateway names one: %w",
 				f.addresses[0], failed)
-		case <-time.After(findEvery):
 		}
 	}
 }
@@ -174,11 +171,8 @@ func newCoordinators() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "coordinators", Short: "List coordinators", Long: coordinatorsHelp,
 		Example: "  kring coordinators\n  kring coordinators --coordinator 10.0.0.1:7100,10.0.0.2:7100 -o json",
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				list, err := listCoordinators(ctx, c)
 				if err != nil {
@@ -192,7 +186,7 @@ func newCoordinators() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
 
@@ -253,16 +247,9 @@ func coordinatorRows(list []*kringv1.CoordinatorStatus) [][]string {
 		if s.GetAppliedIndex() > 0 {
 			applied = strconv.FormatUint(s.GetAppliedIndex(), 10)
 		}
-		rows = append(rows, []string{s.GetId(), orDash(s.GetAddress()), s.GetRaftAddress(), state, votes, applied})
+		rows = append(rows, []string{s.GetId(), cmp.Or(s.GetAddress(), "-"), s.GetRaftAddress(), state, votes, applied})
 	}
 	return rows
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 const addCoordinatorHelp = `Add a coordinator to a running cluster. Start it first, with an empty directory, --bootstrap-coordinators 0, and
@@ -273,7 +260,7 @@ func newAddCoordinator() *cobra.Command {
 	var flags coordinatorClientFlags
 	cmd := &cobra.Command{
 		Use: "add ID", Short: "Add a coordinator", Long: addCoordinatorHelp,
-		Example: "  kring coordinator add c4", Args: arguments(1, 1, "the ID of a coordinator"),
+		Example: "  kring coordinator add c4", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := whenHeard(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
@@ -302,7 +289,7 @@ func newRemoveCoordinator() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use: "remove ID", Short: "Remove a coordinator permanently", Long: removeCoordinatorHelp,
-		Example: "  kring coordinator remove c1", Args: arguments(1, 1, "the ID of a coordinator"),
+		Example: "  kring coordinator remove c1", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := coordinators.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
@@ -327,7 +314,7 @@ func newReplaceCoordinator() *cobra.Command {
 	var flags coordinatorClientFlags
 	cmd := &cobra.Command{
 		Use: "replace OLD NEW", Short: "Replace a coordinator with another", Long: replaceCoordinatorHelp,
-		Example: "  kring coordinator replace c1 c4", Args: arguments(2, 2, "the IDs of the old and the new coordinator"),
+		Example: "  kring coordinator replace c1 c4", Args: cli.Arguments(2, 2, "the IDs of the old and the new coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := whenHeard(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
@@ -354,15 +341,8 @@ const (
 func whenHeard[R any](ctx context.Context, ask func() (R, error)) (R, error) {
 	for deadline := time.Now().Add(heardWithin); ; {
 		resp, err := ask()
-		if kverr.CodeOf(err) != kverr.NotFound || time.Now().After(deadline) {
+		if kverr.CodeOf(err) != kverr.NotFound || time.Now().After(deadline) || !backoff.Pause(ctx, votersPoll) {
 			return resp, err
-		}
-		timer := time.NewTimer(votersPoll)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return resp, err
-		case <-timer.C:
 		}
 	}
 }
@@ -375,15 +355,11 @@ func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Clie
 		if err == nil && votersChanged(list, in, out) {
 			return sayVoters(cmd, list, in, out, warnings)
 		}
-		timer := time.NewTimer(votersPoll)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if !backoff.Pause(ctx, votersPoll) {
 			if err != nil {
 				return fmt.Errorf("the change was accepted, but its progress is unknown: %w", err)
 			}
 			return fmt.Errorf("it is not finished yet, and the coordinators continue with it: see 'kring coordinators'")
-		case <-timer.C:
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -34,7 +35,7 @@ func newDebug() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "debug [FILE]", Short: "Collect logs, metrics and profiles of all members", Long: debugHelp,
 		Example: "  kring debug\n  kring debug slow.zip --profile 20s\n  docker exec kring /kring debug - > debug.zip",
-		Args:    arguments(0, 1, "at most FILE"),
+		Args:    cli.Arguments(0, 1, "at most FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := "kring-debug-" + time.Now().UTC().Format("20060102-150405") + ".zip"
 			if len(args) > 0 && args[0] != "" {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -25,19 +25,19 @@ func newDefaultTTL() *cobra.Command {
 	cmd := look[api.DefaultTTLs]{
 		use: "default-ttl", short: "Make the keys of a prefix expire by default", long: defaultTTLHelp,
 		example:   "  kring default-ttl\n  kring default-ttl set cache/ 7d\n  kring default-ttl remove cache/",
-		arguments: groupArguments, request: document(api.DefaultTTLsPath), table: printDefaultTTLs,
+		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.DefaultTTLsPath), table: printDefaultTTLs,
 	}.command()
 	cmd.AddCommand(changingDefaultTTLs(&cobra.Command{
 		Use: "set PREFIX TTL", Short: "Set the default TTL of a prefix",
 		Long: "Make later writes of keys that begin with PREFIX expire after TTL, unless they name their own. The TTL \"none\"\n" +
 			"exempts PREFIX from the rule of a shorter prefix.",
-		Example: "  kring default-ttl set cache/ 7d\n  kring default-ttl set cache/releases/ none", Args: arguments(2, 2, "PREFIX and TTL"),
+		Example: "  kring default-ttl set cache/ 7d\n  kring default-ttl set cache/releases/ none", Args: cli.Arguments(2, 2, "PREFIX and TTL"),
 	}, func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error) {
 		return c.SetDefaultTTL(ctx, []byte(args[0]), args[1])
 	}), changingDefaultTTLs(&cobra.Command{
 		Use: "remove PREFIX", Short: "Remove the default TTL of a prefix",
 		Long:    "Remove the rule of PREFIX. Stored keys keep their expiry.",
-		Example: "  kring default-ttl remove cache/", Args: arguments(1, 1, "a PREFIX"),
+		Example: "  kring default-ttl remove cache/", Args: cli.Arguments(1, 1, "a PREFIX"),
 	}, func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error) {
 		return c.RemoveDefaultTTL(ctx, []byte(args[0]))
 	}))
@@ -48,30 +48,13 @@ func newDefaultTTL() *cobra.Command {
 func changingDefaultTTLs(
 	cmd *cobra.Command, change func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error),
 ) *cobra.Command {
-	var (
-		flags  clientFlags
-		format string
-	)
+	run := sending(cmd, printDefaultTTLs, change).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := output.Check(format, output.Table, output.JSON); err != nil {
-			return exit.With(exit.Usage, err)
-		}
 		if strings.HasSuffix(args[0], "*") {
 			fmt.Fprintln(cmd.ErrOrStderr(), "PREFIX is the beginning of the keys, not a pattern: the * counts as a character")
 		}
-		return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
-			rules, err := change(ctx, c, args)
-			switch {
-			case err != nil:
-				return err
-			case format == output.JSON:
-				return output.Write(cmd.OutOrStdout(), rules)
-			}
-			return printDefaultTTLs(cmd.OutOrStdout(), rules)
-		})
+		return run(cmd, args)
 	}
-	flags.register(cmd)
-	outputFlag(cmd, &format)
 	return cmd
 }
 

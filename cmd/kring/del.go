@@ -2,15 +2,15 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const delHelp = `Delete KEY. It is no error if KEY does not exist. With --if-version, the command deletes KEY only if it has that
@@ -31,7 +31,7 @@ func newDel() *cobra.Command {
 		Example: "  kring del greeting\n  kring del greeting --if-version 7\n  kring del --prefix cache/",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("prefix") {
-				return arguments(1, 1, "KEY")(cmd, args)
+				return cli.Arguments(1, 1, "KEY")(cmd, args)
 			}
 			if len(args) > 0 {
 				return exit.Usagef("KEY and --prefix: give one of them")
@@ -60,9 +60,7 @@ func newDel() *cobra.Command {
 }
 
 func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
-	switch err := output.Check(f.format, output.Table, output.JSON); {
-	case err != nil:
-		return exit.With(exit.Usage, err)
+	switch {
 	case argument == "":
 		return exit.Usagef("--prefix is empty and would select every key: give one, such as cache/")
 	case cmd.Flags().Changed("if-version") || cmd.Flags().Changed("idempotency-key"):
@@ -87,13 +85,9 @@ func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
 		if err != nil {
 			return err
 		}
-		text := fmt.Sprintf("deleted %d keys", deleted)
-		switch deleted {
-		case 0:
+		if deleted == 0 {
 			hintPattern(cmd.ErrOrStderr(), "--prefix", string(prefix))
-		case 1:
-			text = "deleted 1 key"
 		}
-		return f.print(cmd, text, map[string]any{"deleted": deleted})
+		return f.print(cmd, "deleted "+wording.Plural(int(deleted), "key"), map[string]any{"deleted": deleted})
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/logging"
@@ -72,7 +73,7 @@ func newDev() *cobra.Command {
 		Short:   "Run a whole cluster on this machine",
 		Long:    devHelp,
 		Example: devExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runDev(cmd, &flags) },
 	}
 	f := cmd.Flags()
@@ -388,6 +389,21 @@ func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, program(), m.ID)
 	default:
 		return fmt.Errorf("%s ended: %w", m.ID, failure)
+	}
+	return nil
+}
+
+// checkNotRunning returns an error if another kring dev of this user runs the cluster in dir.
+func checkNotRunning(dir string) error {
+	states, err := local.RunningDevs()
+	if err != nil {
+		return nil //nolint:nilerr // the members lock their directories
+	}
+	for i := range states {
+		if states[i].Data == dir {
+			return fmt.Errorf("the cluster in %s is running already, at %s: use it, end it with Ctrl-C in its terminal, or name another --data",
+				dir, states[i].Address)
+		}
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/sample"
@@ -277,7 +278,7 @@ func newDevCommand(cmd *cobra.Command, act func(context.Context, local.DevState,
 func newDevOrder(order, done, short, help string) *cobra.Command {
 	return newDevCommand(&cobra.Command{
 		Use: order + " NODE", Short: short, Long: help, Example: "  kring dev " + order + " n2",
-		Args: arguments(1, 1, "the name of a member, such as n2"),
+		Args: cli.Arguments(1, 1, "the name of a member, such as n2"),
 	}, func(ctx context.Context, state local.DevState, args []string) (string, string, error) {
 		return args[0], done, local.Order(ctx, state, order, args[0])
 	})
@@ -285,7 +286,7 @@ func newDevOrder(order, done, short, help string) *cobra.Command {
 
 func newDevAdd() *cobra.Command {
 	return newDevCommand(&cobra.Command{
-		Use: "add", Short: "Add a node", Long: devAddHelp, Example: "  kring dev add", Args: arguments(0, 0, "no arguments"),
+		Use: "add", Short: "Add a node", Long: devAddHelp, Example: "  kring dev add", Args: cli.Arguments(0, 0, "no arguments"),
 	}, func(ctx context.Context, state local.DevState, _ []string) (string, string, error) {
 		id, err := local.OrderNode(ctx, state)
 		return id, "added", err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/sample"
@@ -45,8 +46,9 @@ func (d *dev) announce() {
 		d.printf("It asks for the token in %s.\n", output.Printable(filepath.Join(d.dir, tokenFile)))
 	}
 	d.printf("\n")
-	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(t, local.Coordinator),
-		amount(t, local.Node), amount(t, local.Gateway), how)
+	amount := func(role local.Role) string { return wording.Plural(len(t.Of(role)), string(role)) }
+	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(local.Coordinator),
+		amount(local.Node), amount(local.Gateway), how)
 	for _, m := range t.Members {
 		switch m.Role {
 		case local.Gateway:
@@ -65,15 +67,6 @@ func (d *dev) announce() {
 	}
 }
 
-func amount(t *local.Topology, role local.Role) string {
-	n := len(t.Of(role))
-	text := fmt.Sprintf("%d %s", n, role)
-	if n > 1 {
-		text += "s"
-	}
-	return text
-}
-
 // ready prints that the cluster is ready, and which commands to try.
 func (d *dev) ready() {
 	t := d.cluster.Topology()
@@ -83,7 +76,7 @@ func (d *dev) ready() {
 	}
 	d.printf("Ready after %.1f s: %d partitions, %s.\n", time.Since(d.began).Seconds(), t.Partitions, copies)
 	k, addr, nodes := program(), "", t.Of(local.Node)
-	if d.address() != defaultAddr {
+	if d.address() != cli.DefaultAddr {
 		addr = " --addr " + d.address()
 	}
 	if t.Identities != "" {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -44,17 +44,14 @@ func newDu() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "du [PREFIX]", Short: "Show which keys take the space", Long: duHelp,
 		Example: "  kring du\n  kring du users/ --limit 50\n  kring du --timeout 30s",
-		Args:    arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(f.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			return f.call(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, strings.Join(args, "")) })
 		},
 	}
 	f.registerWith(cmd, duTimeout)
 	cmd.Flags().IntVarP(&f.limit, "limit", "n", 20, "show at most so many parts")
-	outputFlag(cmd, &f.format)
+	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
 }
 
@@ -70,11 +67,7 @@ func (f *duFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, p
 	} else if err != nil {
 		return err
 	}
-	if f.format == output.JSON {
-		err = output.Write(cmd.OutOrStdout(), v)
-	} else {
-		err = printUsage(cmd.OutOrStdout(), &v)
-	}
+	err = output.Print(cmd.OutOrStdout(), f.format, &v, printUsage)
 	if v.Total.Keys == 0 {
 		hintPattern(cmd.ErrOrStderr(), "du", prefix)
 	}

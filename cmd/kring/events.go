@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -30,11 +31,8 @@ func newEvents() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show cluster events", Long: eventsHelp,
-		Example: "  kring events --last 20\n  kring events --follow\n  kring events --after 208384 -o json", Args: arguments(0, 0, "no arguments"),
+		Example: "  kring events --last 20\n  kring events --follow\n  kring events --after 208384 -o json", Args: cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			if last < 0 {
 				return exit.Usagef("--last %d: must not be negative", last)
 			}
@@ -44,7 +42,7 @@ func newEvents() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	f := cmd.Flags()
 	f.Uint64Var(&after, "after", 0, "only events after this ID")
 	f.IntVar(&last, "last", 0, "only the newest N events; 0: all")
@@ -62,7 +60,7 @@ type eventsAsked struct {
 }
 
 func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a eventsAsked) error {
-	known, err := call1(ctx, a.timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
+	known, err := within(ctx, a.timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
 	if err != nil {
 		return err
 	}

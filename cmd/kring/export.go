@@ -2,13 +2,16 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
@@ -25,24 +28,21 @@ func newExport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [PREFIX]", Short: "Write keys and values to a file", Long: exportHelp,
 		Example: "  kring export > all.ndjson\n  kring export users/ --file users.ndjson\n  kring export | gzip > all.ndjson.gz",
-		Args:    arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var prefix []byte
-			if len(args) > 0 {
-				prefix = []byte(args[0])
-			}
+			prefix := strings.Join(args, "")
 			return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
 				p := newTally(cmd.ErrOrStderr(), 0)
 				err := writeFile(ctx, file, cmd.OutOrStdout(), func(w io.Writer) error {
-					err := f.export(ctx, c, prefix, w, p)
+					err := export(ctx, c, f.timeout, []byte(prefix), w, p)
 					p.end(err)
 					if err == nil && summary {
 						_, err = fmt.Fprintf(w, "{\"complete\":true,\"keys\":%d}\n", p.keys)
 					}
 					return err
 				})
-				if err == nil && p.keys == 0 && len(args) > 0 {
-					hintPattern(cmd.ErrOrStderr(), "export", args[0])
+				if err == nil && p.keys == 0 {
+					hintPattern(cmd.ErrOrStderr(), "export", prefix)
 				}
 				return err
 			})
@@ -54,24 +54,24 @@ func newExport() *cobra.Command {
 	return cmd
 }
 
-func (f *clientFlags) export(ctx context.Context, c *rest.Client, prefix []byte, w io.Writer, p *tally) error {
+func export(ctx context.Context, c *rest.Client, timeout time.Duration, prefix []byte, w io.Writer, p *tally) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := fmt.Errorf("nothing arrived for %s (--timeout allows more)", f.timeout)
-	silence := time.AfterFunc(f.timeout, func() { cancel(late) })
+	late := fmt.Errorf("nothing arrived for %s (--timeout allows more)", timeout)
+	silence := time.AfterFunc(timeout, func() { cancel(late) })
 	defer silence.Stop()
-	retries := rest.NewPatience(f.timeout)
+	retries := rest.NewPatience(timeout)
 	// While the reader of the export pauses, nothing can arrive, and no time runs.
 	out := bufio.NewWriterSize(writerFunc(func(text []byte) (int, error) {
 		silence.Stop()
 		n, err := w.Write(text)
 		retries.Worked()
-		silence.Reset(f.timeout)
+		silence.Reset(timeout)
 		return n, err
 	}), 256<<10)
 	err := c.Export(ctx, prefix, func(line []byte) error {
 		retries.Worked()
-		silence.Reset(f.timeout)
+		silence.Reset(timeout)
 		keys := uint64(1)
 		if rest.IsEarlyPart(line) {
 			keys = 0
@@ -83,10 +83,7 @@ func (f *clientFlags) export(ctx context.Context, c *rest.Client, prefix []byte,
 	if err != nil && context.Cause(ctx) != nil {
 		err = context.Cause(ctx)
 	}
-	if ferr := out.Flush(); err == nil {
-		err = ferr
-	}
-	return err
+	return cmp.Or(err, out.Flush())
 }
 
 // writerFunc is a function that implements io.Writer.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/member"
@@ -35,7 +36,7 @@ func newGateway() *cobra.Command {
 		Short:   "Run a gateway",
 		Long:    gatewayHelp,
 		Example: gatewayExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			common, err := flags.common(cmd, identity.Gateway, func() (string, error) { return "", nil })
 			if err != nil {

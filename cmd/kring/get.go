@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -38,7 +39,7 @@ func newGet() *cobra.Command {
 		Short:   "Print a value",
 		Long:    getHelp,
 		Example: "  kring get greeting\n  kring get photos/1 > photo.jpg\n  kring get greeting -o json\n  kring get session/9 -v",
-		Args:    arguments(1, 1, "KEY"),
+		Args:    cli.Arguments(1, 1, "KEY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// An operator may set table for all commands in the environment. Here, it only means: not JSON.
 			if err := output.Check(format, raw, output.Table, output.JSON); err != nil {
@@ -61,7 +62,7 @@ func newGet() *cobra.Command {
 					fmt.Fprintln(cmd.ErrOrStderr(), aboutValue(&answer))
 				}
 				asked := format == raw && cmd.Flags().Changed("output")
-				if !asked && isTerminal(cmd.OutOrStdout()) {
+				if !asked && cli.IsTerminal(cmd.OutOrStdout()) {
 					return showValue(cmd.OutOrStdout(), answer.Body)
 				}
 				return printing(ctx, func() error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
@@ -49,7 +50,7 @@ func newStatus() *cobra.Command {
 	return look[api.Cluster]{
 		use: "status", short: "Show cluster health", long: statusHelp,
 		example:   "  kring status\n  kring status -o json | jq .health\n  kring status -o json | jq '.problems[] | select(.kind == \"offline\")'",
-		arguments: arguments(0, 0, "no arguments"), request: document(api.ClusterPath), table: printStatus,
+		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.ClusterPath), table: printStatus,
 	}.command()
 }
 

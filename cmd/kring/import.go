@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -75,7 +77,7 @@ func newImport() *cobra.Command {
 	var f importFlags
 	cmd := &cobra.Command{
 		Use: "import FILE|-|URL", Short: "Store the keys and values of a file or of Redis", Long: importHelp, Example: importExamples,
-		Args: arguments(1, 1, "FILE, - for standard input, or redis://HOST:PORT"),
+		Args: cli.Arguments(1, 1, "FILE, - for standard input, or redis://HOST:PORT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := output.Check(f.Format, records.Auto, records.NDJSON, records.CSV, records.Etcd, records.Consul)
 			if err == nil {
@@ -160,4 +162,17 @@ func (f *importFlags) place() string {
 		f.Format, f.Encoding, f.Prefix, f.Key, f.Value, fmt.Sprint(f.WholeRow), strings.Join(f.addresses, ","),
 		f.columns, fmt.Sprint(f.Header), f.Separator, f.Quotes,
 	}, "\n")
+}
+
+// comparing returns the comparison of an import's source with the cluster.
+func (f *importFlags) comparing(i *importer.Import) *importer.Comparing {
+	exportAll := func(ctx context.Context, prefixes []string, w io.Writer) (err error) {
+		meter := f.report.meter("cluster", 0)
+		for n := 0; n < len(prefixes) && err == nil; n++ {
+			err = export(ctx, i.Target.Client, f.timeout, []byte(prefixes[n]), w, meter.tally)
+		}
+		meter.End(err)
+		return err
+	}
+	return &importer.Comparing{Import: i, Export: exportAll, Show: f.report.show}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
@@ -31,7 +32,7 @@ func (r *importReport) show(line []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	text := string(line)
-	if isTerminal(r.out) {
+	if cli.IsTerminal(r.out) {
 		r.erase()
 		text = output.Escape(strings.TrimSuffix(text, "\n")) + "\n"
 	}

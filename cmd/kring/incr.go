@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -36,7 +37,7 @@ func newIncr() *cobra.Command {
 		Short:   "Increment a number",
 		Long:    incrHelp,
 		Example: incrExamples,
-		Args:    arguments(1, 2, "KEY and DELTA"),
+		Args:    cli.Arguments(1, 2, "KEY and DELTA"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
 				if err := checkTTL(cmd, ttl); err != nil {

@@ -2,16 +2,18 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -39,20 +41,16 @@ func newLs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ls [PREFIX]", Aliases: []string{"list", "keys"}, Short: "List keys", Long: lsHelp,
 		Example: "  kring ls users/\n  kring ls users/ -l --limit 20\n  kring ls --start b --end c --reverse\n  kring ls users/ --count",
-		Args:    arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(f.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			query := url.Values{}
 			set := func(name, value string) {
 				if value != "" {
 					query.Set(name+"_base64", rest.Base64([]byte(value)))
 				}
 			}
-			if len(args) > 0 {
-				set("prefix", args[0])
-			}
+			prefix := strings.Join(args, "")
+			set("prefix", prefix)
 			set("start", f.start)
 			set("end", f.end)
 			return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
@@ -60,8 +58,8 @@ func newLs() *cobra.Command {
 					return f.printCount(ctx, cmd.OutOrStdout(), c, query)
 				}
 				n, err := untilDone(ctx, func() (uint64, error) { return f.print(ctx, cmd.OutOrStdout(), c, query) })
-				if n == 0 && err == nil && len(args) > 0 {
-					hintPattern(cmd.ErrOrStderr(), "ls", args[0])
+				if n == 0 && err == nil {
+					hintPattern(cmd.ErrOrStderr(), "ls", prefix)
 				}
 				return err
 			})
@@ -75,7 +73,7 @@ func newLs() *cobra.Command {
 	flags.Uint64VarP(&f.limit, "limit", "n", 0, "list at most so many keys")
 	flags.BoolVarP(&f.long, "long", "l", false, "show versions, sizes and expiry times, too")
 	flags.BoolVar(&f.count, "count", false, "print only the number of keys")
-	outputFlag(cmd, &f.format)
+	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
 }
 
@@ -98,14 +96,10 @@ func (f *lsFlags) printCount(ctx context.Context, w io.Writer, c *rest.Client, q
 // print lists page after page, and returns the number of keys.
 func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query url.Values) (n uint64, err error) {
 	out := bufio.NewWriter(w)
-	defer func() {
-		if ferr := out.Flush(); err == nil {
-			err = ferr
-		}
-	}()
+	defer func() { err = cmp.Or(err, out.Flush()) }()
 	query.Set("reverse", strconv.FormatBool(f.reverse))
 	query.Set("timeout", f.timeout.String())
-	terminal := isTerminal(w)
+	terminal := cli.IsTerminal(w)
 	for f.limit == 0 || n < f.limit {
 		page := uint64(lsPage)
 		if f.limit > 0 {
@@ -139,12 +133,7 @@ func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*
 
 func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 	if f.format == output.JSON {
-		line, err := json.Marshal(k)
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintf(w, "%s\n", line)
-		return err
+		return json.NewEncoder(w).Encode(k)
 	}
 	b, _, err := rest.BytesOf(k)
 	if err != nil {

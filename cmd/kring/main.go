@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/lab"
@@ -85,7 +86,7 @@ func newRoot() *cobra.Command {
 			hintPermissions(cmd)
 			return exit.With(exit.Usage, err)
 		},
-		Args: arguments(0, 0, "a command"),
+		Args: cli.Arguments(0, 0, "a command"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.PersistentFlags().String(config.FileFlag, "", "YAML file with settings")

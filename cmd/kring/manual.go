@@ -5,6 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
 )
 
 // newManual returns a hidden command, with which distribution packages are built.
@@ -14,7 +16,7 @@ func newManual() *cobra.Command {
 		Short:   "Write the manual pages of all commands",
 		Example: "  kring manual /usr/local/share/man/man1",
 		Hidden:  true,
-		Args:    arguments(1, 1, "a directory"),
+		Args:    cli.Arguments(1, 1, "a directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil { //nolint:gosec // everyone reads manual pages
 				return err

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -25,8 +24,6 @@ import (
 // Default addresses. Each role has its own range of ports, so that one member of each role runs on a machine without
 // flags for ports.
 const (
-	coordinatorListen  = cli.CoordinatorListen
-	coordinatorRaft    = "127.0.0.1:7101"
 	coordinatorGossip  = "127.0.0.1:7102"
 	coordinatorMetrics = "127.0.0.1:7103"
 	nodeListen         = "127.0.0.1:7200"
@@ -179,9 +176,10 @@ func runMember(cmd *cobra.Command, common *member.Common, delay time.Duration, o
 	logger := common.Logger
 	ctx, stop := service.StopWithin(cmd.Context(), common.StopWait+stopLimit+delay)
 	defer stop()
-	m, err := openUntil(ctx, open)
-	if errors.Is(err, errStopped) {
-		logger.Info(err.Error())
+	// An opening may read for a long time, or hang. A signal abandons it, as a crash would.
+	m, err := untilDone(ctx, open)
+	if errors.Is(err, exit.ErrInterrupted) {
+		logger.Info("stopped while opening")
 		return nil
 	}
 	if err != nil {
@@ -214,29 +212,6 @@ func runUntilSpared(ctx context.Context, m *member.Member, logger *slog.Logger, 
 		<-alive.Done()
 	})()
 	return m.Run(running)
-}
-
-// errStopped means that the signal came before the member was open.
-var errStopped = errors.New("stopped while opening")
-
-// openUntil calls open and waits for its result until ctx ends. An opening may read for a long time, or hang. When ctx
-// ends, openUntil abandons it, as a crash would.
-func openUntil(ctx context.Context, open func() (*member.Member, error)) (*member.Member, error) {
-	type opened struct {
-		member *member.Member
-		err    error
-	}
-	done := make(chan opened, 1)
-	go func() {
-		m, err := open()
-		done <- opened{m, err}
-	}()
-	select {
-	case o := <-done:
-		return o.member, o.err
-	case <-ctx.Done():
-		return nil, errStopped
-	}
 }
 
 // needData creates the data directory if it is missing. If dir is empty, it returns a usage error.

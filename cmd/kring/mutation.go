@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -29,9 +30,6 @@ type keyChange func(ctx context.Context, c *rest.Client) (text string, object ma
 // run is the frame of a command that changes a key. prepare checks the command's own arguments. It runs before --timeout
 // begins, because it may wait for standard input.
 func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(key []byte, m rest.Mutation) (keyChange, error)) error {
-	if err := output.Check(f.format, output.Table, output.JSON); err != nil {
-		return exit.With(exit.Usage, err)
-	}
 	key, err := f.keys.key(argument)
 	if err != nil {
 		return err
@@ -64,7 +62,7 @@ func (f *mutationFlags) print(cmd *cobra.Command, text string, object map[string
 func (f *mutationFlags) register(cmd *cobra.Command, ifVersion string) {
 	f.client.register(cmd)
 	f.keys.register(cmd)
-	outputFlag(cmd, &f.format)
+	cli.CheckedOutputFlag(cmd, &f.format)
 	cmd.Flags().Uint64Var(&f.ifVersion, "if-version", 0, ifVersion)
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -42,7 +43,7 @@ func newNode() *cobra.Command {
 		Short:   "Run a storage node",
 		Long:    nodeHelp,
 		Example: nodeExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := needData(config.Data, "/var/lib/kring/n1"); err != nil {
 				return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -54,11 +56,8 @@ type operateFlags struct {
 func (o operate) command() *cobra.Command {
 	var flags operateFlags
 	cmd := &cobra.Command{
-		Use: o.use, Short: o.short, Long: o.long + operateHelp, Example: o.example, Args: arguments(o.least, o.most, o.what),
+		Use: o.use, Short: o.short, Long: o.long + operateHelp, Example: o.example, Args: cli.Arguments(o.least, o.most, o.what),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(flags.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			if flags.dryRun && flags.wait {
 				return exit.Usagef("--dry-run starts nothing that --wait could wait for: give one of them")
 			}
@@ -70,7 +69,7 @@ func (o operate) command() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &flags.format)
+	cli.CheckedOutputFlag(cmd, &flags.format)
 	f := cmd.Flags()
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would happen")
 	f.BoolVar(&flags.wait, "wait", false, "show the progress until the operation ends")
@@ -106,11 +105,8 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 			return err
 		}
 	}
-	key := f.key
-	if key == "" {
-		key = rand.Text()
-	}
-	op, err := call1(ctx, f.timeout, func(ctx context.Context) (*api.Operation, error) { return c.Start(ctx, r, key) })
+	key := cmp.Or(f.key, rand.Text())
+	op, err := within(ctx, f.timeout, func(ctx context.Context) (*api.Operation, error) { return c.Start(ctx, r, key) })
 	if err != nil {
 		return err
 	}
@@ -124,7 +120,7 @@ func (f *operateFlags) follow(ctx context.Context, cmd *cobra.Command, c *rest.C
 			fmt.Fprintln(cmd.ErrOrStderr(), output.Printable(op.Message))
 		}
 		var err error
-		if op, err = f.clientFlags.waitFor(ctx, cmd, c, op); err != nil {
+		if op, err = f.waitFor(ctx, cmd, c, op); err != nil {
 			return err
 		}
 	}
@@ -145,7 +141,7 @@ func (f *operateFlags) follow(ctx context.Context, cmd *cobra.Command, c *rest.C
 }
 
 func somebodyToAsk(cmd *cobra.Command) error {
-	if file, ok := cmd.InOrStdin().(*os.File); ok && !isTerminal(file) {
+	if file, ok := cmd.InOrStdin().(*os.File); ok && !cli.IsTerminal(file) {
 		return exit.Usagef("standard input is not a terminal: confirm with --yes, or look first with --dry-run")
 	}
 	return nil
@@ -208,7 +204,7 @@ func copiesToMove(copies int, bytes uint64) string {
 	case bytes == 0:
 		return fmt.Sprintf("%d copies to move", copies)
 	}
-	return fmt.Sprintf("%d copies to move, about %s", copies, bytesText(bytes))
+	return fmt.Sprintf("%d copies to move, about %s", copies, output.Size(bytes))
 }
 
 func newDrain() *cobra.Command {

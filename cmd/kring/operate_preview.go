@@ -20,7 +20,9 @@ import (
 
 // try returns the plan of an operation, decoded and as JSON.
 func try(ctx context.Context, c *rest.Client, r api.OperationRequest, timeout time.Duration) (*api.Plan, json.RawMessage, error) {
-	return call2(ctx, timeout, func(ctx context.Context) (*api.Plan, json.RawMessage, error) { return c.Try(ctx, r) })
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return c.Try(ctx, r)
 }
 
 // dryRun prints the plan of an operation. It returns an error if the operation cannot finish.
@@ -52,13 +54,9 @@ func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
 	if p.DurationMillis > 0 {
 		text += fmt.Sprintf(", at least %s at the present limits", durationText(time.Duration(p.DurationMillis)*time.Millisecond))
 	}
-	if _, err := fmt.Fprintln(w, output.Escape(text)); err != nil {
-		return err
-	}
+	text = output.Escape(text) + "\n"
 	for _, note := range p.Notes {
-		if _, err := fmt.Fprintln(w, "  "+output.Printable(note)); err != nil {
-			return err
-		}
+		text += "  " + output.Printable(note) + "\n"
 	}
 	reasons := map[string]int{}
 	var order []string
@@ -72,11 +70,9 @@ func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
 		order[i] = fmt.Sprintf("%s %d", reason, reasons[reason])
 	}
 	if len(order) > 1 {
-		if _, err := fmt.Fprintln(w, "  moves by reason: "+output.Escape(strings.Join(order, ", "))); err != nil {
-			return err
-		}
+		text += "  moves by reason: " + output.Escape(strings.Join(order, ", ")) + "\n"
 	}
-	if _, err := fmt.Fprintln(w); err != nil {
+	if _, err := fmt.Fprintln(w, text); err != nil {
 		return err
 	}
 	if err := printBalance(w, p.Nodes); err != nil {
@@ -117,7 +113,7 @@ func printBalance(w io.Writer, nodes []api.Balance) error {
 		head = append(head, column.title, "THEN")
 		for i, n := range nodes {
 			if sizes := column.of(n); sizes != nil {
-				rows[i] = append(rows[i], bytesText(sizes.Before), bytesText(sizes.After))
+				rows[i] = append(rows[i], output.Size(sizes.Before), output.Size(sizes.After))
 			} else {
 				rows[i] = append(rows[i], "-", "-")
 			}

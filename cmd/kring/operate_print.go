@@ -9,21 +9,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// call1 calls do with a timeout.
-func call1[T any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return do(ctx)
-}
-
-// call2 is call1 for two results.
-func call2[T, U any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, U, error)) (T, U, error) {
+// within calls do with a timeout.
+func within[T any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return do(ctx)
@@ -65,29 +59,25 @@ func stateText(op *api.Operation) string {
 // amountText returns a number of copies with their size.
 func amountText(a *api.Work) string {
 	if a.Copies == 1 {
-		return "1 copy (" + bytesText(a.Bytes) + ")"
+		return "1 copy (" + output.Size(a.Bytes) + ")"
 	}
-	return fmt.Sprintf("%d copies (%s)", a.Copies, bytesText(a.Bytes))
+	return fmt.Sprintf("%d copies (%s)", a.Copies, output.Size(a.Bytes))
 }
 
 func minimumText(a *api.Work) string {
 	return amountText(a) + " in " + durationText(time.Duration(a.DurationMillis)*time.Millisecond)
 }
 
-const (
-	waitEvery   = 500 * time.Millisecond // between two requests for an operation
-	tellBarEach = 5 * time.Second        // between two lines if the output is no terminal
-	barWidth    = 30
-)
+const barWidth = 30
 
 // waitFor shows the progress of op on standard error until op has ended: as a bar on a terminal, otherwise as lines
 // from time to time. It continues while gateways or coordinators are unreachable.
-func (f *clientFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) (*api.Operation, error) {
-	b := bar{w: cmd.ErrOrStderr(), terminal: isTerminal(cmd.ErrOrStderr())}
-	ticker := time.NewTicker(waitEvery)
+func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) (*api.Operation, error) {
+	b := bar{w: cmd.ErrOrStderr(), terminal: cli.IsTerminal(cmd.ErrOrStderr())}
+	ticker := time.NewTicker(redrawEvery)
 	defer ticker.Stop()
 	for id := op.ID; ; {
-		now, err := call1(ctx, f.timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
+		now, err := within(ctx, f.timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
 		switch {
 		case ctx.Err() != nil:
 			b.end()
@@ -131,7 +121,7 @@ func (b *bar) show(op *api.Operation, trouble string) {
 		fmt.Fprintf(b.w, "\r\x1b[K%s", text)
 		return
 	}
-	if text != b.told && (b.told == "" || time.Since(b.at) >= tellBarEach || op.Ended != nil) {
+	if text != b.told && (b.told == "" || time.Since(b.at) >= lineEvery || op.Ended != nil) {
 		fmt.Fprintln(b.w, text)
 		b.told, b.at = text, time.Now()
 	}
@@ -157,7 +147,7 @@ func (b *bar) text(op *api.Operation, trouble string) string {
 	}
 	if p := op.Progress; p != nil && left > 0 {
 		if p.BytesPerSecond > 0 {
-			parts = append(parts, bytesText(p.BytesPerSecond)+"/s")
+			parts = append(parts, output.Size(p.BytesPerSecond)+"/s")
 		}
 		if p.EtaMillis > 0 {
 			parts = append(parts, durationText(time.Duration(p.EtaMillis)*time.Millisecond)+" left")

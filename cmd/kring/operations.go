@@ -29,7 +29,7 @@ func newOperations() *cobra.Command {
 	return look[api.Operations]{
 		use: "operations [ID]", short: "List operations and their progress", long: operationsHelp,
 		example:   "  kring operations\n  kring operations 812\n  kring operations 812 -o json | jq .progress",
-		arguments: arguments(0, 1, "at most an ID"),
+		arguments: cli.Arguments(0, 1, "at most an ID"),
 		request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
 			if len(args) == 0 {
 				return api.OperationsPath, nil, nil
@@ -79,9 +79,9 @@ func operationRow(op *api.Operation) []string {
 		total := max(op.CopiesTotal, p.CopiesLeft)
 		row[7] = fmt.Sprintf("%.0f%%", 100*op.Fraction())
 		row[3] = fmt.Sprintf("%d of %d", total-p.CopiesLeft, total)
-		row[4] = bytesText(p.BytesLeft)
+		row[4] = output.Size(p.BytesLeft)
 		if p.BytesPerSecond > 0 {
-			row[5] = bytesText(p.BytesPerSecond) + "/s"
+			row[5] = output.Size(p.BytesPerSecond) + "/s"
 		}
 		if p.EtaMillis > 0 {
 			row[6] = durationText(time.Duration(p.EtaMillis) * time.Millisecond)
@@ -100,7 +100,7 @@ func newOperation() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "operation", Short: "Pause, resume, cancel or wait for an operation", Long: operationHelp,
 		Example: "  kring operation pause 812\n  kring operation wait 812",
-		Args:    groupArguments,
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	for _, verb := range []string{"pause", "resume", "cancel"} {
@@ -110,14 +110,6 @@ func newOperation() *cobra.Command {
 	return cmd
 }
 
-// groupArguments rejects every argument, since none is a subcommand of cmd.
-func groupArguments(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	return exit.Usagef("unknown command %q for %s%s", args[0], cmd.CommandPath(), cli.Suggestions(cmd, args[0]))
-}
-
 func newOperationVerb(verb string) *cobra.Command {
 	var (
 		flags  clientFlags
@@ -125,11 +117,8 @@ func newOperationVerb(verb string) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: verb + " ID", Short: strings.ToUpper(verb[:1]) + verb[1:] + " an operation", Long: operationHelp,
-		Example: "  kring operation " + verb + " 812", Args: arguments(1, 1, "ID"),
+		Example: "  kring operation " + verb + " 812", Args: cli.Arguments(1, 1, "ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			id, err := operationID(args[0])
 			if err != nil {
 				return err
@@ -144,7 +133,7 @@ func newOperationVerb(verb string) *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
 
@@ -177,11 +166,8 @@ func newOperationWait() *cobra.Command {
 		Use: "wait ID", Short: "Show the progress of an operation until it ends",
 		Long: `Show the progress of an operation on standard error until it ends. The exit code is 0 if it is done, and 1 if it was
 canceled or has failed.`,
-		Example: "  kring operation wait 812", Args: arguments(1, 1, "ID"),
+		Example: "  kring operation wait 812", Args: cli.Arguments(1, 1, "ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(flags.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			id, err := operationID(args[0])
 			if err != nil {
 				return err
@@ -192,6 +178,6 @@ canceled or has failed.`,
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &flags.format)
+	cli.CheckedOutputFlag(cmd, &flags.format)
 	return cmd
 }

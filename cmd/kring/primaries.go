@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -38,7 +39,7 @@ func newPrimaries() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "primaries [ZONE...]", Short: "Keep primaries in the zone of your application", Long: primariesHelp,
 		Example: "  kring primaries\n  kring primaries eu-west eu-north --wait\n  kring primaries --anywhere",
-		Args:    arguments(0, ring.MaxPrimaryZones, fmt.Sprintf("at most %d zones", ring.MaxPrimaryZones)),
+		Args:    cli.Arguments(0, ring.MaxPrimaryZones, fmt.Sprintf("at most %d zones", ring.MaxPrimaryZones)),
 		RunE: func(cmd *cobra.Command, zones []string) error {
 			err := output.Check(f.format, output.Table, output.JSON)
 			if f.anywhere && len(zones) > 0 {
@@ -53,7 +54,7 @@ func newPrimaries() *cobra.Command {
 	cmd.Flags().BoolVar(&f.anywhere, "anywhere", false, "prefer no zone")
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until the primaries have moved; --timeout then has no default")
 	f.client.register(cmd)
-	outputFlag(cmd, &f.format)
+	cli.OutputFlag(cmd, &f.format)
 	return cmd
 }
 
@@ -77,13 +78,10 @@ func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Cl
 			return now.Moving == 0, primariesText(now), nil
 		}))
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case f.format == output.JSON:
-		return output.Write(cmd.OutOrStdout(), now)
 	}
-	return printPrimaries(cmd.OutOrStdout(), now)
+	return output.Print(cmd.OutOrStdout(), f.format, now, printPrimaries)
 }
 
 func printPrimaries(w io.Writer, p *api.Primaries) error {

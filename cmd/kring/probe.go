@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -40,7 +41,7 @@ func newProbe() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "probe [ADDRESS]", Short: "Check whether a member on this machine is ready", Long: probeHelp, Example: probeExamples,
-		Args: arguments(0, 1, "at most one ADDRESS"),
+		Args: cli.Arguments(0, 1, "at most one ADDRESS"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
 				return exit.Usagef("--timeout %s: must be above 0", timeout)

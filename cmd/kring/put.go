@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
@@ -43,7 +44,7 @@ func newPut() *cobra.Command {
 		Short:   "Store a value",
 		Long:    putHelp,
 		Example: putExamples,
-		Args:    arguments(1, 2, "KEY and VALUE"),
+		Args:    cli.Arguments(1, 2, "KEY and VALUE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.run(cmd, args[0], func(key []byte, m rest.Mutation) (keyChange, error) {
 				if err := checkTTL(cmd, ttl); err != nil {

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -24,7 +26,7 @@ func newRebalance() *cobra.Command {
 	cmd := look[api.Rebalance]{
 		use: "rebalance", short: "Show, limit, pause and resume transfers", long: rebalanceHelp,
 		example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
-		arguments: groupArguments,
+		arguments: cli.Arguments(0, 0, "no arguments"),
 		request:   document(api.RebalancePath), table: printRebalance, register: preview.register, instead: preview.run,
 	}.command()
 	cmd.AddCommand(
@@ -79,38 +81,18 @@ type changeLimits struct {
 }
 
 func (o changeLimits) command() *cobra.Command {
-	var (
-		flags  clientFlags
-		format string
-	)
-	cmd := &cobra.Command{
-		Use: o.use, Short: o.short, Long: o.long, Example: o.example, Args: arguments(0, 0, "no arguments"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
-				now, err := c.Rebalance(ctx)
-				if err != nil {
-					return err
-				}
-				next := now.Settings
-				if err := o.change(&next); err != nil {
-					return err
-				}
-				set, err := c.SetLimits(ctx, next)
-				if err != nil {
-					return err
-				}
-				if format == output.JSON {
-					return output.Write(cmd.OutOrStdout(), set)
-				}
-				return printLimits(cmd.OutOrStdout(), set)
-			})
-		},
-	}
-	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cmd := sending(&cobra.Command{
+		Use: o.use, Short: o.short, Long: o.long, Example: o.example, Args: cli.Arguments(0, 0, "no arguments"),
+	}, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
+		now, err := c.Rebalance(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := o.change(&now.Settings); err != nil {
+			return nil, err
+		}
+		return c.SetLimits(ctx, now.Settings)
+	})
 	if o.register != nil {
 		o.register(cmd)
 	}
@@ -146,12 +128,6 @@ func newLimits() *cobra.Command {
 			flags = f.Changed
 		},
 		change: func(l *api.Limits) error {
-			set := func(name string, do func() error) error {
-				if !flags(name) {
-					return nil
-				}
-				return do()
-			}
 			for name, do := range map[string]func() error{
 				"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
 				"transfers":          func() error { l.Transfers = all; return nil },
@@ -173,7 +149,10 @@ func newLimits() *cobra.Command {
 					return nil
 				},
 			} {
-				if err := set(name, do); err != nil {
+				if !flags(name) {
+					continue
+				}
+				if err := do(); err != nil {
 					return err
 				}
 			}
@@ -205,7 +184,7 @@ func printLimits(w io.Writer, l *api.Limits) error {
 		guard = (time.Duration(l.Guard.P99Micros) * time.Microsecond).String()
 	}
 	_, err := fmt.Fprintf(w, "moves         %s\nat once       %d a node, %d in the cluster\nrate          %s/s a node, for repair always %s/s\nguard (p99)   %s\n",
-		state, l.TransfersPerNode, l.Transfers, bytesText(l.NodeBytesPerSecond), bytesText(l.RepairFloorBytesPerSecond), guard)
+		state, l.TransfersPerNode, l.Transfers, output.Size(l.NodeBytesPerSecond), output.Size(l.RepairFloorBytesPerSecond), guard)
 	return err
 }
 
@@ -220,9 +199,9 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 	}
 	left := "nothing"
 	if r.MovesLeft > 0 {
-		left = fmt.Sprintf("%d copies, about %s", r.MovesLeft, bytesText(r.BytesLeft))
+		left = fmt.Sprintf("%d copies, about %s", r.MovesLeft, output.Size(r.BytesLeft))
 		if r.BytesPerSecond > 0 {
-			left += fmt.Sprintf(", at %s/s", bytesText(r.BytesPerSecond))
+			left += fmt.Sprintf(", at %s/s", output.Size(r.BytesPerSecond))
 		}
 		if r.EtaMillis > 0 {
 			left += fmt.Sprintf(", %s left", durationText(time.Duration(r.EtaMillis)*time.Millisecond))
@@ -230,19 +209,17 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 		left += fmt.Sprintf("; nodes may use %s of the rate", output.FinePercent(r.GuardShare))
 	}
 	lines = append(lines, "left          "+left, "")
-	for _, line := range lines {
-		if _, err := fmt.Fprintln(w, line); err != nil {
-			return err
-		}
+	if _, err := fmt.Fprintln(w, strings.Join(lines, "\n")); err != nil {
+		return err
 	}
 	if len(r.Transfers) > 0 {
 		rows := make([][]string, len(r.Transfers))
 		for i, t := range r.Transfers {
-			done := bytesText(t.BytesDone)
+			done := output.Size(t.BytesDone)
 			if t.BytesTotal > 0 {
-				done = fmt.Sprintf("%s of %s", done, bytesText(t.BytesTotal))
+				done = fmt.Sprintf("%s of %s", done, output.Size(t.BytesTotal))
 			}
-			rows[i] = []string{strconv.Itoa(int(t.Partition)), t.From, t.To, t.Reason, t.Phase, done, bytesText(t.BytesPerSecond) + "/s"}
+			rows[i] = []string{strconv.Itoa(int(t.Partition)), t.From, t.To, t.Reason, t.Phase, done, output.Size(t.BytesPerSecond) + "/s"}
 		}
 		if err := output.Rows(w, []string{"PARTITION", "FROM", "TO", "REASON", "PHASE", "DONE", "RATE"}, rows); err != nil {
 			return err

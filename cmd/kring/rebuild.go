@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -45,7 +46,7 @@ func newRebuild() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rebuild", Short: "Create a coordinator's data directory from the nodes' records", Long: rebuildHelp,
 		Example: "  kring coordinator rebuild --id c1 --data /var/lib/kring/c1 \\\n      --raft 10.0.0.1:7101 --nodes 10.0.0.4:7200,10.0.0.5:7200",
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return flags.run(cmd) },
 	}
 	flags.register(cmd)
@@ -171,7 +172,7 @@ func newAcceptMissing() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "accept-missing NODE...", Short: "Let restored coordinators continue without lost nodes", Long: acceptMissingHelp,
-		Example: "  kring coordinator accept-missing n3", Args: arguments(1, ring.MaxMembers, "the IDs of nodes"),
+		Example: "  kring coordinator accept-missing n3", Args: cli.Arguments(1, ring.MaxMembers, "the IDs of nodes"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := askToGoWithout(cmd, yes, args); err != nil {
 				return err
@@ -195,7 +196,7 @@ func askToGoWithout(cmd *cobra.Command, yes bool, nodes []string) error {
 	if yes {
 		return nil
 	}
-	if file, ok := cmd.InOrStdin().(*os.File); ok && !isTerminal(file) {
+	if file, ok := cmd.InOrStdin().(*os.File); ok && !cli.IsTerminal(file) {
 		return exit.Usagef("standard input is not a terminal: confirm with --yes")
 	}
 	return confirm(cmd, fmt.Sprintf("Everything that only %s knew is lost, acknowledged writes included. Continue?", strings.Join(nodes, ", ")))

@@ -12,10 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const recoverHelp = `Recover partitions that have lost every in-sync copy. Such a partition is offline until a node with an in-sync copy
@@ -62,22 +64,19 @@ func newRecover() *cobra.Command {
 		Example: "  kring recover --dry-run             show what is offline and what is left\n" +
 			"  kring recover                       show it and ask\n" +
 			"  kring recover --partition 7 --yes   do not ask",
-		Args: arguments(0, 0, "no arguments"),
+		Args: cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(o.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			if o.dry && o.yes {
 				return exit.Usagef("--dry-run changes nothing, --yes does: give one of them")
 			}
 			o.in, o.out, o.forPeople = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
-			o.terminal, o.overridesAtATime = isTerminal(o.in), overridesAtATime
+			o.terminal, o.overridesAtATime = cli.IsTerminal(o.in), overridesAtATime
 			// Each call has its own timeout, so that the operator can take any time to answer.
 			return o.run(func(do func(ctx context.Context, c *rest.Client) error) error { return flags.call(cmd, do) })
 		},
 	}
 	flags.registerWith(cmd, waitTimeout)
-	outputFlag(cmd, &o.format)
+	cli.CheckedOutputFlag(cmd, &o.format)
 	cmd.Flags().UintSliceVar(&o.partitions, "partition", nil, "only these partitions, separated by commas")
 	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "only show the copies")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
@@ -230,7 +229,7 @@ func (o *recoverOptions) confirm(count int) error {
 	case !o.terminal:
 		return exit.Usagef("nothing was changed: standard input is not a terminal; confirm the loss with --yes, or look first with --dry-run")
 	}
-	fmt.Fprintf(o.forPeople, "\nType yes to accept the loss for %s: ", partitionCount(count))
+	fmt.Fprintf(o.forPeople, "\nType yes to accept the loss for %s: ", wording.Plural(count, "partition"))
 	answer, err := bufio.NewReader(o.in).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
@@ -239,13 +238,6 @@ func (o *recoverOptions) confirm(count int) error {
 		return errors.New("not confirmed: nothing was changed")
 	}
 	return nil
-}
-
-func partitionCount(n int) string {
-	if n == 1 {
-		return "1 partition"
-	}
-	return fmt.Sprintf("%d partitions", n)
 }
 
 // decide sends the overrides to the gateway, and waits until the recovered partitions serve.
@@ -273,7 +265,7 @@ func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides [
 		if err := c.Wait(ctx, serving(c, decided)); err != nil {
 			failed = append(failed, fmt.Errorf("the recovery was accepted, but not all partitions serve yet: %w", err))
 		} else {
-			text = partitionCount(len(decided)) + " back; the copies that are missing are being made now: kring wait --healthy"
+			text = wording.Plural(len(decided), "partition") + " back; the copies that are missing are being made now: kring wait --healthy"
 		}
 	}
 	return errors.Join(append([]error{o.print(done, text)}, failed...)...)

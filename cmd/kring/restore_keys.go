@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -50,7 +51,7 @@ func newKeysRestore() *cobra.Command {
 	var f keysRestoreFlags
 	cmd := &cobra.Command{
 		Use: "restore TARGET", Short: "Restore keys from a backup", Long: keysRestoreHelp, Example: keysRestoreExamples,
-		Args: arguments(0, 1, "one TARGET"), RunE: f.run,
+		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
 	f.client.registerWith(cmd, waitTimeout)
 	f.target.register(cmd)
@@ -88,7 +89,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
-		cluster := f.client.backups(c, f.target.parallel)
+		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
 		o.Common, o.Control = common, cluster
 		result, err := backup.Restore(ctx, cluster, t, o)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -23,7 +24,7 @@ func newRing() *cobra.Command {
 	return look[api.Ring]{
 		use: "ring", short: "Show the partition map", long: ringHelp,
 		example:   "  kring ring\n  kring ring --node n2\n  kring ring -o json | jq '.partitions[7]'",
-		arguments: arguments(0, 0, "no arguments"), request: document(api.RingPath),
+		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.RingPath),
 		register: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&node, "node", "", "only partitions with a copy on this node")
 		},
@@ -69,7 +70,7 @@ func newLocate() *cobra.Command {
 	return look[api.Location]{
 		use: "locate KEY", short: "Show the nodes of a key", long: locateHelp,
 		example:   "  kring locate greeting\n  kring locate --key-base64 AP8=",
-		arguments: arguments(1, 1, "KEY"), register: keys.register,
+		arguments: cli.Arguments(1, 1, "KEY"), register: keys.register,
 		request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
 			key, err := keys.key(args[0])
 			if err != nil {

@@ -9,9 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/internal/datadir"
+	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -34,7 +36,7 @@ func newSalvage() *cobra.Command {
 		Long:  salvageHelp,
 		Example: "  kring recover salvage /var/lib/kring/n1/quarantine-1 \\\n" +
 			"      /var/lib/kring/n1-saved --id n1-saved",
-		Args: arguments(2, 2, "FROM and TO"),
+		Args: cli.Arguments(2, 2, "FROM and TO"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if id == "" {
 				return exit.Usagef("no --id: name the new node, such as --id n1-saved")
@@ -94,6 +96,6 @@ func salvage(w io.Writer, from, to string, id ring.NodeID) error {
 	if copied == 0 {
 		return errors.New("no partition can be read")
 	}
-	_, err = fmt.Fprintf(w, "%s copied. Start a node with --id %s --data %s, then run kring recover.\n", partitionCount(copied), id, to)
+	_, err = fmt.Fprintf(w, "%s copied. Start a node with --id %s --data %s, then run kring recover.\n", wording.Plural(copied, "partition"), id, to)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -39,27 +40,24 @@ func newSideline() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "sideline [NODE]", Short: "Keep a slow node out of the way of requests", Long: sidelineHelp,
 		Example: "  kring sideline\n  kring sideline n3\n  kring sideline n3 --end\n  kring sideline --auto off",
-		Args:    arguments(0, 1, "at most one NODE"),
+		Args:    cli.Arguments(0, 1, "at most one NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := errors.Join(output.Check(f.format, output.Table, output.JSON), f.check(cmd, args)); err != nil {
 				return exit.With(exit.Usage, err)
 			}
 			return f.client.call(cmd, func(ctx context.Context, c *rest.Client) error {
 				all, err := f.send(ctx, c, args)
-				switch {
-				case err != nil:
+				if err != nil {
 					return err
-				case f.format == output.JSON:
-					return output.Write(cmd.OutOrStdout(), all)
 				}
-				return printSidelined(cmd.OutOrStdout(), all)
+				return output.Print(cmd.OutOrStdout(), f.format, all, printSidelined)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&f.end, "end", false, "take NODE back")
 	cmd.Flags().StringVar(&f.auto, "auto", "", "on or off: whether the coordinators sideline slow nodes")
 	f.client.register(cmd)
-	outputFlag(cmd, &f.format)
+	cli.OutputFlag(cmd, &f.format)
 	return cmd
 }
 

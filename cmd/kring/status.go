@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -40,9 +40,6 @@ func (l look[T]) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: l.use, Short: l.short, Long: l.long, Example: l.example, Args: l.arguments,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			if l.instead != nil {
 				if did, err := l.instead(cmd, &flags, format); did {
 					return err
@@ -70,7 +67,7 @@ func (l look[T]) command() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	if l.register != nil {
 		l.register(cmd)
 	}
@@ -101,7 +98,7 @@ func newMembers() *cobra.Command {
 		use: "members", short: "List members",
 		long:      membersHelp,
 		example:   "  kring members\n  kring members -o json | jq '.nodes[] | {node, copies}'",
-		arguments: arguments(0, 0, "no arguments"), request: document(api.MembersPath), table: printMembers,
+		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.MembersPath), table: printMembers,
 	}.command()
 }
 
@@ -131,7 +128,7 @@ func printMembers(w io.Writer, m *api.Members) error {
 		if n.Report != nil && n.Report.Load != nil {
 			l := n.Report.Load
 			row = append(row, fmt.Sprintf("%.0f", l.ReadsPerSecond), fmt.Sprintf("%.0f", l.WritesPerSecond),
-				bytesText(l.BytesOnDisk))
+				output.Size(l.BytesOnDisk))
 		}
 		rows = append(rows, withGroup(row, groupText(n.Group)))
 	}
@@ -189,5 +186,3 @@ func copiesText(n *api.Node) string {
 	}
 	return text
 }
-
-func bytesText(n uint64) string { return output.Size(n) }

@@ -8,44 +8,28 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-// tally shows on standard error how far work on many keys has come: as one line that changes on a terminal, otherwise
-// as lines from time to time.
+// tally shows on standard error how far work on many keys has come.
 type tally struct {
-	w        io.Writer
-	terminal bool
+	progress
 	label    string // begins each line
 	keysOnly bool   // the bytes are not known
 	total    int64  // bytes; 0: not known
 	skipped  int64  // of total, by an earlier run
 	began    time.Time
-	told     time.Time
 	keys     uint64
 	bytes    int64
 }
 
 func newTally(w io.Writer, total int64) *tally {
-	now := time.Now()
-	return &tally{w: w, terminal: isTerminal(w), total: total, began: now, told: now}
+	return &tally{progress: newProgress(w), total: total, began: time.Now()}
 }
 
 // add counts keys and bytes.
 func (t *tally) add(keys uint64, bytes int64) {
 	t.keys += keys
 	t.bytes += bytes
-	every := tellBarEach
-	if t.terminal {
-		every = waitEvery
-	}
 	now := time.Now()
-	if now.Sub(t.told) < every {
-		return
-	}
-	t.told = now
-	if t.terminal {
-		fmt.Fprint(t.w, "\r\x1b[K"+t.text(now))
-		return
-	}
-	fmt.Fprintln(t.w, t.text(now))
+	t.report(now, func() string { return t.text(now) })
 }
 
 func (t *tally) text(now time.Time) string {
@@ -62,18 +46,12 @@ func (t *tally) text(now time.Time) string {
 	return t.label + text
 }
 
-// erase removes the line from a terminal.
-func (t *tally) erase() {
-	if t.terminal {
-		fmt.Fprint(t.w, "\r\x1b[K")
-	}
-}
-
 // end shows the result, unless the work has failed.
 func (t *tally) end(err error) {
-	t.erase()
-	if err == nil {
-		t.total = 0
-		fmt.Fprintln(t.w, t.text(time.Now()))
+	if err != nil {
+		t.erase()
+		return
 	}
+	t.total = 0
+	t.println(t.text(time.Now()))
 }

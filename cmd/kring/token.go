@@ -10,9 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/parse"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
@@ -33,7 +35,7 @@ func newToken() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "token", Aliases: []string{"tokens"}, Short: "Decide what applications and people may do", Long: tokenHelp,
 		Example: "  kring token create shop --write shop/ --read prices/\n  kring token list\n  kring token revoke shop",
-		Args:    arguments(0, 0, "create, list, revoke or generate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args:    cli.Arguments(0, 0, "create, list, revoke or generate"), RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke(), newTokenGenerate())
 	return cmd
@@ -52,7 +54,7 @@ func newTokenCreate() *cobra.Command {
 		Long: "Create a token and print it. The cluster stores only a hash, so it cannot be shown again. A token with the same name is\n" +
 			"replaced. The rights of requests without a token are those of the name 'anonymous'.",
 		Example: "  kring token create shop --write shop/ --read prices/ --expires 90d\n  kring token create backup --read ''",
-		Args:    arguments(1, 1, "the NAME of the token"),
+		Args:    cli.Arguments(1, 1, "the NAME of the token"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := &kringv1.Token{Name: args[0], Admin: admin, RequestsPerSecond: rate, CreatedUnixMillis: time.Now().UnixMilli()}
 			for _, p := range read {
@@ -104,7 +106,7 @@ func newTokenGenerate() *cobra.Command {
 		Use: "generate", Short: "Print a secret for the first token of a new cluster",
 		Long: "Print a random secret for the coordinators' --bootstrap-token-file. The command contacts no cluster. The secret becomes\n" +
 			"valid when a new cluster forms with it.",
-		Example: "  kring token generate > prod/token", Args: arguments(0, 0, "no arguments"),
+		Example: "  kring token generate > prod/token", Args: cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			secret, _, err := access.NewSecret()
 			if err != nil {
@@ -122,12 +124,9 @@ func newTokenList() *cobra.Command {
 		format string
 	)
 	cmd := &cobra.Command{
-		Use: "list", Short: "Show all tokens and their rights", Example: "  kring token list", Args: arguments(0, 0, "no arguments"),
+		Use: "list", Short: "Show all tokens and their rights", Example: "  kring token list", Args: cli.Arguments(0, 0, "no arguments"),
 		Long: "Show all tokens and their rights. The tokens themselves are not stored.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
 				if err != nil {
@@ -141,7 +140,7 @@ func newTokenList() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
 
@@ -184,7 +183,7 @@ func newTokenRevoke() *cobra.Command {
 		Use: "revoke NAME", Aliases: []string{"delete", "remove"}, Short: "Revoke a token",
 		Long: "Revoke a token, and wait until every gateway and node refuses it. A member that reaches no coordinator still accepts it;\n" +
 			"the command names such members.",
-		Example: "  kring token revoke shop", Args: arguments(1, 1, "the NAME of the token"),
+		Example: "  kring token revoke shop", Args: cli.Arguments(1, 1, "the NAME of the token"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := coordinators.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
@@ -229,8 +228,7 @@ func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) e
 		} else if failed == nil {
 			failed = err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Pause(ctx, knownEvery) {
 			if len(behind) == 0 {
 				fmt.Fprintf(errors, "the change is made, but this command cannot check whether all members know of it: %s\n",
 					output.Printable(failed.Error()))
@@ -238,7 +236,6 @@ func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) e
 			}
 			fmt.Fprintf(errors, "these members do not know of the change yet: %s\n", strings.Join(behind, ", "))
 			return nil
-		case <-time.After(knownEvery):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -43,7 +44,7 @@ func newTop() *cobra.Command {
 		Short:   "Watch the cluster live",
 		Long:    topHelp,
 		Example: "  kring top\n  kring top --addr http://10.0.0.1:8080,http://10.0.0.2:8080\n  kring top --interval 10s >>cluster.log\n  kring top --count 1",
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case interval < topLeastInterval:

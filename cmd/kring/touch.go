@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -30,7 +31,7 @@ func newTouch() *cobra.Command {
 		Short:   "Change when a key expires",
 		Long:    touchHelp,
 		Example: touchExamples,
-		Args:    arguments(1, 2, "KEY and TTL"),
+		Args:    cli.Arguments(1, 2, "KEY and TTL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 2 {
 				ttlText = args[1]

@@ -12,11 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -55,9 +57,6 @@ func newTxn() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			lines, err := transactionLines(cmd.InOrStdin(), cmd.ErrOrStderr(), file, args)
 			if err != nil {
 				return err
@@ -72,7 +71,7 @@ func newTxn() *cobra.Command {
 		},
 	}
 	flags.register(cmd)
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	cmd.Flags().StringVar(&file, "file", "", "file with one operation on each line; - for standard input")
 	cmd.Flags().StringVar(&id, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")
 	return cmd
@@ -179,11 +178,7 @@ func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, fo
 	for i := range answers {
 		a := &answers[i]
 		if format == output.JSON {
-			line, err := json.Marshal(a)
-			if err != nil {
-				return err
-			}
-			if _, err := fmt.Fprintf(w, "%s\n", line); err != nil {
+			if err := json.NewEncoder(w).Encode(a); err != nil {
 				return err
 			}
 			continue
@@ -207,14 +202,10 @@ func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, fo
 	if changed == 0 {
 		return nil
 	}
-	keys := "keys"
-	if changed == 1 {
-		keys = "key"
-	}
 	if version != 0 {
 		note = fmt.Sprintf(", now at version %d%s", version, note)
 	}
-	_, err := fmt.Fprintf(w, "changed %d %s%s\n", changed, keys, note)
+	_, err := fmt.Fprintf(w, "changed %s%s\n", wording.Plural(changed, "key"), note)
 	return err
 }
 

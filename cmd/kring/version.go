@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -34,11 +35,8 @@ func newVersion() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
-		Args:  arguments(0, 0, "no arguments"),
+		Args:  cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := output.Check(format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			platform := runtime.GOOS + "/" + runtime.GOARCH
 			if format == output.JSON {
 				return output.Write(cmd.OutOrStdout(), map[string]string{
@@ -49,7 +47,7 @@ func newVersion() *cobra.Command {
 			return err
 		},
 	}
-	outputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
 
@@ -67,7 +65,7 @@ func newCompletion() *cobra.Command {
 		Short:     "Print a shell completion script",
 		Long:      completionHelp,
 		ValidArgs: shells,
-		Args:      arguments(1, 1, "the name of a shell"),
+		Args:      cli.Arguments(1, 1, "the name of a shell"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			root, out := cmd.Root(), cmd.OutOrStdout()
 			switch args[0] {

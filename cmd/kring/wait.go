@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -40,7 +41,7 @@ func newWait() *cobra.Command {
 		Short:   "Wait until the cluster is ready or healthy",
 		Long:    waitHelp,
 		Example: "  kring wait\n  kring wait --healthy --timeout 30s",
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("for") {
 				stretch = min(stretch, flags.timeout/2) // a short --timeout shortens the default

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -23,7 +24,7 @@ type waitingInput struct {
 // otherwise after quietFor.
 func sayWaiting(stdin io.Reader, stderr io.Writer, what string) io.Reader {
 	patience := quietFor
-	if isTerminal(stdin) {
+	if cli.IsTerminal(stdin) {
 		patience = 0
 	}
 	told := make(chan struct{})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -51,11 +52,8 @@ func newWatch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "watch [PREFIX]", Short: "Print the changes of keys", Long: watchHelp,
 		Example: "  kring watch users/\n  kring watch users/ --initial --values\n  kring watch config --exact --exec '[ $WATCH_EVENT != put ] || cat > app.conf'",
-		Args:    arguments(0, 1, "at most one PREFIX"),
+		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := output.Check(f.format, output.Table, output.JSON); err != nil {
-				return exit.With(exit.Usage, err)
-			}
 			name, prefix := "prefix_base64", strings.Join(args, "")
 			f.prefix = prefix
 			switch {
@@ -82,7 +80,7 @@ func newWatch() *cobra.Command {
 	flags.StringVar(&f.since, "since", "", "resume after this position")
 	flags.StringVar(&f.command, "exec", "", "shell command to run for each change")
 	flags.Uint64VarP(&f.limit, "limit", "n", 0, "end after so many changes")
-	outputFlag(cmd, &f.format)
+	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
 }
 
@@ -114,7 +112,7 @@ func (f *watchFlags) report(ctx context.Context, cmd *cobra.Command, c *api.Chan
 	switch {
 	case f.format == output.JSON && f.command == "":
 		return json.NewEncoder(out).Encode(c)
-	case c.Event == api.ChangeSynced && isTerminal(cmd.ErrOrStderr()):
+	case c.Event == api.ChangeSynced && cli.IsTerminal(cmd.ErrOrStderr()):
 		fmt.Fprintln(cmd.ErrOrStderr(), "Waiting for changes. Ctrl-C ends the watch.")
 		return nil
 	case c.Key == nil && c.Event != api.ChangeReset:

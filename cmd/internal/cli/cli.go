@@ -16,8 +16,11 @@ import (
 // DefaultAddr is the default address of the gateways that `kring dev` and `kring gateway` start.
 const DefaultAddr = "http://127.0.0.1:8080"
 
-// CoordinatorListen is the default gRPC address of a coordinator.
-const CoordinatorListen = "127.0.0.1:7100"
+// Default addresses of a coordinator.
+const (
+	CoordinatorListen = "127.0.0.1:7100"
+	CoordinatorRaft   = "127.0.0.1:7101"
+)
 
 // Arguments returns a check that rejects a wrong number of arguments with a usage error.
 func Arguments(least, most int, what string) cobra.PositionalArgs {
@@ -79,6 +82,14 @@ func SecretFlags(cmd *cobra.Command, ca, tokenFile *string) {
 // OutputFlag registers -o.
 func OutputFlag(cmd *cobra.Command, format *string) {
 	cmd.Flags().StringVarP(format, "output", "o", output.Table, "output format: table or json")
+}
+
+// CheckedOutputFlag registers -o, and makes cmd reject an unknown format before it runs.
+func CheckedOutputFlag(cmd *cobra.Command, format *string) {
+	OutputFlag(cmd, format)
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		return exit.With(exit.Usage, output.Check(*format, output.Table, output.JSON))
+	}
 }
 
 // IsTerminal reports whether stream is a terminal.

@@ -35,6 +35,14 @@ func Write(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
+// Print prints v as JSON if format asks for that, and otherwise with table.
+func Print[T any](w io.Writer, format string, v T, table func(io.Writer, T) error) error {
+	if format == JSON {
+		return Write(w, v)
+	}
+	return table(w, v)
+}
+
 // Rows prints aligned columns. It escapes control characters in cells, so that no key can forge a line.
 func Rows(w io.Writer, header []string, rows [][]string) error {
 	var all [][]string

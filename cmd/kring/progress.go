@@ -1,0 +1,52 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+)
+
+// Times between two reports of progress.
+const (
+	redrawEvery = 500 * time.Millisecond // on a terminal
+	lineEvery   = 5 * time.Second        // elsewhere
+)
+
+// progress shows how far work has come: as one line that changes on a terminal, otherwise as lines from time to time.
+type progress struct {
+	w        io.Writer
+	terminal bool
+	told     time.Time
+}
+
+func newProgress(w io.Writer) progress {
+	return progress{w: w, terminal: cli.IsTerminal(w), told: time.Now()}
+}
+
+// report calls text and shows its result, if a report is due.
+func (p *progress) report(now time.Time, text func() string) {
+	switch waited := now.Sub(p.told); {
+	case p.terminal && waited >= redrawEvery:
+		fmt.Fprint(p.w, "\r\x1b[K"+text())
+	case waited >= lineEvery:
+		fmt.Fprintln(p.w, text())
+	default:
+		return
+	}
+	p.told = now
+}
+
+// erase removes the line from a terminal.
+func (p *progress) erase() {
+	if p.terminal {
+		fmt.Fprint(p.w, "\r\x1b[K")
+	}
+}
+
+// println replaces the line with one that stays.
+func (p *progress) println(text string) {
+	p.erase()
+	fmt.Fprintln(p.w, text)
+}
