@@ -16,7 +16,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
-	"github.com/kringdb/kring/gateway/api"
 )
 
 const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what a backup has written; NEEDS includes the files that it shares
@@ -156,30 +155,4 @@ func describeContents(i *backup.Info) (text string) {
 		text += ", with tokens"
 	}
 	return text
-}
-
-// backupRows returns the rows of kring status about backups and restores.
-func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
-	if b == nil {
-		return nil
-	}
-	if !b.Newest.IsZero() {
-		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
-	}
-	streams := b.Streams
-	if len(streams) == 0 && !b.Stream.IsZero() {
-		streams = []api.Stream{{Saved: b.Stream}}
-	}
-	for _, s := range streams {
-		text := "saved up to " + output.Span(max(now.Sub(s.Saved), 0)) + " ago"
-		if s.Target != "" {
-			text += " in " + output.Printable(s.Target)
-		}
-		rows = append(rows, []string{"stream", text})
-	}
-	for _, r := range b.Restores {
-		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
-			backup.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
-	}
-	return rows
 }

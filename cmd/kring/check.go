@@ -299,18 +299,3 @@ func checkResult(was, n *api.NodeCheck, refilled bool) string {
 	}
 	return "intact"
 }
-
-// checkedText describes the background check for kring status.
-func checkedText(c *api.Checked, now time.Time) string {
-	text := "all data, " + output.Span(max(now.Sub(c.Oldest), 0)) + " ago"
-	switch {
-	case c.Oldest.IsZero():
-		text = "not yet"
-	case c.Never > 0:
-		text = fmt.Sprintf("not yet on %d of the nodes; on the others, %s", c.Never, text)
-	}
-	if c.Running > 0 {
-		text += fmt.Sprintf("; running on %d of the nodes", c.Running)
-	}
-	return text
-}

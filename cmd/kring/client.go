@@ -120,3 +120,10 @@ func decodeBase64(s string) ([]byte, error) {
 	}
 	return nil, first
 }
+
+// within calls do with a timeout.
+func within[T any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return do(ctx)
+}

@@ -67,8 +67,8 @@ func complete(cmd *cobra.Command) {
 			if _, done := cmd.GetFlagCompletionFunc(f.Name); !ok || done {
 				return
 			}
-			if f.Name == "output" && f.DefValue == raw {
-				values = oneOf(raw, output.JSON)
+			if f.Name == "output" && f.DefValue == output.Raw {
+				values = oneOf(output.Raw, output.JSON)
 			}
 			if err := cmd.RegisterFlagCompletionFunc(f.Name, values); err != nil {
 				panic(err) // there is no such flag

@@ -94,8 +94,8 @@ func newCoordinator() *cobra.Command {
 		"a node is down after this time without heartbeats, or with a disk that hangs")
 	f.DurationVar(&config.OutAfter, "out-after", defaults.OutAfter,
 		"re-replicate the copies of a node that has been down for this time; allow for restarts")
-	cmd.AddCommand(newAddCoordinator(), newRemoveCoordinator(), newReplaceCoordinator(), newBackup(), newRestore(), newRebuild(),
-		newAcceptMissing())
+	cmd.AddCommand(voterCommands()...)
+	cmd.AddCommand(stateCommands()...)
 	return cmd
 }
 

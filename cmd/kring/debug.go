@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/diagnosis"
@@ -78,17 +76,4 @@ func writeDiagnosis(ctx context.Context, cmd *cobra.Command, path string, c diag
 	}
 	c.Progress(fmt.Sprintf("Wrote %s with %d of %d members.", name, summary.Answered, summary.Members))
 	return nil
-}
-
-// processOf returns how cmd has started this process. The flags already have the values of variables and the file.
-func processOf(cmd *cobra.Command) diagnosis.Process {
-	p := diagnosis.Process{Version: versionName(), Settings: map[string]string{}}
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		p.Settings[f.Name] = f.Value.String()
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			p.Settings[f.Name] = strings.Join(list.GetSlice(), ",")
-		}
-	})
-	delete(p.Settings, "help")
-	return p
 }

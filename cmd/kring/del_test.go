@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -44,11 +42,4 @@ func TestTouchAndDelPrefix(t *testing.T) {
 	}
 	require.Contains(t, run(exit.OK, "del --prefix a/*"), "leave out the *")
 	require.Equal(t, "deleted 2 keys\n", run(exit.OK, "del --prefix a/"))
-}
-
-func TestDelPrefixWithoutLastLine(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, `{"deleted":256}`) })
-	code, _, errs := kring("del", "--prefix", "a/", "--addr", address)
-	require.Equal(t, exit.OutcomeUnknown, code)
-	require.Contains(t, errs, "after 256 keys")
 }

@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
@@ -115,20 +114,4 @@ func sampleFile() string {
 		return "README.md"
 	}
 	return "/etc/hosts"
-}
-
-// program returns how to call this binary from the current directory, as a word for commands that users copy.
-func program() string {
-	name := os.Args[0]
-	if !filepath.IsAbs(name) {
-		return wording.ShellWord(name)
-	}
-	here, err := os.Getwd()
-	if err != nil {
-		return wording.ShellWord(name)
-	}
-	if short, err := filepath.Rel(here, name); err == nil && !strings.HasPrefix(short, "..") && strings.Contains(short, "/") {
-		return wording.ShellWord(short)
-	}
-	return wording.ShellWord(name)
 }

@@ -24,9 +24,6 @@ adds the version and other attributes; -v prints some of them to standard error.
 
 On a terminal, the command adds a line end, and prints a value that is not text only with -o raw.`
 
-// raw is the default format of get: the bytes of the value and nothing else.
-const raw = "raw"
-
 func newGet() *cobra.Command {
 	var (
 		flags   clientFlags
@@ -42,7 +39,7 @@ func newGet() *cobra.Command {
 		Args:    cli.Arguments(1, 1, "KEY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// An operator may set table for all commands in the environment. Here, it only means: not JSON.
-			if err := output.Check(format, raw, output.Table, output.JSON); err != nil {
+			if err := output.Check(format, output.Raw, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
 			}
 			key, err := keys.key(args[0])
@@ -61,7 +58,7 @@ func newGet() *cobra.Command {
 				if verbose {
 					fmt.Fprintln(cmd.ErrOrStderr(), aboutValue(&answer))
 				}
-				asked := format == raw && cmd.Flags().Changed("output")
+				asked := format == output.Raw && cmd.Flags().Changed("output")
 				if !asked && cli.IsTerminal(cmd.OutOrStdout()) {
 					return showValue(cmd.OutOrStdout(), answer.Body)
 				}
@@ -76,7 +73,7 @@ func newGet() *cobra.Command {
 	}
 	flags.register(cmd)
 	keys.register(cmd)
-	cmd.Flags().StringVarP(&format, "output", "o", raw, "output format: raw or json")
+	cmd.Flags().StringVarP(&format, "output", "o", output.Raw, "output format: raw or json")
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "print the value's attributes to standard error")
 	return cmd
 }

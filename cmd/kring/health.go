@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -119,15 +120,6 @@ func balanceRows(b *api.Spread) [][]string {
 	return foldedRows("balance", text)
 }
 
-// foldedRows returns a text in rows that fit the screen. The first one has the name.
-func foldedRows(name, text string) (rows [][]string) {
-	for line := range strings.SplitSeq(fold(text, summaryWidth), "\n") {
-		rows = append(rows, []string{name, line})
-		name = ""
-	}
-	return rows
-}
-
 // mostExplained is how many waits and how many concerns the table shows.
 const mostExplained = 8
 
@@ -149,9 +141,6 @@ func explanationRows(c *api.Cluster) (rows [][]string) {
 	}
 	return rows
 }
-
-// summaryWidth is the width of the health summary in a line of 80 columns, beside the longest name.
-const summaryWidth = helpWidth - len("under-replicated") - 2
 
 func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 	var text string
@@ -176,15 +165,6 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 		text += fmt.Sprintf(", %d catching up", behind)
 	}
 	return text
-}
-
-// since returns the time from t to now as a short text.
-func since(t, now time.Time) string {
-	d := max(now.Sub(t), 0)
-	if d < 10*time.Second {
-		return d.Round(100 * time.Millisecond).String()
-	}
-	return d.Round(time.Second).String()
 }
 
 // partitionsWidth is the width of a list of partitions in a line of 80 columns.
@@ -229,4 +209,52 @@ func partitionsText(problems []api.Problematic, kind string, now time.Time) stri
 		from = to + 1
 	}
 	return text + list
+}
+
+func count(c api.Count) string {
+	if c.Expected > 0 {
+		return fmt.Sprintf("%d of %d here", c.Up, c.Expected)
+	}
+	return fmt.Sprintf("%d of %d up", c.Up, c.Total)
+}
+
+// backupRows returns the rows of kring status about backups and restores.
+func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
+	if b == nil {
+		return nil
+	}
+	if !b.Newest.IsZero() {
+		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
+	}
+	streams := b.Streams
+	if len(streams) == 0 && !b.Stream.IsZero() {
+		streams = []api.Stream{{Saved: b.Stream}}
+	}
+	for _, s := range streams {
+		text := "saved up to " + output.Span(max(now.Sub(s.Saved), 0)) + " ago"
+		if s.Target != "" {
+			text += " in " + output.Printable(s.Target)
+		}
+		rows = append(rows, []string{"stream", text})
+	}
+	for _, r := range b.Restores {
+		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
+			backup.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
+	}
+	return rows
+}
+
+// checkedText describes the background check for kring status.
+func checkedText(c *api.Checked, now time.Time) string {
+	text := "all data, " + output.Span(max(now.Sub(c.Oldest), 0)) + " ago"
+	switch {
+	case c.Oldest.IsZero():
+		text = "not yet"
+	case c.Never > 0:
+		text = fmt.Sprintf("not yet on %d of the nodes; on the others, %s", c.Never, text)
+	}
+	if c.Running > 0 {
+		text += fmt.Sprintf("; running on %d of the nodes", c.Running)
+	}
+	return text
 }

@@ -83,13 +83,6 @@ func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = out.Encode(total) // the client sees it
 }
 
-func write(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-	return path
-}
-
 // TestImportKeepsTheOrderOfAKey: records that fail for the moment are sent again, and never put an old value over a new
 // one.
 func TestImportKeepsTheOrderOfAKey(t *testing.T) {

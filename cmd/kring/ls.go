@@ -154,3 +154,10 @@ func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 	_, err = fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
 	return err
 }
+
+// hintPattern explains why no key begins with a prefix that looks like a pattern of other programs.
+func hintPattern(w io.Writer, command, prefix string) {
+	if strings.HasSuffix(prefix, "*") {
+		fmt.Fprintf(w, "no key begins with %s; %s takes the beginning of the keys, not a pattern: leave out the *\n", output.Printable(prefix), command)
+	}
+}

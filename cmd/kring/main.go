@@ -3,47 +3,17 @@
 package main
 
 import (
-	"fmt"
-	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/cli"
-	"github.com/kringdb/kring/cmd/internal/config"
-	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
 func main() {
-	service.End(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
-}
-
-// run executes the command in args and returns the exit code.
-func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	root := newRoot()
-	root.SetArgs(withNegatives(root, args))
-	root.SetIn(stdin)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	cmd, err := root.ExecuteC()
-	stderr = root.ErrOrStderr()
-	defer closeOutput(stderr)
-	code := exit.Code(err)
-	if wantsJSON(cmd, args) {
-		warnings, _ := unknownVariables(root, os.Environ())
-		printProblem(stderr, err, warnings)
-		return code
-	}
-	if err == nil {
-		return exit.OK
-	}
-	fmt.Fprintf(stderr, "kring: %s\n", messageOf(err))
-	if code == exit.Usage {
-		fmt.Fprintf(stderr, "See '%s --help'.\n", cmd.CommandPath())
-	}
-	return code
+	service.End(execute(newRoot(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
 // Groups of commands in the help.
@@ -71,26 +41,17 @@ const rootExamples = `  kring dev                        a whole cluster on this
   kring status                     show its health`
 
 func newRoot() *cobra.Command {
-	root := &cobra.Command{
-		Use:               "kring",
-		Short:             "A distributed key-value store",
-		Version:           versionName(),
-		Long:              rootHelp,
-		Example:           rootExamples,
-		SilenceErrors:     true,
-		SilenceUsage:      true,
-		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			err := config.Apply(cmd, os.LookupEnv)
-			warnOfUnknown(cmd, os.Environ())
-			hintPermissions(cmd)
-			return exit.With(exit.Usage, err)
-		},
-		Args: cli.Arguments(0, 0, "a command"),
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	root.PersistentFlags().String(config.FileFlag, "", "YAML file with settings")
-	root.SetFlagErrorFunc(flagError)
+	recovery := newRecover()
+	recovery.AddCommand(newSalvage())
+	root := newFrame(slices.Concat(
+		inGroup(groupRun, newDev(), newCoordinator(), newNode(), newGateway()),
+		inGroup(groupUse, append(keysCommands(), lab.NewCommand())...),
+		inGroup(groupLook, append(inspectCommands(), newProbe())...),
+		inGroup(groupRule, append(operateCommands(), recovery)...),
+		inGroup(groupRule, backupCommands()...),
+		[]*cobra.Command{newVersion(), newCompletion(), newManual()},
+	)...)
+	root.Short, root.Long, root.Example, root.Version = "A distributed key-value store", rootHelp, rootExamples, versionName()
 	root.SetVersionTemplate(versionLine())
 	root.SetUsageTemplate(wrappedUsage(root))
 	root.AddGroup(
@@ -99,22 +60,15 @@ func newRoot() *cobra.Command {
 		&cobra.Group{ID: groupLook, Title: "Inspect it:"},
 		&cobra.Group{ID: groupRule, Title: "Operate it:"},
 	)
-	add := func(group string, commands ...*cobra.Command) {
-		for _, c := range commands {
-			c.GroupID = group
-			root.AddCommand(c)
-		}
-	}
-	add(groupRun, newDev(), newCoordinator(), newNode(), newGateway())
-	add(groupUse, newPut(), newGet(), newDel(), newIncr(), newTouch(), newTxn(), newLs(), newDu(), newWatch(), newExport(), newImport(), lab.NewCommand())
-	add(groupLook, newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(),
-		newProbe(), newDebug())
-	add(groupRule, newDrain(), newUndrain(), newRemove(), newReplace(), newWeight(), newZone(), newReplicas(), newGroups(), newOperations(),
-		newOperation(), newRebalance(), newKeysBackup(), newKeysRestore(), newCheck(), newRecover(), newLevel(), newCerts(), newToken(),
-		newSideline(), newPrimaries(), newDefaultTTL(), newKubernetes())
-	root.AddCommand(newVersion(), newCompletion(), newManual())
-	config.Spellings(root)
 	complete(root)
 	fitHelp(root)
 	return root
+}
+
+// inGroup puts commands into a group of the help, and returns them.
+func inGroup(group string, commands ...*cobra.Command) []*cobra.Command {
+	for _, c := range commands {
+		c.GroupID = group
+	}
+	return commands
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,11 +12,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-func kring(args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
-	code = run(args, strings.NewReader(""), &out, &errs)
-	return code, out.String(), errs.String()
-}
+var run, kring, answering = rootMaker(newRoot).Run, rootMaker(newRoot).Output, rootMaker(newRoot).Answering
 
 func TestEveryCommandTeaches(t *testing.T) {
 	var walk func(c *cobra.Command)

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/logging"
@@ -70,12 +71,6 @@ func (f *memberFlags) pprofFlag(flags *pflag.FlagSet, at string) {
 // stopWaitFlag registers --stop-wait. until says what the member waits for.
 func (f *memberFlags) stopWaitFlag(flags *pflag.FlagSet, until string) {
 	flags.DurationVar(&f.stopWait, "stop-wait", 0, "after SIGTERM, continue for at most this time until "+until+"; 0: stop at once")
-}
-
-// idFlag registers --id. usage describes the default, because the name of this machine would look like a constant.
-func idFlag(flags *pflag.FlagSet, id *string, usage string) {
-	flags.StringVar(id, "id", hostName(), usage)
-	flags.Lookup("id").DefValue = ""
 }
 
 // common returns the configuration that all members have. kept reads the ID that is in the data directory. Without --id,
@@ -150,23 +145,6 @@ func (f *logFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
 	return logger, nil
 }
 
-// lastWords limits how long an ending member waits until its last lines are read.
-const lastWords = time.Second
-
-func closeOutput(w io.Writer) {
-	if out, ok := w.(*logging.Writer); ok {
-		out.Close(lastWords)
-	}
-}
-
-func hostName() string {
-	name, err := os.Hostname()
-	if err != nil {
-		return ""
-	}
-	return name
-}
-
 // stopLimit is how long a member may take to stop. After that, its process ends, and others recover as after a crash.
 const stopLimit = 8 * time.Second
 
@@ -223,4 +201,17 @@ func needData(dir, example string) error {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
+}
+
+// processOf returns how cmd has started this process. The flags already have the values of variables and the file.
+func processOf(cmd *cobra.Command) diagnosis.Process {
+	p := diagnosis.Process{Version: versionName(), Settings: map[string]string{}}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		p.Settings[f.Name] = f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			p.Settings[f.Name] = strings.Join(list.GetSlice(), ",")
+		}
+	})
+	delete(p.Settings, "help")
+	return p
 }

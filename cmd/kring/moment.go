@@ -30,11 +30,6 @@ var (
 	utcLayouts = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
 )
 
-// localStamp returns a time for tables. Unless the local zone is UTC, it has the offset, so that --at reads it correctly.
-func localStamp(t time.Time) string {
-	return strings.TrimSuffix(t.Local().Format("2006-01-02 15:04:05Z07:00"), "Z")
-}
-
 // parseMoment parses --at. A time means exactly that instant, so that no backup of a later mistake is chosen. The zone of
 // now is the local one.
 func parseMoment(text string, now time.Time) (time.Time, error) {

@@ -2,9 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -12,17 +12,6 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
-
-// told starts a gateway that answers with h. last is the newest request to it.
-func told(t *testing.T, h http.HandlerFunc) (address string, last *http.Request) {
-	last = &http.Request{}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		*last = *r
-		h(w, r)
-	}))
-	t.Cleanup(s.Close)
-	return s.URL, last
-}
 
 func TestIncr(t *testing.T) {
 	address, last := told(t, func(w http.ResponseWriter, r *http.Request) {
@@ -81,4 +70,11 @@ func TestTTLAndIdempotencyKeyFlags(t *testing.T) {
 	require.Contains(t, out, `"ttl_seconds": 90`)
 	_, _, errs = kring("get", "k", "--addr", address)
 	require.Empty(t, errs)
+}
+
+func TestDelPrefixWithoutLastLine(t *testing.T) {
+	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, `{"deleted":256}`) })
+	code, _, errs := kring("del", "--prefix", "a/", "--addr", address)
+	require.Equal(t, exit.OutcomeUnknown, code)
+	require.Contains(t, errs, "after 256 keys")
 }

@@ -16,13 +16,6 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// within calls do with a timeout.
-func within[T any](ctx context.Context, timeout time.Duration, do func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return do(ctx)
-}
-
 // durationText returns d, rounded for display.
 func durationText(d time.Duration) string {
 	switch {

@@ -104,13 +104,6 @@ func fakeGateway(t *testing.T) (*fakeOperations, string) {
 	return f, s.URL
 }
 
-// answering runs a command with input on standard input, as if an operator typed it.
-func answering(input string, args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
-	code = run(args, strings.NewReader(input), &out, &errs)
-	return code, out.String(), errs.String()
-}
-
 func TestWhatIsAskedFor(t *testing.T) {
 	for args, body := range map[string]string{
 		"drain n3":                       `{"kind":"drain","node":"n3"}`,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -91,15 +90,4 @@ func printPrimaries(w io.Writer, p *api.Primaries) error {
 			"missing: name further zones", p.Zones[0], wording.Plural(p.WithoutCopy, "partition")))...)
 	}
 	return output.Rows(w, rows[0], rows[1:])
-}
-
-func primariesText(p *api.Primaries) string {
-	if len(p.Zones) == 0 {
-		return "may be in any zone"
-	}
-	text := "prefer " + output.Printable(strings.Join(p.Zones, ", then "))
-	if p.Outside == 0 {
-		return text + "; all are in " + output.Printable(p.Zones[0])
-	}
-	return fmt.Sprintf("%s; %d outside %s, %d about to move", text, p.Outside, output.Printable(p.Zones[0]), p.Moving)
 }

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/output"
 )
 
 // Times between two reports of progress.
@@ -49,4 +51,28 @@ func (p *progress) erase() {
 func (p *progress) println(text string) {
 	p.erase()
 	fmt.Fprintln(p.w, text)
+}
+
+// lookup checks once whether the awaited state is reached. If not, missing says what is missing.
+type lookup = func(ctx context.Context) (ok bool, missing string, err error)
+
+// tellEvery is the shortest time between two lines, so that numbers that change at every check do not fill the screen.
+const tellEvery = time.Second
+
+// telling returns a lookup that calls look and prints what is missing when that changes.
+func telling(w io.Writer, look lookup) lookup {
+	var told string
+	var at time.Time
+	return func(ctx context.Context) (bool, string, error) {
+		ok, missing, err := look(ctx)
+		text := missing
+		if err != nil {
+			text = err.Error()
+		}
+		if !ok && text != told && ctx.Err() == nil && (told == "" || time.Since(at) >= tellEvery) {
+			told, at = text, time.Now()
+			fmt.Fprintf(w, "waiting: %s\n", output.Printable(text))
+		}
+		return ok, missing, err
+	}
 }

@@ -52,6 +52,7 @@ type recoverOptions struct {
 // overridesAtATime is the number of partitions in one request. It keeps the body far below the limit of gateways.
 const overridesAtATime = 1000
 
+// newRecover returns kring recover. The caller adds salvage, which opens the store of a node.
 func newRecover() *cobra.Command {
 	var (
 		flags clientFlags
@@ -81,7 +82,6 @@ func newRecover() *cobra.Command {
 	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "only show the copies")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&o.empty, "accept-empty", false, "start partitions without any copy as empty ones")
-	cmd.AddCommand(newSalvage())
 	return cmd
 }
 

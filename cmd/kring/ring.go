@@ -54,14 +54,6 @@ func memberNames(members []api.Member) []string {
 	return out
 }
 
-func names(replicas []api.Replica) string {
-	nodes := make([]string, len(replicas))
-	for i, r := range replicas {
-		nodes[i] = r.Node
-	}
-	return strings.Join(nodes, " ")
-}
-
 const locateHelp = `Show the partition, primary and replicas of KEY, whether KEY exists or not. The gateway answers from its partition
 map.`
 

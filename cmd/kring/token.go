@@ -55,6 +55,10 @@ func newTokenCreate() *cobra.Command {
 			"replaced. The rights of requests without a token are those of the name 'anonymous'.",
 		Example: "  kring token create shop --write shop/ --read prices/ --expires 90d\n  kring token create backup --read ''",
 		Args:    cli.Arguments(1, 1, "the NAME of the token"),
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			defer hintPermissions(cmd) // the settings file may have the prefixes
+			return cmd.Root().PersistentPreRunE(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := &kringv1.Token{Name: args[0], Admin: admin, RequestsPerSecond: rate, CreatedUnixMillis: time.Now().UnixMilli()}
 			for _, p := range read {
@@ -236,6 +240,22 @@ func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) e
 			}
 			fmt.Fprintf(errors, "these members do not know of the change yet: %s\n", strings.Join(behind, ", "))
 			return nil
+		}
+	}
+}
+
+// hintPermissions warns of prefixes for a token that look like patterns of other programs.
+func hintPermissions(cmd *cobra.Command) {
+	for _, name := range []string{"read", "write"} {
+		prefixes, err := cmd.Flags().GetStringArray(name)
+		if err != nil { // token create has both flags
+			panic(err)
+		}
+		for _, prefix := range prefixes {
+			if strings.HasSuffix(prefix, "*") {
+				fmt.Fprintf(cmd.ErrOrStderr(), "--%s %s allows keys that begin with exactly this, with the *: "+
+					"it takes the beginning of the keys, not a pattern\n", name, output.Printable(prefix))
+			}
 		}
 	}
 }

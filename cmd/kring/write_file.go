@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 
+	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
@@ -39,4 +40,32 @@ func writeFile(ctx context.Context, path string, stdout io.Writer, write func(io
 		}
 		return errors.Join(write(f), f.Close())
 	})
+}
+
+// printing runs do, which writes to standard output. If its reader, such as less, has paused, writing blocks, and an
+// interruption ends the command all the same.
+func printing(ctx context.Context, do func() error) error {
+	_, err := untilDone(ctx, func() (none struct{}, err error) { return none, do() })
+	return err
+}
+
+// untilDone returns the result of do, or exit.ErrInterrupted if ctx ends first. Opening a named pipe, and writing to a program
+// that does not read, may take forever. The end of the process then ends do.
+func untilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := do()
+		done <- result{value, err}
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		var none T
+		return none, exit.ErrInterrupted
+	}
 }

@@ -15,6 +15,7 @@ import (
 const (
 	Table = "table"
 	JSON  = "json"
+	Raw   = "raw" // the default of kring get: the bytes of the value and nothing else
 )
 
 // Check returns an error if format is not one of the allowed formats.

@@ -13,8 +13,11 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/coordinators"
 )
 
 // TestCoordinatorsAreFound checks that the default address is used if a coordinator listens there. If none does, a
@@ -39,10 +42,23 @@ func TestCoordinatorsAreFound(t *testing.T) {
 	require.Equal(t, []string{"10.0.0.2:7100", "10.0.0.1:7100"}, found, "the live one first")
 }
 
-// withoutLocalCoordinator runs 'kring coordinators' with a default of --coordinator at which nothing listens.
+// listing returns a command that lists the coordinators.
+func listing() *cobra.Command {
+	var flags coordinatorClientFlags
+	cmd := &cobra.Command{RunE: func(cmd *cobra.Command, _ []string) error {
+		return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			_, err := listCoordinators(ctx, c)
+			return err
+		})
+	}}
+	flags.register(cmd)
+	return cmd
+}
+
+// withoutLocalCoordinator runs listing with a default of --coordinator at which nothing listens.
 func withoutLocalCoordinator(t *testing.T, args ...string) (stderr string, err error) {
 	t.Helper()
-	cmd := newCoordinators()
+	cmd := listing()
 	defaults, ok := cmd.Flags().Lookup("coordinator").Value.(pflag.SliceValue)
 	require.True(t, ok)
 	require.NoError(t, defaults.Replace([]string{"127.0.0.1:0"}))
@@ -96,7 +112,7 @@ func TestPlainConnectionIsExplained(t *testing.T) {
 	}()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	cmd := newCoordinators()
+	cmd := listing()
 	cmd.SetArgs([]string{"--coordinator", l.Addr().String()})
 	cmd.SetOut(io.Discard)
 	cmd.SetErr(cancelOnWrite(cancel))

@@ -1,0 +1,163 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/coordinators"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// coordinatorClientFlags are the flags of commands that send requests to the coordinators directly.
+type coordinatorClientFlags struct {
+	addresses, gateways []string
+	timeout             time.Duration
+	identity            string
+	ca, tokenFile       string
+}
+
+func (f *coordinatorClientFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&f.addresses, "coordinator", []string{cli.CoordinatorListen},
+		"the --listen addresses of coordinators, separated by commas")
+	cmd.Flags().StringSliceVar(&f.gateways, "addr", []string{cli.DefaultAddr},
+		"gateways that are asked for the coordinators if --coordinator is not set and none runs at its default")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", waitTimeout, "how long to wait")
+	cmd.Flags().StringVar(&f.identity, "identity", "", "admin.pem of a cluster with identities")
+	cli.SecretFlags(cmd, &f.ca, &f.tokenFile)
+}
+
+// dialOptions returns the options for a cluster with identities: with admin.pem, or with an administrator's token.
+func (f *coordinatorClientFlags) dialOptions() ([]grpc.DialOption, error) {
+	if f.identity != "" {
+		return identity.AdminOptions(f.identity, identity.Coordinator)
+	}
+	options, err := rest.ReadOptions(f.ca, f.tokenFile)
+	if err != nil {
+		return nil, err
+	}
+	return client.Security{CAFile: options.CA, Token: func() string { return options.Token }}.DialOptions()
+}
+
+// call finds the coordinators and calls do with a client, for at most --timeout.
+func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *coordinators.Client) error) error {
+	if f.timeout <= 0 {
+		return exit.Usagef("--timeout %s: must be above 0", f.timeout)
+	}
+	interruptible, stop := service.UntilSignal(cmd.Context())
+	defer stop()
+	ctx, cancel := context.WithTimeout(interruptible, f.timeout)
+	defer cancel()
+	options, err := f.dialOptions()
+	if err != nil {
+		return exit.With(exit.Usage, err)
+	}
+	waiting := func(err error) { fmt.Fprintf(cmd.ErrOrStderr(), "waiting: %s\n", output.Printable(err.Error())) }
+	addresses := f.addresses
+	if !cmd.Flags().Changed("coordinator") {
+		switch found, err := f.find(ctx); {
+		case err == nil:
+			addresses = found
+		case cmd.Flags().Changed("timeout"): // a script may wait for a coordinator that starts on this machine
+			waiting(err)
+		default:
+			return err
+		}
+	}
+	c, err := coordinators.Open(addresses, options...)
+	if err != nil {
+		return exit.With(exit.Usage, err)
+	}
+	c.Waiting = func(err error) { waiting(f.explain(err)) }
+	return cmp.Or(f.explain(do(ctx, c)), c.Close())
+}
+
+// explain adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.
+// Coordinators with an identity do that. gRPC reports the case only as text.
+func (f *coordinatorClientFlags) explain(err error) error {
+	if err == nil || f.identity != "" || f.ca != "" || !strings.Contains(err.Error(), "error reading server preface") {
+		return err
+	}
+	return fmt.Errorf("%w (if the members have identities, set KRING_CA and KRING_TOKEN, or give admin.pem with --identity)", err)
+}
+
+const (
+	askGateway = 2 * time.Second        // limits the search for coordinators
+	findEvery  = 100 * time.Millisecond // between two attempts at the default address
+)
+
+// find returns the default address if a coordinator listens there, or else the addresses that a gateway reports. If the
+// gateway reports none, find tries the default address for the rest of askGateway: a coordinator may be starting there.
+func (f *coordinatorClientFlags) find(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, askGateway)
+	defer cancel()
+	var failed error
+	for {
+		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", f.addresses[0]); err == nil {
+			_ = conn.Close() // nothing was sent
+			return f.addresses, nil
+		}
+		if failed == nil {
+			var addresses []string
+			if addresses, failed = f.fromGateway(ctx); failed == nil {
+				return addresses, nil
+			}
+		}
+		if !backoff.Pause(ctx, findEvery) {
+			return nil, fmt.Errorf("name a coordinator with --coordinator IP:7100: none listens at %s, and no gateway names one: %w",
+				f.addresses[0], failed)
+		}
+	}
+}
+
+// fromGateway returns the coordinators' addresses that a gateway reports, those of live coordinators first.
+func (f *coordinatorClientFlags) fromGateway(ctx context.Context) ([]string, error) {
+	options, err := rest.ReadOptions(f.ca, f.tokenFile)
+	if err != nil {
+		return nil, err
+	}
+	c, err := rest.NewWith(f.gateways, options)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	members, err := c.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var up, down []string
+	for _, m := range members.Coordinators {
+		switch {
+		case m.Address == "":
+		case m.Alive:
+			up = append(up, m.Address)
+		default:
+			down = append(down, m.Address)
+		}
+	}
+	if len(up)+len(down) == 0 {
+		return nil, errors.New("the gateway reaches no coordinator")
+	}
+	return append(up, down...), nil
+}
+
+// listCoordinators returns the state of each coordinator.
+func listCoordinators(ctx context.Context, c *coordinators.Client) ([]*kringv1.CoordinatorStatus, error) {
+	resp, err := coordinators.Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
+	return resp.GetCoordinators(), err
+}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/logging"
+)
+
+// newFrame returns the command kring with these subcommands. It applies the environment and the settings file before each runs.
+func newFrame(commands ...*cobra.Command) *cobra.Command {
+	root := &cobra.Command{
+		Use:               "kring",
+		SilenceErrors:     true,
+		SilenceUsage:      true,
+		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			err := config.Apply(cmd, os.LookupEnv)
+			warnOfUnknown(cmd, os.Environ())
+			return exit.With(exit.Usage, err)
+		},
+		Args: cli.Arguments(0, 0, "a command"),
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	root.PersistentFlags().String(config.FileFlag, "", "YAML file with settings")
+	root.SetFlagErrorFunc(flagError)
+	root.AddCommand(commands...)
+	config.Spellings(root)
+	return root
+}
+
+// execute runs the command of root that args name, and returns the exit code.
+func execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	root.SetArgs(withNegatives(root, args))
+	root.SetIn(stdin)
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+	cmd, err := root.ExecuteC()
+	stderr = root.ErrOrStderr()
+	defer closeOutput(stderr)
+	code := exit.Code(err)
+	if wantsJSON(cmd, args) {
+		warnings, _ := unknownVariables(root, os.Environ())
+		printProblem(stderr, err, warnings)
+		return code
+	}
+	if err == nil {
+		return exit.OK
+	}
+	fmt.Fprintf(stderr, "kring: %s\n", messageOf(err))
+	if code == exit.Usage {
+		fmt.Fprintf(stderr, "See '%s --help'.\n", cmd.CommandPath())
+	}
+	return code
+}
+
+// lastWords limits how long an ending member waits until its last lines are read.
+const lastWords = time.Second
+
+func closeOutput(w io.Writer) {
+	if out, ok := w.(*logging.Writer); ok {
+		out.Close(lastWords)
+	}
+}
+
+// flagError turns an error of the flag parser into a usage error that says what to write instead.
+func flagError(cmd *cobra.Command, err error) error {
+	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) {
+		return exit.With(exit.Usage, err)
+	}
+	if args := cmd.Flags().Args(); len(args) > 0 && takesCommandsOnly(cmd) { // the flag belongs to an unknown command
+		return cli.UnknownCommand(cmd, args[0])
+	}
+	if unknown.GetSpecifiedShortnames() != "" {
+		return exit.Usagef("%w; write -- before an argument that begins with a dash, as in %s -- …", err, cmd.CommandPath())
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	similar := config.Similar(unknown.GetSpecifiedName(), names)
+	for i, name := range similar {
+		similar[i] = "--" + name
+	}
+	return exit.Usagef("%w%s", err, config.DidYouMean(similar))
+}
+
+// takesCommandsOnly reports whether an argument of cmd can only be the name of a subcommand.
+func takesCommandsOnly(cmd *cobra.Command) bool {
+	return cmd.HasAvailableSubCommands() && cmd.ValidateArgs([]string{""}) != nil
+}
