@@ -69,6 +69,18 @@ linters:
           files: ["!${base-path}/cmd/**"]
           deny:
             - {pkg: github.com/kringdb/kring/cmd, desc: only cmd sees cmd}
+        commands-are-alone:
+          files: ["${base-path}/cmd/internal/commands/**", "${base-path}/cmd/internal/cli/**"]
+          deny:
+            - {pkg: github.com/kringdb/kring/cmd/internal/commands, desc: "only cmd/kring imports commands: what they share is in cmd/internal/cli"}
+            - {pkg: github.com/kringdb/kring/cmd/internal/member, desc: only cmd/kring runs members}
+            - {pkg: github.com/kringdb/kring/cmd/internal/local, desc: only cmd/kring runs members}
+            - {pkg: github.com/kringdb/kring/gateway$, desc: only cmd/kring runs members}
+            - {pkg: github.com/kringdb/kring/node, desc: only cmd/kring runs members}
+        no-clitest-in-code:
+          files: ["!$test"]
+          deny:
+            - {pkg: github.com/kringdb/kring/cmd/internal/cli/clitest, desc: tests only}
         only-the-lab-sees-bench:
           files: ["!$test", "!${base-path}/bench/**", "!${base-path}/cmd/internal/lab/**", "!${base-path}/cmd/internal/chaos/**", "!${base-path}/cmd/e2e/**"]
           deny:

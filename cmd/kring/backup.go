@@ -48,7 +48,7 @@ const keysBackupExamples = `  kring backup /mnt/backups/kring
 const retryBackupAfter = time.Minute
 
 type keysBackupFlags struct {
-	client    clientFlags
+	client    cli.ClientFlags
 	target    targetFlags
 	public    publicKeyFlag
 	take      backup.TakeOptions
@@ -68,7 +68,7 @@ func newKeysBackup() *cobra.Command {
 		Use: "backup TARGET", Short: "Back up all keys as of one moment", Long: keysBackupHelp, Example: keysBackupExamples,
 		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
-	f.client.registerWith(cmd, waitTimeout)
+	f.client.RegisterWith(cmd, cli.WaitTimeout)
 	f.target.register(cmd)
 	f.public.register(cmd)
 	registerRetention(cmd, &f.take.Keep)
@@ -141,7 +141,7 @@ type backupRun struct {
 
 // connected reads every credential and key, and calls do. So a command that runs for months follows their rotation.
 func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(context.Context, *cobra.Command, *backupRun) error) error {
-	t, err := f.target.open(args, f.client.timeout)
+	t, err := f.target.open(args, f.client.Timeout)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(c
 		return err
 	}
 	r := &backupRun{target: t, options: f.take}
-	return useClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
+	return cli.UseClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, r.options.Common, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
 		r.cluster, r.options.Control = cluster, cluster
@@ -161,7 +161,7 @@ func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(c
 // readCredentials reads the token, the authorities and the public keys. If a later round cannot read them, such as from a
 // pipe, it continues with the earlier ones.
 func (f *keysBackupFlags) readCredentials(cmd *cobra.Command) error {
-	gateways, clientErr := f.client.open()
+	gateways, clientErr := f.client.Open()
 	keys, keysErr := f.public.read(cmd)
 	if err := cmp.Or(clientErr, keysErr); err != nil {
 		if f.gateways == nil {

@@ -51,7 +51,7 @@ func newBackupChanges() *cobra.Command {
 	flags.StringVar(&f.until, "until", "0s", "end at this time or age")
 	flags.BoolVar(&f.deletes, "deletes", false, "show only deletes and expiries")
 	flags.BoolVar(&f.eachKey, "each-key", false, "print a row for each key, instead of one for each moment")
-	flags.DurationVar(&f.timeout, "timeout", waitTimeout, "how long to wait for one file")
+	flags.DurationVar(&f.timeout, "timeout", cli.WaitTimeout, "how long to wait for one file")
 	return cmd
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -16,11 +17,11 @@ import (
 // calls the coordinators.
 type backupCluster struct {
 	*rest.Backups
-	flags *clientFlags
+	flags *cli.ClientFlags
 }
 
-func newBackupCluster(f *clientFlags, c *rest.Client, parallel int) backupCluster {
-	return backupCluster{c.BackupsWith(f.timeout, parallel, f.tokenFile), f}
+func newBackupCluster(f *cli.ClientFlags, c *rest.Client, parallel int) backupCluster {
+	return backupCluster{c.BackupsWith(f.Timeout, parallel, f.TokenFile), f}
 }
 
 func (c backupCluster) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
@@ -51,14 +52,14 @@ func (c backupCluster) PutToken(ctx context.Context, token *kringv1.Token) error
 
 // onCoordinators calls do with the coordinators that the gateway names.
 func (c backupCluster) onCoordinators(ctx context.Context, do func(context.Context, *coordinators.Client) error) error {
-	ctx, cancel := context.WithTimeout(ctx, c.flags.timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.flags.Timeout)
 	defer cancel()
-	f := coordinatorClientFlags{gateways: c.flags.addresses, ca: c.flags.ca, tokenFile: c.flags.tokenFile}
-	addresses, err := f.fromGateway(ctx)
+	f := coordinators.Flags{Gateways: c.flags.Addresses, CA: c.flags.CA, TokenFile: c.flags.TokenFile}
+	addresses, err := f.FromGateway(ctx)
 	if err != nil {
 		return err
 	}
-	options, err := f.dialOptions()
+	options, err := f.DialOptions()
 	if err != nil {
 		return err
 	}

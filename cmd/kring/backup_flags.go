@@ -122,19 +122,19 @@ func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target,
 // begin prepares one operation, which shows its progress and reports a signal as an interruption. The caller must call
 // end before it prints the result.
 func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ backup.Common, end func()) {
-	p := &phases{progress: newProgress(w)}
+	p := &phases{Progress: cli.NewProgress(w)}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(exit.ErrInterrupted) })
 	return ctx, backup.Common{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
 		stop()
 		cancel(nil)
-		p.erase()
+		p.Erase()
 	}
 }
 
 // phases shows the progress of work in several phases.
 type phases struct {
-	progress
+	cli.Progress
 
 	mu    sync.Mutex
 	phase string
@@ -150,7 +150,7 @@ type phaseMark struct {
 func (p *phases) say(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.println(text)
+	p.Println(text)
 }
 
 func (p *phases) show(phase string, done, total int64) {
@@ -162,7 +162,7 @@ func (p *phases) show(phase string, done, total int64) {
 	} else if now.at.Sub(p.marks[1].at) > 10*time.Second && done-p.marks[1].done > total/50 {
 		p.marks = [2]phaseMark{p.marks[1], now}
 	}
-	p.report(now.at, func() string {
+	p.Report(now.at, func() string {
 		text := fmt.Sprintf("%s: %d%%", phase, 100*done/max(total, 1))
 		if from := p.marks[0]; done > from.done {
 			text += ", " + output.Span(time.Duration(float64(now.at.Sub(from.at))*float64(total-done)/float64(done-from.done))) + " left"

@@ -54,7 +54,7 @@ func inspectBackups(
 	if strict {
 		f.secret.register(cmd)
 	}
-	timeout := cmd.Flags().Duration("timeout", waitTimeout, "how long to wait for one file")
+	timeout := cmd.Flags().Duration("timeout", cli.WaitTimeout, "how long to wait for one file")
 	cmd.Args = cli.Arguments(0, 1, "one TARGET")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := f.openExisting(args, *timeout)

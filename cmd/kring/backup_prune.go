@@ -60,13 +60,13 @@ func checkRetention(warnings io.Writer, r backup.Retention, every time.Duration)
 
 // pruneFlags are the flags of the commands that delete backups.
 type pruneFlags struct {
-	client            clientFlags
+	client            cli.ClientFlags
 	target            targetFlags
 	dryRun, noCluster bool
 }
 
 func (f *pruneFlags) register(cmd *cobra.Command) {
-	f.client.registerWith(cmd, waitTimeout)
+	f.client.RegisterWith(cmd, cli.WaitTimeout)
 	f.target.register(cmd)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only say what would be deleted")
 	cmd.Flags().BoolVar(&f.noCluster, "no-cluster", false, "do not ask the cluster for its unfinished restores; only those noted in TARGET count")
@@ -125,11 +125,11 @@ func newBackupDelete() *cobra.Command {
 func (f *pruneFlags) run(
 	cmd *cobra.Command, args []string, prune func(context.Context, backup.Cluster, target.Target, backup.Common) (*backup.Pruned, error),
 ) error {
-	t, err := f.target.openExisting(args, f.client.timeout)
+	t, err := f.target.openExisting(args, f.client.Timeout)
 	if err != nil {
 		return err
 	}
-	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
 		cluster, err := f.cluster(ctx, c, common)
 		pruned := new(backup.Pruned)
@@ -153,7 +153,7 @@ func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o backup.Commo
 		return nil, nil
 	}
 	cluster := newBackupCluster(&f.client, c, 1)
-	ctx, cancel := context.WithTimeout(ctx, min(f.client.timeout, 10*time.Second))
+	ctx, cancel := context.WithTimeout(ctx, min(f.client.Timeout, 10*time.Second))
 	defer cancel()
 	switch _, err := cluster.Note(ctx, &kringv1.NoteBackupRequest{}); {
 	case errors.Is(err, rest.ErrUnreachable):

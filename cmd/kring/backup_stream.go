@@ -68,7 +68,7 @@ func (f *keysBackupFlags) forgetStream(cmd *cobra.Command, args []string) error 
 			locations = []string{place.String(), args[0]}
 		}
 	}
-	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 		switch err := backup.AbandonStream(ctx, newBackupCluster(&f.client, c, 1), locations...); {
 		case errors.Is(err, backup.ErrNoStream):
 			return exit.With(exit.NotFound, err)

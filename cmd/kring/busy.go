@@ -21,13 +21,13 @@ count, and so do refused requests. The rates are estimates for the last 5 to 10 
 administrators may see them.`
 
 func newBusy() *cobra.Command {
-	return look[api.Busy]{
-		use: "busy", short: "List the busiest clients, prefixes and keys", long: busyHelp,
-		example:   "  kring busy\n  kring busy -o json | jq -r '.clients[0].client'",
-		arguments: cli.Arguments(0, 0, "no arguments"),
-		request:   func(*cobra.Command, []string) (string, url.Values, error) { return api.BusyPath, nil, nil },
-		table:     printBusy,
-	}.command()
+	return cli.Look[api.Busy]{
+		Use: "busy", Short: "List the busiest clients, prefixes and keys", Long: busyHelp,
+		Example:   "  kring busy\n  kring busy -o json | jq -r '.clients[0].client'",
+		Arguments: cli.Arguments(0, 0, "no arguments"),
+		Request:   func(*cobra.Command, []string) (string, url.Values, error) { return api.BusyPath, nil, nil },
+		Table:     printBusy,
+	}.Command()
 }
 
 func printBusy(w io.Writer, v *api.Busy) error {

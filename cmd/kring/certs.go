@@ -70,7 +70,7 @@ func newCertsNew() *cobra.Command {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %s, valid until %s.\n\nStart every member with the file of its role:\n"+
-				"  %s node --identity %s …\n", dir, a.Identity(identity.Node).Expires().Format(time.DateOnly), program(),
+				"  %s node --identity %s …\n", dir, a.Identity(identity.Node).Expires().Format(time.DateOnly), cli.ProgramName(),
 				wording.ShellWord(filepath.Join(dir, "node.pem")))
 			return err
 		},
@@ -98,7 +98,7 @@ copy the files to all members; they read them within 10 seconds, without a resta
 The command starts a step only if the coordinators report that every member uses the files of the previous step.`
 
 func newCertsRotate() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	days := defaultDays
 	cmd := &cobra.Command{
 		Use: "rotate DIR", Short: "Replace the identities of a running cluster", Long: certsRotateHelp,
@@ -107,12 +107,12 @@ func newCertsRotate() *cobra.Command {
 			if days < 1 {
 				return exit.Usagef("--days %d: must be 1 or more", days)
 			}
-			flags.identity = cmp.Or(flags.identity, filepath.Join(args[0], "admin.pem"))
+			flags.Identity = cmp.Or(flags.Identity, filepath.Join(args[0], "admin.pem"))
 			now, err := identity.Read(args[0])
 			if err != nil {
 				return err
 			}
-			err = flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			err = flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				cluster, err := coordinators.Cluster(ctx, c)
 				if err != nil {
 					return err
@@ -134,7 +134,7 @@ func newCertsRotate() *cobra.Command {
 			return err
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cmd.Flags().IntVar(&days, "days", defaultDays, "days that the new identities are valid")
 	return cmd
 }

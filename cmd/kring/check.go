@@ -36,7 +36,7 @@ const (
 )
 
 type checkFlags struct {
-	clientFlags
+	cli.ClientFlags
 	format       string
 	wait, status bool
 }
@@ -47,10 +47,10 @@ func newCheck() *cobra.Command {
 		Use: "check", Short: "Verify all stored data, and compare the replicas", Long: checkHelp,
 		Example: "  kring check --wait\n  kring check --status", Args: cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c) })
+			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c) })
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &flags.format)
 	cmd.Flags().BoolVar(&flags.wait, "wait", false, "show the progress until the check ends")
 	cmd.Flags().BoolVar(&flags.status, "status", false, "start nothing: show the running check, or the last one")
@@ -62,7 +62,7 @@ func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	if f.status {
 		first = c.Check
 	}
-	v, err := within(ctx, f.timeout, first)
+	v, err := cli.Within(ctx, f.Timeout, first)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (f *checkFlags) follow(ctx context.Context, progress io.Writer, c *rest.Cli
 			return nil, errors.New("interrupted; the check continues: kring check --status")
 		case <-ticker.C:
 		}
-		v, err := within(ctx, f.timeout, c.Check)
+		v, err := cli.Within(ctx, f.Timeout, c.Check)
 		if err != nil {
 			if time.Since(heard) > checkPatience {
 				return nil, err
@@ -139,7 +139,7 @@ func (f *checkFlags) awaitRefill(ctx context.Context, progress io.Writer, health
 	defer ticker.Stop()
 	var last string
 	for changed, reported := time.Now(), time.Now(); len(nodes) > 0; {
-		asking, cancel := context.WithTimeout(ctx, f.timeout)
+		asking, cancel := context.WithTimeout(ctx, f.Timeout)
 		ok, missing, err := healthy(asking)
 		cancel()
 		switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 )
 
@@ -121,6 +122,6 @@ func TestVariablesOfDeploy(t *testing.T) {
 		}
 	}
 	require.NotEmpty(t, variables)
-	warnings, _ := unknownVariables(newRoot(), variables)
+	warnings, _ := cli.UnknownVariables(newRoot(), variables)
 	require.Empty(t, warnings)
 }

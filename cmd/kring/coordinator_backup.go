@@ -36,7 +36,7 @@ restore one: replace the lost coordinators.`
 
 func newBackup() *cobra.Command {
 	var (
-		flags   coordinatorClientFlags
+		flags   coordinators.Flags
 		options target.Options
 		public  publicKeyFlag
 	)
@@ -49,12 +49,12 @@ func newBackup() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			options.Timeout = flags.timeout
+			options.Timeout = flags.Timeout
 			place, err := openStatePlace(args[0], options)
 			if err != nil {
 				return err
 			}
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				b, err := coordinators.Backup(ctx, c)
 				if err != nil {
 					return err
@@ -70,7 +70,7 @@ func newBackup() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	registerS3(cmd, &options)
 	public.register(cmd)
 	return cmd
@@ -125,7 +125,7 @@ func writeNewFile(path string, b []byte) (err error) {
 type restoreFlags struct{ id, data, raft, advertise string }
 
 func (f *restoreFlags) register(cmd *cobra.Command) {
-	idFlag(cmd.Flags(), &f.id, "ID of the coordinator that will use the directory (default: the machine's host name)")
+	cli.IDFlag(cmd.Flags(), &f.id, "ID of the coordinator that will use the directory (default: the machine's host name)")
 	cmd.Flags().StringVar(&f.data, "data", "", "directory to create; it must be empty or missing")
 	settings.DataDirectory(cmd.Flags(), "data", datadir.Coordinator)
 	cmd.Flags().StringVar(&f.raft, "raft", cli.CoordinatorRaft, "the coordinator's --raft, IP:PORT")
@@ -158,7 +158,7 @@ restored one decides nothing.`
 func newRestore() *cobra.Command {
 	var (
 		flags   restoreFlags
-		options = target.Options{Timeout: waitTimeout, Existing: true}
+		options = target.Options{Timeout: cli.WaitTimeout, Existing: true}
 		secret  secretKeyFlag
 	)
 	cmd := &cobra.Command{

@@ -21,15 +21,15 @@ const coordinatorsHelp = `List the coordinators, their votes and their progress.
             - if it does not answer`
 
 func newCoordinators() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	var format string
 	cmd := &cobra.Command{
 		Use: "coordinators", Short: "List coordinators", Long: coordinatorsHelp,
 		Example: "  kring coordinators\n  kring coordinators --coordinator 10.0.0.1:7100,10.0.0.2:7100 -o json",
 		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				list, err := listCoordinators(ctx, c)
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+				list, err := coordinators.List(ctx, c)
 				if err != nil {
 					return err
 				}
@@ -40,7 +40,7 @@ func newCoordinators() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }

@@ -27,7 +27,7 @@ The default for FILE is kring-debug-TIME.zip. If FILE is -, the archive goes to 
 
 func newDebug() *cobra.Command {
 	var (
-		flags   clientFlags
+		flags   cli.ClientFlags
 		profile time.Duration
 	)
 	cmd := &cobra.Command{
@@ -45,16 +45,16 @@ func newDebug() *cobra.Command {
 			case path == "-" && isScreen(cmd.OutOrStdout()):
 				return exit.Usagef("the archive is not text: name a file, or redirect the output")
 			}
-			options, err := rest.ReadOptions(flags.ca, flags.tokenFile)
+			options, err := rest.ReadOptions(flags.CA, flags.TokenFile)
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error {
-				return writeDiagnosis(ctx, cmd, path, diagnosis.Config{Gateway: c, Options: options, Profile: profile, Timeout: flags.timeout})
+			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+				return writeDiagnosis(ctx, cmd, path, diagnosis.Config{Gateway: c, Options: options, Profile: profile, Timeout: flags.Timeout})
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cmd.Flags().Lookup("timeout").Usage = "how long to wait for each member, in addition to --profile"
 	cmd.Flags().DurationVar(&profile, "profile", 5*time.Second, "duration of the CPU profiles; 0s: none")
 	return cmd
@@ -63,7 +63,7 @@ func newDebug() *cobra.Command {
 func writeDiagnosis(ctx context.Context, cmd *cobra.Command, path string, c diagnosis.Config) error {
 	c.Progress = func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), output.Escape(line)) }
 	var summary diagnosis.Summary
-	err := writeFile(ctx, path, cmd.OutOrStdout(), func(w io.Writer) (err error) {
+	err := cli.WriteFile(ctx, path, cmd.OutOrStdout(), func(w io.Writer) (err error) {
 		summary, err = diagnosis.Collect(ctx, w, c)
 		return err
 	})

@@ -22,11 +22,11 @@ The longest prefix of a key decides. A rule applies to later writes of all clien
 key does not extend its life.`
 
 func newDefaultTTL() *cobra.Command {
-	cmd := look[api.DefaultTTLs]{
-		use: "default-ttl", short: "Make the keys of a prefix expire by default", long: defaultTTLHelp,
-		example:   "  kring default-ttl\n  kring default-ttl set cache/ 7d\n  kring default-ttl remove cache/",
-		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.DefaultTTLsPath), table: printDefaultTTLs,
-	}.command()
+	cmd := cli.Look[api.DefaultTTLs]{
+		Use: "default-ttl", Short: "Make the keys of a prefix expire by default", Long: defaultTTLHelp,
+		Example:   "  kring default-ttl\n  kring default-ttl set cache/ 7d\n  kring default-ttl remove cache/",
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.DefaultTTLsPath), Table: printDefaultTTLs,
+	}.Command()
 	cmd.AddCommand(changingDefaultTTLs(&cobra.Command{
 		Use: "set PREFIX TTL", Short: "Set the default TTL of a prefix",
 		Long: "Make later writes of keys that begin with PREFIX expire after TTL, unless they name their own. The TTL \"none\"\n" +
@@ -48,7 +48,7 @@ func newDefaultTTL() *cobra.Command {
 func changingDefaultTTLs(
 	cmd *cobra.Command, change func(ctx context.Context, c *rest.Client, args []string) (*api.DefaultTTLs, error),
 ) *cobra.Command {
-	run := sending(cmd, printDefaultTTLs, change).RunE
+	run := cli.Sending(cmd, printDefaultTTLs, change).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if strings.HasSuffix(args[0], "*") {
 			fmt.Fprintln(cmd.ErrOrStderr(), "PREFIX is the beginning of the keys, not a pattern: the * counts as a character")

@@ -66,22 +66,22 @@ func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
 	case cmd.Flags().Changed("if-version") || cmd.Flags().Changed("idempotency-key"):
 		return exit.Usagef("--if-version and --idempotency-key are for a single KEY, not for --prefix")
 	}
-	prefix, err := f.keys.key(argument)
+	prefix, err := f.keys.Key(argument)
 	if err != nil {
 		return err
 	}
-	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		stalled := time.AfterFunc(f.client.timeout, func() { cancel(context.DeadlineExceeded) })
+		stalled := time.AfterFunc(f.client.Timeout, func() { cancel(context.DeadlineExceeded) })
 		defer stalled.Stop()
 		shown := newTally(cmd.ErrOrStderr(), 0)
 		shown.keysOnly = true
 		deleted, err := c.DeletePrefix(ctx, prefix, func(deleted uint64) {
-			stalled.Reset(f.client.timeout)
+			stalled.Reset(f.client.Timeout)
 			shown.add(deleted-shown.keys, 0)
 		})
-		shown.erase()
+		shown.Erase()
 		if err != nil {
 			return err
 		}

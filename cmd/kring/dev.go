@@ -107,7 +107,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	began := time.Now()
 	cmd.SetOut(logging.NewWriter(cmd.OutOrStdout(), nil)) // a paused terminal does not stop the cluster
-	defer closeOutput(cmd.OutOrStdout())
+	defer cli.CloseOutput(cmd.OutOrStdout())
 	limit := stopLimit
 	if flags.processes {
 		limit *= 2 // the processes stop role by role, and those that hang are killed
@@ -378,7 +378,7 @@ func (d *dev) watch(ctx context.Context, publish func()) error {
 func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 	switch {
 	case failure == nil:
-		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, program(), m.ID)
+		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, cli.ProgramName(), m.ID)
 	case m.Role == local.Node && d.wasRemoved(ctx, m.ID):
 		if err := d.cluster.ForgetNode(d.dir, m.ID); err != nil {
 			d.printf("%s is removed, but stays in the cluster's directory: %v\n", m.ID, err)
@@ -386,7 +386,7 @@ func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 		}
 		d.printf("%s is removed, and its directory is deleted.\n", m.ID)
 	case d.flags.processes:
-		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, program(), m.ID)
+		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, cli.ProgramName(), m.ID)
 	default:
 		return fmt.Errorf("%s ended: %w", m.ID, failure)
 	}

@@ -74,7 +74,7 @@ func (d *dev) ready() {
 		copies = "one copy of each"
 	}
 	d.printf("Ready after %.1f s: %d partitions, %s.\n", time.Since(d.began).Seconds(), t.Partitions, copies)
-	k, addr, nodes := program(), "", t.Of(local.Node)
+	k, addr, nodes := cli.ProgramName(), "", t.Of(local.Node)
 	if d.address() != cli.DefaultAddr {
 		addr = " --addr " + d.address()
 	}

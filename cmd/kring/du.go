@@ -34,7 +34,7 @@ estimates the rest, and ~ marks those figures. If no replica answers for some pa
 const duTimeout = 5 * time.Second
 
 type duFlags struct {
-	clientFlags
+	cli.ClientFlags
 	format string
 	limit  int
 }
@@ -46,10 +46,10 @@ func newDu() *cobra.Command {
 		Example: "  kring du\n  kring du users/ --limit 50\n  kring du --timeout 30s",
 		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.call(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, strings.Join(args, "")) })
+			return f.Call(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, strings.Join(args, "")) })
 		},
 	}
-	f.registerWith(cmd, duTimeout)
+	f.RegisterWith(cmd, duTimeout)
 	cmd.Flags().IntVarP(&f.limit, "limit", "n", 20, "show at most so many parts")
 	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
@@ -58,7 +58,7 @@ func newDu() *cobra.Command {
 func (f *duFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, prefix string) error {
 	query := url.Values{
 		"prefix_base64": {rest.Base64([]byte(prefix))}, "limit": {strconv.Itoa(f.limit)},
-		"timeout": {(f.timeout - f.timeout/10).String()}, // the answer needs time to arrive
+		"timeout": {(f.Timeout - f.Timeout/10).String()}, // the answer needs time to arrive
 	}
 	var v api.Usage
 	err := c.JSON(ctx, api.UsagePath, query, &v)
@@ -148,6 +148,6 @@ func printableName(text, encoded string) (string, error) {
 	if encoded == "" {
 		return output.Printable(text), nil
 	}
-	name, err := decodeBase64(encoded)
+	name, err := cli.DecodeBase64(encoded)
 	return output.Printable(string(name)), err
 }

@@ -23,7 +23,7 @@ const eventsHelp = `Print the newest 4096 events: members that started or failed
 
 func newEvents() *cobra.Command {
 	var (
-		flags  clientFlags
+		flags  cli.ClientFlags
 		format string
 		after  uint64
 		last   int
@@ -36,12 +36,12 @@ func newEvents() *cobra.Command {
 			if last < 0 {
 				return exit.Usagef("--last %d: must not be negative", last)
 			}
-			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error {
-				return printEvents(ctx, cmd, c, eventsAsked{flags.timeout, format, after, last, follow})
+			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+				return printEvents(ctx, cmd, c, eventsAsked{flags.Timeout, format, after, last, follow})
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &format)
 	f := cmd.Flags()
 	f.Uint64Var(&after, "after", 0, "only events after this ID")
@@ -60,7 +60,7 @@ type eventsAsked struct {
 }
 
 func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a eventsAsked) error {
-	known, err := within(ctx, a.timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
+	known, err := cli.Within(ctx, a.timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
 	if err != nil {
 		return err
 	}

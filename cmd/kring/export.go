@@ -22,7 +22,7 @@ Keys that change during the export may be in their old or new state, or missing.
 waits and continues. With --file, the file appears once it is complete. Pipes and devices get the lines as they come.`
 
 func newExport() *cobra.Command {
-	var f clientFlags
+	var f cli.ClientFlags
 	var file string
 	var summary bool
 	cmd := &cobra.Command{
@@ -31,10 +31,10 @@ func newExport() *cobra.Command {
 		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix := strings.Join(args, "")
-			return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
+			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 				p := newTally(cmd.ErrOrStderr(), 0)
-				err := writeFile(ctx, file, cmd.OutOrStdout(), func(w io.Writer) error {
-					err := export(ctx, c, f.timeout, []byte(prefix), w, p)
+				err := cli.WriteFile(ctx, file, cmd.OutOrStdout(), func(w io.Writer) error {
+					err := export(ctx, c, f.Timeout, []byte(prefix), w, p)
 					p.end(err)
 					if err == nil && summary {
 						_, err = fmt.Fprintf(w, "{\"complete\":true,\"keys\":%d}\n", p.keys)
@@ -48,7 +48,7 @@ func newExport() *cobra.Command {
 			})
 		},
 	}
-	f.registerWith(cmd, waitTimeout)
+	f.RegisterWith(cmd, cli.WaitTimeout)
 	cmd.Flags().StringVarP(&file, "file", "f", "", "write to this file, pipe or device; -: standard output")
 	cmd.Flags().BoolVar(&summary, "summary", false, "end with a line that has the number of keys: without it, the lines are not complete")
 	return cmd

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -24,7 +26,7 @@ func TestVersionFlag(t *testing.T) {
 }
 
 func TestPutIfAbsent(t *testing.T) {
-	address, last := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, last := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusPreconditionFailed)
 		_, err := io.WriteString(w, `{"code":"precondition_failed","detail":"the current version is 3","outcome":"none"}`)
 		require.NoError(t, err)
@@ -37,7 +39,7 @@ func TestPutIfAbsent(t *testing.T) {
 // TestNegativeArguments checks that a negative number is an argument and not a flag.
 func TestNegativeArguments(t *testing.T) {
 	var body string
-	address, last := told(t, func(_ http.ResponseWriter, r *http.Request) {
+	address, last := clitest.Gateway(t, func(_ http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		require.NoError(t, err)
 		body = string(b)
@@ -58,7 +60,7 @@ func TestNegativeArguments(t *testing.T) {
 // TestPutSaysThatItReadsStandardInput checks that put says that it reads standard input if no value arrives there.
 func TestPutSaysThatItReadsStandardInput(t *testing.T) {
 	var body string
-	address, _ := told(t, func(_ http.ResponseWriter, r *http.Request) {
+	address, _ := clitest.Gateway(t, func(_ http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		require.NoError(t, err)
 		body = string(b)
@@ -86,7 +88,7 @@ func TestPutSaysThatItReadsStandardInput(t *testing.T) {
 
 func TestATimeoutIsCalledOne(t *testing.T) {
 	release := make(chan struct{})
-	address, _ := told(t, func(http.ResponseWriter, *http.Request) { <-release })
+	address, _ := clitest.Gateway(t, func(http.ResponseWriter, *http.Request) { <-release })
 	t.Cleanup(func() { close(release) })
 	code, _, errs := kring("get", "k", "--timeout", "100ms", "--addr", address)
 	require.Equal(t, exit.Failed, code)
@@ -100,7 +102,7 @@ func TestATimeoutIsCalledOne(t *testing.T) {
 
 // TestErrorsAreJSONToo checks that errors are in JSON wherever -o json stands, even if the error comes before it.
 func TestErrorsAreJSONToo(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 		_, err := io.WriteString(w, `{"code":"not_found","detail":"the key does not exist","status":404,"retryable":false,"outcome":"none"}`)
 		require.NoError(t, err)
@@ -141,7 +143,7 @@ func TestErrorsAreJSONToo(t *testing.T) {
 
 // TestNumbersInJSON checks that versions are texts, as scripts for the first release expect, with numbers beside them.
 func TestNumbersInJSON(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("ETag", `"8"`)
 		w.Header().Set("Kring-TTL", "90")
 	})
@@ -169,7 +171,7 @@ func TestUnknownVariablesAreNamed(t *testing.T) {
 }
 
 func TestCompletionOfValues(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_, err := io.WriteString(w, `{"coordinators":[{"id":"c1"}],"nodes":[{"node":"n1"},{"node":"n2"}]}`)
 		require.NoError(t, err)
@@ -205,10 +207,18 @@ func TestCompletionOfValues(t *testing.T) {
 // TestCompletionWithoutAGateway checks that a completion does not wait long for a gateway that does not answer.
 func TestCompletionWithoutAGateway(t *testing.T) {
 	release := make(chan struct{})
-	address, _ := told(t, func(http.ResponseWriter, *http.Request) { <-release })
+	address, _ := clitest.Gateway(t, func(http.ResponseWriter, *http.Request) { <-release })
 	t.Cleanup(func() { close(release) })
 	began := time.Now()
 	_, out, _ := kring("__complete", "drain", "--addr", address, "")
 	require.Equal(t, ":4\n", out)
-	require.Less(t, time.Since(began), callTimeout)
+	require.Less(t, time.Since(began), cli.CallTimeout)
+}
+
+func TestPatternsAreExplained(t *testing.T) {
+	address, _ := clitest.Gateway(t, func(http.ResponseWriter, *http.Request) {})
+	_, _, errs := kring("export", "users/*", "--addr", address)
+	require.Contains(t, errs, "not a pattern: leave out the *")
+	_, _, errs = kring("token", "create", "shop", "--write", "users/*", "--addr", address, "--timeout", "10ms")
+	require.Contains(t, errs, "not a pattern")
 }

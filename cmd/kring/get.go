@@ -26,8 +26,8 @@ On a terminal, the command adds a line end, and prints a value that is not text 
 
 func newGet() *cobra.Command {
 	var (
-		flags   clientFlags
-		keys    keyFlags
+		flags   cli.ClientFlags
+		keys    cli.KeyFlags
 		format  string
 		verbose bool
 	)
@@ -42,11 +42,11 @@ func newGet() *cobra.Command {
 			if err := output.Check(format, output.Raw, output.Table, output.JSON); err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			key, err := keys.key(args[0])
+			key, err := keys.Key(args[0])
 			if err != nil {
 				return err
 			}
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				answer, err := c.Get(ctx, key)
 				if err != nil {
 					return err
@@ -62,7 +62,7 @@ func newGet() *cobra.Command {
 				if !asked && cli.IsTerminal(cmd.OutOrStdout()) {
 					return showValue(cmd.OutOrStdout(), answer.Body)
 				}
-				return printing(ctx, func() error {
+				return cli.Printing(ctx, func() error {
 					if _, err := io.Copy(cmd.OutOrStdout(), answer.Body); err != nil {
 						return fmt.Errorf("the value is incomplete: %w", err)
 					}
@@ -71,8 +71,8 @@ func newGet() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
-	keys.register(cmd)
+	flags.Register(cmd)
+	keys.Register(cmd)
 	cmd.Flags().StringVarP(&format, "output", "o", output.Raw, "output format: raw or json")
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "print the value's attributes to standard error")
 	return cmd

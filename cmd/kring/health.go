@@ -48,15 +48,15 @@ process that remains the member. Stop the others, or give them an ID and a data 
 In scripts, use 'kring wait --healthy'.`
 
 func newStatus() *cobra.Command {
-	return look[api.Cluster]{
-		use: "status", short: "Show cluster health", long: statusHelp,
-		example:   "  kring status\n  kring status -o json | jq .health\n  kring status -o json | jq '.problems[] | select(.kind == \"offline\")'",
-		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.ClusterPath), table: printStatus,
-	}.command()
+	return cli.Look[api.Cluster]{
+		Use: "status", Short: "Show cluster health", Long: statusHelp,
+		Example:   "  kring status\n  kring status -o json | jq .health\n  kring status -o json | jq '.problems[] | select(.kind == \"offline\")'",
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath), Table: printStatus,
+	}.Command()
 }
 
 func printStatus(w io.Writer, c *api.Cluster) error {
-	rows := foldedRows("health", c.Summary())
+	rows := output.FoldedRows("health", c.Summary())
 	add := func(name, format string, args ...any) {
 		rows = append(rows, []string{name, fmt.Sprintf(format, args...)})
 	}
@@ -72,7 +72,7 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 		add("table", "version %d", c.TableVersion)
 	}
 	if c.Primaries != nil {
-		rows = append(rows, foldedRows("primaries", primariesText(c.Primaries))...)
+		rows = append(rows, output.FoldedRows("primaries", cli.PrimariesText(c.Primaries))...)
 	}
 	rows = append(rows, balanceRows(c.Balance)...)
 	now := time.Now()
@@ -85,9 +85,9 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 		add(n.Node, "%s", nodeProblemText(n, now))
 	}
 	for _, d := range c.Detours {
-		text := "this gateway cannot reach it for " + since(d.Since, now) + ", and no node relays the requests"
+		text := "this gateway cannot reach it for " + output.Since(d.Since, now) + ", and no node relays the requests"
 		if d.Via != "" {
-			text = "this gateway reaches it only through " + d.Via + ", for " + since(d.Since, now)
+			text = "this gateway reaches it only through " + d.Via + ", for " + output.Since(d.Since, now)
 		}
 		add(d.Node, "%s", text)
 	}
@@ -117,7 +117,7 @@ func balanceRows(b *api.Spread) [][]string {
 	if p := b.Fullest; p != nil && b.LargePartitions > 0 {
 		text += fmt.Sprintf("; %s has %.2f times its share of the bytes", p.Node, p.Ratio)
 	}
-	return foldedRows("balance", text)
+	return output.FoldedRows("balance", text)
 }
 
 // mostExplained is how many waits and how many concerns the table shows.
@@ -126,7 +126,7 @@ const mostExplained = 8
 // explanationRows returns what partitions wait for, and the concerns, each with its remedy.
 func explanationRows(c *api.Cluster) (rows [][]string) {
 	add := func(name, reason, remedy string) {
-		rows = slices.Concat(rows, foldedRows(name, reason), foldedRows("  remedy", remedy))
+		rows = slices.Concat(rows, output.FoldedRows(name, reason), output.FoldedRows("  remedy", remedy))
 	}
 	for _, w := range c.Waits[:min(len(c.Waits), mostExplained)] {
 		add("waiting", fmt.Sprintf("%d of %d partitions: %s", len(w.Partitions), c.Partitions.Total, w.Reason), w.Remedy)
@@ -146,7 +146,7 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 	var text string
 	switch n.Kind {
 	case "down":
-		text = "down for " + since(n.StateSince, now)
+		text = "down for " + output.Since(n.StateSince, now)
 	case "suspect":
 		text = fmt.Sprintf("suspect: no heartbeat for %s", (time.Duration(n.HeartbeatMillisAgo) * time.Millisecond).Round(100*time.Millisecond))
 	default:
@@ -188,7 +188,7 @@ func partitionsText(problems []api.Problematic, kind string, now time.Time) stri
 		return ""
 	}
 	slices.Sort(ids)
-	text := fmt.Sprintf("%d, for up to %s: ", len(ids), since(oldest, now))
+	text := fmt.Sprintf("%d, for up to %s: ", len(ids), output.Since(oldest, now))
 	list := ""
 	for from := 0; from < len(ids); {
 		to := from

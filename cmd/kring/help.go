@@ -4,11 +4,13 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/output"
 )
 
 // fitHelp folds the help of cmd and its subcommands to helpWidth.
 func fitHelp(cmd *cobra.Command) {
-	cmd.Long = fold(cmd.Long, helpWidth)
+	cmd.Long = output.Fold(cmd.Long, output.Width)
 	for _, sub := range cmd.Commands() {
 		fitHelp(sub)
 	}

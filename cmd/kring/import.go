@@ -65,7 +65,7 @@ const importExamples = `  kring import all.ndjson
   consul kv export | kring import - --format consul --prefix consul/`
 
 type importFlags struct {
-	clientFlags
+	cli.ClientFlags
 	records.Options
 	sourceFlags
 	report                     *importReport
@@ -103,10 +103,10 @@ func newImport() *cobra.Command {
 			if f.rate > 0 { // no error, because KRING_RATE may be set for another command
 				f.Notice("--rate applies only to Redis: this import has no limit")
 			}
-			return f.session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
+			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
 		},
 	}
-	f.registerWith(cmd, waitTimeout)
+	f.RegisterWith(cmd, cli.WaitTimeout)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.dryRun, "dry-run", false, "store nothing; check the source, and print the first records of FILE")
 	flags.BoolVar(&f.compare, "compare", false, "store nothing; name the keys that differ between the source and the cluster")
@@ -133,14 +133,14 @@ func openImport(cmd *cobra.Command, path string) (*importer.File, error) {
 }
 
 func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, path string) error {
-	file, err := untilDone(ctx, func() (*importer.File, error) { return openImport(cmd, path) }) // a named pipe may never open
+	file, err := cli.UntilDone(ctx, func() (*importer.File, error) { return openImport(cmd, path) }) // a named pipe may never open
 	if err != nil {
 		return err
 	}
 	i := f.newImport(c)
 	switch {
 	case f.dryRun:
-		_, err = untilDone(ctx, func() (any, error) { return nil, i.Preview(ctx, file, f.report.show) }) // a pipe may never end
+		_, err = cli.UntilDone(ctx, func() (any, error) { return nil, i.Preview(ctx, file, f.report.show) }) // a pipe may never end
 		return err
 	case f.compare:
 		return f.comparing(i).File(ctx, file)
@@ -151,7 +151,7 @@ func (f *importFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clien
 func (f *importFlags) newImport(c *rest.Client) *importer.Import {
 	return &importer.Import{
 		Options: f.Options, Fingerprint: f.place(), SkipUnfit: f.skipUnfit,
-		Target:   &importer.Target{Client: c, Timeout: f.timeout, Notice: f.Notice, Optional: f.dryRun},
+		Target:   &importer.Target{Client: c, Timeout: f.Timeout, Notice: f.Notice, Optional: f.dryRun},
 		NewMeter: func(name string, size int64) importer.Meter { return f.report.meter(name, size) },
 	}
 }
@@ -159,7 +159,7 @@ func (f *importFlags) newImport(c *rest.Client) *importer.Import {
 // place returns the options on which the number of a record depends.
 func (f *importFlags) place() string {
 	return strings.Join([]string{
-		f.Format, f.Encoding, f.Prefix, f.Key, f.Value, fmt.Sprint(f.WholeRow), strings.Join(f.addresses, ","),
+		f.Format, f.Encoding, f.Prefix, f.Key, f.Value, fmt.Sprint(f.WholeRow), strings.Join(f.Addresses, ","),
 		f.columns, fmt.Sprint(f.Header), f.Separator, f.Quotes,
 	}, "\n")
 }
@@ -169,7 +169,7 @@ func (f *importFlags) comparing(i *importer.Import) *importer.Comparing {
 	exportAll := func(ctx context.Context, prefixes []string, w io.Writer) (err error) {
 		meter := f.report.meter("cluster", 0)
 		for n := 0; n < len(prefixes) && err == nil; n++ {
-			err = export(ctx, i.Target.Client, f.timeout, []byte(prefixes[n]), w, meter.tally)
+			err = export(ctx, i.Target.Client, f.Timeout, []byte(prefixes[n]), w, meter.tally)
 		}
 		meter.End(err)
 		return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/gateway/api"
@@ -30,12 +31,12 @@ func TestImportChecksAnExportFirst(t *testing.T) {
 	s := &fakeStore{cluster: "c1"}
 	address := s.start(t)
 	large := fmt.Sprintf(`{"key":"Ymln","value":%q}`, base64.StdEncoding.EncodeToString(make([]byte, 1<<20+1)))
-	path := write(t, "etcd.json", etcdExport(2, leasedKey+","+large))
+	path := clitest.File(t, "etcd.json", etcdExport(2, leasedKey+","+large))
 	code, out, _ := kring("import", path, "--addr", address, "--dry-run")
 	require.Equal(t, exit.Failed, code)
 	require.Contains(t, out, `skipped: key "lock": it has a lease`)
 	require.Contains(t, out, `does not fit: key "big"`)
-	for file, want := range map[string]string{path: `does not fit: key "big"`, write(t, "cut.json", etcdExport(2, leasedKey)[:100]): "no complete export"} {
+	for file, want := range map[string]string{path: `does not fit: key "big"`, clitest.File(t, "cut.json", etcdExport(2, leasedKey)[:100]): "no complete export"} {
 		code, _, errs := kring("import", file, "--addr", address)
 		require.Equal(t, exit.Failed, code)
 		require.Contains(t, errs, want)
@@ -52,7 +53,7 @@ func TestImportChecksAnExportFirst(t *testing.T) {
 
 // TestEmptyFileProvesNothing: an export that fails leaves an empty file.
 func TestEmptyFileProvesNothing(t *testing.T) {
-	address, path := (&fakeStore{cluster: "c1"}).start(t), write(t, "etcd.json", "")
+	address, path := (&fakeStore{cluster: "c1"}).start(t), clitest.File(t, "etcd.json", "")
 	for _, flags := range [][]string{{"--compare"}, {"--format", "etcd"}, {"--format", "consul", "--dry-run"}} {
 		code, _, errs := kring(append([]string{"import", path, "--addr", address}, flags...)...)
 		require.NotEqual(t, exit.OK, code, flags)
@@ -62,14 +63,14 @@ func TestEmptyFileProvesNothing(t *testing.T) {
 
 func TestImportSaysThatAFileHasNoRate(t *testing.T) {
 	s := &fakeStore{cluster: "c1"}
-	code, _, errs := kring("import", write(t, "etcd.json", etcdExport(2, leasedKey)), "--addr", s.start(t), "--rate", "10")
+	code, _, errs := kring("import", clitest.File(t, "etcd.json", etcdExport(2, leasedKey)), "--addr", s.start(t), "--rate", "10")
 	require.Equal(t, exit.OK, code, errs)
 	require.Contains(t, errs, "this import has no limit")
 }
 
 func TestImportOfAnExportResumes(t *testing.T) {
 	const all = importer.RequestRecords + 10
-	path := write(t, "etcd.json", etcdExport(all, leasedKey))
+	path := clitest.File(t, "etcd.json", etcdExport(all, leasedKey))
 	s := &fakeStore{cluster: "c1", fail: func(request int, _ *api.BatchLine) *api.BatchAnswer {
 		if request == 2 {
 			return &api.BatchAnswer{Code: "forbidden"}

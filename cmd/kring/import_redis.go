@@ -68,7 +68,7 @@ func (f *importFlags) redisSource(url string) (*redis.Source, error) {
 	address.Password = cmp.Or(address.Password, os.Getenv("REDISCLI_AUTH"))
 	config, err := f.tlsConfig()
 	return &redis.Source{
-		Address: address, TLSConfig: config, Prefix: f.Prefix, Rate: int(min(f.rate, math.MaxInt32)), Timeout: f.timeout, Notice: f.Notice,
+		Address: address, TLSConfig: config, Prefix: f.Prefix, Rate: int(min(f.rate, math.MaxInt32)), Timeout: f.Timeout, Notice: f.Notice,
 		Match: f.match,
 	}, err
 }
@@ -78,7 +78,7 @@ func (f *importFlags) runRedis(cmd *cobra.Command, url string) error {
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
-	return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 		i := f.newImport(c)
 		// No other option changes what is stored, so the import also resumes at another gateway.
 		i.Fingerprint = strings.Join(append([]string{f.Prefix}, f.match...), "\x00")

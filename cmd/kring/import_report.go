@@ -17,7 +17,7 @@ type importReport struct {
 }
 
 // erase removes a line of progress from a terminal.
-func (r *importReport) erase() { newTally(r.errs, 0).erase() }
+func (r *importReport) erase() { newTally(r.errs, 0).Erase() }
 
 // notice writes a line to standard error.
 func (r *importReport) notice(text string) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/gateway/api"
@@ -86,7 +87,7 @@ func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // TestImportKeepsTheOrderOfAKey: records that fail for the moment are sent again, and never put an old value over a new
 // one.
 func TestImportKeepsTheOrderOfAKey(t *testing.T) {
-	path := write(t, "changes.csv", "key,value\nk,1\nx,1\nk,2\nk,3\nx,2\n")
+	path := clitest.File(t, "changes.csv", "key,value\nk,1\nx,1\nk,2\nk,3\nx,2\n")
 	for outcome, arrived := range map[string]string{
 		"none":    "k k x",               // later records have replaced those that failed
 		"unknown": "k x k k x k x k k x", // all again, because the first ones may take effect late
@@ -117,7 +118,7 @@ func TestImportStopsAtARefusedRecord(t *testing.T) {
 		}
 		return nil
 	}}
-	code, _, errs := kring("import", write(t, "t.csv", "key,value\na,1\nb,2\nc,3\n"), "--addr", s.start(t))
+	code, _, errs := kring("import", clitest.File(t, "t.csv", "key,value\na,1\nb,2\nc,3\n"), "--addr", s.start(t))
 	require.Equal(t, exit.Failed, code)
 	require.Contains(t, errs, "line 3: no (value_too_large)")
 	require.Contains(t, errs, "stored: 2 records with 2 keys; refused by the cluster: 1")
@@ -132,7 +133,7 @@ func TestImportContinuesInItsClusterOnly(t *testing.T) {
 	for i := range all {
 		fmt.Fprintf(&text, "{\"key\":\"%d\",\"value\":\"\"}\n", i)
 	}
-	path := write(t, "all.ndjson", text.String())
+	path := clitest.File(t, "all.ndjson", text.String())
 	last := fmt.Sprint(importer.RequestRecords + 5)
 	s := &fakeStore{cluster: "c1", fail: func(_ int, line *api.BatchLine) *api.BatchAnswer {
 		if line.Key == last {
@@ -170,7 +171,7 @@ func TestImportNeedsNoRoomBesideTheFile(t *testing.T) {
 }
 
 func TestImportDryRun(t *testing.T) {
-	path := write(t, "t.csv", "Prices\n\nid;price\n"+strings.Repeat("a;1,5\n", 20))
+	path := clitest.File(t, "t.csv", "Prices\n\nid;price\n"+strings.Repeat("a;1,5\n", 20))
 	code, out, errs := kring("import", path, "--key", "id", "--value", "price", "--dry-run", "--addr", "http://127.0.0.1:1")
 	require.Equal(t, exit.OK, code, errs)
 	require.Equal(t, strings.Repeat(`{"key":"a","value":"1,5"}`+"\n", importer.Previewed), out)
@@ -182,7 +183,7 @@ func TestImportDryRun(t *testing.T) {
 // TestExportFiles: a pipe, a device and a link stay what they are, and - is standard output.
 func TestExportFiles(t *testing.T) {
 	const line = `{"key":"a","version":1,"bytes":1,"value":"1"}` + "\n"
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, err := io.WriteString(w, line)
 		require.NoError(t, err)
 	})
@@ -231,7 +232,7 @@ func (s *slowReader) Write(p []byte) (int, error) {
 
 // TestExportWaitsForItsReader: a pause of the reader is no silence of the cluster.
 func TestExportWaitsForItsReader(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		line := `{"key":"a","value":"` + strings.Repeat("x", 1000) + `"}` + "\n"
 		_, err := io.WriteString(w, strings.Repeat(line, 400))
 		require.NoError(t, err)
@@ -247,17 +248,9 @@ func TestExportWaitsForItsReader(t *testing.T) {
 	require.Contains(t, errs.String(), "400 keys")
 }
 
-func TestPatternsAreExplained(t *testing.T) {
-	address, _ := told(t, func(http.ResponseWriter, *http.Request) {})
-	_, _, errs := kring("export", "users/*", "--addr", address)
-	require.Contains(t, errs, "not a pattern: leave out the *")
-	_, _, errs = kring("token", "create", "shop", "--write", "users/*", "--addr", address, "--timeout", "10ms")
-	require.Contains(t, errs, "not a pattern")
-}
-
 // TestErrorsCannotControlTheTerminal: the text of a server stays in one line, without its control characters.
 func TestErrorsCannotControlTheTerminal(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		_, err := io.WriteString(w, `{"code":"bad_request","detail":"\u001b[31mred\u202e\nkring: forged"}`)
 		require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -51,7 +52,7 @@ func TestImportEndsAtTheFirstSignal(t *testing.T) {
 // TestPrintingEndsAtTheFirstSignal, although less or another reader of standard output has paused.
 func TestPrintingEndsAtTheFirstSignal(t *testing.T) {
 	long := strings.Repeat("a", 1<<20) // more than a pipe holds
-	address, _ := told(t, func(w http.ResponseWriter, r *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
 		text := `{"key":"a","value":"` + long + `"}` + "\n"
 		if r.Header.Get("Accept") == "application/json" {
 			w.Header().Set("Content-Type", "application/json")

@@ -90,13 +90,13 @@ func createSecrets(ctx context.Context, w io.Writer, client *kubernetes.API, pre
 }
 
 func newCheckRemoved() *cobra.Command {
-	var flags clientFlags
+	var flags cli.ClientFlags
 	cmd := &cobra.Command{
 		Use: "check-removed ID...", Short: "Check that pods are no longer members",
 		Long:    "Exit with 0 if no node and no coordinator has one of these IDs. Otherwise, print the commands that remove them.",
 		Example: "  kring kubernetes check-removed kring-node-3 kring-node-4", Args: cli.Arguments(1, ring.MaxMembers, "the IDs of pods"),
 		RunE: func(cmd *cobra.Command, ids []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				var members api.Members
 				if err := c.JSON(ctx, api.MembersPath, nil, &members); err != nil {
 					return err
@@ -105,7 +105,7 @@ func newCheckRemoved() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	return cmd
 }
 

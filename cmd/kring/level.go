@@ -21,25 +21,25 @@ every member runs the new release, run 'kring level raise'. The level never fall
 members.`
 
 func newLevel() *cobra.Command {
-	cmd := look[api.Cluster]{
-		use: "level", short: "Show the cluster level, and raise it after an upgrade", long: levelHelp,
-		example:   "  kring level\n  kring level raise",
-		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.ClusterPath),
-		table: func(w io.Writer, c *api.Cluster) error {
+	cmd := cli.Look[api.Cluster]{
+		Use: "level", Short: "Show the cluster level, and raise it after an upgrade", Long: levelHelp,
+		Example:   "  kring level\n  kring level raise",
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath),
+		Table: func(w io.Writer, c *api.Cluster) error {
 			if c.Level == nil {
 				_, err := fmt.Fprintln(w, "not known: no leading coordinator answers, or it runs a release without levels")
 				return err
 			}
 			return printLevel(w, c.Level)
 		},
-	}.command()
+	}.Command()
 	cmd.AddCommand(newRaiseLevel())
 	return cmd
 }
 
 func newRaiseLevel() *cobra.Command {
 	var to uint32
-	cmd := sending(&cobra.Command{
+	cmd := cli.Sending(&cobra.Command{
 		Use: "raise", Short: "Raise the cluster level",
 		Long: "Raise the cluster level to the newest that the coordinators support, or to --to. Members of older releases are\n" +
 			"refused from then on. While a member does not support the level, the command fails and names it.",

@@ -27,7 +27,7 @@ object for each key, with key_base64 for a key that is not text.`
 
 // lsFlags are the flags of ls.
 type lsFlags struct {
-	clientFlags
+	cli.ClientFlags
 	start, end, format   string
 	reverse, long, count bool
 	limit                uint64
@@ -53,11 +53,11 @@ func newLs() *cobra.Command {
 			set("prefix", prefix)
 			set("start", f.start)
 			set("end", f.end)
-			return f.session(cmd, func(ctx context.Context, c *rest.Client) error {
+			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 				if f.count {
 					return f.printCount(ctx, cmd.OutOrStdout(), c, query)
 				}
-				n, err := untilDone(ctx, func() (uint64, error) { return f.print(ctx, cmd.OutOrStdout(), c, query) })
+				n, err := cli.UntilDone(ctx, func() (uint64, error) { return f.print(ctx, cmd.OutOrStdout(), c, query) })
 				if n == 0 && err == nil {
 					hintPattern(cmd.ErrOrStderr(), "ls", prefix)
 				}
@@ -65,7 +65,7 @@ func newLs() *cobra.Command {
 			})
 		},
 	}
-	f.register(cmd)
+	f.Register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.start, "start", "", "first key")
 	flags.StringVar(&f.end, "end", "", "end, which is not listed itself")
@@ -78,10 +78,10 @@ func newLs() *cobra.Command {
 }
 
 func (f *lsFlags) printCount(ctx context.Context, w io.Writer, c *rest.Client, query url.Values) error {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	query.Set("count", "true")
-	query.Set("timeout", f.timeout.String())
+	query.Set("timeout", f.Timeout.String())
 	var n api.KeyCount
 	if err := c.JSON(ctx, api.KeysPath, query, &n); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 	out := bufio.NewWriter(w)
 	defer func() { err = cmp.Or(err, out.Flush()) }()
 	query.Set("reverse", strconv.FormatBool(f.reverse))
-	query.Set("timeout", f.timeout.String())
+	query.Set("timeout", f.Timeout.String())
 	terminal := cli.IsTerminal(w)
 	for f.limit == 0 || n < f.limit {
 		page := uint64(lsPage)
@@ -125,7 +125,7 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 }
 
 func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*api.Keys, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	keys := &api.Keys{}
 	return keys, c.JSON(ctx, api.KeysPath, query, keys)
@@ -149,7 +149,7 @@ func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 	}
 	expires := "-"
 	if k.Expires != nil {
-		expires = localStamp(*k.Expires)
+		expires = output.LocalStamp(*k.Expires)
 	}
 	_, err = fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
 	return err

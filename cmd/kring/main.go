@@ -8,12 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
 func main() {
-	service.End(execute(newRoot(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	service.End(cli.Execute(newRoot(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
 // Groups of commands in the help.
@@ -43,7 +44,7 @@ const rootExamples = `  kring dev                        a whole cluster on this
 func newRoot() *cobra.Command {
 	recovery := newRecover()
 	recovery.AddCommand(newSalvage())
-	root := newFrame(slices.Concat(
+	root := cli.NewRoot(slices.Concat(
 		inGroup(groupRun, newDev(), newCoordinator(), newNode(), newGateway()),
 		inGroup(groupUse, append(keysCommands(), lab.NewCommand())...),
 		inGroup(groupLook, append(inspectCommands(), newProbe())...),

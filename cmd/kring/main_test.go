@@ -9,10 +9,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-var run, kring, answering = rootMaker(newRoot).Run, rootMaker(newRoot).Output, rootMaker(newRoot).Answering
+var run, kring, answering = clitest.Program(newRoot).Run, clitest.Program(newRoot).Output, clitest.Program(newRoot).Answering
 
 func TestEveryCommandTeaches(t *testing.T) {
 	var walk func(c *cobra.Command)
@@ -24,7 +26,7 @@ func TestEveryCommandTeaches(t *testing.T) {
 			require.Equal(t, exit.OK, code)
 			require.Contains(t, out, "Usage:")
 			for line := range strings.Lines(out) {
-				require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
+				require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), output.Width, line)
 			}
 		})
 		for _, sub := range c.Commands() {

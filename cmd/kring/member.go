@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -48,7 +49,7 @@ type memberFlags struct {
 
 func (f *memberFlags) register(cmd *cobra.Command, gossip string) {
 	flags := cmd.Flags()
-	idFlag(flags, &f.id, "permanent name of this member, unique in the cluster (default: the ID in --data, or else the machine's host name)")
+	cli.IDFlag(flags, &f.id, "permanent name of this member, unique in the cluster (default: the ID in --data, or else the machine's host name)")
 	flags.StringVar(&f.cluster, "cluster-name", "kring", "ignore members of clusters with other names")
 	flags.StringVar(&f.gossip, "gossip", gossip, "IP:PORT for gossip, UDP and TCP")
 	flags.StringVar(&f.advertiseGossip, "advertise-gossip", "", "IP:PORT or NAME:PORT at which others reach --gossip, if different")
@@ -155,7 +156,7 @@ func runMember(cmd *cobra.Command, common *member.Common, delay time.Duration, o
 	ctx, stop := service.StopWithin(cmd.Context(), common.StopWait+stopLimit+delay)
 	defer stop()
 	// An opening may read for a long time, or hang. A signal abandons it, as a crash would.
-	m, err := untilDone(ctx, open)
+	m, err := cli.UntilDone(ctx, open)
 	if errors.Is(err, exit.ErrInterrupted) {
 		logger.Info("stopped while opening")
 		return nil

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/identity"
 )
 
@@ -15,10 +16,10 @@ func TestIDOfADirectory(t *testing.T) {
 		args       []string
 		kept, want string
 	}{
-		"first start":                    {nil, "", hostName()},
+		"first start":                    {nil, "", cli.HostName()},
 		"the machine was renamed":        {nil, "web-17", "web-17"},
 		"an explicit ID is compared":     {[]string{"--id", "n2"}, "web-17", "n2"},
-		"also if it is the default's":    {[]string{"--id", hostName()}, "web-17", hostName()},
+		"also if it is the default's":    {[]string{"--id", cli.HostName()}, "web-17", cli.HostName()},
 		"an explicit ID, an empty place": {[]string{"--id", "n2"}, "", "n2"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -22,12 +22,12 @@ copies, and the standbys of a sidelined node; the number after + counts those th
 groups, GROUP shows which nodes share their partitions.`
 
 func newMembers() *cobra.Command {
-	return look[api.Members]{
-		use: "members", short: "List members",
-		long:      membersHelp,
-		example:   "  kring members\n  kring members -o json | jq '.nodes[] | {node, copies}'",
-		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.MembersPath), table: printMembers,
-	}.command()
+	return cli.Look[api.Members]{
+		Use: "members", Short: "List members",
+		Long:      membersHelp,
+		Example:   "  kring members\n  kring members -o json | jq '.nodes[] | {node, copies}'",
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.MembersPath), Table: printMembers,
+	}.Command()
 }
 
 func printMembers(w io.Writer, m *api.Members) error {

@@ -17,8 +17,8 @@ import (
 
 // mutationFlags are the flags of every command that changes a key.
 type mutationFlags struct {
-	client         clientFlags
-	keys           keyFlags
+	client         cli.ClientFlags
+	keys           cli.KeyFlags
 	format         string
 	ifVersion      uint64
 	idempotencyKey string
@@ -30,7 +30,7 @@ type keyChange func(ctx context.Context, c *rest.Client) (text string, object ma
 // run is the frame of a command that changes a key. prepare checks the command's own arguments. It runs before --timeout
 // begins, because it may wait for standard input.
 func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(key []byte, m rest.Mutation) (keyChange, error)) error {
-	key, err := f.keys.key(argument)
+	key, err := f.keys.Key(argument)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(ke
 	if err != nil {
 		return err
 	}
-	return f.client.call(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 		text, object, err := change(ctx, c)
 		if err != nil {
 			return err
@@ -60,8 +60,8 @@ func (f *mutationFlags) print(cmd *cobra.Command, text string, object map[string
 }
 
 func (f *mutationFlags) register(cmd *cobra.Command, ifVersion string) {
-	f.client.register(cmd)
-	f.keys.register(cmd)
+	f.client.Register(cmd)
+	f.keys.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &f.format)
 	cmd.Flags().Uint64Var(&f.ifVersion, "if-version", 0, ifVersion)
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")

@@ -10,11 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
 func TestIncr(t *testing.T) {
-	address, last := told(t, func(w http.ResponseWriter, r *http.Request) {
+	address, last := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("ETag", `"8"`)
 		_, err := io.WriteString(w, r.URL.Query().Get("incr"))
 		require.NoError(t, err)
@@ -38,7 +39,7 @@ func TestIncr(t *testing.T) {
 	require.Equal(t, `"3"`, last.Header.Get("If-Match"))
 	require.Equal(t, http.MethodPost, last.Method)
 
-	address, _ = told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ = clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusConflict)
 		_, err := io.WriteString(w, `{"code":"not_a_number","detail":"the value is not a number","outcome":"none"}`)
 		require.NoError(t, err)
@@ -49,7 +50,7 @@ func TestIncr(t *testing.T) {
 }
 
 func TestTTLAndIdempotencyKeyFlags(t *testing.T) {
-	address, last := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, last := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Idempotency-Replayed", "true")
 		w.Header().Set("Kring-TTL", "90")
 		w.Header().Set("ETag", `"8"`)
@@ -73,7 +74,7 @@ func TestTTLAndIdempotencyKeyFlags(t *testing.T) {
 }
 
 func TestDelPrefixWithoutLastLine(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, `{"deleted":256}`) })
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, `{"deleted":256}`) })
 	code, _, errs := kring("del", "--prefix", "a/", "--addr", address)
 	require.Equal(t, exit.OutcomeUnknown, code)
 	require.Contains(t, errs, "after 256 keys")

@@ -37,7 +37,7 @@ type operate struct {
 
 // operateFlags are the flags of every command that starts an operation.
 type operateFlags struct {
-	clientFlags
+	cli.ClientFlags
 	dryRun, wait, yes bool
 	format            string
 	key               string
@@ -55,10 +55,10 @@ func (o operate) command() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c, r, o.asks) })
+			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c, r, o.asks) })
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &flags.format)
 	f := cmd.Flags()
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would happen")
@@ -76,27 +76,27 @@ func (o operate) command() *cobra.Command {
 func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, asks bool) error {
 	asks = asks && !f.yes && !f.dryRun
 	if asks {
-		if err := somebodyToAsk(cmd); err != nil {
+		if err := cli.CheckTerminal(cmd); err != nil {
 			return err
 		}
 	}
 	if f.dryRun {
-		return dryRun(ctx, cmd, c, r, f.timeout, f.format)
+		return dryRun(ctx, cmd, c, r, f.Timeout, f.format)
 	}
 	if asks {
-		plan, _, err := try(ctx, c, r, f.timeout)
+		plan, _, err := try(ctx, c, r, f.Timeout)
 		if err != nil {
 			return err
 		}
 		if err := printPlan(cmd.ErrOrStderr(), r, plan); err != nil {
 			return err
 		}
-		if err := confirm(cmd, "Continue?"); err != nil {
+		if err := cli.Confirm(cmd, "Continue?"); err != nil {
 			return err
 		}
 	}
 	key := cmp.Or(f.key, rand.Text())
-	op, err := within(ctx, f.timeout, func(ctx context.Context) (*api.Operation, error) { return c.Start(ctx, r, key) })
+	op, err := cli.Within(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Start(ctx, r, key) })
 	if err != nil {
 		return err
 	}

@@ -67,10 +67,10 @@ const barWidth = 30
 // from time to time. It continues while gateways or coordinators are unreachable.
 func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) (*api.Operation, error) {
 	b := bar{w: cmd.ErrOrStderr(), terminal: cli.IsTerminal(cmd.ErrOrStderr())}
-	ticker := time.NewTicker(redrawEvery)
+	ticker := time.NewTicker(cli.RedrawEvery)
 	defer ticker.Stop()
 	for id := op.ID; ; {
-		now, err := within(ctx, f.timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
+		now, err := cli.Within(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
 		switch {
 		case ctx.Err() != nil:
 			b.end()
@@ -114,7 +114,7 @@ func (b *bar) show(op *api.Operation, trouble string) {
 		fmt.Fprintf(b.w, "\r\x1b[K%s", text)
 		return
 	}
-	if text != b.told && (b.told == "" || time.Since(b.at) >= lineEvery || op.Ended != nil) {
+	if text != b.told && (b.told == "" || time.Since(b.at) >= cli.LineEvery || op.Ended != nil) {
 		fmt.Fprintln(b.w, text)
 		b.told, b.at = text, time.Now()
 	}

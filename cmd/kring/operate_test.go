@@ -59,8 +59,6 @@ func (f *fakeOperations) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer(200, f.limits)
 	case path == "/v1/cluster/rebalance":
 		answer(200, api.Rebalance{Settings: f.limits, Transfers: []api.Transfer{{Partition: 7, From: "n3", To: "n4", Reason: "drain", Phase: "snapshot"}}})
-	case path == "/v1/cluster/events":
-		answer(200, api.Events{Events: []api.Event{{ID: 1, Type: "node_down", Text: "n3 is down"}, {ID: 2, Type: "operation", Operation: 812, Text: "a\nb"}}, NewestID: 2})
 	case strings.Contains(r.URL.RawQuery, "dry_run") && strings.Contains(string(body), "n4"):
 		answer(409, api.Problem{Code: "conflict", Outcome: "none", Plan: &api.Plan{
 			Nodes: []api.Balance{
@@ -152,7 +150,6 @@ func TestOperateUsage(t *testing.T) {
 		"rebalance limits --node-rate fast":      "such as 20M",
 		"rebalance limits --guard maybe":         "use on or off",
 		"rebalance limits --guard-p99 -1s":       "must not be negative",
-		"events --last -1":                       "must not be negative",
 		"rebalance stop":                         `unknown command "stop"`,
 		"rebalance limits --node-rate 99999999T": "such as 20M",
 	} {
@@ -307,18 +304,4 @@ func TestOperationsAndLimits(t *testing.T) {
 	require.False(t, f.limits.Paused)
 	_, out, _ = kring("rebalance", "--addr", addr)
 	require.Contains(t, out, "7          n3    n4  drain   snapshot")
-}
-
-func TestEvents(t *testing.T) {
-	_, addr := fakeGateway(t)
-	code, out, errs := kring("events", "--addr", addr)
-	require.Equal(t, exit.OK, code, errs)
-	lines := strings.Split(strings.TrimSpace(out), "\n")
-	require.Len(t, lines, 2)
-	require.Contains(t, lines[0], "node_down      n3 is down")
-	require.Contains(t, lines[1], `"a\nb" (operation 812)`, "no event can forge a line")
-	_, out, _ = kring("events", "--last", "1", "-o", "json", "--addr", addr)
-	var e api.Event
-	require.NoError(t, json.Unmarshal([]byte(out), &e))
-	require.EqualValues(t, 2, e.ID)
 }

@@ -26,19 +26,19 @@ that one. DONE follows the bytes. For an operation that is done, MOVED has all i
 needed, with their time if all nodes had sent at the rate limit.`
 
 func newOperations() *cobra.Command {
-	return look[api.Operations]{
-		use: "operations [ID]", short: "List operations and their progress", long: operationsHelp,
-		example:   "  kring operations\n  kring operations 812\n  kring operations 812 -o json | jq .progress",
-		arguments: cli.Arguments(0, 1, "at most an ID"),
-		request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
+	return cli.Look[api.Operations]{
+		Use: "operations [ID]", Short: "List operations and their progress", Long: operationsHelp,
+		Example:   "  kring operations\n  kring operations 812\n  kring operations 812 -o json | jq .progress",
+		Arguments: cli.Arguments(0, 1, "at most an ID"),
+		Request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
 			if len(args) == 0 {
 				return api.OperationsPath, nil, nil
 			}
 			id, err := operationID(args[0])
 			return api.OperationPath(id), nil, err
 		},
-		table: printOperations,
-	}.command()
+		Table: printOperations,
+	}.Command()
 }
 
 func operationID(text string) (uint64, error) {
@@ -112,7 +112,7 @@ func newOperation() *cobra.Command {
 
 func newOperationVerb(verb string) *cobra.Command {
 	var (
-		flags  clientFlags
+		flags  cli.ClientFlags
 		format string
 	)
 	cmd := &cobra.Command{
@@ -123,7 +123,7 @@ func newOperationVerb(verb string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				op, err := c.Change(ctx, id, verb)
 				if err != nil {
 					return err
@@ -132,7 +132,7 @@ func newOperationVerb(verb string) *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
@@ -172,12 +172,12 @@ canceled or has failed.`,
 			if err != nil {
 				return err
 			}
-			return flags.session(cmd, func(ctx context.Context, c *rest.Client) error {
+			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 				return flags.follow(ctx, cmd, c, &api.Operation{ID: id})
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &flags.format)
 	return cmd
 }

@@ -28,7 +28,7 @@ failure, the primaries return automatically.`
 
 // primariesFlags are the flags of kring primaries.
 type primariesFlags struct {
-	client         clientFlags
+	client         cli.ClientFlags
 	format         string
 	anywhere, wait bool
 }
@@ -47,18 +47,18 @@ func newPrimaries() *cobra.Command {
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, zones) })
+			return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, zones) })
 		},
 	}
 	cmd.Flags().BoolVar(&f.anywhere, "anywhere", false, "prefer no zone")
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until the primaries have moved; --timeout then has no default")
-	f.client.register(cmd)
+	f.client.Register(cmd)
 	cli.OutputFlag(cmd, &f.format)
 	return cmd
 }
 
 func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, zones []string) (err error) {
-	short, cancel := context.WithTimeout(ctx, f.client.timeout)
+	short, cancel := context.WithTimeout(ctx, f.client.Timeout)
 	defer cancel()
 	now := &api.Primaries{}
 	if f.anywhere || len(zones) > 0 {
@@ -70,11 +70,11 @@ func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Cl
 		ctx = short
 	}
 	if wanted := slices.Clone(now.Zones); err == nil && f.wait {
-		err = c.Wait(ctx, telling(cmd.ErrOrStderr(), func(ctx context.Context) (bool, string, error) {
+		err = c.Wait(ctx, cli.Telling(cmd.ErrOrStderr(), func(ctx context.Context) (bool, string, error) {
 			if err := c.JSON(ctx, api.PrimariesPath, nil, now); err != nil || !slices.Equal(now.Zones, wanted) {
 				return false, "the gateway knows other zones", err
 			}
-			return now.Moving == 0, primariesText(now), nil
+			return now.Moving == 0, cli.PrimariesText(now), nil
 		}))
 	}
 	if err != nil {
@@ -84,9 +84,9 @@ func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Cl
 }
 
 func printPrimaries(w io.Writer, p *api.Primaries) error {
-	rows := foldedRows("primaries", primariesText(p))
+	rows := output.FoldedRows("primaries", cli.PrimariesText(p))
 	if p.WithoutCopy > 0 {
-		rows = append(rows, foldedRows("warning", fmt.Sprintf("%s has no copy of %s, because there are more zones than copies or its nodes are "+
+		rows = append(rows, output.FoldedRows("warning", fmt.Sprintf("%s has no copy of %s, because there are more zones than copies or its nodes are "+
 			"missing: name further zones", p.Zones[0], wording.Plural(p.WithoutCopy, "partition")))...)
 	}
 	return output.Rows(w, rows[0], rows[1:])

@@ -23,12 +23,12 @@ latency is high. For each node, show the copies now and after the plan.`
 
 func newRebalance() *cobra.Command {
 	var preview rebalancePreview
-	cmd := look[api.Rebalance]{
-		use: "rebalance", short: "Show, limit, pause and resume transfers", long: rebalanceHelp,
-		example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
-		arguments: cli.Arguments(0, 0, "no arguments"),
-		request:   document(api.RebalancePath), table: printRebalance, register: preview.register, instead: preview.run,
-	}.command()
+	cmd := cli.Look[api.Rebalance]{
+		Use: "rebalance", Short: "Show, limit, pause and resume transfers", Long: rebalanceHelp,
+		Example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
+		Arguments: cli.Arguments(0, 0, "no arguments"),
+		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
+	}.Command()
 	cmd.AddCommand(
 		changeLimits{
 			use: "pause", short: "Pause transfers for drains and balance",
@@ -59,7 +59,7 @@ func (p *rebalancePreview) register(cmd *cobra.Command) {
 	f.Uint32Var(&p.request.Weight, "add-weight", 0, "weight of the added nodes; 0: 100")
 }
 
-func (p *rebalancePreview) run(cmd *cobra.Command, flags *clientFlags, format string) (bool, error) {
+func (p *rebalancePreview) run(cmd *cobra.Command, flags *cli.ClientFlags, format string) (bool, error) {
 	r := p.request
 	switch {
 	case r.Add == 0 && r != api.OperationRequest{}:
@@ -70,7 +70,7 @@ func (p *rebalancePreview) run(cmd *cobra.Command, flags *clientFlags, format st
 		return false, nil
 	}
 	r.Kind = "rebalance"
-	return true, flags.session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.timeout, format) })
+	return true, flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.Timeout, format) })
 }
 
 // changeLimits is a command that changes some of the limits of transfers.
@@ -81,7 +81,7 @@ type changeLimits struct {
 }
 
 func (o changeLimits) command() *cobra.Command {
-	cmd := sending(&cobra.Command{
+	cmd := cli.Sending(&cobra.Command{
 		Use: o.use, Short: o.short, Long: o.long, Example: o.example, Args: cli.Arguments(0, 0, "no arguments"),
 	}, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
 		now, err := c.Rebalance(ctx)

@@ -57,7 +57,7 @@ func newRebuild() *cobra.Command {
 	f.Uint32Var(&flags.config.Settings.Replicas, "replicas", ring.DefaultReplicas, "copies of each partition, if no node knows it")
 	f.Uint32Var(&flags.config.Settings.MinInSync, "min-insync", coordinator.DefaultMinInSync, "in-sync copies that a partition needs to serve, if no node knows it")
 	f.StringVar(&flags.identity, "identity", "", "admin.pem of a cluster with identities")
-	f.DurationVar(&flags.timeout, "timeout", waitTimeout, "how long to wait")
+	f.DurationVar(&flags.timeout, "timeout", cli.WaitTimeout, "how long to wait")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what the nodes know")
 	f.BoolVarP(&flags.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
@@ -86,7 +86,7 @@ func (f *rebuildFlags) run(cmd *cobra.Command) error {
 		f.config.Secure = true
 	}
 	if !f.yes && !f.dryRun {
-		if err := somebodyToAsk(cmd); err != nil {
+		if err := cli.CheckTerminal(cmd); err != nil {
 			return err
 		}
 	}
@@ -124,7 +124,7 @@ func (f *rebuildFlags) confirm(cmd *cobra.Command, found *coordinator.Rebuilt) e
 	if err := sayFound(cmd.ErrOrStderr(), found); err != nil || f.yes {
 		return err
 	}
-	return confirm(cmd, "Are all coordinators of this cluster lost, and is "+f.data+" to be made?")
+	return cli.Confirm(cmd, "Are all coordinators of this cluster lost, and is "+f.data+" to be made?")
 }
 
 func sayFound(w io.Writer, found *coordinator.Rebuilt) error {
@@ -168,7 +168,7 @@ anything, because a node may know of newer changes. If a node that you name was 
 acknowledged since then are lost. 'kring status' shows which nodes they wait for.`
 
 func newAcceptMissing() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "accept-missing NODE...", Short: "Let restored coordinators continue without lost nodes", Long: acceptMissingHelp,
@@ -177,7 +177,7 @@ func newAcceptMissing() *cobra.Command {
 			if err := askToGoWithout(cmd, yes, args); err != nil {
 				return err
 			}
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				_, err := coordinators.Call(ctx, c, &kringv1.AcceptMissingRequest{NodeIds: args}, kringv1.CoordinatorsServiceClient.AcceptMissing)
 				if err != nil {
 					return err
@@ -187,7 +187,7 @@ func newAcceptMissing() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
@@ -199,5 +199,5 @@ func askToGoWithout(cmd *cobra.Command, yes bool, nodes []string) error {
 	if file, ok := cmd.InOrStdin().(*os.File); ok && !cli.IsTerminal(file) {
 		return exit.Usagef("standard input is not a terminal: confirm with --yes")
 	}
-	return confirm(cmd, fmt.Sprintf("Everything that only %s knew is lost, acknowledged writes included. Continue?", strings.Join(nodes, ", ")))
+	return cli.Confirm(cmd, fmt.Sprintf("Everything that only %s knew is lost, acknowledged writes included. Continue?", strings.Join(nodes, ", ")))
 }

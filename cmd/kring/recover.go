@@ -55,7 +55,7 @@ const overridesAtATime = 1000
 // newRecover returns kring recover. The caller adds salvage, which opens the store of a node.
 func newRecover() *cobra.Command {
 	var (
-		flags clientFlags
+		flags cli.ClientFlags
 		o     recoverOptions
 	)
 	cmd := &cobra.Command{
@@ -73,10 +73,10 @@ func newRecover() *cobra.Command {
 			o.in, o.out, o.forPeople = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 			o.terminal, o.overridesAtATime = cli.IsTerminal(o.in), overridesAtATime
 			// Each call has its own timeout, so that the operator can take any time to answer.
-			return o.run(func(do func(ctx context.Context, c *rest.Client) error) error { return flags.call(cmd, do) })
+			return o.run(func(do func(ctx context.Context, c *rest.Client) error) error { return flags.Call(cmd, do) })
 		},
 	}
-	flags.registerWith(cmd, waitTimeout)
+	flags.RegisterWith(cmd, cli.WaitTimeout)
 	cli.CheckedOutputFlag(cmd, &o.format)
 	cmd.Flags().UintSliceVar(&o.partitions, "partition", nil, "only these partitions, separated by commas")
 	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "only show the copies")
@@ -182,7 +182,7 @@ func show(w io.Writer, offline *api.Offline) error {
 	nothing := 0
 	for i := range offline.Partitions {
 		p := &offline.Partitions[i]
-		first := []string{fmt.Sprint(p.Partition), p.Since.Format(time.RFC3339), names(p.InSync)}
+		first := []string{fmt.Sprint(p.Partition), p.Since.Format(time.RFC3339), cli.NodeNames(p.InSync)}
 		if len(p.Copies) == 0 {
 			nothing++
 			rows = append(rows, append(first, "none", "", "", "", "everything"))
@@ -273,7 +273,7 @@ func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides [
 
 // serving returns a lookup that succeeds when the partitions have no problem except missing copies, whose
 // re-replication takes time. The primaries must also report as many open partitions as the cluster should have.
-func serving(c *rest.Client, partitions map[uint32]bool) lookup {
+func serving(c *rest.Client, partitions map[uint32]bool) cli.Lookup {
 	return func(ctx context.Context) (bool, string, error) {
 		cluster, err := c.Cluster(ctx)
 		if err != nil {

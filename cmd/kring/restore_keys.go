@@ -40,7 +40,7 @@ const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --setti
   kring restore DIR --prefix users/ --to-prefix old/users/`
 
 type keysRestoreFlags struct {
-	client               clientFlags
+	client               cli.ClientFlags
 	target               targetFlags
 	options              backup.RestoreOptions
 	at, prefix, toPrefix string
@@ -53,7 +53,7 @@ func newKeysRestore() *cobra.Command {
 		Use: "restore TARGET", Short: "Restore keys from a backup", Long: keysRestoreHelp, Example: keysRestoreExamples,
 		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
-	f.client.registerWith(cmd, waitTimeout)
+	f.client.RegisterWith(cmd, cli.WaitTimeout)
 	f.target.register(cmd)
 	f.target.secret.register(cmd)
 	flags, o := cmd.Flags(), &f.options
@@ -80,15 +80,15 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if f.abandon {
-		return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+		return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 			return f.forget(ctx, cmd.OutOrStdout(), c, o.ToPrefix)
 		})
 	}
-	t, err := f.target.openExisting(args, f.client.timeout)
+	t, err := f.target.openExisting(args, f.client.Timeout)
 	if err != nil {
 		return err
 	}
-	return f.client.session(cmd, func(ctx context.Context, c *rest.Client) error {
+	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
 		o.Common, o.Control = common, cluster
@@ -112,7 +112,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 // check returns the options that the flags give. All its errors are usage errors.
 func (f *keysRestoreFlags) check(cmd *cobra.Command) (o backup.RestoreOptions, err error) {
 	o, given := f.options, cmd.Flags().Changed
-	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.timeout
+	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.Timeout
 	if given("to-prefix") {
 		o.ToPrefix = []byte(f.toPrefix)
 	}
@@ -136,13 +136,13 @@ func (f *keysRestoreFlags) check(cmd *cobra.Command) (o backup.RestoreOptions, e
 		return o, err
 	}
 	if _, offset := o.At.Local().Zone(); offset != 0 && lacksZone(f.at) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", localStamp(o.At))
+		fmt.Fprintf(cmd.ErrOrStderr(), "--at has no zone, so it is UTC: %s in local time\n", output.LocalStamp(o.At))
 	}
 	return o, nil
 }
 
 func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
-	notes, err := backup.Abandon(ctx, c.Backups(f.client.timeout, 1), prefix)
+	notes, err := backup.Abandon(ctx, c.Backups(f.client.Timeout, 1), prefix)
 	if err != nil {
 		return err
 	}

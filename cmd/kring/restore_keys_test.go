@@ -76,7 +76,7 @@ func TestListFoldsSingleMoments(t *testing.T) {
 // TestPrintedTimesCanBePasted uses the layouts of kring events, operations, top and ls, in a zone east of Greenwich.
 func TestPrintedTimesCanBePasted(t *testing.T) {
 	want := time.Date(2025, 12, 31, 23, 30, 5, 0, time.FixedZone("", 9*3600))
-	texts := []string{localStamp(want), backup.Stamp(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
+	texts := []string{output.LocalStamp(want), backup.Stamp(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
 	for _, layout := range []string{"Jan 02 15:04:05.000", "Jan 2 15:04:05", "15:04:05", "2006-01-02 15:04:05Z07:00", time.RFC3339} {
 		texts = append(texts, want.Format(layout))
 	}

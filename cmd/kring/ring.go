@@ -21,14 +21,14 @@ document, with members and settings.`
 
 func newRing() *cobra.Command {
 	var node string
-	return look[api.Ring]{
-		use: "ring", short: "Show the partition map", long: ringHelp,
-		example:   "  kring ring\n  kring ring --node n2\n  kring ring -o json | jq '.partitions[7]'",
-		arguments: cli.Arguments(0, 0, "no arguments"), request: document(api.RingPath),
-		register: func(cmd *cobra.Command) {
+	return cli.Look[api.Ring]{
+		Use: "ring", Short: "Show the partition map", Long: ringHelp,
+		Example:   "  kring ring\n  kring ring --node n2\n  kring ring -o json | jq '.partitions[7]'",
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.RingPath),
+		Register: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&node, "node", "", "only partitions with a copy on this node")
 		},
-		table: func(w io.Writer, r *api.Ring) error {
+		Table: func(w io.Writer, r *api.Ring) error {
 			if names := memberNames(r.Members); node != "" && !slices.Contains(names, node) {
 				return fmt.Errorf("--node %s: no such node; there are %s", node, strings.Join(names, ", "))
 			}
@@ -37,13 +37,13 @@ func newRing() *cobra.Command {
 				p := &r.Partitions[i]
 				if node == "" || p.Holds(node) {
 					rows = append(rows, []string{
-						strconv.Itoa(int(p.ID)), p.Epoch, p.Primary.Node, names(p.InSync), names(p.Joining),
+						strconv.Itoa(int(p.ID)), p.Epoch, p.Primary.Node, cli.NodeNames(p.InSync), cli.NodeNames(p.Joining),
 					})
 				}
 			}
 			return output.Rows(w, []string{"PARTITION", "EPOCH", "PRIMARY", "IN SYNC", "JOINING"}, rows)
 		},
-	}.command()
+	}.Command()
 }
 
 func memberNames(members []api.Member) []string {
@@ -58,20 +58,20 @@ const locateHelp = `Show the partition, primary and replicas of KEY, whether KEY
 map.`
 
 func newLocate() *cobra.Command {
-	var keys keyFlags
-	return look[api.Location]{
-		use: "locate KEY", short: "Show the nodes of a key", long: locateHelp,
-		example:   "  kring locate greeting\n  kring locate --key-base64 AP8=",
-		arguments: cli.Arguments(1, 1, "KEY"), register: keys.register,
-		request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
-			key, err := keys.key(args[0])
+	var keys cli.KeyFlags
+	return cli.Look[api.Location]{
+		Use: "locate KEY", Short: "Show the nodes of a key", Long: locateHelp,
+		Example:   "  kring locate greeting\n  kring locate --key-base64 AP8=",
+		Arguments: cli.Arguments(1, 1, "KEY"), Register: keys.Register,
+		Request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
+			key, err := keys.Key(args[0])
 			if err != nil {
 				return "", nil, err
 			}
 			return api.LocatePath, rest.KeyQuery(key), nil
 		},
-		table: printLocation,
-	}.command()
+		Table: printLocation,
+	}.Command()
 }
 
 func printLocation(w io.Writer, l *api.Location) error {

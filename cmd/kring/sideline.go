@@ -30,7 +30,7 @@ the coordinators have sidelined.`
 
 // sidelineFlags are the flags of kring sideline.
 type sidelineFlags struct {
-	client       clientFlags
+	client       cli.ClientFlags
 	format, auto string
 	end          bool
 }
@@ -45,7 +45,7 @@ func newSideline() *cobra.Command {
 			if err := errors.Join(output.Check(f.format, output.Table, output.JSON), f.check(cmd, args)); err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return f.client.call(cmd, func(ctx context.Context, c *rest.Client) error {
+			return f.client.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				all, err := f.send(ctx, c, args)
 				if err != nil {
 					return err
@@ -56,7 +56,7 @@ func newSideline() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&f.end, "end", false, "take NODE back")
 	cmd.Flags().StringVar(&f.auto, "auto", "", "on or off: whether the coordinators sideline slow nodes")
-	f.client.register(cmd)
+	f.client.Register(cmd)
 	cli.OutputFlag(cmd, &f.format)
 	return cmd
 }
@@ -91,7 +91,7 @@ func printSidelined(w io.Writer, all *api.Sidelined) error {
 		if s.HoldMillis > 0 {
 			returns = fmt.Sprintf("after %s without trouble", time.Duration(s.HoldMillis)*time.Millisecond)
 		}
-		rows = append(rows, foldedRows(s.Node, fmt.Sprintf("sidelined for %s: %s", since(s.Since, time.Now()), s.Reason))...)
+		rows = append(rows, output.FoldedRows(s.Node, fmt.Sprintf("sidelined for %s: %s", output.Since(s.Since, time.Now()), s.Reason))...)
 		rows = append(rows, []string{"  returns", returns})
 	}
 	if len(rows) == 0 {

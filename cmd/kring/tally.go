@@ -5,12 +5,13 @@ import (
 	"io"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
 // tally shows on standard error how far work on many keys has come.
 type tally struct {
-	progress
+	cli.Progress
 	label    string // begins each line
 	keysOnly bool   // the bytes are not known
 	total    int64  // bytes; 0: not known
@@ -21,7 +22,7 @@ type tally struct {
 }
 
 func newTally(w io.Writer, total int64) *tally {
-	return &tally{progress: newProgress(w), total: total, began: time.Now()}
+	return &tally{Progress: cli.NewProgress(w), total: total, began: time.Now()}
 }
 
 // add counts keys and bytes.
@@ -29,7 +30,7 @@ func (t *tally) add(keys uint64, bytes int64) {
 	t.keys += keys
 	t.bytes += bytes
 	now := time.Now()
-	t.report(now, func() string { return t.text(now) })
+	t.Report(now, func() string { return t.text(now) })
 }
 
 func (t *tally) text(now time.Time) string {
@@ -49,9 +50,9 @@ func (t *tally) text(now time.Time) string {
 // end shows the result, unless the work has failed.
 func (t *tally) end(err error) {
 	if err != nil {
-		t.erase()
+		t.Erase()
 		return
 	}
 	t.total = 0
-	t.println(t.text(time.Now()))
+	t.Println(t.text(time.Now()))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -50,7 +51,7 @@ func seen(t *testing.T, args ...string) (code int, screenText, stderr string) {
 
 func TestGetAtATerminal(t *testing.T) {
 	value := ""
-	address, _ := told(t, func(w http.ResponseWriter, _ *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, err := io.WriteString(w, value)
 		require.NoError(t, err)
 	})

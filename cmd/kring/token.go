@@ -43,7 +43,7 @@ func newToken() *cobra.Command {
 
 func newTokenCreate() *cobra.Command {
 	var (
-		flags       coordinatorClientFlags
+		flags       coordinators.Flags
 		read, write []string
 		admin       bool
 		expires     string
@@ -84,7 +84,7 @@ func newTokenCreate() *cobra.Command {
 			if err := access.Check(t); err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				if _, err := coordinators.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: t}, kringv1.AccessServiceClient.PutToken); err != nil {
 					return err
 				}
@@ -95,7 +95,7 @@ func newTokenCreate() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	f := cmd.Flags()
 	f.StringArrayVar(&read, "read", nil, "prefix of keys that the token may read; may be repeated; '' for all")
 	f.StringArrayVar(&write, "write", nil, "prefix of keys that the token may read and write; may be repeated")
@@ -124,14 +124,14 @@ func newTokenGenerate() *cobra.Command {
 
 func newTokenList() *cobra.Command {
 	var (
-		flags  coordinatorClientFlags
+		flags  coordinators.Flags
 		format string
 	)
 	cmd := &cobra.Command{
 		Use: "list", Short: "Show all tokens and their rights", Example: "  kring token list", Args: cli.Arguments(0, 0, "no arguments"),
 		Long: "Show all tokens and their rights. The tokens themselves are not stored.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
 				if err != nil {
 					return err
@@ -143,7 +143,7 @@ func newTokenList() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
@@ -157,7 +157,7 @@ func printTokens(w io.Writer, list *kringv1.AccessList) error {
 	for _, token := range list.GetTokens() {
 		expires, rate := "never", "-"
 		if ms := token.GetExpiresUnixMillis(); ms != 0 {
-			expires = localStamp(time.UnixMilli(ms))
+			expires = output.LocalStamp(time.UnixMilli(ms))
 		}
 		if n := token.GetRequestsPerSecond(); n != 0 {
 			rate = fmt.Sprintf("%d/s", n)
@@ -182,14 +182,14 @@ func rightsText(t *kringv1.Token) string {
 }
 
 func newTokenRevoke() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	cmd := &cobra.Command{
 		Use: "revoke NAME", Aliases: []string{"delete", "remove"}, Short: "Revoke a token",
 		Long: "Revoke a token, and wait until every gateway and node refuses it. A member that reaches no coordinator still accepts it;\n" +
 			"the command names such members.",
 		Example: "  kring token revoke shop", Args: cli.Arguments(1, 1, "the NAME of the token"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := coordinators.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
 				switch {
 				case err != nil:
@@ -205,7 +205,7 @@ func newTokenRevoke() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	return cmd
 }
 

@@ -35,7 +35,7 @@ const (
 
 func newTop() *cobra.Command {
 	var (
-		flags    clientFlags
+		flags    cli.ClientFlags
 		interval time.Duration
 		count    int
 	)
@@ -51,14 +51,14 @@ func newTop() *cobra.Command {
 				return exit.Usagef("--interval %s: at least %s", interval, topLeastInterval)
 			case count < 0:
 				return exit.Usagef("--count %d: must not be negative", count)
-			case flags.timeout <= 0:
-				return exit.Usagef("--timeout %s: must be above 0", flags.timeout)
+			case flags.Timeout <= 0:
+				return exit.Usagef("--timeout %s: must be above 0", flags.Timeout)
 			}
-			options, err := rest.ReadOptions(flags.ca, flags.tokenFile)
+			options, err := rest.ReadOptions(flags.CA, flags.TokenFile)
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
-			w, err := top.NewWatcher(top.Config{Addresses: flags.addresses, Options: options, Interval: interval, Timeout: flags.timeout})
+			w, err := top.NewWatcher(top.Config{Addresses: flags.Addresses, Options: options, Interval: interval, Timeout: flags.Timeout})
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
@@ -74,7 +74,7 @@ func newTop() *cobra.Command {
 			return top.Screen(ctx, w, cmd.InOrStdin(), cmd.OutOrStdout())
 		},
 	}
-	flags.registerWith(cmd, topTimeout)
+	flags.RegisterWith(cmd, topTimeout)
 	cmd.Flags().Lookup("timeout").Usage = "how long to wait for an answer"
 	cmd.Flags().DurationVar(&interval, "interval", topInterval, "how often to ask")
 	cmd.Flags().IntVar(&count, "count", 0, "end after this many blocks of plain lines; 0: never")

@@ -44,7 +44,7 @@ const txnExamples = `  kring txn get accounts/ann get accounts/bob
 
 func newTxn() *cobra.Command {
 	var (
-		flags        clientFlags
+		flags        cli.ClientFlags
 		format, file string
 		id           string
 	)
@@ -61,7 +61,7 @@ func newTxn() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				answers, err := c.Atomic(ctx, lines, id)
 				if err != nil {
 					return err
@@ -70,7 +70,7 @@ func newTxn() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &format)
 	cmd.Flags().StringVar(&file, "file", "", "file with one operation on each line; - for standard input")
 	cmd.Flags().StringVar(&id, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")

@@ -21,12 +21,12 @@ const addCoordinatorHelp = `Add a coordinator to a running cluster. Start it fir
 can interrupt and repeat it; the cluster continues anyway.`
 
 func newAddCoordinator() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	cmd := &cobra.Command{
 		Use: "add ID", Short: "Add a coordinator", Long: addCoordinatorHelp,
 		Example: "  kring coordinator add c4", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := whenHeard(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
 					return coordinators.Call(ctx, c, &kringv1.AddCoordinatorRequest{Id: args[0]}, kringv1.CoordinatorsServiceClient.AddCoordinator)
 				})
@@ -37,7 +37,7 @@ func newAddCoordinator() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	return cmd
 }
 
@@ -49,13 +49,13 @@ ones first. --force is for the case that gossip is wrong about failed coordinato
 coordinators decide nothing until enough of them are back; reads and writes continue.`
 
 func newRemoveCoordinator() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	var force bool
 	cmd := &cobra.Command{
 		Use: "remove ID", Short: "Remove a coordinator permanently", Long: removeCoordinatorHelp,
 		Example: "  kring coordinator remove c1", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := coordinators.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
 					kringv1.CoordinatorsServiceClient.RemoveCoordinator)
 				if err != nil {
@@ -65,7 +65,7 @@ func newRemoveCoordinator() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "even if too few of the others seem to be up")
 	return cmd
 }
@@ -75,12 +75,12 @@ machine or to replace a lost one. Start NEW first, as for 'kring coordinator add
 own.`
 
 func newReplaceCoordinator() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags coordinators.Flags
 	cmd := &cobra.Command{
 		Use: "replace OLD NEW", Short: "Replace a coordinator with another", Long: replaceCoordinatorHelp,
 		Example: "  kring coordinator replace c1 c4", Args: cli.Arguments(2, 2, "the IDs of the old and the new coordinator"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
 				resp, err := whenHeard(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
 					return coordinators.Call(ctx, c, &kringv1.ReplaceCoordinatorRequest{OldId: args[0], NewId: args[1]},
 						kringv1.CoordinatorsServiceClient.ReplaceCoordinator)
@@ -92,7 +92,7 @@ func newReplaceCoordinator() *cobra.Command {
 			})
 		},
 	}
-	flags.register(cmd)
+	flags.Register(cmd)
 	return cmd
 }
 
@@ -115,7 +115,7 @@ func whenHeard[R any](ctx context.Context, ask func() (R, error)) (R, error) {
 // may be empty.
 func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, in, out string, warnings []string) error {
 	for {
-		list, err := listCoordinators(ctx, c)
+		list, err := coordinators.List(ctx, c)
 		if err == nil && votersChanged(list, in, out) {
 			return sayVoters(cmd, list, in, out, warnings)
 		}

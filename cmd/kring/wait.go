@@ -28,7 +28,7 @@ const waitFor = time.Second
 
 func newWait() *cobra.Command {
 	var (
-		flags   clientFlags
+		flags   cli.ClientFlags
 		healthy bool
 		stretch time.Duration
 		quiet   bool
@@ -41,34 +41,34 @@ func newWait() *cobra.Command {
 		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("for") {
-				stretch = min(stretch, flags.timeout/2) // a short --timeout shortens the default
+				stretch = min(stretch, flags.Timeout/2) // a short --timeout shortens the default
 			}
 			switch {
 			case stretch < 0:
 				return exit.Usagef("--for %s: must not be negative", stretch)
-			case healthy && stretch >= flags.timeout:
-				return exit.Usagef("--for %s is not below --timeout %s", stretch, flags.timeout)
+			case healthy && stretch >= flags.Timeout:
+				return exit.Usagef("--for %s is not below --timeout %s", stretch, flags.Timeout)
 			}
-			return flags.call(cmd, func(ctx context.Context, c *rest.Client) error {
+			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
 				look := formed(c)
 				if healthy {
 					look = c.Steady(stretch)
 				}
 				if !quiet {
-					look = telling(cmd.ErrOrStderr(), look)
+					look = cli.Telling(cmd.ErrOrStderr(), look)
 				}
 				return c.Wait(ctx, look)
 			})
 		},
 	}
-	flags.registerWith(cmd, waitTimeout)
+	flags.RegisterWith(cmd, cli.WaitTimeout)
 	cmd.Flags().BoolVar(&healthy, "healthy", false, "wait until all copies are in sync and all members are up")
 	cmd.Flags().DurationVar(&stretch, "for", waitFor, "with --healthy: for how long that must hold")
 	cmd.Flags().BoolVar(&quiet, "quiet", false, "do not print what is missing")
 	return cmd
 }
 
-func formed(c *rest.Client) lookup {
+func formed(c *rest.Client) cli.Lookup {
 	return func(ctx context.Context) (bool, string, error) {
 		cluster, err := c.Cluster(ctx)
 		if err != nil {

@@ -38,7 +38,7 @@ follows, or a delete if the key is gone.
 and the changes that a transaction makes to one hash tag are printed whole.`
 
 type watchFlags struct {
-	clientFlags
+	cli.ClientFlags
 	exact, initial, values bool
 	since, command, format string
 	limit                  uint64
@@ -68,10 +68,10 @@ func newWatch() *cobra.Command {
 				name: {rest.Base64([]byte(prefix))}, "since": {f.since}, "initial": {strconv.FormatBool(f.initial)},
 				"values": {strconv.FormatBool(f.values || f.command != "")},
 			}
-			return f.session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
+			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
 		},
 	}
-	f.register(cmd)
+	f.Register(cmd)
 	flags := cmd.Flags()
 	flags.Lookup("timeout").Usage = "how long to wait for the watch to begin"
 	flags.BoolVar(&f.exact, "exact", false, "watch only the key PREFIX itself")
@@ -87,10 +87,10 @@ func newWatch() *cobra.Command {
 func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, query url.Values) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
-	late := time.AfterFunc(f.timeout, cancel)
+	late := time.AfterFunc(f.Timeout, cancel)
 	defer late.Stop()
 	events := &watchEvents{watchFlags: f, cmd: cmd, client: c}
-	_, err := untilDone(watching, func() (struct{}, error) {
+	_, err := cli.UntilDone(watching, func() (struct{}, error) {
 		return struct{}{}, c.WatchNoting(watching, query, func(change *api.Change) error {
 			if change.Event != api.ChangePosition || change.Position != api.NoPosition { // that line needs no node
 				late.Stop()
@@ -102,7 +102,7 @@ func (f *watchFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client
 	case ctx.Err() != nil || errors.Is(err, errWatchedEnough):
 		return nil
 	case watching.Err() != nil:
-		return fmt.Errorf("the watch did not begin within %s; 'kring status' shows whether partitions are offline: %w", f.timeout, context.DeadlineExceeded)
+		return fmt.Errorf("the watch did not begin within %s; 'kring status' shows whether partitions are offline: %w", f.Timeout, context.DeadlineExceeded)
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (e *watchEvents) continuesTransaction(next *client.Item) bool {
 func (e *watchEvents) printExactPosition(ctx context.Context) error {
 	keys, partitions := client.OneKey([]byte(e.prefix)), 1
 	if !e.exact {
-		asking, cancel := context.WithTimeout(ctx, e.timeout)
+		asking, cancel := context.WithTimeout(ctx, e.Timeout)
 		defer cancel()
 		cluster, err := e.client.Cluster(asking)
 		if err != nil {

@@ -8,12 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
 // TestWatchTimeoutCoversThePresentState: a gateway sends this first line even if all partitions are offline.
 func TestWatchTimeoutCoversThePresentState(t *testing.T) {
-	address, _ := told(t, func(w http.ResponseWriter, r *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, `{"event":"position","position":"none"}`)
 		if http.NewResponseController(w).Flush() == nil {
 			<-r.Context().Done()
@@ -26,7 +27,7 @@ func TestWatchTimeoutCoversThePresentState(t *testing.T) {
 
 // streaming returns the address of a gateway that sends these lines, and then nothing.
 func streaming(t *testing.T, lines ...string) string {
-	address, _ := told(t, func(w http.ResponseWriter, r *http.Request) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, strings.Join(lines, "\n"))
 		if http.NewResponseController(w).Flush() == nil {
 			<-r.Context().Done()

@@ -1,4 +1,5 @@
-// Package cli has the flags, defaults and checks that the commands of cmd/kring and of package lab share.
+// Package cli has what the commands of kring share: the root command with its errors and exit codes, the flags that reach a
+// gateway, questions to the operator, and progress.
 package cli
 
 import (

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -10,20 +10,19 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// somebodyToAsk returns a usage error if no operator can answer a question.
-func somebodyToAsk(cmd *cobra.Command) error {
-	if file, ok := cmd.InOrStdin().(*os.File); ok && !cli.IsTerminal(file) {
+// CheckTerminal returns a usage error if no operator can answer a question.
+func CheckTerminal(cmd *cobra.Command) error {
+	if file, ok := cmd.InOrStdin().(*os.File); ok && !IsTerminal(file) {
 		return exit.Usagef("standard input is not a terminal: confirm with --yes, or look first with --dry-run")
 	}
 	return nil
 }
 
-// confirm asks the operator. Any answer but yes is an error.
-func confirm(cmd *cobra.Command, question string) error {
+// Confirm asks the operator. Any answer but yes is an error.
+func Confirm(cmd *cobra.Command, question string) error {
 	if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"bytes"
@@ -16,8 +16,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
-
-	"github.com/kringdb/kring/cmd/internal/coordinators"
 )
 
 // TestCoordinatorsAreFound checks that the default address is used if a coordinator listens there. If none does, a
@@ -32,7 +30,7 @@ func TestCoordinatorsAreFound(t *testing.T) {
 	require.NoError(t, err)
 	local := []string{l.Addr().String()}
 
-	flags := coordinatorClientFlags{addresses: local, gateways: []string{gateway.URL}}
+	flags := Flags{addresses: local, Gateways: []string{gateway.URL}}
 	found, err := flags.find(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, local, found)
@@ -44,14 +42,14 @@ func TestCoordinatorsAreFound(t *testing.T) {
 
 // listing returns a command that lists the coordinators.
 func listing() *cobra.Command {
-	var flags coordinatorClientFlags
+	var flags Flags
 	cmd := &cobra.Command{RunE: func(cmd *cobra.Command, _ []string) error {
-		return flags.call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-			_, err := listCoordinators(ctx, c)
+		return flags.Call(cmd, func(ctx context.Context, c *Client) error {
+			_, err := List(ctx, c)
 			return err
 		})
 	}}
-	flags.register(cmd)
+	flags.Register(cmd)
 	return cmd
 }
 

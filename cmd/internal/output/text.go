@@ -1,4 +1,4 @@
-package main
+package output
 
 import (
 	"strings"
@@ -6,11 +6,11 @@ import (
 	"unicode/utf8"
 )
 
-// helpWidth is the width of the help in columns: that of the narrowest terminals in use.
-const helpWidth = 80
+// Width is the width of the help and of folded rows in columns: that of the narrowest terminals in use.
+const Width = 80
 
-// fold breaks paragraphs into lines of at most width characters. Lines that begin with a space stay as they are.
-func fold(text string, width int) string {
+// Fold breaks paragraphs into lines of at most width characters. Lines that begin with a space stay as they are.
+func Fold(text string, width int) string {
 	var out, words []string
 	flush := func() {
 		line := ""
@@ -42,19 +42,19 @@ func fold(text string, width int) string {
 }
 
 // summaryWidth is the width of the health summary in a line of 80 columns, beside the longest name.
-const summaryWidth = helpWidth - len("under-replicated") - 2
+const summaryWidth = Width - len("under-replicated") - 2
 
-// foldedRows returns a text in rows that fit the screen. The first one has the name.
-func foldedRows(name, text string) (rows [][]string) {
-	for line := range strings.SplitSeq(fold(text, summaryWidth), "\n") {
+// FoldedRows returns a text in rows that fit the screen. The first one has the name.
+func FoldedRows(name, text string) (rows [][]string) {
+	for line := range strings.SplitSeq(Fold(text, summaryWidth), "\n") {
 		rows = append(rows, []string{name, line})
 		name = ""
 	}
 	return rows
 }
 
-// since returns the time from t to now as a short text.
-func since(t, now time.Time) string {
+// Since returns the time from t to now as a short text.
+func Since(t, now time.Time) string {
 	d := max(now.Sub(t), 0)
 	if d < 10*time.Second {
 		return d.Round(100 * time.Millisecond).String()
@@ -62,7 +62,7 @@ func since(t, now time.Time) string {
 	return d.Round(time.Second).String()
 }
 
-// localStamp returns a time for tables. Unless the local zone is UTC, it has the offset, so that --at reads it correctly.
-func localStamp(t time.Time) string {
+// LocalStamp returns a time for tables. Unless the local zone is UTC, it has the offset, so that --at reads it correctly.
+func LocalStamp(t time.Time) string {
 	return strings.TrimSuffix(t.Local().Format("2006-01-02 15:04:05Z07:00"), "Z")
 }

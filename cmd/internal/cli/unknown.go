@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -10,9 +10,9 @@ import (
 	"github.com/kringdb/kring/cmd/internal/logging"
 )
 
-// unknownVariables returns warnings about environment variables that look like settings but are none. services are the
+// UnknownVariables returns warnings about environment variables that look like settings but are none. services are the
 // names of those that Kubernetes sets for services.
-func unknownVariables(root *cobra.Command, environ []string) (warnings, services []string) {
+func UnknownVariables(root *cobra.Command, environ []string) (warnings, services []string) {
 	for _, v := range config.Unknown(root, environ) {
 		if v.Kubernetes {
 			services = append(services, v.Name)
@@ -29,7 +29,7 @@ func warnOfUnknown(cmd *cobra.Command, environ []string) {
 	if isCompletion(cmd) || wantsJSON(cmd, nil) { // run prints the warnings in JSON
 		return
 	}
-	warnings, services := unknownVariables(cmd.Root(), environ)
+	warnings, services := UnknownVariables(cmd.Root(), environ)
 	warn := func(text string) { fmt.Fprintf(cmd.ErrOrStderr(), "kring: warning: %s\n", text) }
 	if cmd.Flags().Lookup("cluster-name") != nil { // cmd runs a member
 		format := cmd.Flags().Lookup("log-format").Value.String()

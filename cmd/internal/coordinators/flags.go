@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"cmp"
@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
-	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -24,46 +23,47 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// coordinatorClientFlags are the flags of commands that send requests to the coordinators directly.
-type coordinatorClientFlags struct {
-	addresses, gateways []string
-	timeout             time.Duration
-	identity            string
-	ca, tokenFile       string
+// Flags are the flags of commands that send requests to the coordinators directly.
+type Flags struct {
+	addresses, Gateways []string
+	Timeout             time.Duration
+	Identity            string
+	CA, TokenFile       string
 }
 
-func (f *coordinatorClientFlags) register(cmd *cobra.Command) {
+// Register adds the flags to cmd.
+func (f *Flags) Register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.addresses, "coordinator", []string{cli.CoordinatorListen},
 		"the --listen addresses of coordinators, separated by commas")
-	cmd.Flags().StringSliceVar(&f.gateways, "addr", []string{cli.DefaultAddr},
+	cmd.Flags().StringSliceVar(&f.Gateways, "addr", []string{cli.DefaultAddr},
 		"gateways that are asked for the coordinators if --coordinator is not set and none runs at its default")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", waitTimeout, "how long to wait")
-	cmd.Flags().StringVar(&f.identity, "identity", "", "admin.pem of a cluster with identities")
-	cli.SecretFlags(cmd, &f.ca, &f.tokenFile)
+	cmd.Flags().DurationVar(&f.Timeout, "timeout", cli.WaitTimeout, "how long to wait")
+	cmd.Flags().StringVar(&f.Identity, "identity", "", "admin.pem of a cluster with identities")
+	cli.SecretFlags(cmd, &f.CA, &f.TokenFile)
 }
 
-// dialOptions returns the options for a cluster with identities: with admin.pem, or with an administrator's token.
-func (f *coordinatorClientFlags) dialOptions() ([]grpc.DialOption, error) {
-	if f.identity != "" {
-		return identity.AdminOptions(f.identity, identity.Coordinator)
+// DialOptions returns the options for a cluster with identities: with admin.pem, or with an administrator's token.
+func (f *Flags) DialOptions() ([]grpc.DialOption, error) {
+	if f.Identity != "" {
+		return identity.AdminOptions(f.Identity, identity.Coordinator)
 	}
-	options, err := rest.ReadOptions(f.ca, f.tokenFile)
+	options, err := rest.ReadOptions(f.CA, f.TokenFile)
 	if err != nil {
 		return nil, err
 	}
 	return client.Security{CAFile: options.CA, Token: func() string { return options.Token }}.DialOptions()
 }
 
-// call finds the coordinators and calls do with a client, for at most --timeout.
-func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Context, c *coordinators.Client) error) error {
-	if f.timeout <= 0 {
-		return exit.Usagef("--timeout %s: must be above 0", f.timeout)
+// Call finds the coordinators and calls do with a client, for at most --timeout.
+func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client) error) error {
+	if f.Timeout <= 0 {
+		return exit.Usagef("--timeout %s: must be above 0", f.Timeout)
 	}
 	interruptible, stop := service.UntilSignal(cmd.Context())
 	defer stop()
-	ctx, cancel := context.WithTimeout(interruptible, f.timeout)
+	ctx, cancel := context.WithTimeout(interruptible, f.Timeout)
 	defer cancel()
-	options, err := f.dialOptions()
+	options, err := f.DialOptions()
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -79,7 +79,7 @@ func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Co
 			return err
 		}
 	}
-	c, err := coordinators.Open(addresses, options...)
+	c, err := Open(addresses, options...)
 	if err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -89,8 +89,8 @@ func (f *coordinatorClientFlags) call(cmd *cobra.Command, do func(ctx context.Co
 
 // explain adds the remedy to the error of a plain connection that a coordinator has closed before its first answer.
 // Coordinators with an identity do that. gRPC reports the case only as text.
-func (f *coordinatorClientFlags) explain(err error) error {
-	if err == nil || f.identity != "" || f.ca != "" || !strings.Contains(err.Error(), "error reading server preface") {
+func (f *Flags) explain(err error) error {
+	if err == nil || f.Identity != "" || f.CA != "" || !strings.Contains(err.Error(), "error reading server preface") {
 		return err
 	}
 	return fmt.Errorf("%w (if the members have identities, set KRING_CA and KRING_TOKEN, or give admin.pem with --identity)", err)
@@ -103,7 +103,7 @@ const (
 
 // find returns the default address if a coordinator listens there, or else the addresses that a gateway reports. If the
 // gateway reports none, find tries the default address for the rest of askGateway: a coordinator may be starting there.
-func (f *coordinatorClientFlags) find(ctx context.Context) ([]string, error) {
+func (f *Flags) find(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askGateway)
 	defer cancel()
 	var failed error
@@ -114,7 +114,7 @@ func (f *coordinatorClientFlags) find(ctx context.Context) ([]string, error) {
 		}
 		if failed == nil {
 			var addresses []string
-			if addresses, failed = f.fromGateway(ctx); failed == nil {
+			if addresses, failed = f.FromGateway(ctx); failed == nil {
 				return addresses, nil
 			}
 		}
@@ -125,13 +125,13 @@ func (f *coordinatorClientFlags) find(ctx context.Context) ([]string, error) {
 	}
 }
 
-// fromGateway returns the coordinators' addresses that a gateway reports, those of live coordinators first.
-func (f *coordinatorClientFlags) fromGateway(ctx context.Context) ([]string, error) {
-	options, err := rest.ReadOptions(f.ca, f.tokenFile)
+// FromGateway returns the coordinators' addresses that a gateway reports, those of live coordinators first.
+func (f *Flags) FromGateway(ctx context.Context) ([]string, error) {
+	options, err := rest.ReadOptions(f.CA, f.TokenFile)
 	if err != nil {
 		return nil, err
 	}
-	c, err := rest.NewWith(f.gateways, options)
+	c, err := rest.NewWith(f.Gateways, options)
 	if err != nil {
 		return nil, err
 	}
@@ -156,8 +156,8 @@ func (f *coordinatorClientFlags) fromGateway(ctx context.Context) ([]string, err
 	return append(up, down...), nil
 }
 
-// listCoordinators returns the state of each coordinator.
-func listCoordinators(ctx context.Context, c *coordinators.Client) ([]*kringv1.CoordinatorStatus, error) {
-	resp, err := coordinators.Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
+// List returns the state of each coordinator.
+func List(ctx context.Context, c *Client) ([]*kringv1.CoordinatorStatus, error) {
+	resp, err := Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
 	return resp.GetCoordinators(), err
 }

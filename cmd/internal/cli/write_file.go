@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 // openFile matches the paths of files that the process has open. The shell may have opened them to append.
 var openFile = regexp.MustCompile(`^/(dev|proc/[^/]+)/fd/|^/dev/std(out|err)$`)
 
-// writeFile writes to stdout if path is "" or "-", replaces a regular file once the new one is complete, and writes into
+// WriteFile writes to stdout if path is "" or "-", replaces a regular file once the new one is complete, and writes into
 // anything else, such as a pipe or a device.
-func writeFile(ctx context.Context, path string, stdout io.Writer, write func(io.Writer) error) error {
+func WriteFile(ctx context.Context, path string, stdout io.Writer, write func(io.Writer) error) error {
 	if path != "" && path != "-" && path != "/dev/stdout" {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +30,7 @@ func writeFile(ctx context.Context, path string, stdout io.Writer, write func(io
 			return output.ReplaceFile(path, info.Mode().Perm(), write)
 		}
 	}
-	return printing(ctx, func() error {
+	return Printing(ctx, func() error {
 		if path == "" || path == "-" || path == "/dev/stdout" {
 			return write(stdout)
 		}
@@ -42,16 +42,16 @@ func writeFile(ctx context.Context, path string, stdout io.Writer, write func(io
 	})
 }
 
-// printing runs do, which writes to standard output. If its reader, such as less, has paused, writing blocks, and an
+// Printing runs do, which writes to standard output. If its reader, such as less, has paused, writing blocks, and an
 // interruption ends the command all the same.
-func printing(ctx context.Context, do func() error) error {
-	_, err := untilDone(ctx, func() (none struct{}, err error) { return none, do() })
+func Printing(ctx context.Context, do func() error) error {
+	_, err := UntilDone(ctx, func() (none struct{}, err error) { return none, do() })
 	return err
 }
 
-// untilDone returns the result of do, or exit.ErrInterrupted if ctx ends first. Opening a named pipe, and writing to a program
+// UntilDone returns the result of do, or exit.ErrInterrupted if ctx ends first. Opening a named pipe, and writing to a program
 // that does not read, may take forever. The end of the process then ends do.
-func untilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
+func UntilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error

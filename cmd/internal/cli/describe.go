@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-// primariesText says in which zones the primaries should be, and how many are elsewhere.
-func primariesText(p *api.Primaries) string {
+// PrimariesText says in which zones the primaries should be, and how many are elsewhere.
+func PrimariesText(p *api.Primaries) string {
 	if len(p.Zones) == 0 {
 		return "may be in any zone"
 	}
@@ -23,8 +23,8 @@ func primariesText(p *api.Primaries) string {
 	return fmt.Sprintf("%s; %d outside %s, %d about to move", text, p.Outside, output.Printable(p.Zones[0]), p.Moving)
 }
 
-// names returns the nodes of replicas, separated by spaces.
-func names(replicas []api.Replica) string {
+// NodeNames returns the nodes of replicas, separated by spaces.
+func NodeNames(replicas []api.Replica) string {
 	nodes := make([]string, len(replicas))
 	for i, r := range replicas {
 		nodes[i] = r.Node
@@ -32,8 +32,8 @@ func names(replicas []api.Replica) string {
 	return strings.Join(nodes, " ")
 }
 
-// program returns how to call this binary from the current directory, as a word for commands that users copy.
-func program() string {
+// ProgramName returns how to call this binary from the current directory, as a word for commands that users copy.
+func ProgramName() string {
 	name := os.Args[0]
 	if !filepath.IsAbs(name) {
 		return wording.ShellWord(name)

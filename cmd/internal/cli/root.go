@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"errors"
@@ -10,14 +10,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/logging"
 )
 
-// newFrame returns the command kring with these subcommands. It applies the environment and the settings file before each runs.
-func newFrame(commands ...*cobra.Command) *cobra.Command {
+// NewRoot returns the command kring with these subcommands. It applies the environment and the settings file before each runs.
+func NewRoot(commands ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use:               "kring",
 		SilenceErrors:     true,
@@ -28,7 +27,7 @@ func newFrame(commands ...*cobra.Command) *cobra.Command {
 			warnOfUnknown(cmd, os.Environ())
 			return exit.With(exit.Usage, err)
 		},
-		Args: cli.Arguments(0, 0, "a command"),
+		Args: Arguments(0, 0, "a command"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.PersistentFlags().String(config.FileFlag, "", "YAML file with settings")
@@ -38,18 +37,18 @@ func newFrame(commands ...*cobra.Command) *cobra.Command {
 	return root
 }
 
-// execute runs the command of root that args name, and returns the exit code.
-func execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+// Execute runs the command of root that args name, and returns the exit code.
+func Execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	root.SetArgs(withNegatives(root, args))
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteC()
 	stderr = root.ErrOrStderr()
-	defer closeOutput(stderr)
+	defer CloseOutput(stderr)
 	code := exit.Code(err)
 	if wantsJSON(cmd, args) {
-		warnings, _ := unknownVariables(root, os.Environ())
+		warnings, _ := UnknownVariables(root, os.Environ())
 		printProblem(stderr, err, warnings)
 		return code
 	}
@@ -66,7 +65,8 @@ func execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr
 // lastWords limits how long an ending member waits until its last lines are read.
 const lastWords = time.Second
 
-func closeOutput(w io.Writer) {
+// CloseOutput waits for the last lines of a member, if w is its log.
+func CloseOutput(w io.Writer) {
 	if out, ok := w.(*logging.Writer); ok {
 		out.Close(lastWords)
 	}
@@ -79,7 +79,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return exit.With(exit.Usage, err)
 	}
 	if args := cmd.Flags().Args(); len(args) > 0 && takesCommandsOnly(cmd) { // the flag belongs to an unknown command
-		return cli.UnknownCommand(cmd, args[0])
+		return UnknownCommand(cmd, args[0])
 	}
 	if unknown.GetSpecifiedShortnames() != "" {
 		return exit.Usagef("%w; write -- before an argument that begins with a dash, as in %s -- …", err, cmd.CommandPath())

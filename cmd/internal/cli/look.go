@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/url"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+)
+
+// Look is a command that requests one document from a gateway and prints it.
+type Look[T any] struct {
+	Use, Short, Long, Example string
+	Arguments                 cobra.PositionalArgs
+	// Register adds the command's own flags; may be nil
+	Register func(cmd *cobra.Command)
+	// Request returns the path and the query of the document
+	Request func(cmd *cobra.Command, args []string) (path string, query url.Values, err error)
+	// Table prints the document as text
+	Table func(w io.Writer, v *T) error
+	// Instead does something else if the command's own flags ask for that, and reports whether they do; may be nil
+	Instead func(cmd *cobra.Command, flags *ClientFlags, format string) (bool, error)
+}
+
+// Command returns the command with its flags.
+func (l Look[T]) Command() *cobra.Command {
+	var (
+		flags  ClientFlags
+		format string
+	)
+	cmd := &cobra.Command{
+		Use: l.Use, Short: l.Short, Long: l.Long, Example: l.Example, Args: l.Arguments,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if l.Instead != nil {
+				if did, err := l.Instead(cmd, &flags, format); did {
+					return err
+				}
+			}
+			path, query, err := l.Request(cmd, args)
+			if err != nil {
+				return err
+			}
+			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
+				if format == output.JSON {
+					// Print the gateway's document unchanged, with fields that this release does not know.
+					var document json.RawMessage
+					if err := c.JSON(ctx, path, query, &document); err != nil {
+						return err
+					}
+					return output.Write(cmd.OutOrStdout(), document)
+				}
+				v := new(T)
+				if err := c.JSON(ctx, path, query, v); err != nil {
+					return err
+				}
+				return l.Table(cmd.OutOrStdout(), v)
+			})
+		},
+	}
+	flags.Register(cmd)
+	CheckedOutputFlag(cmd, &format)
+	if l.Register != nil {
+		l.Register(cmd)
+	}
+	return cmd
+}
+
+// Document returns a request for path without parameters.
+func Document(path string) func(*cobra.Command, []string) (string, url.Values, error) {
+	return func(*cobra.Command, []string) (string, url.Values, error) { return path, nil, nil }
+}
+
+// Sending makes cmd call send with a client, and print its answer: as JSON, or with table.
+func Sending[T any](
+	cmd *cobra.Command, table func(io.Writer, T) error, send func(ctx context.Context, c *rest.Client, args []string) (T, error),
+) *cobra.Command {
+	var flags ClientFlags
+	var format string
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
+			answer, err := send(ctx, c, args)
+			if err != nil {
+				return err
+			}
+			return output.Print(cmd.OutOrStdout(), format, answer, table)
+		})
+	}
+	flags.Register(cmd)
+	CheckedOutputFlag(cmd, &format)
+	return cmd
+}

@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/output"
+)
+
+// Times between two reports of progress.
+const (
+	RedrawEvery = 500 * time.Millisecond // on a terminal
+	LineEvery   = 5 * time.Second        // elsewhere
+)
+
+// Progress shows how far work has come: as one line that changes on a terminal, otherwise as lines from time to time.
+type Progress struct {
+	w        io.Writer
+	terminal bool
+	told     time.Time
+}
+
+// NewProgress returns a progress that writes to w.
+func NewProgress(w io.Writer) Progress {
+	return Progress{w: w, terminal: IsTerminal(w), told: time.Now()}
+}
+
+// Report calls text and shows its result, if a report is due.
+func (p *Progress) Report(now time.Time, text func() string) {
+	switch waited := now.Sub(p.told); {
+	case p.terminal && waited >= RedrawEvery:
+		fmt.Fprint(p.w, "\r\x1b[K"+text())
+	case waited >= LineEvery:
+		fmt.Fprintln(p.w, text())
+	default:
+		return
+	}
+	p.told = now
+}
+
+// Erase removes the line from a terminal.
+func (p *Progress) Erase() {
+	if p.terminal {
+		fmt.Fprint(p.w, "\r\x1b[K")
+	}
+}
+
+// Println replaces the line with one that stays.
+func (p *Progress) Println(text string) {
+	p.Erase()
+	fmt.Fprintln(p.w, text)
+}
+
+// Lookup checks once whether the awaited state is reached. If not, missing says what is missing.
+type Lookup = func(ctx context.Context) (ok bool, missing string, err error)
+
+// tellEvery is the shortest time between two lines, so that numbers that change at every check do not fill the screen.
+const tellEvery = time.Second
+
+// Telling returns a lookup that calls look and prints what is missing when that changes.
+func Telling(w io.Writer, look Lookup) Lookup {
+	var told string
+	var at time.Time
+	return func(ctx context.Context) (bool, string, error) {
+		ok, missing, err := look(ctx)
+		text := missing
+		if err != nil {
+			text = err.Error()
+		}
+		if !ok && text != told && ctx.Err() == nil && (told == "" || time.Since(at) >= tellEvery) {
+			told, at = text, time.Now()
+			fmt.Fprintf(w, "waiting: %s\n", output.Printable(text))
+		}
+		return ok, missing, err
+	}
+}
