@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/commands/inspect"
 	"github.com/kringdb/kring/cmd/internal/commands/keys"
 	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -48,7 +49,7 @@ func newRoot() *cobra.Command {
 	root := cli.NewRoot(slices.Concat(
 		inGroup(groupRun, newDev(), newCoordinator(), newNode(), newGateway()),
 		inGroup(groupUse, append(keys.Commands(), lab.NewCommand())...),
-		inGroup(groupLook, append(inspectCommands(), newProbe())...),
+		inGroup(groupLook, append(inspect.Commands(), newProbe())...),
 		inGroup(groupRule, append(operateCommands(), recovery)...),
 		inGroup(groupRule, backupCommands()...),
 		[]*cobra.Command{newVersion(), newCompletion(), newManual()},

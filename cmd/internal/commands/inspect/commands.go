@@ -1,8 +1,9 @@
-package main
+// Package inspect has the commands that show the state of a cluster.
+package inspect
 
 import "github.com/spf13/cobra"
 
-// inspectCommands returns the subcommands of kring that show a cluster.
-func inspectCommands() []*cobra.Command {
+// Commands returns the subcommands of kring that show a cluster.
+func Commands() []*cobra.Command {
 	return []*cobra.Command{newStatus(), newTop(), newMembers(), newCoordinators(), newRing(), newLocate(), newBusy(), newWait(), newEvents(), newDebug()}
 }
