@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/commands/operate"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -94,7 +95,7 @@ func newCoordinator() *cobra.Command {
 		"a node is down after this time without heartbeats, or with a disk that hangs")
 	f.DurationVar(&config.OutAfter, "out-after", defaults.OutAfter,
 		"re-replicate the copies of a node that has been down for this time; allow for restarts")
-	cmd.AddCommand(voterCommands()...)
+	cmd.AddCommand(operate.CoordinatorCommands()...)
 	cmd.AddCommand(stateCommands()...)
 	return cmd
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/commands/inspect"
 	"github.com/kringdb/kring/cmd/internal/commands/keys"
+	"github.com/kringdb/kring/cmd/internal/commands/operate"
 	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
@@ -44,13 +45,13 @@ const rootExamples = `  kring dev                        a whole cluster on this
   kring status                     show its health`
 
 func newRoot() *cobra.Command {
-	recovery := newRecover()
+	recovery := operate.NewRecover()
 	recovery.AddCommand(newSalvage())
 	root := cli.NewRoot(slices.Concat(
 		inGroup(groupRun, newDev(), newCoordinator(), newNode(), newGateway()),
 		inGroup(groupUse, append(keys.Commands(), lab.NewCommand())...),
 		inGroup(groupLook, append(inspect.Commands(), newProbe())...),
-		inGroup(groupRule, append(operateCommands(), recovery)...),
+		inGroup(groupRule, append(operate.Commands(), recovery)...),
 		inGroup(groupRule, backupCommands()...),
 		[]*cobra.Command{newVersion(), newCompletion(), newManual()},
 	)...)

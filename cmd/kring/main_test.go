@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-var run, kring, answering = clitest.Program(newRoot).Run, clitest.Program(newRoot).Output, clitest.Program(newRoot).Answering
+var run, kring = clitest.Program(newRoot).Run, clitest.Program(newRoot).Output
 
 func TestEveryCommandTeaches(t *testing.T) {
 	var walk func(c *cobra.Command)

@@ -1,4 +1,4 @@
-package main
+package operate
 
 import (
 	"bufio"
@@ -52,8 +52,8 @@ type recoverOptions struct {
 // overridesAtATime is the number of partitions in one request. It keeps the body far below the limit of gateways.
 const overridesAtATime = 1000
 
-// newRecover returns kring recover. The caller adds salvage, which opens the store of a node.
-func newRecover() *cobra.Command {
+// NewRecover returns kring recover. The caller adds salvage, which opens the store of a node.
+func NewRecover() *cobra.Command {
 	var (
 		flags cli.ClientFlags
 		o     recoverOptions
