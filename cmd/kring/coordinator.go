@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/commands/backup"
 	"github.com/kringdb/kring/cmd/internal/commands/operate"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -96,7 +97,7 @@ func newCoordinator() *cobra.Command {
 	f.DurationVar(&config.OutAfter, "out-after", defaults.OutAfter,
 		"re-replicate the copies of a node that has been down for this time; allow for restarts")
 	cmd.AddCommand(operate.CoordinatorCommands()...)
-	cmd.AddCommand(stateCommands()...)
+	cmd.AddCommand(backup.CoordinatorCommands()...)
 	return cmd
 }
 

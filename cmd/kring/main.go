@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/commands/backup"
 	"github.com/kringdb/kring/cmd/internal/commands/inspect"
 	"github.com/kringdb/kring/cmd/internal/commands/keys"
 	"github.com/kringdb/kring/cmd/internal/commands/operate"
@@ -52,7 +53,7 @@ func newRoot() *cobra.Command {
 		inGroup(groupUse, append(keys.Commands(), lab.NewCommand())...),
 		inGroup(groupLook, append(inspect.Commands(), newProbe())...),
 		inGroup(groupRule, append(operate.Commands(), recovery)...),
-		inGroup(groupRule, backupCommands()...),
+		inGroup(groupRule, backup.Commands()...),
 		[]*cobra.Command{newVersion(), newCompletion(), newManual()},
 	)...)
 	root.Short, root.Long, root.Example, root.Version = "A distributed key-value store", rootHelp, rootExamples, versionName()

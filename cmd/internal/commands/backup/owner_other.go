@@ -1,6 +1,6 @@
 //go:build !unix
 
-package main
+package backup
 
 // owner is the user and the group of a directory, which only Unix has.
 type owner struct{}
