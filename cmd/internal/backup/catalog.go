@@ -98,8 +98,8 @@ type catalog struct {
 	barriers []string // see barrier.go; they are not in sizes
 }
 
-// readCatalog lists a target and reads its manifests. If near is not zero and the target has no stream, it reads only those
-// around that time. A stream may have begun at any backup, however many were taken beside it since.
+// readCatalog lists a target and reads its manifests. If near is not zero and the target has no continuous backup, it reads only those
+// around that time. A continuous backup may have begun at any backup, however many were taken beside it since.
 func readCatalog(ctx context.Context, t target.Target, o Common, near time.Time) (*catalog, error) {
 	sizes, err := t.List(ctx)
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 
 // This file decides which moments a target has. Every command that lists, reads, keeps or claims moments asks chains and spans.
 
-// maxPause is the longest time between two moments that is no gap. A stream takes a cut every second, and may repeat one.
+// maxPause is the longest time between two moments that is no gap. A continuous backup takes a cut every second, and may repeat one.
 const maxPause = 3 * time.Second
 
-// chain is a backup of a stream, with the segments that continue it.
+// chain is a backup of a continuous backup, with the segments that continue it.
 type chain struct {
 	base *Info
 	path []stretch
-	next *Info // the backup at which the path ends; nil: the stream ends here, or continues
+	next *Info // the backup at which the path ends; nil: the continuous backup ends here, or continues
 	live bool  // pruning has not deleted its segments
 }
 
@@ -37,13 +37,13 @@ func (c *catalog) chains() (all []chain) {
 		}
 	}
 	for _, info := range c.backups {
-		if info.m != nil && info.m.Stream != "" {
-			begins[info.m.Stream], all = info, append(all, chain{base: info, live: live[info.m.Stream]})
+		if info.m != nil && info.m.Folder != "" {
+			begins[info.m.Folder], all = info, append(all, chain{base: info, live: live[info.m.Folder]})
 		}
 	}
 	for i := range all {
 		ch := &all[i]
-		for id := ch.base.m.Stream; ch.next == nil && len(ch.path) <= len(follows); { // wrong markers may form a circle
+		for id := ch.base.m.Folder; ch.next == nil && len(ch.path) <= len(follows); { // wrong markers may form a circle
 			f, ok := follows[id]
 			if !ok {
 				ch.path = append(ch.path, stretch{id, -1})
@@ -55,7 +55,7 @@ func (c *catalog) chains() (all []chain) {
 	return all
 }
 
-// lastChain returns the chain that a stream would continue. It returns false if the target has none, or has passed to
+// lastChain returns the chain that a continuous backup would continue. It returns false if the target has none, or has passed to
 // another cluster since.
 func (c *catalog) lastChain() (chain, bool) {
 	all := c.chains()
@@ -105,7 +105,7 @@ func (c *catalog) segments(ctx context.Context, ch chain) iter.Seq2[segmentName,
 	}
 }
 
-// span is a time in which the keys had the state of one cut, as far as the stream has seen.
+// span is a time in which the keys had the state of one cut, as far as the continuous backup has seen.
 type span struct {
 	from, to time.Time
 	last     segmentName // completes the cut; zero: it is that of the backup
@@ -154,8 +154,8 @@ func (c *catalog) reaches(ctx context.Context, ch chain, t time.Time) (bool, err
 	return false, nil
 }
 
-// end returns where the stream of the target's cluster ends. Every segment and every start of a stream changes that. It
-// returns the zero value if there is no such stream.
+// end returns where the continuous backup of the target's cluster ends. Every segment and every start of a continuous backup changes
+// that. It returns the zero value if there is no such continuous backup.
 func (c *catalog) end(ctx context.Context) (stretch, error) {
 	ch, ok := c.lastChain()
 	if !ok {

@@ -23,7 +23,7 @@ type ChangesOptions struct {
 	Since, Until time.Time
 }
 
-// Change is the last change of a key between two moments of a stream.
+// Change is the last change of a key between two moments of a continuous backup.
 type Change struct {
 	Before  time.Time // the last moment without it
 	Moment  time.Time // the first moment with it
@@ -32,7 +32,7 @@ type Change struct {
 }
 
 // Changes calls visit for the changes of some keys between two times, ordered by their moments. It says which parts of that
-// time the stream lacks. It returns the last moment that it has read.
+// time the continuous backup lacks. It returns the last moment that it has read.
 func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(Change) error) (time.Time, error) {
 	c, err := readCatalog(ctx, t, o.Common, time.Time{})
 	if err != nil {

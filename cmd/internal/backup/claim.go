@@ -16,9 +16,9 @@ import (
 type series struct{ stem, extension string }
 
 var (
-	claims       = series{"writer", ""}
-	streamClaims = series{"streamer", ""} // a backup beside a stream does not stop it
-	checkpoints  = series{"unfinished", ".json"}
+	claims           = series{"writer", ""}
+	continuousClaims = series{"streamer", ""} // a backup beside a continuous backup does not stop it
+	checkpoints      = series{"unfinished", ".json"}
 )
 
 func (s series) name(number int) string {
@@ -103,7 +103,7 @@ func (c *claim) check(ctx context.Context) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s has lost its files during the backup: check that its disk is mounted (%w)", c.target, err)
-	case err == nil && text != c.text && c.slot.series == streamClaims:
+	case err == nil && text != c.text && c.slot.series == continuousClaims:
 		return fmt.Errorf("%w %s", ErrSuperseded, c.target)
 	case err == nil && text != c.text:
 		return fmt.Errorf("a newer kring backup has taken over %s", c.target)

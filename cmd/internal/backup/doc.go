@@ -25,13 +25,13 @@
 // Nodes of older releases have no marks. For them, the epoch must be unchanged, and some node must have run all the time.
 // A backup builds on earlier files only if every partition has such a proof (base.go).
 //
-// # Streams
+// # Continuous backups
 //
-// A stream takes exact positions, a cut, every second (stream_cuts.go). It reads the logs up to them (stream_step.go), and saves
-// them as a segment (stream_outbox.go). Each stage has a bounded queue, so a slow target does not delay the cuts. The stream
-// takes backups beside that. The moment of each is one of its cuts, and its manifest names the folder of the segments that
-// follow. So a restore of any cut is a backup and the segments after it (restore_stream.go). Marks prove that each page
-// continues the one before. If they cannot, a backup begins a new period.
+// A continuous backup takes exact positions, a cut, every second (continuous_cuts.go). It reads the logs up to them
+// (continuous_step.go), and saves them as a segment (continuous_outbox.go). Each stage has a bounded queue, so a slow target does not
+// delay the cuts. The continuous backup takes backups beside that. The moment of each is one of its cuts, and its manifest names the
+// folder of the segments that follow. So a restore of any cut is a backup and the segments after it (restore_segments.go). Marks prove
+// that each page continues the one before. If they cannot, a backup begins a new period.
 //
 // # Moments
 //
@@ -49,8 +49,10 @@
 //	data-RANDOM.age    the same, with each frame encrypted as an age message of its own
 //	unfinished.json    the checkpoint: a manifest without a moment
 //	writer             a random name of the run that may write; a newer run takes over
-//	streamer           the same for a stream
+//	streamer           the same for a continuous backup
 //	stream/FOLDER/NUMBER-AFTER-MOMENT  a segment (segment.go); FOLDER has a marker (folder.go)
+//
+// Stored names and messages call a continuous backup a stream, as released versions do.
 //
 // Only unfinished.json, writer and streamer are ever overwritten. If the target refuses that, they continue as
 // unfinished-1.json, writer-1 and so on. markers.go describes the empty files with which restores and checks inform

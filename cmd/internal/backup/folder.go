@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// A stream writes its segments into folders. It begins a new one at each backup, and after each restart. So two processes
+// A continuous backup writes its segments into folders. It begins a new one at each backup, and after each restart. So two processes
 // never write into one folder, and a reader lists only the folders that it needs.
 const (
 	folderSegments = 4096 // at most, so that the listing of a folder stays small
@@ -81,7 +81,7 @@ func (c *catalog) listFolder(ctx context.Context, s stretch) (names []segmentNam
 	return names, nil
 }
 
-// liveFolders returns the folders of a listing that pruning has not deleted. If a stream was killed just after the backup that
+// liveFolders returns the folders of a listing that pruning has not deleted. If a continuous backup was killed just after the backup that
 // begins a period, the folder of that backup has no marker and no segments. Only its successor names it then.
 func liveFolders(sizes map[string]int64) map[string]bool {
 	live := make(map[string]bool)

@@ -56,7 +56,7 @@ func TestStreamContinuesEveryFormat(t *testing.T) {
 		require.NoError(t, err)
 		c := newModel(infos[1].Cluster, 2, 1)
 		c.millis = infos[1].Moment.UnixMilli()
-		s, err := openStream(ctx, c, to, o)
+		s, err := openContinuous(ctx, c, to, o)
 		require.NoError(t, err)
 		require.NoError(t, s.takeBackup(ctx))
 		c.churn(20)

@@ -40,7 +40,7 @@ func (c *catalog) locate(ctx context.Context, at time.Time, o Common) (point, er
 	if c.last() == nil || refusal == nil && newest.Equal(at) {
 		return alone, refusal
 	}
-	found, err := c.findInStreams(ctx, at)
+	found, err := c.findInChains(ctx, at)
 	switch {
 	case err != nil:
 		return alone, err
@@ -48,7 +48,7 @@ func (c *catalog) locate(ctx context.Context, at time.Time, o Common) (point, er
 		return alone, refusal
 	case errors.Is(refusal, errWrongClock):
 		o.Say(fmt.Sprintf("warning: a clock was wrong, so %s may have passed twice. The stream that was saved last counts", Stamp(at)))
-	case refusal == nil && !found.moment.After(newest): // a backup beside the stream is newer
+	case refusal == nil && !found.moment.After(newest): // a backup beside the continuous backup is newer
 		return alone, nil
 	}
 	if i := new(interruption); refusal == nil && errors.As(found.problem, &i) {
@@ -57,9 +57,9 @@ func (c *catalog) locate(ctx context.Context, at time.Time, o Common) (point, er
 	return found.point, found.problem
 }
 
-// findInStreams returns the newest point of all chains up to a time, or the zero value. If periods overlap, the one that was
+// findInChains returns the newest point of all chains up to a time, or the zero value. If periods overlap, the one that was
 // saved last counts.
-func (c *catalog) findInStreams(ctx context.Context, at time.Time) (best finding, _ error) {
+func (c *catalog) findInChains(ctx context.Context, at time.Time) (best finding, _ error) {
 	if at.IsZero() {
 		ch, ok := c.lastChain()
 		switch {

@@ -56,7 +56,7 @@ type manifest struct {
 	PublicKeys []string   `json:"public_keys,omitempty"` // to which it is encrypted, sorted
 	Settings   []byte     `json:"settings,omitempty"`    // savedSettings, stored like a page
 	HasTokens  bool       `json:"has_tokens,omitempty"`  // in Settings
-	Stream     string     `json:"stream,omitempty"`      // the folder of the segments that continue it
+	Folder     string     `json:"stream,omitempty"`      // the folder of the segments that continue it
 }
 
 func (m *manifest) encrypted() bool { return len(m.PublicKeys) > 0 }
@@ -171,7 +171,7 @@ func decodeManifest(name string, b []byte) (*manifest, error) {
 	}) {
 		return nil, damaged(name, "its partitions or files are out of range")
 	}
-	if m.Stream != "" && !folderID.MatchString(m.Stream) {
+	if m.Folder != "" && !folderID.MatchString(m.Folder) {
 		return nil, damaged(name, "the folder of its stream is not valid")
 	}
 	if m.encrypted() != (e.Format == encryptedFormat) {

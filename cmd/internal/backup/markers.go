@@ -14,10 +14,10 @@ import (
 //
 //	damaged-FILE                        a check has found FILE damaged
 //	damaged-segment-FOLDER-NUMBER       the same for a segment
-//	identity-RANDOM                     tells the coordinators which target a stream writes to
+//	identity-RANDOM                     tells the coordinators which target a continuous backup writes to
 //	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
 //	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
-//	successor-MOMENT-WHERE-FOLDER-COUNT the same, and its stream ended after COUNT segments of FOLDER
+//	successor-MOMENT-WHERE-FOLDER-COUNT the same, and its continuous backup ended after COUNT segments of FOLDER
 //	stream-FOLDER-PARENT-COUNT          the segments in FOLDER continue the first COUNT of PARENT
 //
 // Times are Unix milliseconds. WHERE is a hash of a cluster's ID, and RANGE one of a prefix.

@@ -25,7 +25,7 @@ type site struct {
 type shelf struct {
 	*memory
 	owner    *site
-	stream   *streamer
+	stream   *continuous
 	streams  *site          // whose stream it is
 	pending  []int64        // cuts that the stream must save with its next segment
 	promised map[int64]bool // moments that must restore exactly
@@ -215,7 +215,7 @@ func (w *world) steps(s *shelf) (err error) {
 	if s.stream == nil {
 		o := streaming()
 		o.segmentBytes, s.streams, s.pending = 20, c, nil
-		if s.stream, err = openStream(ctx, c, s, o); err != nil {
+		if s.stream, err = openContinuous(ctx, c, s, o); err != nil {
 			return err
 		}
 	}
@@ -224,7 +224,7 @@ func (w *world) steps(s *shelf) (err error) {
 			w.write(c)
 		}
 		if s.stream.tip == nil || w.chance(6) {
-			if err := w.streamBackup(s); err != nil {
+			if err := w.cutBackup(s); err != nil {
 				return err
 			}
 			continue
@@ -244,7 +244,7 @@ func (w *world) steps(s *shelf) (err error) {
 	return nil
 }
 
-func (w *world) streamBackup(s *shelf) error {
+func (w *world) cutBackup(s *shelf) error {
 	s.stream.Keep, s.pending = Retention{}, nil
 	if w.chance(2) {
 		s.stream.Keep = w.retention()

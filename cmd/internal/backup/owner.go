@@ -59,7 +59,7 @@ func (c *catalog) admitSuccessor(ctx context.Context, o Common, owner, cluster s
 }
 
 // successorMarker returns the marker that allows a cluster to continue the target. It names the last backup and the end of
-// the stream, so it no longer counts once the old cluster has saved anything. So a rehearsal in a second cluster does not
+// the continuous backup, so it no longer counts once the old cluster has saved anything. So a rehearsal in a second cluster does not
 // give away the target of a live one.
 func (c *catalog) successorMarker(ctx context.Context, cluster string) (string, error) {
 	if c.last() == nil {
@@ -69,7 +69,7 @@ func (c *catalog) successorMarker(ctx context.Context, cluster string) (string, 
 	return fmt.Sprintf("%s%d-%s%s", successorPrefix, c.last().Moment.UnixMilli(), shortHash(cluster), end.suffix()), err
 }
 
-// suffix returns how the marker of a successor ends if the stream ends at s.
+// suffix returns how the marker of a successor ends if the continuous backup ends at s.
 func (s stretch) suffix() string {
 	if s == (stretch{}) {
 		return ""
@@ -77,11 +77,11 @@ func (s stretch) suffix() string {
 	return fmt.Sprintf("-%s-%d", s.folder, s.count)
 }
 
-// stopForeignStream stops the stream of the cluster from which a backup takes the target over.
-func (c *catalog) stopForeignStream(ctx context.Context, cluster string) error {
+// stopForeignContinuous stops the continuous backup of the cluster from which a backup takes the target over.
+func (c *catalog) stopForeignContinuous(ctx context.Context, cluster string) error {
 	owner, err := c.owner()
-	if owner != nil && owner.Cluster != cluster && streamClaims.newest(c.sizes).exists {
-		_, err = newClaim(ctx, c.target, streamClaims, c.sizes)
+	if owner != nil && owner.Cluster != cluster && continuousClaims.newest(c.sizes).exists {
+		_, err = newClaim(ctx, c.target, continuousClaims, c.sizes)
 	}
 	return err
 }

@@ -79,7 +79,7 @@ func (c *catalog) periodsOf(ctx context.Context, o Common, ch chain, verify bool
 		return all, err
 	}
 	sizes, err := c.target.List(ctx)
-	if err != nil || !liveFolders(sizes)[ch.base.m.Stream] || !listed(sizes, manifestName(ch.base.Moment)) { // pruned meanwhile
+	if err != nil || !liveFolders(sizes)[ch.base.m.Folder] || !listed(sizes, manifestName(ch.base.Moment)) { // pruned meanwhile
 		return nil, err
 	}
 	if i := new(interruption); errors.As(problem, &i) {

@@ -30,7 +30,7 @@ type history struct {
 	faults    int // that may still hit the present command
 	restores  int // that have ended without an error
 
-	stream *streamer   // nil: none runs
+	stream *continuous // nil: none runs
 	saved  []time.Time // moments that a stream has reported as saved
 }
 
@@ -173,7 +173,7 @@ func (h *history) streamOn() {
 	}
 	ok := h.disturbed(2, func() (err error) {
 		if h.stream == nil {
-			if h.stream, err = openStream(ctx, h.c, h.to, o); err != nil {
+			if h.stream, err = openContinuous(ctx, h.c, h.to, o); err != nil {
 				return err
 			}
 		}

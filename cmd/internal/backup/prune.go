@@ -33,10 +33,10 @@ type pruner struct {
 	keep   Retention                            // zero: every backup keeps its segments
 	strict bool                                 // a backup that must stay is an error
 
-	catalog *catalog
-	streams map[*Info]bool // the backups whose segments keep keeps
-	stopped bool           // the checkpoint no longer counts
-	result  Pruned
+	catalog   *catalog
+	continued map[*Info]bool // the backups whose segments keep keeps
+	stopped   bool           // the checkpoint no longer counts
+	result    Pruned
 }
 
 // Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares the backups of
@@ -134,11 +134,11 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*Info,
 
 // expired returns the backups that keep needs neither for themselves nor for the moments after them.
 func (p *pruner) expired(ctx context.Context) (doomed []*Info, err error) {
-	if p.streams, err = p.catalog.withSegments(ctx, p.keep); err != nil {
+	if p.continued, err = p.catalog.withSegments(ctx, p.keep); err != nil {
 		return nil, err
 	}
 	doomed, err = p.keep.doomed(p.catalog.backups)
-	return slices.DeleteFunc(doomed, func(i *Info) bool { return p.streams[i] }), err
+	return slices.DeleteFunc(doomed, func(i *Info) bool { return p.continued[i] }), err
 }
 
 // plan returns the backups that may go.
@@ -221,7 +221,7 @@ func (c *catalog) usedBackups(ctx context.Context, notes *kringv1.BackupNotes) (
 	for _, r := range notes.GetRestores() {
 		moment := timeOf(r.GetMomentUnixMillis())
 		if !listed(c.sizes, manifestName(moment)) {
-			found, err := c.findInStreams(ctx, moment)
+			found, err := c.findInChains(ctx, moment)
 			if err != nil {
 				return nil, err
 			}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// interruption is the reason why a stream cannot be read beyond a moment.
+// interruption is the reason why a continuous backup cannot be read beyond a moment.
 type interruption struct {
 	cause    error
 	lastGood time.Time
@@ -123,7 +123,7 @@ func (r *replay) readWaiting(ctx context.Context) error {
 	return nil
 }
 
-// fail marks a damaged segment. Other commands, which see only names, then agree, and a running stream begins a new period.
+// fail marks a damaged segment. Other commands, which see only names, then agree, and a running continuous backup begins a new period.
 func (r *replay) fail(ctx context.Context, n segmentName, problem error) error {
 	if !errors.Is(problem, ErrDamaged) {
 		return problem

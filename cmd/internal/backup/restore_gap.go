@@ -38,7 +38,7 @@ func (r *restoring) checkGap(ctx context.Context) error {
 }
 
 // provablyIdle reports whether the logs have stayed at the point's positions until after At. The next backup can prove that.
-// So can the cluster itself, which matters because an idle stream writes a segment only every few minutes.
+// So can the cluster itself, which matters because an idle continuous backup writes a segment only every few minutes.
 func (r *restoring) provablyIdle(ctx context.Context) (bool, error) {
 	positions := r.m.Partitions
 	if r.point.last != (segmentName{}) {

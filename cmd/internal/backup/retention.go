@@ -11,7 +11,8 @@ import (
 // count only if they have a backup.
 type Retention struct {
 	Last int // the newest backups
-	// Within keeps the backups and the streams' moments of this time before the newest backup. So nothing ages out while backups fail.
+	// Within keeps the backups and the continuous backups' moments of this time before the newest backup. So nothing ages out while backups
+	// fail.
 	Within                 time.Duration
 	Daily, Weekly, Monthly int // the newest backup of each
 }
@@ -28,7 +29,7 @@ func (r Retention) doomed(backups []*Info) ([]*Info, error) {
 	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return kept[i] }), nil
 }
 
-// horizon returns the time from which on Last and Within promise every moment of a stream.
+// horizon returns the time from which on Last and Within promise every moment of a continuous backup.
 func (r Retention) horizon(backups []*Info) time.Time {
 	horizon := backups[len(backups)-1].Moment
 	if r.Within > 0 {
@@ -41,7 +42,7 @@ func (r Retention) horizon(backups []*Info) time.Time {
 }
 
 // withSegments returns the backups whose segments r keeps. Beside those that Last and Within keep, these are the earlier ones
-// whose chains reach beyond the horizon, and the one that a stream continues.
+// whose chains reach beyond the horizon, and the one that a continuous backup continues.
 func (c *catalog) withSegments(ctx context.Context, r Retention) (map[*Info]bool, error) {
 	kept, chains := make(map[*Info]bool), c.chains()
 	for _, backups := range [][]*Info{c.backups, complete(c.backups)} {

@@ -22,7 +22,7 @@ const (
 	segmentMagic  = "kring segment 1\n"
 	segmentLayout = "%06d-%d-%d"
 	partialSuffix = ".part"
-	// Every so many segments, beginning with the first of a folder, the header has the positions of all partitions. A stream
+	// Every so many segments, beginning with the first of a folder, the header has the positions of all partitions. A continuous backup
 	// that resumes reads at most this many.
 	allPositionsEvery = 64
 )
@@ -58,7 +58,7 @@ func parseSegmentName(folder, file string) (segmentName, bool) {
 	return n, err == nil && n.number > 0 && n.file() == file
 }
 
-// segmentHeader is not encrypted, so that a stream can resume without a secret key.
+// segmentHeader is not encrypted, so that a continuous backup can resume without a secret key.
 type segmentHeader struct {
 	Name      string              `json:"name"`
 	Positions map[uint32]position `json:"positions"` // after this segment, of the partitions that have changed

@@ -72,7 +72,7 @@ func (l *live) start() {
 	}
 	ctx, cancel := context.WithCancel(l.t.Context())
 	l.cancel = cancel
-	go func() { l.ended <- Stream(ctx, l.c, l.shaky, o) }()
+	go func() { l.ended <- Continuous(ctx, l.c, l.shaky, o) }()
 	<-time.After(2*time.Second + time.Second/2) // the test acts between two cuts
 	synctest.Wait()
 }
@@ -170,7 +170,7 @@ func TestWaitingCutsAreBounded(t *testing.T) {
 // TestCutOffBatch cuts the writing of a batch off at each call. Readers must never see a hole.
 func TestCutOffBatch(t *testing.T) {
 	for calls, done := 0, false; !done; calls++ {
-		s := startStream(t, func(o *StreamOptions) { o.segmentBytes = 0 })
+		s := startStream(t, func(o *ContinuousOptions) { o.segmentBytes = 0 })
 		s.to.arm(0)
 		for range batchFrom + 1 {
 			s.c.churn(3)
@@ -351,9 +351,9 @@ func TestStreamMakesRoom(t *testing.T) {
 	}
 	quota := len(s.to.files)
 	s.to.full = func() bool { return len(s.to.files) >= quota }
-	_, err := openStream(t.Context(), s.c, s.to, streaming())
+	_, err := openContinuous(t.Context(), s.c, s.to, streaming())
 	require.ErrorIs(t, err, target.ErrFull)
-	s.restart(func(o *StreamOptions) { o.Keep.Last = 3 })
+	s.restart(func(o *ContinuousOptions) { o.Keep.Last = 3 })
 	s.requireMoments(s.seconds(1))
 
 	quota, s.Keep.Last = len(s.to.files), 1 // the room has sufficed only for the claim

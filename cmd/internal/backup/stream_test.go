@@ -23,20 +23,20 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-func streaming() StreamOptions {
-	return StreamOptions{TakeOptions: taking(), Every: time.Hour, OnBegin: func(string) {}, OnTaken: func(*Taken, time.Duration) {}, segmentBytes: 100}
+func streaming() ContinuousOptions {
+	return ContinuousOptions{TakeOptions: taking(), Every: time.Hour, OnBegin: func(string) {}, OnTaken: func(*Taken, time.Duration) {}, segmentBytes: 100}
 }
 
 // streamed is a stream whose steps the test takes.
 type streamed struct {
-	*streamer
+	*continuous
 	t    *testing.T
 	c    *model
 	to   *memory
 	said []string
 }
 
-func startStream(t *testing.T, change ...func(*StreamOptions)) *streamed {
+func startStream(t *testing.T, change ...func(*ContinuousOptions)) *streamed {
 	s := &streamed{t: t, c: newModel("source", 4, 1), to: newMemory()}
 	s.c.steady = true
 	s.c.churn(100)
@@ -47,14 +47,14 @@ func startStream(t *testing.T, change ...func(*StreamOptions)) *streamed {
 	return s
 }
 
-func (s *streamed) restart(change ...func(*StreamOptions)) {
+func (s *streamed) restart(change ...func(*ContinuousOptions)) {
 	o := streaming()
 	o.Say = func(text string) { s.said = append(s.said, text) }
 	for _, change := range change {
 		change(&o)
 	}
 	var err error
-	s.streamer, err = openStream(s.t.Context(), s.c, s.to, o)
+	s.continuous, err = openContinuous(s.t.Context(), s.c, s.to, o)
 	require.NoError(s.t, err)
 }
 
@@ -334,7 +334,7 @@ func TestPruningOfSegments(t *testing.T) {
 	prune(Retention{Last: 1})
 	s.requireMoments(s.seconds(2))
 	for name := range s.to.files {
-		require.True(t, !strings.HasPrefix(name, "stream") || name == "streamer" || strings.Contains(name, s.base.Stream), name)
+		require.True(t, !strings.HasPrefix(name, "stream") || name == "streamer" || strings.Contains(name, s.base.Folder), name)
 	}
 }
 
@@ -355,7 +355,7 @@ func TestRestoreOfSecondResumes(t *testing.T) {
 
 func TestEncryptedStream(t *testing.T) {
 	public, secret := testKeys(t)
-	encrypt := func(o *StreamOptions) { o.PublicKeys = public }
+	encrypt := func(o *ContinuousOptions) { o.PublicKeys = public }
 	s := startStream(t, encrypt)
 	s.c.put("confidential", "confidential")
 	moments := s.seconds(1)
@@ -378,7 +378,7 @@ func TestEncryptedStream(t *testing.T) {
 	require.True(t, crypt.IsEncrypted(b))
 	require.NoError(t, spool.close())
 
-	s.restart(func(o *StreamOptions) { o.Plain = true })
+	s.restart(func(o *ContinuousOptions) { o.Plain = true })
 	require.Contains(t, s.said[len(s.said)-1], "the encryption has changed")
 }
 
@@ -479,7 +479,7 @@ func TestStreamOnItsOwn(t *testing.T) {
 		o.Every, o.OnTaken = 10*time.Minute, func(t *Taken, _ time.Duration) { taken <- t }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
-		go func() { ended <- Stream(ctx, c, to, o) }()
+		go func() { ended <- Continuous(ctx, c, to, o) }()
 		locked := func(after time.Duration, do func()) {
 			<-time.After(after)
 			synctest.Wait()
@@ -566,7 +566,7 @@ func TestMemoryOfRestore(t *testing.T) {
 	ctx, c := t.Context(), newModel("source", partitions, 1)
 	to, err := target.Open(t.TempDir(), target.Options{Timeout: time.Minute})
 	require.NoError(t, err)
-	s, err := openStream(ctx, c, to, streaming())
+	s, err := openContinuous(ctx, c, to, streaming())
 	require.NoError(t, err)
 	require.NoError(t, s.takeBackup(ctx))
 	var peaks []uint64

@@ -19,7 +19,7 @@ func (p *pruner) sweep(ctx context.Context, deleted []*Info) error {
 	if err != nil {
 		return err
 	}
-	refused := p.sweepStream(ctx, deleted)
+	refused := p.sweepSegments(ctx, deleted)
 	if refused != nil && !errors.Is(refused, target.ErrRefused) {
 		return refused
 	}

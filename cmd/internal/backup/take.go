@@ -27,7 +27,7 @@ type TakeOptions struct {
 	// OnEmpty is called, maybe twice, if the target has no backup. An error ends the run. It may be nil.
 	OnEmpty func(cluster string) error
 
-	stream    *streamBackup // nil: the backup is not of a stream
+	atCut     *cutBackup    // nil: the backup is not of a continuous backup
 	fileBytes int           // 0: the constant
 	round     time.Duration // 0: roundTime
 }
@@ -69,14 +69,14 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 		err = r.addSettings(ctx, w.m)
 	}
 	if err == nil {
-		w.m.Stream = o.stream.folderID()
+		w.m.Folder = o.atCut.folderID()
 		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe backup is not complete. Run the same command again to resume it", err)
 	}
-	if o.stream != nil {
-		o.stream.complete(ctx, w.m)
+	if o.atCut != nil {
+		o.atCut.complete(ctx, w.m)
 	}
 	if all := moments(before.sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > clockSlack {
 		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
@@ -142,8 +142,8 @@ func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
 	if _, backups, err = look(ctx, r.cluster, r.target, &r.TakeOptions); err != nil {
 		return nil, nil, err
 	}
-	if r.stream == nil { // a stream has done that with its own claim
-		if err := backups.stopForeignStream(ctx, r.id); err != nil {
+	if r.atCut == nil { // a continuous backup has done that with its own claim
+		if err := backups.stopForeignContinuous(ctx, r.id); err != nil {
 			return nil, nil, err
 		}
 	}

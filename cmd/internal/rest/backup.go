@@ -61,7 +61,7 @@ func (b *Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*
 	return resp, b.post(ctx, api.BackupPagePath, req, resp)
 }
 
-// Cut returns exact positions for a stream.
+// Cut returns exact positions for a continuous backup.
 func (b *Backups) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
 	resp := new(kringv1.BackupPositions)
 	return resp, b.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: true, Stream: true}, resp)
@@ -208,7 +208,7 @@ func (b *Backups) post(ctx context.Context, path string, req, resp proto.Message
 }
 
 // retry gives each attempt half of the time, so that a gateway that fails leaves time for the next one. It leaves a gateway that
-// hangs much sooner, because a stream saves no moment meanwhile.
+// hangs much sooner, because a continuous backup saves no moment meanwhile.
 func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Client) error) error {
 	end, patience := time.Now().Add(b.timeout), firstPatience
 	wait := backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}

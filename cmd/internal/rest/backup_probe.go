@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 )
 
-// With the second between two cuts of a stream, these stay below the 3 s that count as a gap.
+// With the second between two cuts of a continuous backup, these stay below the 3 s that count as a gap.
 const (
 	probeEvery    = 500 * time.Millisecond
 	firstPatience = time.Second // for the answer to a probe

@@ -13,7 +13,7 @@ import (
 
 // Backups implements faults.Backups with the code of `kring backup` and `kring restore`.
 type Backups struct {
-	cluster backup.StreamCluster
+	cluster backup.ContinuousCluster
 	target  target.Target
 }
 

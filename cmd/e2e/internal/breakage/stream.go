@@ -42,11 +42,11 @@ func (s *Stream) Close() {
 }
 
 func (s *Stream) run(ctx context.Context) {
-	o := backup.StreamOptions{Every: time.Minute, OnBegin: func(string) {}, OnTaken: func(*backup.Taken, time.Duration) {}}
+	o := backup.ContinuousOptions{Every: time.Minute, OnBegin: func(string) {}, OnTaken: func(*backup.Taken, time.Duration) {}}
 	o.Common, o.Keep = quiet(backupParallel), backup.Retention{Last: 2}
 	o.Say = func(text string) { s.logger.Info("the stream says: " + text) }
 	for backoff.Pause(ctx, time.Second) {
-		err := backup.Stream(ctx, s.cluster, s.target, o)
+		err := backup.Continuous(ctx, s.cluster, s.target, o)
 		s.logger.Info("the stream has stopped", "error", err)
 	}
 }

@@ -55,7 +55,7 @@ type keysBackupFlags struct {
 	every     time.Duration
 	newTarget bool
 
-	continuous, abandonStream bool
+	continuous, abandonContinuous bool
 
 	scheduled bool // probably no operator reads the messages
 	memory    *targetMemory
@@ -75,7 +75,7 @@ func newKeysBackup() *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
 	flags.BoolVar(&f.continuous, "continuous", false, "keep running, and save the changes of every second; implies --every 1h")
-	flags.BoolVar(&f.abandonStream, "abandon-stream", false, "take no backup, and end the warning that the stream into TARGET has stopped")
+	flags.BoolVar(&f.abandonContinuous, "abandon-stream", false, "take no backup, and end the warning that the stream into TARGET has stopped")
 	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
 	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
@@ -86,8 +86,8 @@ func newKeysBackup() *cobra.Command {
 
 func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	switch {
-	case f.abandonStream:
-		return f.forgetStream(cmd, args)
+	case f.abandonContinuous:
+		return f.abandon(cmd, args)
 	case f.every < 0:
 		return exit.Usagef("--every must not be negative")
 	case f.take.Plain && len(f.public.items) > 0:
@@ -98,7 +98,7 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	interval := f.every
 	if f.continuous { // its window has every second, however rare the backups are
-		f.every, interval = cmp.Or(f.every, streamBackupEvery), 0
+		f.every, interval = cmp.Or(f.every, continuousBackupEvery), 0
 	}
 	if err := checkRetention(cmd.ErrOrStderr(), f.take.Keep, interval); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	f.scheduled, f.memory = f.every > 0 || !f.take.Keep.KeepsAll() || len(args) == 0, newTargetMemory(f.target.options.Endpoint)
 	switch {
 	case f.continuous:
-		return f.stream(cmd, args)
+		return f.runContinuous(cmd, args)
 	case f.every == 0:
 		return f.connected(cmd, args, f.once)
 	}
@@ -133,7 +133,7 @@ func looksLikeCommand(word string, hasTarget bool) bool {
 
 // backupRun is what one backup works with.
 type backupRun struct {
-	cluster backup.StreamCluster
+	cluster backup.ContinuousCluster
 	target  target.Target
 	options backup.TakeOptions
 	end     func() // of the progress; call it before printing

@@ -26,7 +26,7 @@ Between two moments, only the last change of a key counts. An expiry counts as a
 const backupChangesExamples = `  kring backup changes s3://backups/kring --prefix users/ --deletes --since 2h
   kring backup changes DIR --key users/7 --since 2026-03-01T04:00`
 
-// changeLayout has fixed widths, because rows are printed while the stream is read.
+// changeLayout has fixed widths, because rows are printed while the continuous backup is read.
 const changeLayout = "%-24s  %-24s  %7v  %7v  %s\n"
 
 type backupChangesFlags struct {

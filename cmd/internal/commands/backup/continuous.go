@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// streamBackupEvery is the default of --every for a stream. A restore reads the segments of at most this time.
-	streamBackupEvery = time.Hour
-	// A stream that has failed tries again after this pause. It is short, because the stream saves nothing meanwhile.
-	streamPause = time.Second
+	// continuousBackupEvery is the default of --every for a continuous backup. A restore reads the segments of at most this time.
+	continuousBackupEvery = time.Hour
+	// A continuous backup that has failed tries again after this pause. It is short, because the continuous backup saves nothing meanwhile.
+	continuousPause = time.Second
 )
 
-// stream runs a continuous backup until a signal. Like repeat, it ends if it fails before it has begun. After a signal, it
+// runContinuous runs a continuous backup until a signal. Like repeat, it ends if it fails before it has begun. After a signal, it
 // succeeds only if the target has the last writes.
-func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
+func (f *keysBackupFlags) runContinuous(cmd *cobra.Command, args []string) error {
 	signaled, stop := service.UntilSignal(cmd.Context())
 	defer stop()
 	var begun bool
@@ -34,7 +34,7 @@ func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
 	for {
 		err := f.connected(cmd, args, func(_ context.Context, _ *cobra.Command, r *backupRun) error {
 			defer r.end()
-			o := backup.StreamOptions{TakeOptions: r.options, Every: f.every}
+			o := backup.ContinuousOptions{TakeOptions: r.options, Every: f.every}
 			o.OnBegin = func(cluster string) {
 				begun, told = true, time.Time{}
 				f.remember(cmd, cluster, r.target)
@@ -44,20 +44,20 @@ func (f *keysBackupFlags) stream(cmd *cobra.Command, args []string) error {
 					o.Say(fmt.Sprintf("a backup is complete, and its report is lost: %v", err))
 				}
 			}
-			return backup.Stream(signaled, r.cluster, r.target, o) // this context also has a signal from before this attempt
+			return backup.Continuous(signaled, r.cluster, r.target, o) // this context also has a signal from before this attempt
 		})
 		if err == nil || !begun || signaled.Err() != nil || errors.Is(err, backup.ErrSuperseded) {
 			return err
 		}
 		if time.Since(told) >= retryBackupAfter {
 			told = time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the stream has stopped, and tries again every %s: %v\n", output.Span(streamPause), err)
+			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the stream has stopped, and tries again every %s: %v\n", output.Span(continuousPause), err)
 		}
-		backoff.Pause(signaled, streamPause)
+		backoff.Pause(signaled, continuousPause)
 	}
 }
 
-func (f *keysBackupFlags) forgetStream(cmd *cobra.Command, args []string) error {
+func (f *keysBackupFlags) abandon(cmd *cobra.Command, args []string) error {
 	if err := output.Check(f.target.format, output.Table, output.JSON); err != nil {
 		return exit.With(exit.Usage, err)
 	}
@@ -69,10 +69,10 @@ func (f *keysBackupFlags) forgetStream(cmd *cobra.Command, args []string) error 
 		}
 	}
 	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-		switch err := backup.AbandonStream(ctx, newBackupCluster(&f.client, c, 1), locations...); {
-		case errors.Is(err, backup.ErrNoStream):
+		switch err := backup.AbandonContinuous(ctx, newBackupCluster(&f.client, c, 1), locations...); {
+		case errors.Is(err, backup.ErrNoContinuous):
 			return exit.With(exit.NotFound, err)
-		case errors.Is(err, backup.ErrWhichStream):
+		case errors.Is(err, backup.ErrWhichTarget):
 			return exit.With(exit.Usage, err)
 		case err != nil:
 			return err

@@ -131,7 +131,7 @@ func printPeriods(w io.Writer, periods []backup.Period) error {
 	for len(periods) > 0 {
 		p, count, apart := periods[0], 1, time.Duration(0)
 		state := cmp.Or(p.Problem, p.State)
-		// A stream that takes fewer cuts would get a row for each.
+		// A continuous backup that takes fewer cuts would get a row for each.
 		for ; count < len(periods) && isSingleMoment(periods[count-1]) && isSingleMoment(periods[count]) && periods[count].From.After(p.To); count++ {
 			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
 			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))

@@ -24,7 +24,7 @@ const (
 )
 
 // auditLoop has a backup begin a new period if the target has lost a file that the newest moments need.
-func (s *streamer) auditLoop(ctx context.Context) error {
+func (s *continuous) auditLoop(ctx context.Context) error {
 	for wait := auditEvery; backoff.Pause(ctx, wait); {
 		base, err := s.audit(ctx)
 		if ends(err) {
@@ -52,12 +52,12 @@ func (s *streamer) auditLoop(ctx context.Context) error {
 
 // audit returns ErrDamaged unless the target lists every file that a restore of the newest saved moment needs. It also
 // returns the backup with which that restore begins.
-func (s *streamer) audit(ctx context.Context) (*manifest, error) {
+func (s *continuous) audit(ctx context.Context) (*manifest, error) {
 	s.mu.Lock()
 	base := s.base
 	s.mu.Unlock()
 	_, end := s.out.saved()
-	if err := checkStreamClaim(ctx, s.claim); err != nil || base == nil || end.folder == noFolder {
+	if err := checkContinuousClaim(ctx, s.claim); err != nil || base == nil || end.folder == noFolder {
 		return base, err
 	}
 	sizes, err := s.target.List(ctx)
@@ -90,9 +90,9 @@ func (s *streamer) audit(ctx context.Context) (*manifest, error) {
 	return base, nil
 }
 
-// checkStreamClaim is claim.check for a stream. A target without any backup may be an unmounted disk, which may return. If
+// checkContinuousClaim is claim.check for a continuous backup. A target without any backup may be an unmounted disk, which may return. If
 // only the claim is gone, the next run claims the target again.
-func checkStreamClaim(ctx context.Context, c *claim) error {
+func checkContinuousClaim(ctx context.Context, c *claim) error {
 	err := c.check(ctx)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -136,8 +136,8 @@ func TargetName(location string) string {
 	return strings.ToValidUTF8(name, "")
 }
 
-// reportLoop tells the coordinators how far the stream is. The stream continues without them.
-func (s *streamer) reportLoop(ctx context.Context) error {
+// reportLoop tells the coordinators how far the continuous backup is. The continuous backup continues without them.
+func (s *continuous) reportLoop(ctx context.Context) error {
 	var reported int64
 	for failed := false; backoff.Pause(ctx, cutEvery); {
 		saved, _ := s.out.saved()
@@ -159,6 +159,6 @@ func (s *streamer) reportLoop(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (s *streamer) report(ctx context.Context, saved int64) (*kringv1.BackupNotes, error) {
+func (s *continuous) report(ctx context.Context, saved int64) (*kringv1.BackupNotes, error) {
 	return noteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named})()
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// An idle cluster gets an empty segment this often, so that the target shows that the stream has run.
+	// An idle cluster gets an empty segment this often, so that the target shows that the continuous backup has run.
 	idleSegmentEvery = 5 * time.Minute
 	checkClaimEvery  = 30 * time.Second
 	// A clock may step back this far within a period. The moments then rise by a millisecond until it has caught up.
@@ -43,7 +43,7 @@ func whenWoken(ctx context.Context, woken chan struct{}, do func() error) error 
 	}
 }
 
-func (s *streamer) cutLoop(ctx context.Context) error {
+func (s *continuous) cutLoop(ctx context.Context) error {
 	for {
 		began := time.Now()
 		due, interval := s.cuts.due()
@@ -59,7 +59,7 @@ func (s *streamer) cutLoop(ctx context.Context) error {
 	}
 }
 
-func (s *streamer) readLoop(ctx context.Context) error {
+func (s *continuous) readLoop(ctx context.Context) error {
 	return whenWoken(ctx, s.toRead, func() error {
 		more, err := s.readNext(ctx)
 		if more {
@@ -70,7 +70,7 @@ func (s *streamer) readLoop(ctx context.Context) error {
 	})
 }
 
-func (s *streamer) writeLoop(ctx context.Context) error {
+func (s *continuous) writeLoop(ctx context.Context) error {
 	return whenWoken(ctx, s.toWrite, func() error {
 		err := s.persist(ctx, s.out.flush)
 		if s.begun() && s.cuts.first() != nil { // the outbox may have been full
@@ -82,12 +82,12 @@ func (s *streamer) writeLoop(ctx context.Context) error {
 
 // step takes a cut, and returns when the target has it. Unless force is set, it may omit a segment without changes. A period
 // must have begun. After an error, the cut still waits.
-func (s *streamer) step(ctx context.Context, force bool) (*kringv1.BackupPositions, error) {
+func (s *continuous) step(ctx context.Context, force bool) (*kringv1.BackupPositions, error) {
 	return s.stepInto(ctx, force, "")
 }
 
 // stepInto is step, and begins a folder after the cut.
-func (s *streamer) stepInto(ctx context.Context, force bool, folder string) (*kringv1.BackupPositions, error) {
+func (s *continuous) stepInto(ctx context.Context, force bool, folder string) (*kringv1.BackupPositions, error) {
 	for {
 		c, err := s.cuts.take(ctx, force, folder)
 		for err == nil && !c.done.Load() {
@@ -107,7 +107,7 @@ func (s *streamer) stepInto(ctx context.Context, force bool, folder string) (*kr
 
 // readNext makes one request for the logs of the first waiting cut, or completes that cut. It returns false if no cut waits,
 // if the outbox is full, or if no period has begun.
-func (s *streamer) readNext(ctx context.Context) (bool, error) {
+func (s *continuous) readNext(ctx context.Context) (bool, error) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	c, t := s.cuts.first(), s.tip
@@ -143,7 +143,7 @@ func (s *streamer) readNext(ctx context.Context) (bool, error) {
 }
 
 // complete hands the segment of a cut to the outbox, once the tip has reached that cut.
-func (s *streamer) complete(c *cut) error {
+func (s *continuous) complete(c *cut) error {
 	t := s.tip
 	if !t.unfinished {
 		t.moment = c.GetUnixMillis() // no key has changed
@@ -162,7 +162,7 @@ func (s *streamer) complete(c *cut) error {
 }
 
 // saveIdleTime makes the target show how long the last state has lasted.
-func (s *streamer) saveIdleTime() error {
+func (s *continuous) saveIdleTime() error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	if s.tip == nil {
@@ -171,7 +171,7 @@ func (s *streamer) saveIdleTime() error {
 	return s.tip.emitIdleTime(&s.out, s.PublicKeys)
 }
 
-// cut is a cut until the stream has read the logs up to it.
+// cut is a cut until the continuous backup has read the logs up to it.
 type cut struct {
 	*kringv1.BackupPositions
 	runs   map[uint64]bool // of its primaries

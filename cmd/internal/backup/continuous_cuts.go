@@ -15,7 +15,7 @@ const (
 
 // cutter takes cuts, and keeps them until their logs are read.
 type cutter struct {
-	cluster StreamCluster
+	cluster ContinuousCluster
 
 	taking sync.Mutex // of a request for a cut, so that the cuts wait in order
 

@@ -18,19 +18,19 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// StreamCluster is what a stream needs of a cluster. rest.Backups implements it.
-type StreamCluster interface {
+// ContinuousCluster is what a continuous backup needs of a cluster. rest.Backups implements it.
+type ContinuousCluster interface {
 	Cluster
 	// Cut returns exact positions. Unlike Positions, it makes no node keep more of its log.
 	Cut(ctx context.Context) (*kringv1.BackupPositions, error)
 	ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error)
 }
 
-// StreamOptions are the options of Stream. The functions must be set.
-type StreamOptions struct {
+// ContinuousOptions are the options of Continuous. The functions must be set.
+type ContinuousOptions struct {
 	TakeOptions
 	Every   time.Duration        // between two backups
-	OnBegin func(cluster string) // the stream has resumed, or has begun a period
+	OnBegin func(cluster string) // the continuous backup has resumed, or has begun a period
 	OnTaken func(taken *Taken, took time.Duration)
 
 	segmentBytes int // 0: fileBytes
@@ -38,7 +38,7 @@ type StreamOptions struct {
 
 const (
 	cutEvery = time.Second
-	// If holds are long, as with distant primaries, the stream takes fewer cuts: writes wait for at most one part in holdPart
+	// If holds are long, as with distant primaries, the continuous backup takes fewer cuts: writes wait for at most one part in holdPart
 	// of the time. Cuts are still at most longestInterval apart.
 	holdPart        = 50
 	longestInterval = 10 * time.Second
@@ -46,7 +46,7 @@ const (
 	stopWithin = 25 * time.Second
 )
 
-// ErrSuperseded means that another process has begun to stream into the target, or that another cluster has taken it over.
+// ErrSuperseded means that another process has begun a continuous backup into the target, or that another cluster has taken it over.
 var ErrSuperseded = errors.New("a newer kring backup has taken over the stream into")
 
 // final is an error that only a new run can overcome.
@@ -59,11 +59,11 @@ func ends(err error) bool {
 	return errors.As(err, new(obstacle)) || errors.As(err, new(final)) || errors.Is(err, ErrSuperseded)
 }
 
-// streamer is one run of Stream. Changes pass three stages, so that a slow stage costs no moment: cuts takes the cuts, tip
+// continuous is one run of Continuous. Changes pass three stages, so that a slow stage costs no moment: cuts takes the cuts, tip
 // reads their logs, and out writes the segments.
-type streamer struct {
-	StreamOptions
-	cluster      StreamCluster
+type continuous struct {
+	ContinuousOptions
+	cluster      ContinuousCluster
 	target       target.Target
 	id           string // of the cluster
 	named        *kringv1.StreamTarget
@@ -82,12 +82,12 @@ type streamer struct {
 	doubt error     // of the last audit
 }
 
-// Stream saves every change of the keys in a target, and takes backups beside that. When ctx ends, it takes a last cut. It
+// Continuous saves every change of the keys in a target, and takes backups beside that. When ctx ends, it takes a last cut. It
 // returns nil only if the target then has that cut. The next call resumes where the target ends.
-func Stream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) error {
+func Continuous(ctx context.Context, c ContinuousCluster, t target.Target, o ContinuousOptions) error {
 	saving, cancel := outlast(ctx, stopWithin)
 	defer cancel()
-	s, err := openStream(saving, c, t, o)
+	s, err := openContinuous(saving, c, t, o)
 	if err == nil {
 		err = s.run(ctx)
 	}
@@ -111,34 +111,34 @@ func outlast(parent context.Context, by time.Duration) (context.Context, func())
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// openStream claims the target's stream, and resumes it if that is possible.
-func openStream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) (*streamer, error) {
-	s, err := claimStream(ctx, c, t, o)
+// openContinuous claims the target's continuous backup, and resumes it if that is possible.
+func openContinuous(ctx context.Context, c ContinuousCluster, t target.Target, o ContinuousOptions) (*continuous, error) {
+	s, err := claimContinuous(ctx, c, t, o)
 	if !errors.Is(err, target.ErrFull) {
 		return s, err
 	}
 	newTaker(ctx, c, t, o.TakeOptions).makeRoom(ctx)
-	return claimStream(ctx, c, t, o)
+	return claimContinuous(ctx, c, t, o)
 }
 
-func claimStream(ctx context.Context, c StreamCluster, t target.Target, o StreamOptions) (*streamer, error) {
+func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, o ContinuousOptions) (*continuous, error) {
 	at, backups, err := look(ctx, c, t, &o.TakeOptions)
 	if err != nil {
 		return nil, err
 	}
-	s := &streamer{StreamOptions: o, cluster: c, target: t, id: at.GetClusterId(), toRead: make(chan struct{}, 1), toWrite: make(chan struct{}, 1)}
+	s := &continuous{ContinuousOptions: o, cluster: c, target: t, id: at.GetClusterId(), toRead: make(chan struct{}, 1), toWrite: make(chan struct{}, 1)}
 	s.sayUnwatched = sync.OnceFunc(func() {
 		s.Say(fmt.Sprintf("warning: below cluster level %d, this stream hides that another one has stopped. Once all members run this "+
 			"release, run 'kring level raise'", ring.StreamTargetLevel))
 	})
-	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve streams
+	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve continuous backups
 		return nil, err
 	}
-	if s.claim, err = newClaim(ctx, t, streamClaims, backups.sizes); err != nil {
+	if s.claim, err = newClaim(ctx, t, continuousClaims, backups.sizes); err != nil {
 		return nil, err
 	}
 	s.cuts.cluster, s.out.target, s.out.claim = c, t, s.claim
-	// The earlier stream may have begun a folder before the claim.
+	// The earlier continuous backup may have begun a folder before the claim.
 	if backups, err = readCatalog(ctx, t, o.Common, timeOf(at.GetUnixMillis())); err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func claimStream(ctx context.Context, c StreamCluster, t target.Target, o Stream
 }
 
 // resume continues after the last segment of the newest backup. The next step proves that the logs continue there.
-func (s *streamer) resume(ctx context.Context, c *catalog) error {
+func (s *continuous) resume(ctx context.Context, c *catalog) error {
 	ch, ok := c.lastChain()
 	switch {
 	case ch.base == nil:
@@ -168,7 +168,7 @@ func (s *streamer) resume(ctx context.Context, c *catalog) error {
 	if err != nil {
 		return err
 	}
-	ch.path[len(ch.path)-1] = end // the earlier stream may still add segments
+	ch.path[len(ch.path)-1] = end // the earlier continuous backup may still add segments
 	t, err := c.readTip(ctx, ch, segmentName{})
 	if errors.Is(err, ErrDamaged) || errors.Is(err, target.ErrArchived) {
 		return obstacle{err}
@@ -186,8 +186,8 @@ func (s *streamer) resume(ctx context.Context, c *catalog) error {
 	return nil
 }
 
-// begin continues the stream after t in a new folder. The target has it up to end.
-func (s *streamer) begin(base *manifest, t *tip, end stretch, folder string) {
+// begin continues the continuous backup after t in a new folder. The target has it up to end.
+func (s *continuous) begin(base *manifest, t *tip, end stretch, folder string) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	s.tip = t
@@ -198,14 +198,14 @@ func (s *streamer) begin(base *manifest, t *tip, end stretch, folder string) {
 	s.base, s.doubt = base, nil
 }
 
-func (s *streamer) begun() bool {
+func (s *continuous) begun() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.base != nil
 }
 
 // endPeriod prepares a new period if err is an obstacle. It returns any other error. No loop may run.
-func (s *streamer) endPeriod(err error) error {
+func (s *continuous) endPeriod(err error) error {
 	if !errors.As(err, new(obstacle)) {
 		return err
 	}
@@ -216,7 +216,7 @@ func (s *streamer) endPeriod(err error) error {
 }
 
 // run runs one period after the other, until ctx ends or the cluster fails.
-func (s *streamer) run(ctx context.Context) error {
+func (s *continuous) run(ctx context.Context) error {
 	// If no period lasts, the backups that begin them must not push out all older ones at once.
 	for wait := (backoff.Backoff{Base: cutEvery, Max: retryBackupAfter}); ; {
 		began := time.Now()
@@ -241,7 +241,7 @@ func (s *streamer) run(ctx context.Context) error {
 }
 
 // drain saves the cuts that were taken, as far as the cluster still gives their logs. It waits for the target.
-func (s *streamer) drain(ctx context.Context) error {
+func (s *continuous) drain(ctx context.Context) error {
 	for more := true; more && ctx.Err() == nil; {
 		var failure error
 		for more && failure == nil {
@@ -259,7 +259,7 @@ func (s *streamer) drain(ctx context.Context) error {
 }
 
 // stop takes a last cut, and returns an error unless a restore finds it in the target.
-func (s *streamer) stop(ctx context.Context) error {
+func (s *continuous) stop(ctx context.Context) error {
 	if !s.begun() {
 		return errors.New("the last writes are not saved, because the backup that begins a period is not complete: run the command again")
 	}
@@ -294,7 +294,7 @@ func (s *streamer) stop(ctx context.Context) error {
 
 // persist repeats do until it succeeds, or until that is useless. It tells the operator of failures once a minute, and of the
 // success after them.
-func (s *streamer) persist(ctx context.Context, do func(context.Context) error) error {
+func (s *continuous) persist(ctx context.Context, do func(context.Context) error) error {
 	var last error
 	var said time.Time
 	for wait := (backoff.Backoff{Base: cutEvery / 4, Max: 2 * cutEvery}); ; {

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 )
 
-// sweepStream deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
-// because a stream writes them in the opposite order.
-func (p *pruner) sweepStream(ctx context.Context, deleted []*Info) error {
+// sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
+// because a continuous backup writes them in the opposite order.
+func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
 	candidates := folders(p.catalog.sizes)
 	if len(candidates) == 0 {
 		return nil
@@ -28,7 +28,7 @@ func (p *pruner) sweepStream(ctx context.Context, deleted []*Info) error {
 			return nil
 		}
 		if !slices.Contains(alone, info) {
-			reached = append(reached, info.m.Stream)
+			reached = append(reached, info.m.Folder)
 		}
 	}
 	needed, next := make(map[string]bool), make(map[string][]string)
@@ -64,7 +64,7 @@ func (p *pruner) keptAlone(ctx context.Context) ([]*Info, error) {
 	}
 	silent := *p
 	silent.Say = func(string) {}
-	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.backups), func(i *Info) bool { return p.streams[i] }))
+	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.backups), func(i *Info) bool { return p.continued[i] }))
 }
 
 // deleteFolder deletes a folder so that no reader takes a part of it for damage, and the next run finds the rest after an

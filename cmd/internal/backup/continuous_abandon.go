@@ -10,21 +10,21 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Errors of AbandonStream.
+// Errors of AbandonContinuous.
 var (
-	ErrNoStream    = errors.New("the cluster expects no continuous backup")
-	ErrWhichStream = errors.New("the cluster expects several continuous backups")
+	ErrNoContinuous = errors.New("the cluster expects no continuous backup")
+	ErrWhichTarget  = errors.New("the cluster expects several continuous backups")
 )
 
-// AbandonStream tells the coordinators to no longer expect the stream into a target. locations are the ways to write that
-// target. Without any, it means the only stream, or that of an older release, which has no name.
-func AbandonStream(ctx context.Context, c Cluster, locations ...string) error {
+// AbandonContinuous tells the coordinators to no longer expect the continuous backup into a target. locations are the ways to write that
+// target. Without any, it means the only continuous backup, or that of an older release, which has no name.
+func AbandonContinuous(ctx context.Context, c Cluster, locations ...string) error {
 	notes, err := c.Note(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return err
 	}
 	if notes.GetStreamUnixMillis() == 0 {
-		return ErrNoStream
+		return ErrNoContinuous
 	}
 	var names []string
 	for _, n := range notes.GetStreams() {
@@ -37,9 +37,9 @@ func AbandonStream(ctx context.Context, c Cluster, locations ...string) error {
 	case i >= 0:
 		req.StreamTarget = &kringv1.StreamTarget{Name: TargetName(locations[i])}
 	case len(locations) > 0 && len(names) > 0:
-		return fmt.Errorf("%w into %s, but into %s", ErrNoStream, locations[0], strings.Join(names, ", "))
+		return fmt.Errorf("%w into %s, but into %s", ErrNoContinuous, locations[0], strings.Join(names, ", "))
 	case len(names) > 1 && names[0] != "":
-		return fmt.Errorf("%w: give one of the targets %s", ErrWhichStream, strings.Join(names, ", "))
+		return fmt.Errorf("%w: give one of the targets %s", ErrWhichTarget, strings.Join(names, ", "))
 	}
 	_, err = c.Note(ctx, req)
 	return err

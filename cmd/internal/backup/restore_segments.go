@@ -20,7 +20,7 @@ func (r *restoring) locateExactly(ctx context.Context, moment time.Time) (point,
 	if err != nil {
 		return point{}, false, err
 	}
-	found, err := c.findInStreams(ctx, moment)
+	found, err := c.findInChains(ctx, moment)
 	if err = cmp.Or(err, found.problem); err != nil || !found.moment.Equal(moment) {
 		return point{}, false, err
 	}

@@ -8,7 +8,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// tip is how far a stream has read the logs. Times are Unix milliseconds by the cluster's clock.
+// tip is how far a continuous backup has read the logs. Times are Unix milliseconds by the cluster's clock.
 type tip struct {
 	positions []position // they include pages
 
@@ -22,7 +22,7 @@ type tip struct {
 	changed map[uint32]bool // partitions
 }
 
-// newTip returns the tip of a stream that has no segment after a backup.
+// newTip returns the tip of a continuous backup that has no segment after a backup.
 func newTip(base *manifest) *tip {
 	moment := base.Moment.UnixMilli()
 	return &tip{positions: slices.Clone(base.Partitions), moment: moment, written: moment, changed: make(map[uint32]bool)}

@@ -87,7 +87,7 @@ func (o *outbox) full() bool {
 	return o.bytes >= outboxBytes
 }
 
-// saved returns the newest moment whose state is in the target, and where the stream ends there.
+// saved returns the newest moment whose state is in the target, and where the continuous backup ends there.
 func (o *outbox) saved() (int64, stretch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -146,7 +146,7 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 	}
 	switch {
 	case len(segments) >= batchFrom, len(segments) > 0 && o.end.count >= folderSegments:
-		// The ID sorts before that of a stream that takes over after the check of the claim; see catalog.chains.
+		// The ID sorts before that of a continuous backup that takes over after the check of the claim; see catalog.chains.
 		b.items, begins = len(segments), newFolderID()
 	case len(segments) > 0:
 		segments = segments[:1]
@@ -207,9 +207,9 @@ func (o *outbox) write(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// check checks that this process still has the stream, and that readers can find the segments of a batch.
+// check checks that this process still has the continuous backup, and that readers can find the segments of a batch.
 func (o *outbox) check(ctx context.Context, b *batch) error {
-	if err := checkStreamClaim(ctx, o.claim); err != nil {
+	if err := checkContinuousClaim(ctx, o.claim); err != nil {
 		return err
 	}
 	if len(b.files) > 0 {

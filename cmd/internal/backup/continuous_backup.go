@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// A backup of unchanged keys would cost more requests than a day of the stream. One a day keeps the tokens and the settings
+	// A backup of unchanged keys would cost more requests than a day of the continuous backup. One a day keeps the tokens and the settings
 	// fresh, and KringBackupOld silent.
 	idleBackupEvery  = 24 * time.Hour
 	retryBackupAfter = time.Minute
 )
 
 // backupLoop returns the error of a backup that should begin a period. It repeats other backups.
-func (s *streamer) backupLoop(ctx context.Context) error {
+func (s *continuous) backupLoop(ctx context.Context) error {
 	for wait := time.Duration(0); backoff.Pause(ctx, wait); {
 		wait = cutEvery
 		if !s.backupDue() {
@@ -40,7 +40,7 @@ func (s *streamer) backupLoop(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (s *streamer) backupDue() bool {
+func (s *continuous) backupDue() bool {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	s.mu.Lock()
@@ -53,29 +53,29 @@ func (s *streamer) backupDue() bool {
 	return age >= s.Every && (!idle || age >= idleBackupEvery)
 }
 
-func (s *streamer) takeBackup(ctx context.Context) error {
+func (s *continuous) takeBackup(ctx context.Context) error {
 	o, began := s.TakeOptions, time.Now()
-	o.stream = &streamBackup{StreamCluster: s.cluster, streamer: s}
+	o.atCut = &cutBackup{ContinuousCluster: s.cluster, continuous: s}
 	if s.begun() { // no operator waits for this backup
 		o.Progress = func(string, int64, int64) {}
 	}
-	taken, err := Take(ctx, o.stream, s.target, o)
+	taken, err := Take(ctx, o.atCut, s.target, o)
 	if taken != nil {
 		s.OnTaken(taken, time.Since(began))
 	}
 	return err
 }
 
-// streamBackup is the cluster for a backup whose moment is a cut of the stream. So a folder begins exactly at the backup's
+// cutBackup is the cluster for a backup whose moment is a cut of the continuous backup. So a folder begins exactly at the backup's
 // state, and the holds of both cannot collide.
-type streamBackup struct {
-	StreamCluster
-	streamer *streamer
-	folder   string // that begins at the last exact positions
+type cutBackup struct {
+	ContinuousCluster
+	continuous *continuous
+	folder     string // that begins at the last exact positions
 }
 
-func (b *streamBackup) Positions(ctx context.Context, exact bool) (at *kringv1.BackupPositions, err error) {
-	s := b.streamer
+func (b *cutBackup) Positions(ctx context.Context, exact bool) (at *kringv1.BackupPositions, err error) {
+	s := b.continuous
 	if !exact {
 		return s.cluster.Positions(ctx, false)
 	}
@@ -91,11 +91,11 @@ func (b *streamBackup) Positions(ctx context.Context, exact bool) (at *kringv1.B
 	if at, err = s.stepInto(ctx, true, b.folder); err != nil {
 		return nil, err
 	}
-	return at, checkStreamClaim(ctx, s.claim) // a stream that claims the target after this check sees the folder, and continues it
+	return at, checkContinuousClaim(ctx, s.claim) // a continuous backup that claims the target after this check sees the folder, and continues it
 }
 
 // folderID returns the folder for the manifest. b may be nil.
-func (b *streamBackup) folderID() string {
+func (b *cutBackup) folderID() string {
 	if b == nil {
 		return ""
 	}
@@ -104,8 +104,8 @@ func (b *streamBackup) folderID() string {
 
 // complete is called when the manifest is in the target. A new period does not wait for the pruning, which may take longer than
 // the logs last.
-func (b *streamBackup) complete(ctx context.Context, m *manifest) {
-	s := b.streamer
+func (b *cutBackup) complete(ctx context.Context, m *manifest) {
+	s := b.continuous
 	s.TakeOver = false
 	s.mu.Lock()
 	begins := s.base == nil || errors.Is(s.doubt, ErrDamaged)
