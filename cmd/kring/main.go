@@ -21,14 +21,6 @@ func main() {
 	service.End(cli.Execute(newRoot(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// Groups of commands in the help.
-const (
-	groupRun  = "run"
-	groupUse  = "use"
-	groupLook = "look"
-	groupRule = "rule"
-)
-
 const rootHelp = `Kring is a distributed key-value store. The hash of a key selects its partition, and each partition has three copies
 on different nodes. Gateways send each request directly to the right node. Coordinators manage the partition map;
 reads and writes continue without them.
@@ -46,34 +38,17 @@ const rootExamples = `  kring dev                        a whole cluster on this
   kring status                     show its health`
 
 func newRoot() *cobra.Command {
-	recovery := operate.NewRecover()
-	recovery.AddCommand(newSalvage())
-	root := cli.NewRoot(slices.Concat(
-		inGroup(groupRun, newDev(), newCoordinator(), newNode(), newGateway()),
-		inGroup(groupUse, append(keys.Commands(), lab.NewCommand())...),
-		inGroup(groupLook, append(inspect.Commands(), newProbe())...),
-		inGroup(groupRule, append(operate.Commands(), recovery)...),
-		inGroup(groupRule, backup.Commands()...),
-		[]*cobra.Command{newVersion(), newCompletion(), newManual()},
-	)...)
+	root := cli.NewRoot(newVersion(), newCompletion(), newManual())
 	root.Short, root.Long, root.Example, root.Version = "A distributed key-value store", rootHelp, rootExamples, versionName()
 	root.SetVersionTemplate(versionLine())
 	root.SetUsageTemplate(wrappedUsage(root))
-	root.AddGroup(
-		&cobra.Group{ID: groupRun, Title: "Run a cluster:"},
-		&cobra.Group{ID: groupUse, Title: "Use it:"},
-		&cobra.Group{ID: groupLook, Title: "Inspect it:"},
-		&cobra.Group{ID: groupRule, Title: "Operate it:"},
-	)
+	recovery := operate.NewRecover()
+	recovery.AddCommand(newSalvage())
+	cli.AddGroup(root, "run", "Run a cluster:", newDev(), newCoordinator(), newNode(), newGateway())
+	cli.AddGroup(root, "use", "Use it:", append(keys.Commands(), lab.NewCommand())...)
+	cli.AddGroup(root, "look", "Inspect it:", append(inspect.Commands(), newProbe())...)
+	cli.AddGroup(root, "rule", "Operate it:", append(slices.Concat(operate.Commands(), backup.Commands()), recovery)...)
 	complete(root)
 	fitHelp(root)
 	return root
-}
-
-// inGroup puts commands into a group of the help, and returns them.
-func inGroup(group string, commands ...*cobra.Command) []*cobra.Command {
-	for _, c := range commands {
-		c.GroupID = group
-	}
-	return commands
 }

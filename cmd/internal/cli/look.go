@@ -19,7 +19,7 @@ type Look[T any] struct {
 	// Register adds the command's own flags; may be nil
 	Register func(cmd *cobra.Command)
 	// Request returns the path and the query of the document
-	Request func(cmd *cobra.Command, args []string) (path string, query url.Values, err error)
+	Request func(args []string) (path string, query url.Values, err error)
 	// Table prints the document as text
 	Table func(w io.Writer, v *T) error
 	// Instead does something else if the command's own flags ask for that, and reports whether they do; may be nil
@@ -40,7 +40,7 @@ func (l Look[T]) Command() *cobra.Command {
 					return err
 				}
 			}
-			path, query, err := l.Request(cmd, args)
+			path, query, err := l.Request(args)
 			if err != nil {
 				return err
 			}
@@ -70,8 +70,8 @@ func (l Look[T]) Command() *cobra.Command {
 }
 
 // Document returns a request for path without parameters.
-func Document(path string) func(*cobra.Command, []string) (string, url.Values, error) {
-	return func(*cobra.Command, []string) (string, url.Values, error) { return path, nil, nil }
+func Document(path string) func([]string) (string, url.Values, error) {
+	return func([]string) (string, url.Values, error) { return path, nil, nil }
 }
 
 // Sending makes cmd call send with a client, and print its answer: as JSON, or with table.

@@ -97,3 +97,13 @@ func flagError(cmd *cobra.Command, err error) error {
 func takesCommandsOnly(cmd *cobra.Command) bool {
 	return cmd.HasAvailableSubCommands() && cmd.ValidateArgs([]string{""}) != nil
 }
+
+// AddGroup adds commands to parent, under a title of its help.
+func AddGroup(parent *cobra.Command, id, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, c := range commands {
+		c.GroupID = id
+		config.Spellings(c)
+		parent.AddCommand(c)
+	}
+}

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -57,7 +58,7 @@ func read(file []byte, cmd *cobra.Command) ([]value, error) {
 	}
 	var values []value
 	for i, part := range []map[string]yaml.Node{section, rest} {
-		for _, name := range sortedNames(part) {
+		for _, name := range slices.Sorted(maps.Keys(part)) {
 			node := part[name]
 			text, given, err := scalar(resolved(&node), cmd.Flags().Lookup(name))
 			if err != nil {
@@ -160,7 +161,7 @@ func merge(out map[string]yaml.Node, from []*yaml.Node, seen map[*yaml.Node]bool
 func split(top map[string]yaml.Node, cmd *cobra.Command) (section, rest map[string]yaml.Node, err error) {
 	commands, flags := known(cmd.Root())
 	rest = make(map[string]yaml.Node)
-	for _, name := range sortedNames(top) {
+	for _, name := range slices.Sorted(maps.Keys(top)) {
 		node := top[name]
 		target := resolved(&node)
 		switch {
@@ -171,13 +172,13 @@ func split(top map[string]yaml.Node, cmd *cobra.Command) (section, rest map[stri
 			if section, err = keysOf(target); err != nil {
 				return nil, nil, err
 			}
-			for _, key := range sortedNames(section) {
+			for _, key := range slices.Sorted(maps.Keys(section)) {
 				if !settable(cmd, key) {
 					return nil, nil, fmt.Errorf("line %d: %s has no flag --%s%s", section[key].Line, name, key, DidYouMean(Similar(key, flagNames(cmd))))
 				}
 			}
 		case !flags[name]:
-			all := append(sortedNames(flags), sortedNames(commands)...)
+			all := append(slices.Sorted(maps.Keys(flags)), slices.Sorted(maps.Keys(commands))...)
 			return nil, nil, fmt.Errorf("line %d: %q is neither a flag nor a command%s", node.Line, name, DidYouMean(Similar(name, all)))
 		case settable(cmd, name):
 			rest[name] = node
@@ -253,13 +254,4 @@ func scalar(node *yaml.Node, flag *pflag.Flag) (text string, given bool, err err
 		return strings.Join(parts, ","), true, nil
 	}
 	return "", false, errors.New("write a plain value or a list of them")
-}
-
-func sortedNames[V any](m map[string]V) []string {
-	names := make([]string, 0, len(m))
-	for name := range m {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,12 +26,8 @@ var others = regexp.MustCompile(`^KRING_(VERSION$|TOKEN$|(E2E|TEST|WRITE|FIGURES
 // Unknown returns the variables of environ (os.Environ) that look like settings but set no flag of any command.
 func Unknown(root *cobra.Command, environ []string) []Variable {
 	commands, flags := known(root)
-	var names []string
-	for name := range flags {
-		names = append(names, name)
-	}
-	names = append(names, FileFlag)
-	slices.Sort(names)
+	flags[FileFlag] = true
+	names := slices.Sorted(maps.Keys(flags))
 	var unknown []Variable
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -116,12 +117,8 @@ func callAny[Response any](
 		if !waited && c.Waiting != nil && ctx.Err() == nil {
 			c.Waiting(last)
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if !backoff.Pause(ctx, pause) {
 			return none, last
-		case <-timer.C:
 		}
 	}
 }

@@ -161,3 +161,13 @@ func List(ctx context.Context, c *Client) ([]*kringv1.CoordinatorStatus, error) 
 	resp, err := Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
 	return resp.GetCoordinators(), err
 }
+
+// Calling makes cmd call do with a client of the coordinators, and returns cmd.
+func Calling(cmd *cobra.Command, do func(ctx context.Context, cmd *cobra.Command, c *Client, args []string) error) *cobra.Command {
+	var flags Flags
+	flags.Register(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return flags.Call(cmd, func(ctx context.Context, c *Client) error { return do(ctx, cmd, c, args) })
+	}
+	return cmd
+}

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/cmd/internal/logging"
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -112,10 +113,7 @@ func writeCPUProfile(ctx context.Context, w io.Writer, d time.Duration) error {
 			return err
 		}
 		defer pprof.StopCPUProfile()
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
+		backoff.Pause(ctx, d)
 		return nil
 	})
 }

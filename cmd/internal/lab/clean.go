@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const cleanHelp = `Remove the keys that 'kring bench run' and 'kring bench load' left. Both print this command with the right flags.
@@ -58,11 +59,11 @@ func newClean() *cobra.Command {
 func benchClean(ctx context.Context, t bench.Target, keys bench.KeyRange, text io.Writer, quiet bool) error {
 	cleaned, err := bench.Clean(ctx, t, keys, progressLines(text, quiet, "clean: %d keys removed\n"))
 	if err != nil {
-		return fmt.Errorf("the clean-up stopped after %s: %w", keyCount(cleaned.Removed), err)
+		return fmt.Errorf("the clean-up stopped after %s: %w", wording.Plural(int(cleaned.Removed), "key"), err)
 	}
-	fmt.Fprintf(text, "removed %s", keyCount(cleaned.Removed))
+	fmt.Fprintf(text, "removed %s", wording.Plural(int(cleaned.Removed), "key"))
 	if cleaned.Foreign > 0 {
-		fmt.Fprintf(text, "; kept %s with a value that kring bench did not write", keyCount(cleaned.Foreign))
+		fmt.Fprintf(text, "; kept %s with a value that kring bench did not write", wording.Plural(int(cleaned.Foreign), "key"))
 	}
 	fmt.Fprintln(text)
 	return nil

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -103,8 +104,8 @@ func measuredClusters(dir string) experiment.Start {
 		var closers []func() error
 		closeAll := func() error {
 			var failures []error
-			for i := len(closers) - 1; i >= 0; i-- {
-				failures = append(failures, closers[i]())
+			for _, end := range slices.Backward(closers) {
+				failures = append(failures, end())
 			}
 			return errors.Join(failures...)
 		}

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -127,11 +128,7 @@ func compareGiven(cmd *cobra.Command) string {
 	var b strings.Builder
 	for _, name := range []string{"peers", "baseline", "steps", "rounds", "duration", "warm-up", "keys", "value-size", "seed"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed || name == "peers" {
-			value := strings.Trim(flag.Value.String(), "[]")
-			if value == "" {
-				value = "''"
-			}
-			fmt.Fprintf(&b, " --%s %s", name, value)
+			fmt.Fprintf(&b, " --%s %s", name, cmp.Or(strings.Trim(flag.Value.String(), "[]"), "''"))
 		}
 	}
 	return cmd.CommandPath() + b.String()

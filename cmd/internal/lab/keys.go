@@ -55,15 +55,15 @@ func (k *runKeys) prepare(ctx context.Context) error {
 	checksValues := k.mix.Reads() && k.mix.Verifies() && !f.unverified
 	if survey.Foreign > 0 && (checksValues || survey.Listed && k.mix.Writes()) {
 		return exit.Usagef("%s of this run, such as %q, with a value that kring bench did not write: choose another --key-prefix. "+
-			"To overwrite such keys, use kring bench load", keyCount(survey.Foreign), survey.FirstForeign)
+			"To overwrite such keys, use kring bench load", wording.Plural(int(survey.Foreign), "key"), survey.FirstForeign)
 	}
 	if survey.OtherSize > 0 {
 		k.notes = append(k.notes, fmt.Sprintf("earlier runs left %s with another size than --value-size %s: --load writes all keys again",
-			keyCount(survey.OtherSize), k.mix.Sizes))
+			wording.Plural(int(survey.OtherSize), "key"), k.mix.Sizes))
 	}
 	k.touched, k.end = true, survey.End
 	if survey.Missing > 0 {
-		fmt.Fprintf(k.text, "loading %s that the workload reads\n", keyCount(survey.Missing))
+		fmt.Fprintf(k.text, "loading %s that the workload reads\n", wording.Plural(int(survey.Missing), "key"))
 		loaded, err := survey.Load(ctx, k.target, progressLines(k.text, f.quiet, fmt.Sprintf("load: %%d of %d keys\n", survey.Missing)))
 		if err != nil {
 			return err
@@ -95,7 +95,7 @@ func (k *runKeys) finish() error {
 
 // printLeft names the keys that stay in the cluster. all says that every key of the range exists.
 func (f *targetFlags) printLeft(w io.Writer, keys bench.KeyRange, all bool) {
-	count := keyCount(keys.Count)
+	count := wording.Plural(int(keys.Count), "key")
 	if !all {
 		count = "up to " + count
 	}
@@ -126,13 +126,6 @@ func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
 		}
 	}
 	return strings.Join(words, " ")
-}
-
-func keyCount(n uint64) string {
-	if n == 1 {
-		return "1 key"
-	}
-	return fmt.Sprintf("%d keys", n)
 }
 
 // progressLines returns a function that prints a number in the format, or nil if quiet is set.

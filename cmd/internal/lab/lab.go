@@ -34,18 +34,10 @@ func NewCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
-	addGroup(cmd, "users", "Measure and check your cluster:", newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
-	addGroup(cmd, "developers", "For Kring's developers:", newRatio(), newHandler(), newCompare(), newCompareTurn(), newStandard(), newCost(),
+	cli.AddGroup(cmd, "users", "Measure and check your cluster:", newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
+	cli.AddGroup(cmd, "developers", "For Kring's developers:", newRatio(), newHandler(), newCompare(), newCompareTurn(), newStandard(), newCost(),
 		newVolume(), newOverload())
 	return cmd
-}
-
-func addGroup(parent *cobra.Command, id, title string, commands ...*cobra.Command) {
-	parent.AddGroup(&cobra.Group{ID: id, Title: title})
-	for _, c := range commands {
-		c.GroupID = id
-		parent.AddCommand(c)
-	}
 }
 
 const (
@@ -92,23 +84,21 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 		return nil, exit.With(exit.Usage, err)
 	}
 	switch f.kind {
-	case targetREST:
+	case targetREST, targetRedis:
 		secure, err := options.TLS()
 		if err != nil {
 			return nil, exit.With(exit.Usage, err)
 		}
-		urls, err := rest.URLs(f.addresses)
-		if err != nil {
+		config := bench.RESTConfig{Connections: f.connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
+		if f.kind == targetRedis {
+			config.Addresses = f.redisURLs()
+			t, err := bench.NewRedis(config)
+			return t, exit.With(exit.Usage, err)
+		}
+		if config.Addresses, err = rest.URLs(f.addresses); err != nil {
 			return nil, exit.With(exit.Usage, err)
 		}
-		t, err := bench.NewREST(bench.RESTConfig{Addresses: urls, Connections: f.connections, Timeout: f.timeout, TLS: secure, Token: options.Token})
-		return t, exit.With(exit.Usage, err)
-	case targetRedis:
-		secure, err := options.TLS()
-		if err != nil {
-			return nil, exit.With(exit.Usage, err)
-		}
-		t, err := bench.NewRedis(bench.RESTConfig{Addresses: f.redisURLs(), Connections: f.connections, Timeout: f.timeout, TLS: secure, Token: options.Token})
+		t, err := bench.NewREST(config)
 		return t, exit.With(exit.Usage, err)
 	case targetClient:
 		if len(f.coordinators) == 0 {

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"time"
@@ -81,15 +82,9 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	if c.BootstrapLevel != nil {
 		config.BootstrapLevel = *c.BootstrapLevel
 	}
-	if c.SilentAfter > 0 {
-		config.SilentAfter = c.SilentAfter
-	}
-	if c.HungAfter > 0 {
-		config.HungAfter = c.HungAfter
-	}
-	if c.OutAfter > 0 {
-		config.OutAfter = c.OutAfter
-	}
+	config.SilentAfter = cmp.Or(max(c.SilentAfter, 0), config.SilentAfter)
+	config.HungAfter = cmp.Or(max(c.HungAfter, 0), config.HungAfter)
+	config.OutAfter = cmp.Or(max(c.OutAfter, 0), config.OutAfter)
 	config.DialOptions, config.Logger, config.Registry = c.Security.DialOptions(identity.Coordinator, identity.Node), c.Logger, registry
 	config.GRPCOptions, config.Secure = c.Security.ServerOptions(), c.Security.File != nil && !c.Security.AcceptPlain
 	config.Services = c.source(registry).Register

@@ -109,9 +109,7 @@ type nodeRunner struct {
 func (n *nodeRunner) openNode(listener net.Listener) error {
 	config := node.DefaultConfig()
 	config.ID, config.Zone, config.Store, config.Seeds = ring.NodeID(n.config.ID), n.config.Zone, n.disk, n.member.gossip.Seeds
-	if n.config.Weight > 0 {
-		config.Weight = n.config.Weight
-	}
+	config.Weight = cmp.Or(n.config.Weight, config.Weight)
 	config.CheckEvery = cmp.Or(n.config.CheckEvery, config.CheckEvery)
 	config.Joined, config.Concerns, config.Cores = n.joined, n.concerns, resources.Cores
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,

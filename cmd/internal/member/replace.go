@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,13 +28,9 @@ func (n *nodeRunner) askToReplace(ctx context.Context, id store.Identity, start 
 		return err
 	}
 	defer func() { err = errors.Join(err, coordinators.Close()) }()
-	weight := n.config.Weight
-	if weight == 0 {
-		weight = ring.DefaultWeight
-	}
 	req := &kringv1.RegisterRequest{ClusterId: id.ClusterID, NewestLevel: ring.NewestLevel, Member: &kringv1.Member{
 		NodeId: string(id.Node), StoreId: uint64(id.Store), BootCount: id.Boot, StartId: start, Address: n.address,
-		Zone: n.config.Zone, Weight: weight,
+		Zone: n.config.Zone, Weight: cmp.Or(n.config.Weight, ring.DefaultWeight),
 	}}
 	for {
 		attempt, cancel := context.WithTimeout(ctx, replaceTells)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -63,10 +64,8 @@ func (m *Member) AwaitSpare(ctx context.Context) {
 	began := time.Now()
 	var told time.Time
 	for pause := min(stopSettle, m.stop.limit); ; pause = stopPoll {
-		select {
-		case <-ctx.Done():
+		if !backoff.Pause(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		reason := mustStay(m.id, m.role, m.gossip.Members(), m.stop.redundancy())
 		waited := time.Since(began)

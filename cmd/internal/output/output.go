@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -20,10 +21,8 @@ const (
 
 // Check returns an error if format is not one of the allowed formats.
 func Check(format string, allowed ...string) error {
-	for _, a := range allowed {
-		if format == a {
-			return nil
-		}
+	if slices.Contains(allowed, format) {
+		return nil
 	}
 	return fmt.Errorf("output format %q: use %s", format, strings.Join(allowed, " or "))
 }

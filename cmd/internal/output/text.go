@@ -1,6 +1,7 @@
 package output
 
 import (
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -65,4 +66,12 @@ func Since(t, now time.Time) string {
 // LocalStamp returns a time for tables. Unless the local zone is UTC, it has the offset, so that --at reads it correctly.
 func LocalStamp(t time.Time) string {
 	return strings.TrimSuffix(t.Local().Format("2006-01-02 15:04:05Z07:00"), "Z")
+}
+
+// Group returns the number of a group of nodes; empty for 0, which is none.
+func Group(group uint32) string {
+	if group == 0 {
+		return ""
+	}
+	return strconv.FormatUint(uint64(group), 10)
 }

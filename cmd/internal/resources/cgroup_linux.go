@@ -3,6 +3,7 @@ package resources
 import (
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -38,7 +39,7 @@ func groupsOf(lines []string, controller string) map[int]string {
 		case len(fields) != 3:
 		case fields[0] == "0" && fields[1] == "":
 			groups[2] = fields[2]
-		case hasWord(fields[1], controller):
+		case slices.Contains(strings.Split(fields[1], ","), controller):
 			groups[1] = fields[2]
 		}
 	}
@@ -62,20 +63,11 @@ func cgroupMounts(lines []string, controller string) (mounts []cgroupMount) {
 		switch {
 		case kinds[0] == "cgroup2":
 			mounts = append(mounts, cgroupMount{version: 2, root: places[3], at: places[4]})
-		case kinds[0] == "cgroup" && hasWord(kinds[2], controller):
+		case kinds[0] == "cgroup" && slices.Contains(strings.Split(kinds[2], ","), controller):
 			mounts = append(mounts, cgroupMount{version: 1, root: places[3], at: places[4]})
 		}
 	}
 	return mounts
-}
-
-func hasWord(list, word string) bool {
-	for item := range strings.SplitSeq(list, ",") {
-		if item == word {
-			return true
-		}
-	}
-	return false
 }
 
 func readLines(root fs.FS, name string) []string {

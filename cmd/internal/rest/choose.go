@@ -75,11 +75,7 @@ func (c *Client) stayAt(base *url.URL) {
 // probe returns the first gateway that says that it is ready. If none does, it returns the first that has answered, or nil.
 // It takes at most half of the time that ctx has left.
 func (c *Client) probe(ctx context.Context, order []*url.URL) (best *url.URL) {
-	timeout := probeTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, min(probeTimeout, timeLeft(ctx)/2))
 	defer cancel()
 	type answer struct {
 		base   *url.URL

@@ -33,14 +33,12 @@ func (c *Client) Cluster(ctx context.Context) (*api.Cluster, error) {
 
 // Members returns the coordinators, nodes and gateways of the cluster.
 func (c *Client) Members(ctx context.Context) (*api.Members, error) {
-	v := &api.Members{}
-	return v, c.JSON(ctx, api.MembersPath, nil, v)
+	return Get[api.Members](ctx, c, api.MembersPath, nil)
 }
 
 // Busy returns the busiest keys and partitions.
 func (c *Client) Busy(ctx context.Context) (*api.Busy, error) {
-	v := &api.Busy{}
-	return v, c.JSON(ctx, api.BusyPath, nil, v)
+	return Get[api.Busy](ctx, c, api.BusyPath, nil)
 }
 
 // Base64 writes bytes as the parameters that end in _base64 take them.

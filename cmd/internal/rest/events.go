@@ -23,8 +23,7 @@ const (
 
 // Events returns the stored events with ids above after. 0 returns all of them.
 func (c *Client) Events(ctx context.Context, after uint64) (*api.Events, error) {
-	v := &api.Events{}
-	return v, c.JSON(ctx, api.EventsPath, url.Values{"after": {strconv.FormatUint(after, 10)}}, v)
+	return Get[api.Events](ctx, c, api.EventsPath, url.Values{"after": {strconv.FormatUint(after, 10)}})
 }
 
 // FollowEvents calls take for every event with an id above after. It stops when ctx ends, take returns an error, or a

@@ -67,11 +67,7 @@ func (c *Client) Steady(stretch time.Duration) func(ctx context.Context) (ok boo
 
 // lacks returns what is wrong according to the reports of the members. It is empty if the cluster is healthy.
 func lacks(m *api.Members, partitions int) string {
-	leader := false
-	for _, c := range m.Coordinators {
-		leader = leader || c.Leader
-	}
-	if !leader {
+	if !slices.ContainsFunc(m.Coordinators, func(c api.Coordinator) bool { return c.Leader }) {
 		return "the coordinators have no leader"
 	}
 	for i := range m.Nodes {
@@ -84,7 +80,7 @@ func lacks(m *api.Members, partitions int) string {
 		}
 	}
 	if open := m.Open(); open < partitions {
-		return openSummary(open, partitions)
+		return fmt.Sprintf("%d of %d partitions are open", open, partitions)
 	}
 	return ""
 }

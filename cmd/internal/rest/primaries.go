@@ -9,6 +9,5 @@ import (
 
 // SetPrimaries prefers these zones for primaries, the best first. Without zones, primaries may be anywhere. It is safe to repeat.
 func (c *Client) SetPrimaries(ctx context.Context, zones []string) (*api.Primaries, error) {
-	v := &api.Primaries{}
-	return v, c.control(ctx, http.MethodPut, api.PrimariesPath, nil, http.Header{idempotencyKey: {"primaries"}}, &api.PrimariesRequest{Zones: zones}, v)
+	return control[api.Primaries](ctx, c, http.MethodPut, api.PrimariesPath, nil, http.Header{idempotencyKey: {"primaries"}}, &api.PrimariesRequest{Zones: zones})
 }

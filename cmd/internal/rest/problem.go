@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -79,13 +80,7 @@ type Problem struct {
 }
 
 func (p *Problem) Error() string {
-	text := p.Detail
-	if text == "" {
-		text = p.Title
-	}
-	if text == "" {
-		text = http.StatusText(p.Status)
-	}
+	text := cmp.Or(p.Detail, p.Title, http.StatusText(p.Status))
 	if p.Code == "" {
 		if strings.Contains(text, "HTTP request to an HTTPS server") { // net/http
 			return "the port expects HTTPS: write https:// in --addr"

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net"
 	"net/http"
@@ -244,9 +245,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 	if err != nil {
 		return nil, false, err
 	}
-	for name, values := range r.Header {
-		request.Header[name] = values
-	}
+	maps.Copy(request.Header, r.Header)
 	c.authorize(request, base.User)
 	if deadline, ok := ctx.Deadline(); ok {
 		// The gateway gets less time than the caller has, so that its own answer arrives before the caller gives up.
@@ -289,6 +288,16 @@ func (c *Client) JSON(ctx context.Context, path string, query url.Values, out an
 	if kind, _, err := mime.ParseMediaType(response.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		return fmt.Errorf("%s answered %q and not JSON: is it a Kring gateway?", response.Request.URL, response.Header.Get("Content-Type"))
 	}
+	return decode(response, out)
+}
+
+// Get is Client.JSON into a new document.
+func Get[T any](ctx context.Context, c *Client, path string, query url.Values) (*T, error) {
+	v := new(T)
+	return v, c.JSON(ctx, path, query, v)
+}
+
+func decode(response *http.Response, out any) error {
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(out); err != nil {
 		return fmt.Errorf("answer of %s: %w", response.Request.URL, err)
 	}

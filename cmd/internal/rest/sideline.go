@@ -24,6 +24,5 @@ func (c *Client) SidelineAutomatically(ctx context.Context, on bool) (*api.Sidel
 }
 
 func (c *Client) changeSidelined(ctx context.Context, method, path string, query url.Values) (*api.Sidelined, error) {
-	v := &api.Sidelined{}
-	return v, c.control(ctx, method, path, query, http.Header{idempotencyKey: {"sideline"}}, nil, v)
+	return control[api.Sidelined](ctx, c, method, path, query, http.Header{idempotencyKey: {"sideline"}}, nil)
 }

@@ -8,10 +8,6 @@ import (
 	"time"
 )
 
-func openSummary(open, total int) string {
-	return fmt.Sprintf("%d of %d partitions are open", open, total)
-}
-
 // lookEvery is the interval between the checks of Wait.
 const lookEvery = 50 * time.Millisecond
 

@@ -85,12 +85,7 @@ func ratioLook(r float64) style {
 // balance returns the highest number of copies, and of primaries, that a node has relative to its share, over the mean.
 // 0 means that there are none. Nodes with a share of 0 do not count.
 func balance(s *Snapshot) (copies, primaries float64) {
-	shares := map[string]float64{}
-	if r := s.Rebalance.Value; r != nil {
-		for i := range r.Nodes {
-			shares[r.Nodes[i].Node] = r.Nodes[i].Share
-		}
-	}
+	shares := s.shares()
 	var c, l tally
 	for i := range s.Members.Value.Nodes {
 		n := &s.Members.Value.Nodes[i]
@@ -231,7 +226,6 @@ func heavySection(s *Snapshot, o *Options) (section, bool) {
 	kind, partition := &column{title: "HEAVY"}, &column{title: "PARTITION", right: true}
 	load, bytes := &column{title: "LOAD", right: true}, &column{title: "BYTES", right: true}
 	primary, nodes := &column{title: "PRIMARY", most: o.Width / 5}, &column{title: "COPIES ON", most: o.Width / 3}
-	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
 	b := s.spread()
 	heavy, rank, seen := slices.Clone(b.Heavy), map[uint32]int{}, map[bool]int{}
 	for _, h := range heavy {
@@ -241,12 +235,12 @@ func heavySection(s *Snapshot, o *Options) (section, bool) {
 	slices.SortStableFunc(heavy, func(x, y api.HeavyPartition) int { return rank[x.Partition] - rank[y.Partition] })
 	for i := range heavy {
 		h := &heavy[i]
-		add(kind, accent, heavyKind(h))
-		add(partition, strong, strconv.FormatUint(uint64(h.Partition), 10))
-		add(load, normal, output.Rate(h.Load))
-		add(bytes, normal, output.Size(h.Bytes))
-		add(primary, normal, clean(h.Primary))
-		add(nodes, normal, clean(strings.Join(h.Nodes, " ")))
+		kind.add(accent, heavyKind(h))
+		partition.add(strong, strconv.FormatUint(uint64(h.Partition), 10))
+		load.add(normal, output.Rate(h.Load))
+		bytes.add(normal, output.Size(h.Bytes))
+		primary.add(normal, clean(h.Primary))
+		nodes.add(normal, clean(strings.Join(h.Nodes, " ")))
 	}
 	head, rows := table(o.Width, []*column{kind, partition, load, bytes, primary, nodes}, []*column{kind, partition, load, bytes, primary})
 	return section{head: head, rows: rows, least: 2, turns: 1}, len(rows) > 0

@@ -80,19 +80,18 @@ func busySection(s *Snapshot, o *Options) (section, bool) {
 	kind, name, partition := &column{title: "BUSY"}, &column{title: "NAME", most: o.Width / 3}, &column{title: "PARTITION", right: true}
 	node, bytes := &column{title: "NODE", most: o.Width / 5}, &column{title: "BYTES/S", right: true}
 	reads, writes := &column{title: "READS/S", right: true}, &column{title: "WRITES/S", right: true}
-	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
 	for _, b := range busiest(s) {
 		number, at := "", ""
 		if b.place != nil {
 			number, at = strconv.FormatUint(uint64(b.place.Partition), 10), clean(b.place.Node)
 		}
-		add(kind, normal, b.kind)
-		add(name, strong, b.name)
-		add(partition, normal, number)
-		add(node, normal, at)
-		add(reads, normal, output.Rate(b.ReadsPerSecond))
-		add(writes, normal, output.Rate(b.WritesPerSecond))
-		add(bytes, normal, output.Size(uint64(b.BytesPerSecond)))
+		kind.add(normal, b.kind)
+		name.add(strong, b.name)
+		partition.add(normal, number)
+		node.add(normal, at)
+		reads.add(normal, output.Rate(b.ReadsPerSecond))
+		writes.add(normal, output.Rate(b.WritesPerSecond))
+		bytes.add(normal, output.Size(uint64(b.BytesPerSecond)))
 	}
 	head, rows := table(o.Width, []*column{kind, name, partition, node, reads, writes, bytes}, []*column{kind, name, reads, writes, bytes},
 		[]*column{kind, name, reads, writes})

@@ -75,36 +75,35 @@ func operationColumns(s *Snapshot, operations []api.Operation) [][]*column {
 	state, bar := &column{title: "STATE"}, &column{bars: []gauge{}}
 	done, left := &column{title: "", right: true}, &column{title: "COPIES LEFT", right: true}
 	size, speed, time := &column{title: "LEFT", right: true}, &column{title: "RATE", right: true}, &column{title: "ETA", right: true}
-	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
 	for i := range operations {
 		op := &operations[i]
 		look := operationLooks[op.State]
-		add(id, strong, strconv.FormatUint(op.ID, 10))
-		add(what, strong, clean(describe(op)))
+		id.add(strong, strconv.FormatUint(op.ID, 10))
+		what.add(strong, clean(describe(op)))
 		share := doneShare(op)
 		bar.bars = append(bar.bars, gauge{share: share, style: look})
-		add(done, normal, output.Percent(share))
+		done.add(normal, output.Percent(share))
 		if op.Ended != nil || op.Progress == nil {
 			text := clean(op.State)
 			if op.Ended != nil {
 				text += " " + output.Span(s.Now.Sub(*op.Ended)) + " ago"
 			}
-			add(state, look, text)
+			state.add(look, text)
 			for _, c := range []*column{left, size, speed, time} {
-				add(c, faint, "")
+				c.add(faint, "")
 			}
 			continue
 		}
 		p := op.Progress
-		add(state, look, clean(op.State))
-		add(left, normal, fmt.Sprintf("%d of %d", p.CopiesLeft, op.CopiesTotal))
-		add(size, normal, output.Size(p.BytesLeft))
-		add(speed, normal, output.Size(p.BytesPerSecond)+"/s")
+		state.add(look, clean(op.State))
+		left.add(normal, fmt.Sprintf("%d of %d", p.CopiesLeft, op.CopiesTotal))
+		size.add(normal, output.Size(p.BytesLeft))
+		speed.add(normal, output.Size(p.BytesPerSecond)+"/s")
 		text := ""
 		if p.EtaMillis > 0 {
 			text = eta(p.EtaMillis)
 		}
-		add(time, normal, text)
+		time.add(normal, text)
 	}
 	return [][]*column{
 		{id, what, state, bar, done, left, size, speed, time},
@@ -162,7 +161,7 @@ func moveSection(s *Snapshot, o *Options) (section, bool) {
 	}
 	transfers := slices.Clone(r.Transfers)
 	slices.SortStableFunc(transfers, func(a, b api.Transfer) int {
-		return cmp.Or(cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)), cmp.Compare(a.Partition, b.Partition))
+		return cmp.Or(cmp.Compare(oneIf(a.Phase == "waits"), oneIf(b.Phase == "waits")), cmp.Compare(a.Partition, b.Partition))
 	})
 	head, rows := table(o.Width, transferColumns(transfers, o)...)
 	return section{head: head, rows: rows, least: 2, turns: 1, more: func(n int) line {
@@ -170,30 +169,21 @@ func moveSection(s *Snapshot, o *Options) (section, bool) {
 	}}, true
 }
 
-// phaseRank sorts waiting transfers to the end.
-func phaseRank(phase string) int {
-	if phase == "waits" {
-		return 1
-	}
-	return 0
-}
-
 func transferColumns(transfers []api.Transfer, o *Options) [][]*column {
 	partition, way := &column{title: "MOVE", right: true}, &column{title: "FROM → TO", most: max(16, o.Width/4)}
 	reason, phase := &column{title: "FOR"}, &column{title: "PHASE"}
 	bar, done := &column{bars: []gauge{}}, &column{title: "", right: true}
 	size, speed, time := &column{title: "SIZE", right: true}, &column{title: "RATE", right: true}, &column{title: "ETA", right: true}
-	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
 	for i := range transfers {
 		t := &transfers[i]
-		add(partition, strong, strconv.FormatUint(uint64(t.Partition), 10))
-		add(way, normal, clean(t.From)+" → "+clean(t.To))
-		add(reason, normal, clean(t.Reason))
+		partition.add(strong, strconv.FormatUint(uint64(t.Partition), 10))
+		way.add(normal, clean(t.From)+" → "+clean(t.To))
+		reason.add(normal, clean(t.Reason))
 		look := accent
-		if phaseRank(t.Phase) > 0 {
+		if t.Phase == "waits" {
 			look = faint
 		}
-		add(phase, look, clean(t.Phase))
+		phase.add(look, clean(t.Phase))
 		share, percent, total, left := 0.0, "", "", ""
 		if t.BytesTotal > 0 {
 			share = min(1, float64(t.BytesDone)/float64(t.BytesTotal))
@@ -203,10 +193,10 @@ func transferColumns(transfers []api.Transfer, o *Options) [][]*column {
 			}
 		}
 		bar.bars = append(bar.bars, gauge{share: share, style: look})
-		add(done, normal, percent)
-		add(size, normal, total)
-		add(speed, normal, output.Size(t.BytesPerSecond)+"/s")
-		add(time, normal, left)
+		done.add(normal, percent)
+		size.add(normal, total)
+		speed.add(normal, output.Size(t.BytesPerSecond)+"/s")
+		time.add(normal, left)
 	}
 	return [][]*column{
 		{partition, way, reason, phase, bar, done, size, speed, time},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
@@ -19,12 +20,7 @@ func nodeSection(s *Snapshot, o *Options) (section, bool) {
 	to, from := transfersOf(s.Rebalance.Value)
 	nodes := slices.Clone(m.Nodes)
 	slices.SortFunc(nodes, func(a, b api.Node) int {
-		calm := func(n *api.Node) int {
-			if stateOf(n) == "up" && to[n.Node]+from[n.Node] == 0 {
-				return 1
-			}
-			return 0
-		}
+		calm := func(n *api.Node) int { return oneIf(stateOf(n) == "up" && to[n.Node]+from[n.Node] == 0) }
 		if len(nodes) > o.Height/2 { // there may not be enough room for all
 			if c := cmp.Compare(calm(&a), calm(&b)); c != 0 {
 				return c
@@ -59,11 +55,8 @@ func natural(a, b string) int {
 }
 
 func splitNumber(s string) (head, number string) {
-	i := len(s)
-	for i > 0 && '0' <= s[i-1] && s[i-1] <= '9' {
-		i--
-	}
-	return s[:i], s[i:]
+	head = strings.TrimRight(s, "0123456789")
+	return head, s[len(head):]
 }
 
 // stateOf returns the state of a node in one word. If several apply, it returns the most urgent one.
@@ -108,33 +101,32 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 	}
 	to, from := transfersOf(s.Rebalance.Value)
 	bars := newNodeBars(s, nodes)
-	add := func(c *column, look style, text string) { c.cells = append(c.cells, span{text, look}) }
 	for i := range nodes {
 		n := &nodes[i]
-		add(t.node, strong, clean(n.Node))
-		add(t.state, stateLooks[stateOf(n)], clean(stateOf(n)))
-		add(t.zone, normal, clean(n.Zone))
-		add(t.group, normal, groupText(n.Group))
-		add(t.weight, normal, strconv.FormatUint(uint64(n.Weight), 10))
-		add(t.copies, normal, copiesText(n))
-		add(t.primaries, normal, strconv.Itoa(n.Primaries))
-		add(t.note, accent, whyFew(s, n))
+		t.node.add(strong, clean(n.Node))
+		t.state.add(stateLooks[stateOf(n)], clean(stateOf(n)))
+		t.zone.add(normal, clean(n.Zone))
+		t.group.add(normal, output.Group(n.Group))
+		t.weight.add(normal, strconv.FormatUint(uint64(n.Weight), 10))
+		t.copies.add(normal, copiesText(n))
+		t.primaries.add(normal, strconv.Itoa(n.Primaries))
+		t.note.add(accent, whyFew(s, n))
 		t.copyBar.bars, t.primaryBar.bars = append(t.copyBar.bars, bars.copies(n)), append(t.primaryBar.bars, bars.primaries(s, n))
-		add(t.moves, accent, movesText(to[n.Node], from[n.Node]))
+		t.moves.add(accent, movesText(to[n.Node], from[n.Node]))
 		if n.Report == nil || n.Report.Load == nil || n.State == "down" {
 			for _, c := range []*column{t.disk, t.free, t.reads, t.writes, t.requests, t.latency, t.failed} {
-				add(c, faint, "")
+				c.add(faint, "")
 			}
 			continue
 		}
 		l := n.Report.Load
-		add(t.disk, normal, output.Size(l.BytesOnDisk))
-		add(t.reads, normal, output.Rate(l.ReadsPerSecond))
-		add(t.writes, normal, output.Rate(l.WritesPerSecond))
-		add(t.requests, normal, output.Rate(l.ReadsPerSecond+l.WritesPerSecond))
-		add(t.free, normal, output.Size(l.DiskFreeBytes))
-		add(t.latency, normal, latencyText(l.P99Micros))
-		add(t.failed, bad, errorsText(l.ErrorsPerSecond))
+		t.disk.add(normal, output.Size(l.BytesOnDisk))
+		t.reads.add(normal, output.Rate(l.ReadsPerSecond))
+		t.writes.add(normal, output.Rate(l.WritesPerSecond))
+		t.requests.add(normal, output.Rate(l.ReadsPerSecond+l.WritesPerSecond))
+		t.free.add(normal, output.Size(l.DiskFreeBytes))
+		t.latency.add(normal, latencyText(l.P99Micros))
+		t.failed.add(bad, errorsText(l.ErrorsPerSecond))
 	}
 	return t
 }
@@ -184,13 +176,6 @@ func (t *nodeTable) measuredSets(bytes, load amountColumns) [][]*column {
 		[]*column{t.group}, []*column{t.moves}, []*column{load.value}, []*column{t.note}, []*column{t.zone}, []*column{bytes.value, bytes.ratio})
 }
 
-func groupText(group uint32) string {
-	if group == 0 {
-		return ""
-	}
-	return strconv.FormatUint(uint64(group), 10)
-}
-
 // latencyText returns "" if there were no requests, or the node does not report their latency.
 func latencyText(micros uint64) string {
 	if micros == 0 {
@@ -235,12 +220,7 @@ type nodeBars struct {
 }
 
 func newNodeBars(s *Snapshot, nodes []api.Node) *nodeBars {
-	b := &nodeBars{share: map[string]float64{}}
-	if r := s.Rebalance.Value; r != nil {
-		for i := range r.Nodes {
-			b.share[r.Nodes[i].Node] = r.Nodes[i].Share
-		}
-	}
+	b := &nodeBars{share: s.shares()}
 	primaries, weight := 0.0, 0.0
 	for i := range nodes {
 		primaries += float64(nodes[i].Primaries)

@@ -100,7 +100,7 @@ func plainNode(n *api.Node) string {
 		text += fmt.Sprintf(" bytes %s of %s load %s of %s", output.Size(a.Bytes), output.Size(a.BytesShare), output.Rate(a.Load), output.Rate(a.LoadShare))
 	}
 	if n.Group > 0 {
-		text += " group " + groupText(n.Group)
+		text += " group " + output.Group(n.Group)
 	}
 	return text
 }

@@ -6,6 +6,7 @@ package top
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -73,10 +74,16 @@ type Snapshot struct {
 
 // away reports whether all gateways are known not to serve.
 func (s *Snapshot) away() bool {
-	for i := range s.Gateways {
-		if s.Gateways[i].Error == "" {
-			return false
+	return !slices.ContainsFunc(s.Gateways, func(g Gateway) bool { return g.Error == "" })
+}
+
+// shares returns how many copies each node should have, as far as that is known.
+func (s *Snapshot) shares() map[string]float64 {
+	shares := map[string]float64{}
+	if r := s.Rebalance.Value; r != nil {
+		for i := range r.Nodes {
+			shares[r.Nodes[i].Node] = r.Nodes[i].Share
 		}
 	}
-	return true
+	return shares
 }

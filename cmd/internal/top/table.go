@@ -115,3 +115,5 @@ func table(cells int, sets ...[]*column) (head line, rows []line) {
 	}
 	return head, rows
 }
+
+func (c *column) add(look style, text string) { c.cells = append(c.cells, span{text, look}) }

@@ -3,7 +3,6 @@ package top
 import (
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"charm.land/lipgloss/v2"
 	"github.com/charmbracelet/x/ansi"
@@ -45,9 +44,6 @@ func say(s style, text string) line { return line{{text, s}} }
 // clean removes or replaces everything in text that moves the cursor, changes colours or has no certain width. Names
 // come from outside this program, so they may contain such characters.
 func clean(text string) string {
-	if !utf8.ValidString(text) {
-		text = strings.ToValidUTF8(text, "?")
-	}
 	return strings.Map(func(r rune) rune {
 		switch {
 		case unicode.Is(unicode.Variation_Selector, r):
@@ -56,7 +52,7 @@ func clean(text string) string {
 			return r
 		}
 		return '?'
-	}, text)
+	}, strings.ToValidUTF8(text, "?"))
 }
 
 func width(text string) int { return ansi.StringWidthWc(text) }

@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"io"
-	"net/url"
 	"strconv"
 	"strings"
 
@@ -24,9 +23,7 @@ func newBusy() *cobra.Command {
 	return cli.Look[api.Busy]{
 		Use: "busy", Short: "List the busiest clients, prefixes and keys", Long: busyHelp,
 		Example:   "  kring busy\n  kring busy -o json | jq -r '.clients[0].client'",
-		Arguments: cli.Arguments(0, 0, "no arguments"),
-		Request:   func(*cobra.Command, []string) (string, url.Values, error) { return api.BusyPath, nil, nil },
-		Table:     printBusy,
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.BusyPath), Table: printBusy,
 	}.Command()
 }
 

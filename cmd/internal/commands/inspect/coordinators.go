@@ -21,26 +21,21 @@ const coordinatorsHelp = `List the coordinators, their votes and their progress.
             - if it does not answer`
 
 func newCoordinators() *cobra.Command {
-	var flags coordinators.Flags
 	var format string
-	cmd := &cobra.Command{
+	cmd := coordinators.Calling(&cobra.Command{
 		Use: "coordinators", Short: "List coordinators", Long: coordinatorsHelp,
 		Example: "  kring coordinators\n  kring coordinators --coordinator 10.0.0.1:7100,10.0.0.2:7100 -o json",
 		Args:    cli.Arguments(0, 0, "no arguments"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				list, err := coordinators.List(ctx, c)
-				if err != nil {
-					return err
-				}
-				if format == output.JSON {
-					return output.Write(cmd.OutOrStdout(), coordinatorViews(list))
-				}
-				return output.Rows(cmd.OutOrStdout(), []string{"ID", "ADDRESS", "RAFT", "STATE", "VOTES", "APPLIED"}, coordinatorRows(list))
-			})
-		},
-	}
-	flags.Register(cmd)
+	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, _ []string) error {
+		list, err := coordinators.List(ctx, c)
+		if err != nil {
+			return err
+		}
+		if format == output.JSON {
+			return output.Write(cmd.OutOrStdout(), coordinatorViews(list))
+		}
+		return output.Rows(cmd.OutOrStdout(), []string{"ID", "ADDRESS", "RAFT", "STATE", "VOTES", "APPLIED"}, coordinatorRows(list))
+	})
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }

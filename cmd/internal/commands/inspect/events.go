@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,45 +21,39 @@ const eventsHelp = `Print the newest 4096 events: members that started or failed
 --addr) and coordinators, and neither loses nor repeats an event. With -o json, each event is one line.`
 
 func newEvents() *cobra.Command {
-	var (
-		flags  cli.ClientFlags
-		format string
-		after  uint64
-		last   int
-		follow bool
-	)
+	var a eventsFlags
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show cluster events", Long: eventsHelp,
 		Example: "  kring events --last 20\n  kring events --follow\n  kring events --after 208384 -o json", Args: cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if last < 0 {
-				return exit.Usagef("--last %d: must not be negative", last)
+			if a.last < 0 {
+				return exit.Usagef("--last %d: must not be negative", a.last)
 			}
-			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
-				return printEvents(ctx, cmd, c, eventsAsked{flags.Timeout, format, after, last, follow})
+			return a.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+				return printEvents(ctx, cmd, c, &a)
 			})
 		},
 	}
-	flags.Register(cmd)
-	cli.CheckedOutputFlag(cmd, &format)
+	a.Register(cmd)
+	cli.CheckedOutputFlag(cmd, &a.format)
 	f := cmd.Flags()
-	f.Uint64Var(&after, "after", 0, "only events after this ID")
-	f.IntVar(&last, "last", 0, "only the newest N events; 0: all")
-	f.BoolVarP(&follow, "follow", "f", false, "also print new events, until Ctrl-C")
+	f.Uint64Var(&a.after, "after", 0, "only events after this ID")
+	f.IntVar(&a.last, "last", 0, "only the newest N events; 0: all")
+	f.BoolVarP(&a.follow, "follow", "f", false, "also print new events, until Ctrl-C")
 	return cmd
 }
 
-// eventsAsked selects the events to print.
-type eventsAsked struct {
-	timeout time.Duration // of the request for the list
-	format  string
-	after   uint64
-	last    int // 0: all
-	follow  bool
+// eventsFlags select the events to print.
+type eventsFlags struct {
+	cli.ClientFlags
+	format string
+	after  uint64
+	last   int // 0: all
+	follow bool
 }
 
-func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a eventsAsked) error {
-	known, err := cli.Within(ctx, a.timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
+func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a *eventsFlags) error {
+	known, err := cli.Within(ctx, a.Timeout, func(ctx context.Context) (*api.Events, error) { return c.Events(ctx, a.after) })
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func printMembers(w io.Writer, m *api.Members) error {
 			row = append(row, fmt.Sprintf("%.0f", l.ReadsPerSecond), fmt.Sprintf("%.0f", l.WritesPerSecond),
 				output.Size(l.BytesOnDisk))
 		}
-		rows = append(rows, withGroup(row, groupText(n.Group)))
+		rows = append(rows, withGroup(row, output.Group(n.Group)))
 	}
 	for _, g := range m.Gateways {
 		rows = append(rows, []string{g.ID, "gateway", g.Address, "up"})
@@ -88,13 +88,6 @@ func nodeState(n *api.Node) string {
 		return n.State + ", reluctant"
 	}
 	return n.State
-}
-
-func groupText(group uint32) string {
-	if group == 0 {
-		return ""
-	}
-	return strconv.FormatUint(uint64(group), 10)
 }
 
 // copiesText returns how many copies of a node are in sync, how many stand by, and how many more are catching up.

@@ -63,7 +63,7 @@ func newLocate() *cobra.Command {
 		Use: "locate KEY", Short: "Show the nodes of a key", Long: locateHelp,
 		Example:   "  kring locate greeting\n  kring locate --key-base64 AP8=",
 		Arguments: cli.Arguments(1, 1, "KEY"), Register: keys.Register,
-		Request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
+		Request: func(args []string) (string, url.Values, error) {
 			key, err := keys.Key(args[0])
 			if err != nil {
 				return "", nil, err

@@ -127,8 +127,7 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*api.Keys, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
-	keys := &api.Keys{}
-	return keys, c.JSON(ctx, api.KeysPath, query, keys)
+	return rest.Get[api.Keys](ctx, c, api.KeysPath, query)
 }
 
 func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {

@@ -97,11 +97,11 @@ func newCheckRemoved() *cobra.Command {
 		Example: "  kring kubernetes check-removed kring-node-3 kring-node-4", Args: cli.Arguments(1, ring.MaxMembers, "the IDs of pods"),
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			return flags.Call(cmd, func(ctx context.Context, c *rest.Client) error {
-				var members api.Members
-				if err := c.JSON(ctx, api.MembersPath, nil, &members); err != nil {
+				members, err := c.Members(ctx)
+				if err != nil {
 					return err
 				}
-				return checkRemoved(&members, ids)
+				return checkRemoved(members, ids)
 			})
 		},
 	}

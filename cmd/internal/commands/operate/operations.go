@@ -30,7 +30,7 @@ func newOperations() *cobra.Command {
 		Use: "operations [ID]", Short: "List operations and their progress", Long: operationsHelp,
 		Example:   "  kring operations\n  kring operations 812\n  kring operations 812 -o json | jq .progress",
 		Arguments: cli.Arguments(0, 1, "at most an ID"),
-		Request: func(_ *cobra.Command, args []string) (string, url.Values, error) {
+		Request: func(args []string) (string, url.Values, error) {
 			if len(args) == 0 {
 				return api.OperationsPath, nil, nil
 			}

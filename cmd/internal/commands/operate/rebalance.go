@@ -30,16 +30,14 @@ func newRebalance() *cobra.Command {
 		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
 	}.Command()
 	cmd.AddCommand(
-		changeLimits{
-			use: "pause", short: "Pause transfers for drains and balance",
-			long: "Start no new transfers for drains and balance until \"kring rebalance resume\". Running transfers finish, and\n" +
+		changingLimits(&cobra.Command{
+			Use: "pause", Short: "Pause transfers for drains and balance",
+			Long: "Start no new transfers for drains and balance until \"kring rebalance resume\". Running transfers finish, and\n" +
 				"repair of partitions with too few copies continues.",
-			change: func(l *api.Limits) error { l.Paused = true; return nil },
-		}.command(),
-		changeLimits{
-			use: "resume", short: "Resume transfers", long: "Resume transfers after \"kring rebalance pause\".",
-			change: func(l *api.Limits) error { l.Paused = false; return nil },
-		}.command(),
+		}, func(l *api.Limits) error { l.Paused = true; return nil }),
+		changingLimits(&cobra.Command{
+			Use: "resume", Short: "Resume transfers", Long: "Resume transfers after \"kring rebalance pause\".",
+		}, func(l *api.Limits) error { l.Paused = false; return nil }),
 		newLimits(),
 	)
 	return cmd
@@ -73,30 +71,19 @@ func (p *rebalancePreview) run(cmd *cobra.Command, flags *cli.ClientFlags, forma
 	return true, flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.Timeout, format) })
 }
 
-// changeLimits is a command that changes some of the limits of transfers.
-type changeLimits struct {
-	use, short, long, example string
-	register                  func(cmd *cobra.Command)
-	change                    func(l *api.Limits) error
-}
-
-func (o changeLimits) command() *cobra.Command {
-	cmd := cli.Sending(&cobra.Command{
-		Use: o.use, Short: o.short, Long: o.long, Example: o.example, Args: cli.Arguments(0, 0, "no arguments"),
-	}, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
+// changingLimits makes cmd change some of the limits of transfers, and print them all.
+func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.Command {
+	cmd.Args = cli.Arguments(0, 0, "no arguments")
+	return cli.Sending(cmd, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
 		now, err := c.Rebalance(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if err := o.change(&now.Settings); err != nil {
+		if err := change(&now.Settings); err != nil {
 			return nil, err
 		}
 		return c.SetLimits(ctx, now.Settings)
 	})
-	if o.register != nil {
-		o.register(cmd)
-	}
-	return cmd
 }
 
 const limitsHelp = `Change the limits of transfers, even of running ones. Limits that you do not give stay as they are. Without flags, the
@@ -112,53 +99,49 @@ func newLimits() *cobra.Command {
 		rate, floor  string
 		guard        string
 		p99          time.Duration
-		flags        func(name string) bool
 	)
-	return changeLimits{
-		use: "limits", short: "Show and change the limits of transfers", long: limitsHelp,
-		example: "  kring rebalance limits --node-rate 20M\n  kring rebalance limits --guard off --transfers-per-node 16",
-		register: func(cmd *cobra.Command) {
-			f := cmd.Flags()
-			f.Uint32Var(&perNode, "transfers-per-node", 0, "copies that a node receives, and sends, at once; 0: the default")
-			f.Uint32Var(&all, "transfers", 0, "copies in transfer in the cluster at once; 0: the default")
-			f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends, such as 20M; 0: the default")
-			f.StringVar(&floor, "repair-floor", "", "bytes a second for repair that the guard leaves to a node; 0: the default")
-			f.StringVar(&guard, "guard", "", "on or off")
-			f.DurationVar(&p99, "guard-p99", 0, "client p99 above which transfers slow down; 0: calculated")
-			flags = f.Changed
-		},
-		change: func(l *api.Limits) error {
-			for name, do := range map[string]func() error{
-				"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
-				"transfers":          func() error { l.Transfers = all; return nil },
-				"node-rate":          func() error { return parseRate("--node-rate", rate, &l.NodeBytesPerSecond) },
-				"repair-floor":       func() error { return parseRate("--repair-floor", floor, &l.RepairFloorBytesPerSecond) },
-				"guard": func() error {
-					on, err := parse.Bool(guard)
-					if err != nil {
-						return exit.Usagef("--guard %q: use on or off", guard)
-					}
-					l.Guard.Off = !on
-					return nil
-				},
-				"guard-p99": func() error {
-					if p99 < 0 {
-						return exit.Usagef("--guard-p99 %s: must not be negative", p99)
-					}
-					l.Guard.P99Micros = uint64(p99.Microseconds())
-					return nil
-				},
-			} {
-				if !flags(name) {
-					continue
+	cmd := &cobra.Command{
+		Use: "limits", Short: "Show and change the limits of transfers", Long: limitsHelp,
+		Example: "  kring rebalance limits --node-rate 20M\n  kring rebalance limits --guard off --transfers-per-node 16",
+	}
+	f := cmd.Flags()
+	f.Uint32Var(&perNode, "transfers-per-node", 0, "copies that a node receives, and sends, at once; 0: the default")
+	f.Uint32Var(&all, "transfers", 0, "copies in transfer in the cluster at once; 0: the default")
+	f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends, such as 20M; 0: the default")
+	f.StringVar(&floor, "repair-floor", "", "bytes a second for repair that the guard leaves to a node; 0: the default")
+	f.StringVar(&guard, "guard", "", "on or off")
+	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which transfers slow down; 0: calculated")
+	return changingLimits(cmd, func(l *api.Limits) error {
+		for name, do := range map[string]func() error{
+			"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
+			"transfers":          func() error { l.Transfers = all; return nil },
+			"node-rate":          func() error { return parseRate("--node-rate", rate, &l.NodeBytesPerSecond) },
+			"repair-floor":       func() error { return parseRate("--repair-floor", floor, &l.RepairFloorBytesPerSecond) },
+			"guard": func() error {
+				on, err := parse.Bool(guard)
+				if err != nil {
+					return exit.Usagef("--guard %q: use on or off", guard)
 				}
-				if err := do(); err != nil {
-					return err
+				l.Guard.Off = !on
+				return nil
+			},
+			"guard-p99": func() error {
+				if p99 < 0 {
+					return exit.Usagef("--guard-p99 %s: must not be negative", p99)
 				}
+				l.Guard.P99Micros = uint64(p99.Microseconds())
+				return nil
+			},
+		} {
+			if !f.Changed(name) {
+				continue
 			}
-			return nil
-		},
-	}.command()
+			if err := do(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // parseRate sets into to the rate in text, in bytes a second.

@@ -80,8 +80,7 @@ func (f *sidelineFlags) send(ctx context.Context, c *rest.Client, args []string)
 	case len(args) > 0:
 		return c.Sideline(ctx, args[0], !f.end)
 	}
-	all := &api.Sidelined{}
-	return all, c.JSON(ctx, api.SidelinedPath, nil, all)
+	return rest.Get[api.Sidelined](ctx, c, api.SidelinedPath, nil)
 }
 
 func printSidelined(w io.Writer, all *api.Sidelined) error {

@@ -56,8 +56,10 @@ func newTokenCreate() *cobra.Command {
 		Example: "  kring token create shop --write shop/ --read prices/ --expires 90d\n  kring token create backup --read ''",
 		Args:    cli.Arguments(1, 1, "the NAME of the token"),
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			defer hintPermissions(cmd) // the settings file may have the prefixes
-			return cmd.Root().PersistentPreRunE(cmd, args)
+			err := cmd.Root().PersistentPreRunE(cmd, args) // the settings may have the prefixes
+			hintPatterns(cmd.ErrOrStderr(), "read", read)
+			hintPatterns(cmd.ErrOrStderr(), "write", write)
+			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := &kringv1.Token{Name: args[0], Admin: admin, RequestsPerSecond: rate, CreatedUnixMillis: time.Now().UnixMilli()}
@@ -123,27 +125,20 @@ func newTokenGenerate() *cobra.Command {
 }
 
 func newTokenList() *cobra.Command {
-	var (
-		flags  coordinators.Flags
-		format string
-	)
-	cmd := &cobra.Command{
+	var format string
+	cmd := coordinators.Calling(&cobra.Command{
 		Use: "list", Short: "Show all tokens and their rights", Example: "  kring token list", Args: cli.Arguments(0, 0, "no arguments"),
 		Long: "Show all tokens and their rights. The tokens themselves are not stored.",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
-				if err != nil {
-					return err
-				}
-				if format == output.JSON {
-					return output.Write(cmd.OutOrStdout(), resp.GetList().GetTokens())
-				}
-				return printTokens(cmd.OutOrStdout(), resp.GetList())
-			})
-		},
-	}
-	flags.Register(cmd)
+	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, _ []string) error {
+		resp, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
+		if err != nil {
+			return err
+		}
+		if format == output.JSON {
+			return output.Write(cmd.OutOrStdout(), resp.GetList().GetTokens())
+		}
+		return printTokens(cmd.OutOrStdout(), resp.GetList())
+	})
 	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
@@ -182,31 +177,25 @@ func rightsText(t *kringv1.Token) string {
 }
 
 func newTokenRevoke() *cobra.Command {
-	var flags coordinators.Flags
-	cmd := &cobra.Command{
+	return coordinators.Calling(&cobra.Command{
 		Use: "revoke NAME", Aliases: []string{"delete", "remove"}, Short: "Revoke a token",
 		Long: "Revoke a token, and wait until every gateway and node refuses it. A member that reaches no coordinator still accepts it;\n" +
 			"the command names such members.",
 		Example: "  kring token revoke shop", Args: cli.Arguments(1, 1, "the NAME of the token"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				resp, err := coordinators.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
-				switch {
-				case err != nil:
-					return err
-				case !resp.GetExisted():
-					return exit.With(exit.NotFound, fmt.Errorf("there is no token %s", args[0]))
-				}
-				if err := untilKnown(ctx, cmd.ErrOrStderr(), c); err != nil {
-					return err
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is revoked.\n", args[0])
-				return err
-			})
-		},
-	}
-	flags.Register(cmd)
-	return cmd
+	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
+		resp, err := coordinators.CallAccess(ctx, c, &kringv1.RevokeTokenRequest{Name: args[0]}, kringv1.AccessServiceClient.RevokeToken)
+		switch {
+		case err != nil:
+			return err
+		case !resp.GetExisted():
+			return exit.With(exit.NotFound, fmt.Errorf("there is no token %s", args[0]))
+		}
+		if err := untilKnown(ctx, cmd.ErrOrStderr(), c); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is revoked.\n", args[0])
+		return err
+	})
 }
 
 const (
@@ -244,18 +233,12 @@ func untilKnown(ctx context.Context, errors io.Writer, c *coordinators.Client) e
 	}
 }
 
-// hintPermissions warns of prefixes for a token that look like patterns of other programs.
-func hintPermissions(cmd *cobra.Command) {
-	for _, name := range []string{"read", "write"} {
-		prefixes, err := cmd.Flags().GetStringArray(name)
-		if err != nil { // token create has both flags
-			panic(err)
-		}
-		for _, prefix := range prefixes {
-			if strings.HasSuffix(prefix, "*") {
-				fmt.Fprintf(cmd.ErrOrStderr(), "--%s %s allows keys that begin with exactly this, with the *: "+
-					"it takes the beginning of the keys, not a pattern\n", name, output.Printable(prefix))
-			}
+// hintPatterns warns of prefixes for a token that look like patterns of other programs.
+func hintPatterns(w io.Writer, flag string, prefixes []string) {
+	for _, prefix := range prefixes {
+		if strings.HasSuffix(prefix, "*") {
+			fmt.Fprintf(w, "--%s %s allows keys that begin with exactly this, with the *: "+
+				"it takes the beginning of the keys, not a pattern\n", flag, output.Printable(prefix))
 		}
 	}
 }

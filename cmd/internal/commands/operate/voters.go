@@ -21,24 +21,18 @@ const addCoordinatorHelp = `Add a coordinator to a running cluster. Start it fir
 can interrupt and repeat it; the cluster continues anyway.`
 
 func newAddCoordinator() *cobra.Command {
-	var flags coordinators.Flags
-	cmd := &cobra.Command{
+	return coordinators.Calling(&cobra.Command{
 		Use: "add ID", Short: "Add a coordinator", Long: addCoordinatorHelp,
 		Example: "  kring coordinator add c4", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				resp, err := whenHeard(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
-					return coordinators.Call(ctx, c, &kringv1.AddCoordinatorRequest{Id: args[0]}, kringv1.CoordinatorsServiceClient.AddCoordinator)
-				})
-				if err != nil {
-					return err
-				}
-				return waitForVoters(ctx, cmd, c, args[0], "", resp.GetWarnings())
-			})
-		},
-	}
-	flags.Register(cmd)
-	return cmd
+	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
+		resp, err := whenHeard(ctx, func() (*kringv1.AddCoordinatorResponse, error) {
+			return coordinators.Call(ctx, c, &kringv1.AddCoordinatorRequest{Id: args[0]}, kringv1.CoordinatorsServiceClient.AddCoordinator)
+		})
+		if err != nil {
+			return err
+		}
+		return waitForVoters(ctx, cmd, c, args[0], "", resp.GetWarnings())
+	})
 }
 
 const removeCoordinatorHelp = `Remove a coordinator permanently, whether it runs or not. Its process ends. The cluster refuses its directory from
@@ -49,23 +43,18 @@ ones first. --force is for the case that gossip is wrong about failed coordinato
 coordinators decide nothing until enough of them are back; reads and writes continue.`
 
 func newRemoveCoordinator() *cobra.Command {
-	var flags coordinators.Flags
 	var force bool
-	cmd := &cobra.Command{
+	cmd := coordinators.Calling(&cobra.Command{
 		Use: "remove ID", Short: "Remove a coordinator permanently", Long: removeCoordinatorHelp,
 		Example: "  kring coordinator remove c1", Args: cli.Arguments(1, 1, "the ID of a coordinator"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				resp, err := coordinators.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
-					kringv1.CoordinatorsServiceClient.RemoveCoordinator)
-				if err != nil {
-					return err
-				}
-				return waitForVoters(ctx, cmd, c, "", args[0], resp.GetWarnings())
-			})
-		},
-	}
-	flags.Register(cmd)
+	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
+		resp, err := coordinators.Call(ctx, c, &kringv1.RemoveCoordinatorRequest{Id: args[0], Force: force},
+			kringv1.CoordinatorsServiceClient.RemoveCoordinator)
+		if err != nil {
+			return err
+		}
+		return waitForVoters(ctx, cmd, c, "", args[0], resp.GetWarnings())
+	})
 	cmd.Flags().BoolVar(&force, "force", false, "even if too few of the others seem to be up")
 	return cmd
 }
@@ -75,25 +64,19 @@ machine or to replace a lost one. Start NEW first, as for 'kring coordinator add
 own.`
 
 func newReplaceCoordinator() *cobra.Command {
-	var flags coordinators.Flags
-	cmd := &cobra.Command{
+	return coordinators.Calling(&cobra.Command{
 		Use: "replace OLD NEW", Short: "Replace a coordinator with another", Long: replaceCoordinatorHelp,
 		Example: "  kring coordinator replace c1 c4", Args: cli.Arguments(2, 2, "the IDs of the old and the new coordinator"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				resp, err := whenHeard(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
-					return coordinators.Call(ctx, c, &kringv1.ReplaceCoordinatorRequest{OldId: args[0], NewId: args[1]},
-						kringv1.CoordinatorsServiceClient.ReplaceCoordinator)
-				})
-				if err != nil {
-					return err
-				}
-				return waitForVoters(ctx, cmd, c, args[1], args[0], resp.GetWarnings())
-			})
-		},
-	}
-	flags.Register(cmd)
-	return cmd
+	}, func(ctx context.Context, cmd *cobra.Command, c *coordinators.Client, args []string) error {
+		resp, err := whenHeard(ctx, func() (*kringv1.ReplaceCoordinatorResponse, error) {
+			return coordinators.Call(ctx, c, &kringv1.ReplaceCoordinatorRequest{OldId: args[0], NewId: args[1]},
+				kringv1.CoordinatorsServiceClient.ReplaceCoordinator)
+		})
+		if err != nil {
+			return err
+		}
+		return waitForVoters(ctx, cmd, c, args[1], args[0], resp.GetWarnings())
+	})
 }
 
 const (
