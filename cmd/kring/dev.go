@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/logging"
@@ -73,7 +74,7 @@ func newDev() *cobra.Command {
 		Short:   "Run a whole cluster on this machine",
 		Long:    devHelp,
 		Example: devExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runDev(cmd, &flags) },
 	}
 	f := cmd.Flags()
@@ -108,7 +109,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	began := time.Now()
 	cmd.SetOut(logging.NewWriter(cmd.OutOrStdout(), nil)) // a paused terminal does not stop the cluster
-	defer closeOutput(cmd.OutOrStdout())
+	defer cli.CloseOutput(cmd.OutOrStdout())
 	limit := stopLimit
 	if flags.processes {
 		limit *= 2 // the processes stop role by role, and those that hang are killed
@@ -380,7 +381,7 @@ func (d *dev) watch(ctx context.Context, publish func()) error {
 func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 	switch {
 	case failure == nil:
-		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, program(), m.ID)
+		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, cli.ProgramName(), m.ID)
 	case m.Role == local.Node && d.wasRemoved(ctx, m.ID):
 		if err := d.cluster.ForgetNode(d.dir, m.ID); err != nil {
 			d.printf("%s is removed, but stays in the cluster's directory: %v\n", m.ID, err)
@@ -388,9 +389,24 @@ func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 		}
 		d.printf("%s is removed, and its directory is deleted.\n", m.ID)
 	case d.flags.processes:
-		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, program(), m.ID)
+		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, cli.ProgramName(), m.ID)
 	default:
 		return fmt.Errorf("%s ended: %w", m.ID, failure)
+	}
+	return nil
+}
+
+// checkNotRunning returns an error if another kring dev of this user runs the cluster in dir.
+func checkNotRunning(dir string) error {
+	states, err := local.RunningDevs()
+	if err != nil {
+		return nil //nolint:nilerr // the members lock their directories
+	}
+	for i := range states {
+		if states[i].Data == dir {
+			return fmt.Errorf("the cluster in %s is running already, at %s: use it, end it with Ctrl-C in its terminal, or name another --data",
+				dir, states[i].Address)
+		}
 	}
 	return nil
 }

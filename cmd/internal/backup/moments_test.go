@@ -28,7 +28,7 @@ type site struct {
 type shelf struct {
 	*memory
 	owner    *site
-	stream   *streamer
+	stream   *continuous
 	streams  *site          // whose stream it is
 	pending  []int64        // cuts that the stream must save with its next segment
 	promised map[int64]bool // moments that must restore exactly
@@ -218,7 +218,7 @@ func (w *world) steps(s *shelf) (err error) {
 	if s.stream == nil {
 		o := streaming()
 		o.segmentBytes, s.streams, s.pending = 20, c, nil
-		if s.stream, err = openStream(ctx, &cutting{site: c, w: w, s: s}, s, o); err != nil {
+		if s.stream, err = openContinuous(ctx, &cutting{site: c, w: w, s: s}, s, o); err != nil {
 			return err
 		}
 	}

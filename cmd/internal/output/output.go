@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -15,14 +16,13 @@ import (
 const (
 	Table = "table"
 	JSON  = "json"
+	Raw   = "raw" // the default of kring get: the bytes of the value and nothing else
 )
 
 // Check returns an error if format is not one of the allowed formats.
 func Check(format string, allowed ...string) error {
-	for _, a := range allowed {
-		if format == a {
-			return nil
-		}
+	if slices.Contains(allowed, format) {
+		return nil
 	}
 	return fmt.Errorf("output format %q: use %s", format, strings.Join(allowed, " or "))
 }
@@ -33,6 +33,14 @@ func Write(w io.Writer, v any) error {
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
+}
+
+// Print prints v as JSON if format asks for that, and otherwise with table.
+func Print[T any](w io.Writer, format string, v T, table func(io.Writer, T) error) error {
+	if format == JSON {
+		return Write(w, v)
+	}
+	return table(w, v)
 }
 
 // Rows prints aligned columns. It escapes control characters in cells, so that no key can forge a line.

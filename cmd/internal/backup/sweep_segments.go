@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+)
+
+// sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
+// because a continuous backup writes them in the opposite order.
+func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
+	candidates := folders(p.catalog.sizes)
+	if len(candidates) == 0 {
+		return nil
+	}
+	alone, err := p.keptAlone(ctx)
+	if err != nil {
+		return err
+	}
+	now, err := p.target.List(ctx)
+	if err != nil {
+		return err
+	}
+	var reached []string
+	for _, info := range p.remaining(ctx, now, deleted) {
+		if info.m == nil { // unusedData has said so
+			return nil
+		}
+		if !slices.Contains(alone, info) {
+			reached = append(reached, info.m.Folder)
+		}
+	}
+	needed, next := make(map[string]bool), make(map[string][]string)
+	for _, f := range folders(now) {
+		next[f.parent] = append(next[f.parent], f.id)
+	}
+	for ; len(reached) > 0; reached = reached[1:] {
+		if id := reached[0]; !needed[id] {
+			needed[id], reached = true, append(reached, next[id]...)
+		}
+	}
+	for _, f := range candidates {
+		// An interrupted run may have left segments without a marker.
+		if f.after > 0 && !needed[f.parent] && !slices.ContainsFunc(candidates, func(other folder) bool { return other.id == f.parent }) {
+			if err := p.deleteSegments(ctx, f.parent); err != nil {
+				return err
+			}
+		}
+		if needed[f.id] {
+			continue
+		}
+		if err := p.deleteFolder(ctx, f, len(next[f.id]) > 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keptAlone returns the backups that keep no segments. Otherwise the oldest monthly backup would keep every segment since.
+func (p *pruner) keptAlone(ctx context.Context) ([]*Info, error) {
+	if p.keep.KeepsAll() {
+		return nil, nil
+	}
+	silent := *p
+	silent.Say = func(string) {}
+	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.backups), func(i *Info) bool { return p.continued[i] }))
+}
+
+// deleteFolder deletes a folder so that no reader takes a part of it for damage, and the next run finds the rest after an
+// interruption. If another folder continues it, that one's marker names it and counts its segments, so its own marker goes first.
+func (p *pruner) deleteFolder(ctx context.Context, f folder, continued bool) error {
+	if continued {
+		if err := p.delete(ctx, f.marker()); err != nil {
+			return err
+		}
+	}
+	if err := p.deleteSegments(ctx, f.id); err != nil || continued {
+		return err
+	}
+	return p.delete(ctx, f.marker())
+}
+
+func (p *pruner) deleteSegments(ctx context.Context, folder string) error {
+	sizes, err := p.target.ListFolder(ctx, folderPath(folder))
+	if err != nil {
+		return err
+	}
+	names := slices.Sorted(maps.Keys(sizes))
+	var freed atomic.Int64
+	err = each(ctx, p.Parallel, len(names), func(ctx context.Context, i int) error {
+		name := names[len(names)-1-i] // what remains still has no gap
+		if !p.result.DryRun {
+			if err := p.target.Delete(ctx, folderPath(folder)+"/"+name); err != nil {
+				return err
+			}
+		}
+		freed.Add(max(sizes[name], 0))
+		return nil
+	})
+	p.result.FreedBytes += freed.Load()
+	return err
+}

@@ -1,0 +1,163 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// durationText returns d, rounded for display.
+func durationText(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return d.Round(10 * time.Millisecond).String()
+	case d < time.Minute:
+		return d.Round(time.Second).String()
+	}
+	text := d.Round(time.Second).String()
+	if strings.HasSuffix(text, "m0s") {
+		return strings.TrimSuffix(text, "0s")
+	}
+	return text
+}
+
+// stateText returns the state of an operation with its message.
+func stateText(op *api.Operation) string {
+	text := op.State
+	if op.Ended != nil && op.State == "done" {
+		text += " after " + durationText(op.Ended.Sub(op.Started))
+	}
+	if op.Ended != nil && op.Moved != nil && op.Moved.Copies > 0 {
+		text += ", moved " + amountText(op.Moved)
+		if op.Minimum != nil {
+			text += "; minimum: " + minimumText(op.Minimum)
+		}
+	}
+	if op.Message != "" {
+		text += ", " + op.Message
+	}
+	return output.Escape(text)
+}
+
+// amountText returns a number of copies with their size.
+func amountText(a *api.Work) string {
+	if a.Copies == 1 {
+		return "1 copy (" + output.Size(a.Bytes) + ")"
+	}
+	return fmt.Sprintf("%d copies (%s)", a.Copies, output.Size(a.Bytes))
+}
+
+func minimumText(a *api.Work) string {
+	return amountText(a) + " in " + durationText(time.Duration(a.DurationMillis)*time.Millisecond)
+}
+
+const barWidth = 30
+
+// waitFor shows the progress of op on standard error until op has ended: as a bar on a terminal, otherwise as lines
+// from time to time. It continues while gateways or coordinators are unreachable.
+func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) (*api.Operation, error) {
+	b := bar{w: cmd.ErrOrStderr(), terminal: cli.IsTerminal(cmd.ErrOrStderr())}
+	ticker := time.NewTicker(cli.RedrawEvery)
+	defer ticker.Stop()
+	for id := op.ID; ; {
+		now, err := cli.Within(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
+		switch {
+		case ctx.Err() != nil:
+			b.end()
+			return nil, fmt.Errorf("operation %d continues (to undo it: kring operation cancel %d): %w", id, id, ctx.Err())
+		case err == nil:
+			op = now
+			b.show(op, "")
+		case rest.ExitCode(err) == exit.NotFound:
+			b.end()
+			return nil, err
+		default:
+			b.show(op, err.Error())
+		}
+		if op.Ended != nil {
+			b.end()
+			if op.State != "done" {
+				return nil, fmt.Errorf("%s: %s", operationText(&op.OperationRequest), stateText(op))
+			}
+			return op, nil
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// bar shows an operation's progress.
+type bar struct {
+	w        io.Writer
+	terminal bool
+	most     int    // highest number of copies left so far, since plans change
+	told     string // the last line
+	at       time.Time
+}
+
+func (b *bar) show(op *api.Operation, trouble string) {
+	text := b.text(op, trouble)
+	if b.terminal {
+		// A write error is ignored: the terminal is gone.
+		fmt.Fprintf(b.w, "\r\x1b[K%s", text)
+		return
+	}
+	if text != b.told && (b.told == "" || time.Since(b.at) >= cli.LineEvery || op.Ended != nil) {
+		fmt.Fprintln(b.w, text)
+		b.told, b.at = text, time.Now()
+	}
+}
+
+func (b *bar) end() {
+	if b.terminal {
+		fmt.Fprintln(b.w)
+	}
+}
+
+// text returns the progress as one line. It has at most 80 columns unless it contains an error.
+func (b *bar) text(op *api.Operation, trouble string) string {
+	left := 0
+	if op.Progress != nil {
+		left = op.Progress.CopiesLeft
+	}
+	b.most = max(b.most, op.CopiesTotal, left)
+	done := op.Fraction()
+	parts := []string{fmt.Sprintf("%3.0f%%", done*100), fmt.Sprintf("%d of %d copies", b.most-left, b.most)}
+	if op.Ended == nil && left == 0 && op.Message != "" {
+		parts, done = nil, 0 // the operation waits, so there is no plan and no progress yet
+	}
+	if p := op.Progress; p != nil && left > 0 {
+		if p.BytesPerSecond > 0 {
+			parts = append(parts, output.Size(p.BytesPerSecond)+"/s")
+		}
+		if p.EtaMillis > 0 {
+			parts = append(parts, durationText(time.Duration(p.EtaMillis)*time.Millisecond)+" left")
+		}
+	}
+	if op.State == "paused" || op.Ended != nil {
+		parts = append(parts, op.State)
+	}
+	if trouble != "" {
+		parts = append(parts, trouble)
+	} else if op.Message != "" {
+		parts = append(parts, op.Message)
+	}
+	text := operationText(&op.OperationRequest) + "  "
+	if b.terminal {
+		filled := int(done * barWidth)
+		text += "[" + strings.Repeat("#", filled) + strings.Repeat(".", barWidth-filled) + "] "
+	}
+	return output.Escape(text + strings.Join(parts, ", "))
+}

@@ -1,0 +1,223 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/parse"
+)
+
+const rebalanceHelp = `Show the running transfers, the remaining work, the limits, and the guard, which slows transfers down while client
+latency is high. For each node, show the copies now and after the plan.`
+
+func newRebalance() *cobra.Command {
+	var preview rebalancePreview
+	cmd := cli.Look[api.Rebalance]{
+		Use: "rebalance", Short: "Show, limit, pause and resume transfers", Long: rebalanceHelp,
+		Example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
+		Arguments: cli.Arguments(0, 0, "no arguments"),
+		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
+	}.Command()
+	cmd.AddCommand(
+		changingLimits(&cobra.Command{
+			Use: "pause", Short: "Pause transfers for drains and balance",
+			Long: "Start no new transfers for drains and balance until \"kring rebalance resume\". Running transfers finish, and\n" +
+				"repair of partitions with too few copies continues.",
+		}, func(l *api.Limits) error { l.Paused = true; return nil }),
+		changingLimits(&cobra.Command{
+			Use: "resume", Short: "Resume transfers", Long: "Resume transfers after \"kring rebalance pause\".",
+		}, func(l *api.Limits) error { l.Paused = false; return nil }),
+		newLimits(),
+	)
+	return cmd
+}
+
+// rebalancePreview has the flags for the dry run of kring rebalance.
+type rebalancePreview struct {
+	wanted  bool
+	request api.OperationRequest
+}
+
+func (p *rebalancePreview) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&p.wanted, "dry-run", false, "show each node at the end of the plan, and whether it gets there")
+	f.Uint32Var(&p.request.Add, "add", 0, "with --dry-run: assume so many more nodes")
+	f.StringVar(&p.request.Zone, "add-zone", "", "zone of the added nodes")
+	f.Uint32Var(&p.request.Weight, "add-weight", 0, "weight of the added nodes; 0: 100")
+}
+
+func (p *rebalancePreview) run(cmd *cobra.Command, flags *cli.ClientFlags, format string) (bool, error) {
+	r := p.request
+	switch {
+	case r.Add == 0 && r != api.OperationRequest{}:
+		return true, exit.Usagef("--add-zone and --add-weight describe added nodes: give their number with --add")
+	case !p.wanted && r.Add > 0:
+		return true, exit.Usagef("--add needs --dry-run: to add a node, start it with kring node")
+	case !p.wanted:
+		return false, nil
+	}
+	r.Kind = "rebalance"
+	return true, flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.Timeout, format) })
+}
+
+// changingLimits makes cmd change some of the limits of transfers, and print them all.
+func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.Command {
+	cmd.Args = cli.Arguments(0, 0, "no arguments")
+	return cli.Sending(cmd, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
+		now, err := c.Rebalance(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := change(&now.Settings); err != nil {
+			return nil, err
+		}
+		return c.SetLimits(ctx, now.Settings)
+	})
+}
+
+const limitsHelp = `Change the limits of transfers, even of running ones. Limits that you do not give stay as they are. Without flags, the
+command prints the limits.
+
+Rates are in bytes a second: 20M is 20 MiB. The guard slows transfers down while the clients' p99 latency is
+above --guard-p99. 0 means 3 times the p99 before the transfers began, at least 20 ms. Repair of partitions with too
+few copies slows down only above twice that limit, and never below --repair-floor.`
+
+func newLimits() *cobra.Command {
+	var (
+		perNode, all uint32
+		rate, floor  string
+		guard        string
+		p99          time.Duration
+	)
+	cmd := &cobra.Command{
+		Use: "limits", Short: "Show and change the limits of transfers", Long: limitsHelp,
+		Example: "  kring rebalance limits --node-rate 20M\n  kring rebalance limits --guard off --transfers-per-node 16",
+	}
+	f := cmd.Flags()
+	f.Uint32Var(&perNode, "transfers-per-node", 0, "copies that a node receives, and sends, at once; 0: the default")
+	f.Uint32Var(&all, "transfers", 0, "copies in transfer in the cluster at once; 0: the default")
+	f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends, such as 20M; 0: the default")
+	f.StringVar(&floor, "repair-floor", "", "bytes a second for repair that the guard leaves to a node; 0: the default")
+	f.StringVar(&guard, "guard", "", "on or off")
+	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which transfers slow down; 0: calculated")
+	return changingLimits(cmd, func(l *api.Limits) error {
+		for name, do := range map[string]func() error{
+			"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
+			"transfers":          func() error { l.Transfers = all; return nil },
+			"node-rate":          func() error { return parseRate("--node-rate", rate, &l.NodeBytesPerSecond) },
+			"repair-floor":       func() error { return parseRate("--repair-floor", floor, &l.RepairFloorBytesPerSecond) },
+			"guard": func() error {
+				on, err := parse.Bool(guard)
+				if err != nil {
+					return exit.Usagef("--guard %q: use on or off", guard)
+				}
+				l.Guard.Off = !on
+				return nil
+			},
+			"guard-p99": func() error {
+				if p99 < 0 {
+					return exit.Usagef("--guard-p99 %s: must not be negative", p99)
+				}
+				l.Guard.P99Micros = uint64(p99.Microseconds())
+				return nil
+			},
+		} {
+			if !f.Changed(name) {
+				continue
+			}
+			if err := do(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// parseRate sets into to the rate in text, in bytes a second.
+func parseRate(flag, text string, into *uint64) error {
+	n, err := parse.Rate(text)
+	if err != nil {
+		return exit.Usagef("%s %q: %w", flag, text, err)
+	}
+	*into = n
+	return nil
+}
+
+func printLimits(w io.Writer, l *api.Limits) error {
+	state := "run"
+	if l.Paused {
+		state = "are paused, except for repair"
+	}
+	guard := "calculated from the latency before the transfers"
+	switch {
+	case l.Guard.Off:
+		guard = "off"
+	case l.Guard.P99Micros > 0:
+		guard = (time.Duration(l.Guard.P99Micros) * time.Microsecond).String()
+	}
+	_, err := fmt.Fprintf(w, "moves         %s\nat once       %d a node, %d in the cluster\nrate          %s/s a node, for repair always %s/s\nguard (p99)   %s\n",
+		state, l.TransfersPerNode, l.Transfers, output.Size(l.NodeBytesPerSecond), output.Size(l.RepairFloorBytesPerSecond), guard)
+	return err
+}
+
+func printRebalance(w io.Writer, r *api.Rebalance) error {
+	if err := printLimits(w, &r.Settings); err != nil {
+		return err
+	}
+	lines := []string{fmt.Sprintf("clients       %.0f requests/s, p50 %s, p99 %s", r.Clients.RequestsPerSecond,
+		microsText(r.Clients.P50Micros), microsText(r.Clients.P99Micros))}
+	if r.GuardMicros > 0 {
+		lines[0] += fmt.Sprintf("; above %s moves slow down", microsText(r.GuardMicros))
+	}
+	left := "nothing"
+	if r.MovesLeft > 0 {
+		left = fmt.Sprintf("%d copies, about %s", r.MovesLeft, output.Size(r.BytesLeft))
+		if r.BytesPerSecond > 0 {
+			left += fmt.Sprintf(", at %s/s", output.Size(r.BytesPerSecond))
+		}
+		if r.EtaMillis > 0 {
+			left += fmt.Sprintf(", %s left", durationText(time.Duration(r.EtaMillis)*time.Millisecond))
+		}
+		left += fmt.Sprintf("; nodes may use %s of the rate", output.FinePercent(r.GuardShare))
+	}
+	lines = append(lines, "left          "+left, "")
+	if _, err := fmt.Fprintln(w, strings.Join(lines, "\n")); err != nil {
+		return err
+	}
+	if len(r.Transfers) > 0 {
+		rows := make([][]string, len(r.Transfers))
+		for i, t := range r.Transfers {
+			done := output.Size(t.BytesDone)
+			if t.BytesTotal > 0 {
+				done = fmt.Sprintf("%s of %s", done, output.Size(t.BytesTotal))
+			}
+			rows[i] = []string{strconv.Itoa(int(t.Partition)), t.From, t.To, t.Reason, t.Phase, done, output.Size(t.BytesPerSecond) + "/s"}
+		}
+		if err := output.Rows(w, []string{"PARTITION", "FROM", "TO", "REASON", "PHASE", "DONE", "RATE"}, rows); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintln(w); err != nil {
+			return err
+		}
+	}
+	return printBalance(w, r.Nodes)
+}
+
+func microsText(micros uint64) string {
+	d := time.Duration(micros) * time.Microsecond
+	if d >= 10*time.Millisecond {
+		return d.Round(time.Millisecond).String()
+	}
+	return d.Round(10 * time.Microsecond).String()
+}
