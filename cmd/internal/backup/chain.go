@@ -141,13 +141,13 @@ func (c *catalog) spans(ctx context.Context, ch chain) iter.Seq2[span, error] {
 	}
 }
 
-// reaches reports whether a chain has a moment after t. A date in the future does not count.
+// reaches reports whether a chain has a moment at or after t, and no later backup stands for it. A date in the future does not count.
 func (c *catalog) reaches(ctx context.Context, ch chain, t time.Time) (bool, error) {
 	if ch.endsBy(t) {
 		return false, nil
 	}
 	for s, err := range c.spans(ctx, ch) {
-		if err != nil || s.to.After(t) {
+		if err != nil || !s.to.Before(t) {
 			return err == nil && time.Until(s.from) <= clockSlack, err
 		}
 	}

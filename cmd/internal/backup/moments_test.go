@@ -52,7 +52,11 @@ type world struct {
 // restore warns of every gap. A target changes its owner only if the old one has saved nothing since the new one's restore.
 func TestEveryPromisedMomentRestores(t *testing.T) {
 	counts := map[string]int{}
-	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+	seeds := []uint64{3214} // a period ends exactly where --keep-within begins
+	for i := range *seedCount {
+		seeds = append(seeds, *firstSeed+i)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := &world{t: t, random: rand.New(rand.NewPCG(seed, 2)), now: 1_700_000_000_000, counts: counts}
 			for i := range w.sites {
@@ -227,7 +231,7 @@ func (w *world) steps(s *shelf) (err error) {
 			w.write(c)
 		}
 		if s.stream.tip == nil || w.chance(6) {
-			if err := w.streamBackup(s); err != nil {
+			if err := w.cutBackup(s); err != nil {
 				return err
 			}
 			continue
@@ -273,7 +277,7 @@ func (c *cutting) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*
 	return c.site.ReadPage(ctx, req)
 }
 
-func (w *world) streamBackup(s *shelf) error {
+func (w *world) cutBackup(s *shelf) error {
 	s.stream.Keep, s.pending = Retention{}, nil
 	if w.chance(2) {
 		s.stream.Keep = w.retention()
