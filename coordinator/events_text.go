@@ -35,7 +35,7 @@ var plainWords = strings.NewReplacer(
 
 var startCount = regexp.MustCompile(`has started for the (\d+)\. time`)
 
-// plainText translates one text. A change of the transfer limits is stored with a number of bytes.
+// plainText translates one text. A change of the limits of moves is stored with a number of bytes.
 func plainText(text string) string {
 	var each, all, rate uint64
 	if _, err := fmt.Sscanf(text, "moves: %d a node and %d in the cluster at once, %d bytes a second a node", &each, &all, &rate); err != nil {

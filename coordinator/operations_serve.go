@@ -172,7 +172,7 @@ func (c *Coordinator) setRebalance(_ context.Context, req *kringv1.SetRebalanceR
 	return &kringv1.SetRebalanceResponse{Rebalance: state.WithDefaults(req.GetRebalance())}, nil
 }
 
-// getRebalance returns the transfers in progress and the moves that are left. It runs only on the leader.
+// getRebalance returns the moves in progress and the moves that are left. It runs only on the leader.
 func (c *Coordinator) getRebalance(context.Context, *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {
 	if err := c.checkDeciding(); err != nil {
 		return nil, err

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	backupPatience = time.Second // how long a call waits for the limit for transfers
-	// backupBucket is no partition, so backups share the limit of moves and never that of repairs.
+	backupPatience = time.Second // how long a call waits for the rate limit of moves
+	// backupBucket is no partition, so backups share the limit of moves and never that of re-replications.
 	backupBucket = ring.PartitionID(ring.MaxPartitions)
 )
 
@@ -41,7 +41,7 @@ func (s backupServer) admit(ctx context.Context) error {
 	return s.node.checkCluster(ctx)
 }
 
-// ReserveBytes waits until the limit for transfers allows a restore to write.
+// ReserveBytes waits until the rate limit of moves allows a restore to write.
 func (s backupServer) ReserveBytes(ctx context.Context, req *kringv1.ReserveBytesRequest) (*kringv1.ReserveBytesResponse, error) {
 	if err := s.admit(ctx); err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (s backupServer) ReserveBytes(ctx context.Context, req *kringv1.ReserveByte
 	return &kringv1.ReserveBytesResponse{Postponed: !s.reserve(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))}, nil
 }
 
-// reserve takes bytes from the limit for transfers. It returns false if that is not possible within backupPatience.
+// reserve takes bytes from the rate limit of moves. It returns false if that is not possible within backupPatience.
 func (s backupServer) reserve(ctx context.Context, bytes int) bool {
 	s.node.backups.active.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, backupPatience)
@@ -57,12 +57,12 @@ func (s backupServer) reserve(ctx context.Context, bytes int) bool {
 	if s.node.pacer.wait(ctx, backupBucket, bytes, backupPatience, func() error { return nil }) != nil {
 		return false
 	}
-	s.node.transferSent.Add(uint64(bytes))
+	s.node.pacedSent.Add(uint64(bytes))
 	return true
 }
 
-// charge takes bytes from the limit for transfers, even if that overdraws it.
+// charge takes bytes from the rate limit of moves, even if that overdraws it.
 func (s backupServer) charge(bytes int) {
 	(&linkPace{pacer: s.node.pacer}).Sent(backupBucket, bytes)
-	s.node.transferSent.Add(uint64(bytes))
+	s.node.pacedSent.Add(uint64(bytes))
 }

@@ -14,7 +14,7 @@ import (
 const logsBytes = 1 << 20 // that one call of ReadLogs reads; the last entry may exceed it
 
 // ReadLogs reads log entries for a stream. Applied entries are the same on all replicas, so it needs no role. It leaves out
-// a range that this replica has not reached. It does not wait for the limit for transfers: a stream that is slower than the
+// a range that this replica has not reached. It does not wait for the rate limit of moves: a stream that is slower than the
 // clients' writes would lose its place in the log.
 func (s backupServer) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
 	if err := s.admit(ctx); err != nil {

@@ -20,7 +20,7 @@ import (
 
 const (
 	pageBytes = 256 << 10 // that are read for a page; the last key may exceed it
-	// pageCost counts against the limit for transfers before a page is read. So waiting calls begin one after the other.
+	// pageCost counts against the rate limit of moves before a page is read. So waiting calls begin one after the other.
 	pageCost = 8 << 10
 	maxPages = 16 // being read at a time
 )

@@ -22,7 +22,7 @@ const DefaultCheckEvery = 7 * 24 * time.Hour
 
 const (
 	// A scheduled check reads so fast that it takes 1/checkShare of the interval, but at least checkLeastRate bytes a
-	// second. The limit for transfers applies to every check, and with it the guard of the clients' latency.
+	// second. The rate limit of moves applies to every check, and with it the throttle of the clients' latency.
 	checkShare     = 7
 	checkLeastRate = 4 << 20
 	checkPaceBytes = 256 << 10                        // a check waits for the limits each time it has read this much

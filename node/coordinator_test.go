@@ -161,7 +161,7 @@ func (m *coordinator) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	}, nil
 }
 
-// limit sets the transfer limits that nodes get from their next heartbeats on.
+// limit sets the limits of moves that nodes get from their next heartbeats on.
 func (m *coordinator) limit(limits *kringv1.TransferLimits) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -43,9 +43,9 @@ func TestAnyDamage(t *testing.T) {
 func anyDamage(t *testing.T, seed uint64) {
 	f := newFragile(t, seed, 3, threeCopies)
 	m, kind := f.members[0], fileKinds[seed%uint64(len(fileKinds))]
-	transferred, running, crashed, readFirst := f.rng.IntN(2) == 0, f.rng.IntN(2) == 0, f.rng.IntN(2) == 0, f.rng.IntN(2) == 0
-	t.Logf("transferred %t, running %t, crashed %t, read first %t", transferred, running, crashed, readFirst)
-	f.prepare(m, transferred)
+	snapshotEnded, running, crashed, readFirst := f.rng.IntN(2) == 0, f.rng.IntN(2) == 0, f.rng.IntN(2) == 0, f.rng.IntN(2) == 0
+	t.Logf("transferred %t, running %t, crashed %t, read first %t", snapshotEnded, running, crashed, readFirst)
+	f.prepare(m, snapshotEnded)
 	before := m.node.self()
 	if running {
 		f.lead(m)
@@ -82,10 +82,10 @@ func anyDamage(t *testing.T, seed uint64) {
 }
 
 // prepare gives m files of every kind.
-func (f *fragile) prepare(m *member, transferred bool) {
+func (f *fragile) prepare(m *member, snapshotEnded bool) {
 	f.write(120)
 	f.age()
-	if transferred {
+	if snapshotEnded {
 		f.wipe(m)
 		f.healthy()
 	}

@@ -149,10 +149,10 @@ func isSidelined(t *ring.Table, id ring.NodeID) bool {
 	return m != nil && m.Aside()
 }
 
-// transfersTold returns the copies that this node receives. A sidelined node is a joiner of all its partitions, but only a snapshot
-// counts as a transfer there.
-func (n *Node) transfersTold() []*kringv1.TransferProgress {
-	told := n.arrivals.tell()
+// movesTold returns the copies that this node receives. A sidelined node is a joiner of all its partitions, but only a snapshot
+// counts as a move there.
+func (n *Node) movesTold() []*kringv1.TransferProgress {
+	told := n.moveProgress.tell()
 	if !isSidelined(n.table.Load(), n.cfg.ID) {
 		return told
 	}

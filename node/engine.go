@@ -30,11 +30,11 @@ type engine struct {
 	links linkSet          // guarded by mu
 	spare []replica.Answer // buffer to swap with core.Out.Answers
 
-	changes *changer
-	joins   *changer // for changes that can wait, so that they do not delay urgent ones
-	fetches *fetcher
-	setBack func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
-	left    chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
+	changes  *changer
+	joins    *changer // for changes that can wait, so that they do not delay urgent ones
+	receiver *receiver
+	setBack  func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
+	left     chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
 
 	retained bool        // guarded by mu; the last argument of store.RetainMore
 	backup   backupState // guarded by mu
@@ -178,7 +178,7 @@ func (e *engine) drain() []replica.Answer {
 	}
 	e.startLoads()
 	if len(out.Fetches) > 0 {
-		e.fetches.add(out.Fetches)
+		e.receiver.add(out.Fetches)
 	}
 	for i := range out.SetBack {
 		e.setBack(&out.SetBack[i])

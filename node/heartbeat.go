@@ -68,9 +68,9 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		Leaving:      n.leaving.Load(),
 
 		Latency:               n.directWaits.take(next.at.Sub(last.at)),
-		Transfers:             n.transfersTold(),
-		TransferBytesSent:     n.transferSent.Load(),
-		TransferBytesReceived: n.transferReceived.Load(),
+		Transfers:             n.movesTold(),
+		TransferBytesSent:     n.pacedSent.Load(),
+		TransferBytesReceived: n.pacedReceived.Load(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.active.Swap(false),
 		Concerns:              n.cfg.Concerns.Get(),
@@ -112,7 +112,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 		wake(n.alone)
 	}
 	if n.pacer.tell(resp.GetTransferLimits()) {
-		wake(n.fetcher.due) // there may be more places for snapshots
+		wake(n.receiver.due) // there may be more places for snapshots
 	}
 	if resp.GetEmptyStorePermitted() {
 		n.repairer.permitted()

@@ -247,7 +247,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 	}
 }
 
-// count adds the entries that were sent to the peer as a joiner to the transfer metrics.
+// count adds the entries that were sent to the peer as a joiner to the move metrics.
 func (l *link) count(frame *replica.Frame) {
 	t := l.node.table.Load()
 	if t == nil {

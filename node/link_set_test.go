@@ -138,7 +138,7 @@ func TestVirtualTransactionOpensLinks(t *testing.T) {
 	})
 }
 
-// TestVirtualRecoveryOpensLinks cuts the power of a primary during a transfer. Its successor has no link to the other group.
+// TestVirtualRecoveryOpensLinks cuts the power of a primary during a move. Its successor has no link to the other group.
 func TestVirtualRecoveryOpensLinks(t *testing.T) {
 	withTraps(t, inGroups, func(t *testing.T, c *trapped) {
 		rng, transfers := rand.New(rand.NewPCG(1, 1)), 0

@@ -25,7 +25,7 @@ type metrics struct {
 	changesRefused *prometheus.CounterVec // by code
 	changeFailures prometheus.Counter
 
-	transfers          *prometheus.CounterVec // by direction and result
+	snapshots          *prometheus.CounterVec // by direction and result
 	sending, receiving prometheus.Gauge
 	sentBytes          byCause
 	receivedBytes      byCause
@@ -53,7 +53,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 			Name: "kring_node_heartbeat_failures_total", Help: "Heartbeats that no coordinator took.",
 		}),
 	}
-	transferBytes := m.repairMetrics()
+	moveBytes := m.moveMetrics()
 	for code := range kringv1.ErrorCode_name {
 		m.answers[kringv1.ErrorCode(code)] = answers.WithLabelValues(codeName(kringv1.ErrorCode(code)))
 	}
@@ -62,7 +62,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 	}
 	collectors := append([]prometheus.Collector{
 		answers, m.frames, m.frameRequests, m.peerFrames, m.heartbeatFailures, m.changesAsked, m.changesDecided, m.changesRefused,
-		m.changeFailures, m.transfers, m.sending, m.receiving, transferBytes,
+		m.changeFailures, m.snapshots, m.sending, m.receiving, moveBytes,
 		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, n.engine.expiryDelay,
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.gauges()...)
@@ -85,9 +85,9 @@ func (m *metrics) unregister() {
 	m.registered = nil
 }
 
-// repairMetrics creates the metrics of configuration changes and of transfers to joiners. It returns the collector of
-// the transferred bytes, of which m contains only the single counters.
-func (m *metrics) repairMetrics() prometheus.Collector {
+// moveMetrics creates the metrics of configuration changes and of moves to joiners. It returns the collector of
+// the moved bytes, of which m contains only the single counters.
+func (m *metrics) moveMetrics() prometheus.Collector {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
@@ -100,7 +100,7 @@ func (m *metrics) repairMetrics() prometheus.Collector {
 		Name: "kring_node_changes_refused_total", Help: "Those that were refused, by code.",
 	}, []string{"code"})
 	m.changeFailures = counter("kring_node_change_failures_total", "Calls to ask for changes that no coordinator took.")
-	m.transfers = prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.snapshots = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "kring_node_snapshots_total", Help: "Snapshots of a partition sent (out) and taken in (in), by how they ended.",
 	}, []string{"direction", "result"})
 	m.sending = gauge("kring_node_snapshots_sending", "Snapshots being sent.")
@@ -115,42 +115,42 @@ func (m *metrics) repairMetrics() prometheus.Collector {
 	}, []string{"direction", "via", "cause"})
 	for via := range m.sentBytes {
 		for cause := range m.sentBytes[via] {
-			m.sentBytes[via][cause] = bytes.WithLabelValues("out", transferVias[via], transferCauses[cause])
-			m.receivedBytes[via][cause] = bytes.WithLabelValues("in", transferVias[via], transferCauses[cause])
+			m.sentBytes[via][cause] = bytes.WithLabelValues("out", moveVias[via], moveCauses[cause])
+			m.receivedBytes[via][cause] = bytes.WithLabelValues("in", moveVias[via], moveCauses[cause])
 		}
 	}
 	return bytes
 }
 
-// The ways in which joiners catch up, as indexes of transferVias.
+// The ways in which joiners catch up, as indexes of moveVias.
 const (
 	viaSnapshot = iota
 	viaLog
 )
 
 var (
-	transferVias   = [...]string{viaSnapshot: "snapshot", viaLog: "log"}
-	transferCauses = [...]string{"move", "repair"}
+	moveVias   = [...]string{viaSnapshot: "snapshot", viaLog: "log"}
+	moveCauses = [...]string{"move", "repair"}
 )
 
-// byCause contains one counter for each way and cause of a transfer.
-type byCause [len(transferVias)][len(transferCauses)]prometheus.Counter
+// byCause contains one counter for each way and cause of a move.
+type byCause [len(moveVias)][len(moveCauses)]prometheus.Counter
 
 // sentToJoiner counts bytes that this node sent to a joiner.
 func (n *Node) sentToJoiner(id ring.PartitionID, via, bytes int) {
-	n.transferSent.Add(uint64(bytes))
-	n.metrics.sentBytes[via][n.transferCause(id)].Add(float64(bytes))
+	n.pacedSent.Add(uint64(bytes))
+	n.metrics.sentBytes[via][n.moveCause(id)].Add(float64(bytes))
 }
 
 // receivedAsJoiner counts bytes that this node received as a joiner.
 func (n *Node) receivedAsJoiner(id ring.PartitionID, via, bytes int) {
-	n.transferReceived.Add(uint64(bytes))
-	n.metrics.receivedBytes[via][n.transferCause(id)].Add(float64(bytes))
+	n.pacedReceived.Add(uint64(bytes))
+	n.metrics.receivedBytes[via][n.moveCause(id)].Add(float64(bytes))
 }
 
-// transferCause returns the index in transferCauses for a partition: "repair" if it lacks in-sync copies, otherwise
+// moveCause returns the index in moveCauses for a partition: "repair" if it lacks in-sync copies, otherwise
 // "move".
-func (n *Node) transferCause(id ring.PartitionID) int {
+func (n *Node) moveCause(id ring.PartitionID) int {
 	if t := n.table.Load(); t != nil {
 		if p := t.Partition(id); p != nil && len(p.InSync) < int(t.Settings.Replicas) {
 			return 1
@@ -159,9 +159,9 @@ func (n *Node) transferCause(id ring.PartitionID) int {
 	return 0
 }
 
-// transferred counts a snapshot transfer that has ended, by its result.
-func (m *metrics) transferred(direction string, err error) {
-	m.transfers.WithLabelValues(direction, codeName(kverr.CodeOf(err))).Inc()
+// snapshotEnded counts a snapshot that has ended, by its result.
+func (m *metrics) snapshotEnded(direction string, err error) {
+	m.snapshots.WithLabelValues(direction, codeName(kverr.CodeOf(err))).Inc()
 }
 
 func codeName(c kringv1.ErrorCode) string {

@@ -67,21 +67,21 @@ type Node struct {
 
 	taking sync.Mutex // held while the node adopts decisions, and while it reports them to coordinators
 
-	changer   *changer
-	joins     *changer
-	fetcher   *fetcher
-	pacer     *pacer
-	checker   *checker
-	repairer  *repairer
-	surveyor  *survey.Surveyor
-	usage     *usageServer
-	arrivals  arrivals
-	catchUp   catchUp
-	pins      pins
-	backups   backupLoad
-	transfers sync.WaitGroup // snapshots that are being sent
+	changer      *changer
+	joins        *changer
+	receiver     *receiver
+	pacer        *pacer
+	checker      *checker
+	repairer     *repairer
+	surveyor     *survey.Surveyor
+	usage        *usageServer
+	moveProgress moveProgress
+	catchUp      catchUp
+	pins         pins
+	backups      backupLoad
+	sending      sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
-	transferSent, transferReceived atomic.Uint64
+	pacedSent, pacedReceived atomic.Uint64
 
 	beat    chan struct{} // capacity 1: a heartbeat is due now
 	leaving atomic.Bool   // a clean stop is in progress
@@ -127,7 +127,7 @@ func New(cfg Config) (*Node, error) {
 		closing: make(chan struct{}), parting: make(chan struct{}), dialRelayed: dialTCP,
 	}
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
-	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
+	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
 	n.checker, n.repairer, n.usage = newChecker(n), newRepairer(n), &usageServer{node: n}
 	n.surveyor = newSurveyor(n)
 	var err error
@@ -135,7 +135,7 @@ func New(cfg Config) (*Node, error) {
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
 		return nil, err
 	}
-	n.engine.changes, n.engine.joins, n.engine.fetches, n.engine.setBack = n.changer, n.joins, n.fetcher, n.reportSetBack
+	n.engine.changes, n.engine.joins, n.engine.receiver, n.engine.setBack = n.changer, n.joins, n.receiver, n.reportSetBack
 	n.engine.links.node = n
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
@@ -233,7 +233,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickEvery) })
 	forever(n.changer.run)
 	forever(n.joins.run)
-	forever(n.fetcher.run)
+	forever(n.receiver.run)
 	forever(n.keepAccess)
 	forever(n.delays.stalls.Run)
 	forever(n.probeDisk)
@@ -260,7 +260,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.engine.closeLinks()
 	tasks.Wait()
 	n.receiving.Wait()
-	n.transfers.Wait()
+	n.sending.Wait()
 	n.pins.end()
 	n.traffic.Audit.Flush()
 	n.metrics.unregister()

@@ -127,7 +127,7 @@ func (n *Node) receive(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv
 		}
 		n.fullPeers.set(from, pressure(in.DiskPressure))
 		n.spareDisk(frame)
-		n.arrivals.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
+		n.moveProgress.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
 		n.engine.receive(&replica.Received{From: from, Boot: boot, Frame: frame})
 	}
 }

@@ -22,7 +22,7 @@ const (
 	ranks      = rankLevel + 1
 )
 
-// A small copy takes only a part of a place among the transfers: one of placeParts for each partBytes. So one decision starts many
+// A small copy takes only a part of a place among the moves: one of placeParts for each partBytes. So one decision starts many
 // small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive only TransfersPerNode
 // snapshots at once.
 const (
@@ -30,7 +30,7 @@ const (
 	partBytes  = 1 << 20
 )
 
-// parts returns how many parts of a place a copy of p takes. If an operator has lowered the number of transfers,
+// parts returns how many parts of a place a copy of p takes. If an operator has lowered the number of moves,
 // each copy takes a whole place.
 func (in *Input) parts(p ring.PartitionID) uint32 {
 	r := in.Rebalance
@@ -44,7 +44,7 @@ func (in *Input) parts(p ring.PartitionID) uint32 {
 	return uint32(min(bytes/partBytes+1, placeParts))
 }
 
-// slots counts transfers in parts of a place: those that each node receives, those that it sends as a primary, and the total.
+// slots counts moves in parts of a place: those that each node receives, those that it sends as a primary, and the total.
 type slots struct {
 	input        *Input
 	perNode, all uint32
@@ -59,8 +59,8 @@ func newSlots(in *Input) *slots {
 	}
 }
 
-// take counts a transfer. After a restart, all copies of a node may catch up at the same time. Only perNode of them
-// count towards the total: the node runs no more at once, so repairs elsewhere need not wait for the others.
+// take counts a move. After a restart, all copies of a node may catch up at the same time. Only perNode of them
+// count towards the total: the node runs no more at once, so re-replications elsewhere need not wait for the others.
 func (s *slots) take(p *ring.Partition, to ring.NodeID) {
 	parts := s.input.parts(p.ID)
 	if s.in[to] < s.perNode {
@@ -192,7 +192,7 @@ func why(at rank, reason ring.Reason, r ring.Replica) string {
 	return reason.String() + ": " + string(r.Node) + " joins"
 }
 
-// holds reports whether a pause prevents the move. Repairs are exempt; the caller checks that.
+// holds reports whether a pause prevents the move. Re-replications are exempt; the caller checks that.
 func (in *Input) holds(from, to ring.Replica) bool {
 	return in.Rebalance.GetPaused() || in.Held[from.Node] || in.Held[to.Node]
 }

@@ -7,6 +7,6 @@
 //   - failover.go: new primaries for partitions that have lost theirs.
 //   - plan.go: where copies belong, and the next steps. planner.go keeps the plan between two looks.
 //   - handovers.go: handovers of primaries to their planned nodes.
-//   - transfers.go, guard.go: the rate of transfers, depending on client latency.
+//   - moves.go, throttle.go: the rate of moves, depending on client latency.
 //   - remaining.go, problems.go: progress and problems, for operators.
 package plan

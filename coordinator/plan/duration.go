@@ -13,16 +13,16 @@ const handoversEvery = 200 * time.Millisecond
 // the rate for each copy. The slowest of four things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
-//   - The places for transfers. A transfer keeps its place for two decisions.
+//   - The places for moves. A move keeps its place for two decisions.
 //   - The spacing of the snapshots that one node receives.
 //   - The handovers of a draining node.
 func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Duration {
 	m.mu.Lock()
-	clients := m.guard.watching
+	clients := m.throttle.watching
 	m.mu.Unlock()
 	apart, spacing, share := gatherFor, time.Duration(0), 1.0
 	if clients {
-		apart, spacing, share = GatherForClients, fetchesApart, guardBegin
+		apart, spacing, share = GatherForClients, snapshotsApart, throttleBegin
 	}
 	var bytes, sent, received, copies, handovers busiest
 	var parts uint64
@@ -52,11 +52,11 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 	)
 }
 
-// sendingTime returns how long bytes take if the share of the rate doubles at each step of the guard.
+// sendingTime returns how long bytes take if the share of the rate doubles at each step of the throttle.
 func sendingTime(bytes, rate uint64, share float64) (took time.Duration) {
 	left := float64(bytes) / float64(rate) * float64(time.Second) // at the full rate
-	for ; share < 1 && left > share*float64(guardEvery); share *= 2 {
-		left, took = left-share*float64(guardEvery), took+guardEvery
+	for ; share < 1 && left > share*float64(throttleEvery); share *= 2 {
+		left, took = left-share*float64(throttleEvery), took+throttleEvery
 	}
 	return took + time.Duration(left/min(share, 1))
 }

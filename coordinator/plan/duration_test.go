@@ -27,9 +27,9 @@ func TestLeastDuration(t *testing.T) {
 	require.Equal(t, 10*2*gatherFor, least(1<<40, 10, 100), "n3 receives ten times ten copies")
 	require.Equal(t, 50*2*gatherFor, least(1<<40, 10, 2))
 
-	m.guard.watching = true
+	m.throttle.watching = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
-	require.Equal(t, 100*fetchesApart, least(1<<40, 200, 200))
+	require.Equal(t, 100*snapshotsApart, least(1<<40, 200, 200))
 
 	for i := range moves {
 		moves[i].From, moves[i].Reason = table.Partitions[0].Primary, ring.ReasonDrain

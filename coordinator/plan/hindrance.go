@@ -88,7 +88,7 @@ func (l *Remaining) hindrance() string {
 		return why
 	}
 	for i := range l.Table.Partitions {
-		if p := &l.Table.Partitions[i]; l.inTransfer(p) {
+		if p := &l.Table.Partitions[i]; l.isMoving(p) {
 			return fmt.Sprintf("copies on %s are not in sync yet", p.Joining[0].Node)
 		}
 	}
@@ -103,7 +103,7 @@ func (l *Remaining) hindrance() string {
 	return "other copies or primaries move first"
 }
 
-// obstacle returns why no copy of op is in transfer, or "".
+// obstacle returns why no copy of op is moving, or "".
 func (l *Remaining) obstacle(op *kringv1.Operation) string {
 	planned, own := map[ring.PartitionID]ring.NodeID{}, nodeSet{ring.NodeID(op.GetNodeId()): true}
 	maps.Copy(own, leavingOf(op))

@@ -73,7 +73,7 @@ func TestAJoinEndsBesideAFailedNodeOnceItHasItsShare(t *testing.T) {
 	require.GreaterOrEqual(t, w.remaining(op).heldBy(m.Node).Copies, uint32(7))
 }
 
-func TestARemovalOfADeadNodeWaitsForItsRepairs(t *testing.T) {
+func TestARemovalOfADeadNodeWaitsForItsRereplications(t *testing.T) {
 	w := newWorld(t, 1, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 1}, []string{""}, 4)
 	w.view["n01"], w.view["n04"] = Condition{Health: Failed}, Condition{Health: Failed}
 	m := w.table.Members[3]

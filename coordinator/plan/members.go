@@ -60,16 +60,16 @@ func (m *Plan) answers(r ring.Replica) bool {
 	return c != nil && c.standing < ring.StandingAway
 }
 
-// standsBy reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It is then no transfer, and a
+// standsBy reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It then counts as no move, and a
 // plan treats it like an in-sync copy.
 func (m *Plan) standsBy(r ring.Replica) bool {
 	return m.lives(r) && (m.member(r).Aside() || m.member(r).noSpace)
 }
 
-// transfers reports whether r, a joiner, receives its copy now.
-func (m *Plan) transfers(r ring.Replica) bool { return m.lives(r) && !m.standsBy(r) }
+// receives reports whether r, a joiner, receives its copy now.
+func (m *Plan) receives(r ring.Replica) bool { return m.lives(r) && !m.standsBy(r) }
 
-// comes reports whether r, a joiner, may still complete its transfer. It may not if its node is draining.
+// comes reports whether r, a joiner, may still complete its move. It may not if its node is draining.
 func (m *Plan) comes(r ring.Replica) bool {
 	return m.counts(r) && !m.standsBy(r) && !m.member(r).drains()
 }

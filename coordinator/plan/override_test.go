@@ -78,7 +78,7 @@ func TestRecoverPartitionsCommand(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, p, read.Table.Partitions[0], "the floor outlives a snapshot")
 
-	// A replica that returns does not count, and repairs do not wait for it.
+	// A replica that returns does not count, and re-replications do not wait for it.
 	changes := Failover(s.Table, viewOf(s.Table, Failed, "b"), nil)
 	require.Empty(t, changes)
 	changes = planOf(t, s.Table, viewOf(s.Table, Failed, "a", "b"), nil).changes

@@ -13,20 +13,20 @@ import (
 // further back while only few large copies finish.
 const (
 	paceWindow = 5 * time.Second
-	paceCopies = 8 // in the window, unless fewer have finished since transfers began
+	paceCopies = 8 // in the window, unless fewer have finished since moves began
 	paceApart  = time.Second
 	paceSteps  = 64
-	paceIdle   = 3 * time.Second // without transfers for this long, the next transfer starts a new measurement
-	paceFirst  = 3 * time.Second // after the start of transfers, until there is an estimate
+	paceIdle   = 3 * time.Second // without moves for this long, the next move starts a new measurement
+	paceFirst  = 3 * time.Second // after the start of moves, until there is an estimate
 )
 
 // Pace measures how many copies finish a second, from successive partition maps. The remaining time of small
-// copies follows from it, because their size says little about the time to transfer them.
+// copies follows from it, because their size says little about the time to move them.
 type Pace struct {
 	mu    sync.Mutex
 	table *ring.Table      // nil: none seen yet
-	begun time.Time        // of the present transfers
-	busy  time.Time        // when a copy was last in transfer or finished
+	begun time.Time        // of the present moves
+	busy  time.Time        // when a copy was last moving or finished
 	steps []paceStep       // oldest first
 	joins map[uint64]Share // totals of open joins by operation, see Remaining.ofJoin
 }
@@ -117,7 +117,7 @@ func (p *Pace) perSecond(node ring.NodeID, from, now time.Time) float64 {
 	return float64(finished) / max(now.Sub(since), paceApart).Seconds()
 }
 
-// starts reports whether the present transfers began so recently that there is no estimate yet.
+// starts reports whether the present moves began so recently that there is no estimate yet.
 func (p *Pace) starts(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 //     set below Settings.Replicas live copies.
 //   - A partition takes part in one move at a time. The plan counts moves in progress as done, so it adds to them
 //     instead of choosing again. A standby counts as a copy, but no other copy leaves while it is behind.
-//   - Repairs come first, starting with the partitions that have the fewest copies. Drains, zones and balance follow.
-//     The limits apply to all moves except urgent repairs: those are for partitions that accept no writes.
+//   - Re-replications come first, starting with the partitions that have the fewest copies. Drains, zones and balance follow.
+//     The limits apply to all moves except urgent re-replications: those are for partitions that accept no writes.
 //   - A primary whose copy must leave hands over first. The primary moves to its planned node once the copy there is in
 //     sync.
 
@@ -28,7 +28,7 @@ type Input struct {
 	Out       map[ring.NodeID]bool // members that have been down or sidelined for so long that their copies are replaced
 	Preferred []ring.NodeID        // preferred node of each partition; nil: no preferences
 	Rebalance *kringv1.Rebalance   // limits and the pause, with defaults for zero fields
-	// Held are the nodes of operations that are paused or must wait. No move from or to them starts, except repairs.
+	// Held are the nodes of operations that are paused or must wait. No move from or to them starts, except re-replications.
 	Held  map[ring.NodeID]bool
 	Bytes func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
 	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.

@@ -34,7 +34,7 @@ func hasRoom(t *ring.Table, v View, p *ring.Partition) bool {
 	return false
 }
 
-func TestRepair(t *testing.T) {
+func TestRereplication(t *testing.T) {
 	rE := rep("e")
 	abc := ring.Partition{Primary: rA, InSync: reps(rA, rB, rC)}
 	ab := ring.Partition{Primary: rA, InSync: reps(rA, rB)}
@@ -128,23 +128,23 @@ func TestRepair(t *testing.T) {
 // TestRestartWithAFullDiskMovesNoData: a clean stop makes all copies of a node joiners. They count until the node returns or is out.
 func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
 	table := testTable(ring.Partition{Primary: rA, InSync: reps(rA, rB), Joining: reps(rC)})
-	repairs := func(c Condition, out bool) int {
+	rereplications := func(c Condition, out bool) int {
 		v := viewOf(table, Failed)
 		v["c"] = c
 		return planOf(t, table, v, map[ring.NodeID]bool{"c": out}).state.Begun
 	}
-	require.Zero(t, repairs(Condition{Full: true, Leaving: true}, false), "it stops")
-	require.Zero(t, repairs(Condition{Full: true, Leaving: true, Health: Failed}, false), "it has stopped")
-	require.Equal(t, 1, repairs(Condition{Full: true, Leaving: true, Health: Failed}, true), "it stays away")
-	require.Zero(t, repairs(Condition{Full: true, Health: Failed}, false), "it has crashed")
-	require.Zero(t, repairs(Condition{Full: true}, false), "it catches up before its copy moves")
-	require.Equal(t, 1, repairs(Condition{Full: true, NoSpace: true}, false), "it returns without space")
+	require.Zero(t, rereplications(Condition{Full: true, Leaving: true}, false), "it stops")
+	require.Zero(t, rereplications(Condition{Full: true, Leaving: true, Health: Failed}, false), "it has stopped")
+	require.Equal(t, 1, rereplications(Condition{Full: true, Leaving: true, Health: Failed}, true), "it stays away")
+	require.Zero(t, rereplications(Condition{Full: true, Health: Failed}, false), "it has crashed")
+	require.Zero(t, rereplications(Condition{Full: true}, false), "it catches up before its copy moves")
+	require.Equal(t, 1, rereplications(Condition{Full: true, NoSpace: true}, false), "it returns without space")
 }
 
-// TestRepairHoldsForAnyTable checks random clusters and failures. The rules must allow every change. No partition loses
+// TestRereplicationHoldsForAnyTable checks random clusters and failures. The rules must allow every change. No partition loses
 // a live copy that it needs, and only nodes that may receive copies get them. After all changes are applied and all
-// joiners have caught up, repairs end. Every partition with a live copy then has as many copies as the nodes allow.
-func TestRepairHoldsForAnyTable(t *testing.T) {
+// joiners have caught up, re-replications end. Every partition with a live copy then has as many copies as the nodes allow.
+func TestRereplicationHoldsForAnyTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := drawTable(t)
 		v := drawView(t, table)
@@ -197,10 +197,10 @@ func handOverNeeded(t *rapid.T, table *ring.Table, v View, out map[ring.NodeID]b
 	return table
 }
 
-// mayJoin reports whether m may get a copy. A disk that is low takes only those of repairs.
-func mayJoin(v View, m *ring.Member, repairs bool) bool {
+// mayJoin reports whether m may get a copy. A disk that is low takes only those of re-replications.
+func mayJoin(v View, m *ring.Member, rereplications bool) bool {
 	c := v[m.Node]
-	return c.Health == Healthy && !c.Leaving && m.State != ring.MemberDraining && (repairs || !c.Full)
+	return c.Health == Healthy && !c.Leaving && m.State != ring.MemberDraining && (rereplications || !c.Full)
 }
 
 func checkRepair(t *rapid.T, before, after *ring.Table, v View) {
@@ -211,8 +211,8 @@ func checkRepair(t *rapid.T, before, after *ring.Table, v View) {
 		require.GreaterOrEqual(t, len(living(after, v, now.InSync)), least, "a living copy was given up")
 		for _, r := range now.Joining {
 			if !old.IsJoining(r) {
-				repairs := len(living(before, v, old.InSync)) < int(after.Settings.Replicas)
-				require.True(t, mayJoin(v, after.Member(r.Node), repairs), "%s may not be given copies", r)
+				rereplications := len(living(before, v, old.InSync)) < int(after.Settings.Replicas)
+				require.True(t, mayJoin(v, after.Member(r.Node), rereplications), "%s may not be given copies", r)
 			}
 		}
 	}
@@ -283,9 +283,9 @@ func TestAPrimaryHandsOverBeforeItsCopyMoves(t *testing.T) {
 	require.Zero(t, v.wish)
 }
 
-// TestRepairOfAFullPartition checks a partition with the maximum number of replicas: only a joiner that has been
+// TestRereplicationOfAFullPartition checks a partition with the maximum number of replicas: only a joiner that has been
 // dropped makes room for another.
-func TestRepairOfAFullPartition(t *testing.T) {
+func TestRereplicationOfAFullPartition(t *testing.T) {
 	p := ring.Partition{Primary: rA, InSync: reps(rA, rB)}
 	for i := len(p.InSync); i < ring.MaxCopies; i++ {
 		p.Joining = append(p.Joining, rep(ring.NodeID(fmt.Sprintf("x%02d", i))))

@@ -26,7 +26,7 @@ type Remaining struct {
 	busy     bool   // the plan has steps left, after which another plan may follow
 	planned  uint64 // version of the partition map for which the plan's targets were computed; 0: there is no plan
 	Bytes    func(ring.PartitionID) uint64
-	Under    map[ring.PartitionID]Share // transfers in progress; Bytes counts the received bytes
+	Under    map[ring.PartitionID]Share // moves in progress; Bytes counts the received bytes
 	Received map[ring.NodeID]uint64     // bytes a second that each node receives
 	View     View
 	Pace     *Pace  // nil: no remaining times
@@ -34,7 +34,7 @@ type Remaining struct {
 	Now      time.Time
 }
 
-// Share is an operation's part of the plan: copies to move, those of them in transfer, bytes, and bytes received a
+// Share is an operation's part of the plan: copies to move, those of them that are moving, bytes, and bytes received a
 // second.
 type Share struct {
 	Copies, moving   uint32
@@ -52,7 +52,7 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 			p := &l.Table.Partitions[i]
 			if own := leaving.count(p.InSync) + leaving.count(p.Joining); own > 0 {
 				lacking := min(own, l.missing(p)+leaving.count(p.InSync)+leaving.count(l.following(p)))
-				l.add(&s, p.ID, own, lacking, l.inTransfer(p) && leaving.count(p.Joining) < len(p.Joining))
+				l.add(&s, p.ID, own, lacking, l.isMoving(p) && leaving.count(p.Joining) < len(p.Joining))
 			}
 		}
 		// The map stops naming a failed node when the re-replication of its copy begins.
@@ -65,7 +65,7 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 	case op.GetKind() == state.OpReplication:
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
-			switch missing, moving := l.missing(p), l.inTransfer(p); {
+			switch missing, moving := l.missing(p), l.isMoving(p); {
 			case missing > 0 || moving:
 				l.add(&s, p.ID, max(missing, 1), max(missing, 1), moving)
 			case missing < 0:
@@ -85,9 +85,9 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 	return s
 }
 
-// add adds copies of a partition to s. Only so many of them still need a transfer: the others wait to be dropped.
-func (l *Remaining) add(s *Share, id ring.PartitionID, copies, transfers int, moving bool) {
-	size := sizeOf(l.Bytes, id) * uint64(max(transfers, 0))
+// add adds copies of a partition to s. Only so many of them still need a move: the others wait to be dropped.
+func (l *Remaining) add(s *Share, id ring.PartitionID, copies, moves int, moving bool) {
+	size := sizeOf(l.Bytes, id) * uint64(max(moves, 0))
 	if moving {
 		s.moving++
 		size -= min(size, l.Under[id].Bytes)
@@ -130,8 +130,8 @@ func (l *Remaining) anyDead(op *kringv1.Operation) bool {
 	return slices.ContainsFunc(state.Subjects(op), func(id string) bool { return l.isDead(ring.NodeID(id)) })
 }
 
-// inTransfer reports whether p has a joiner that receives its copy.
-func (l *Remaining) inTransfer(p *ring.Partition) bool {
+// isMoving reports whether p has a joiner that receives its copy.
+func (l *Remaining) isMoving(p *ring.Partition) bool {
 	return !l.isDead(p.Primary.Node) && slices.ContainsFunc(p.Joining, func(r ring.Replica) bool {
 		return l.Table.Holds(r) && !l.isDead(r.Node) && !l.Table.Member(r.Node).Aside() && !l.View[r.Node].NoSpace
 	})
@@ -140,7 +140,7 @@ func (l *Remaining) inTransfer(p *ring.Partition) bool {
 // isDead reports whether the node has failed in the leader's view.
 func (l *Remaining) isDead(node ring.NodeID) bool { return l.View[node].Health == Failed }
 
-// belongs reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for repairs and
+// belongs reports whether op, which gives a node its share, must wait for the move. A weight or a zone waits for re-replications and
 // drains only if they bring the node the copies of a higher weight. A zone also waits for the moves between other nodes that
 // spread the copies. With groups, whole partitions move for one node, so all moves for balance count.
 func (l *Remaining) belongs(m *Move, op *kringv1.Operation) bool {
@@ -229,9 +229,9 @@ func (l *Remaining) predates(op *kringv1.Operation) bool {
 	return !l.settled && l.planned < op.GetId()
 }
 
-// rateOf returns the bytes a second that op moves. It uses the counters of the nodes: most transfers end between two
+// rateOf returns the bytes a second that op moves. It uses the counters of the nodes: most moves end between two
 // heartbeats, and so have no rate of their own. If several operations send to the same nodes, each gets a part by its
-// transfers in progress.
+// moves in progress.
 func (l *Remaining) rateOf(op *kringv1.Operation, s Share) uint64 {
 	all := l.received()
 	switch kind := op.GetKind(); {

@@ -6,7 +6,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// The minimum of an operation is what any plan must transfer for it:
+// The minimum of an operation is what any plan must move for it:
 //
 //   - A drain, removal or replacement: each copy of its nodes once.
 //   - More copies of each partition: the missing ones.

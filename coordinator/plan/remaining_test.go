@@ -35,7 +35,7 @@ func TestJoinKeepsItsTotalWhileItsNodeIsAway(t *testing.T) {
 	require.Equal(t, [2]uint32{50, 60}, progress(away), "a new leader tells the fair share")
 }
 
-// TestRateComesFromTheNodes: transfers that end between two heartbeats have no rate of their own.
+// TestRateComesFromTheNodes: moves that end between two heartbeats have no rate of their own.
 func TestRateComesFromTheNodes(t *testing.T) {
 	m := newMover(90)
 	join := &kringv1.Operation{Id: 7, Kind: state.OpJoin, NodeId: "n3", State: state.OpRunning}

@@ -127,7 +127,7 @@ type nodeBalance struct {
 	Share     float64 // planned number of copies; 0: none
 }
 
-// ToEnd follows the plan to its end, as if every transfer completed and no node failed. To see the effect of an
+// ToEnd follows the plan to its end, as if every move completed and no node failed. To see the effect of an
 // operation, callers apply the operation to in.Table first.
 func ToEnd(in *Input) (*Outcome, error) {
 	w := &Outcome{Before: balanceOf(in.Table, in.Bytes)}

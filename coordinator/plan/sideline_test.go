@@ -18,7 +18,7 @@ func (w *world) sideline(id ring.NodeID) {
 	}
 }
 
-func TestSidelinedNodeIsNoTransfer(t *testing.T) {
+func TestSidelinedNodeIsNoMove(t *testing.T) {
 	w := newWorld(t, 1, ring.Settings{ClusterID: "k", Partitions: 64, Replicas: 3, MinInSync: 2}, []string{""}, 5)
 	w.sideline("n03")
 	w.quieten(1000)
@@ -28,7 +28,7 @@ func TestSidelinedNodeIsNoTransfer(t *testing.T) {
 	require.Empty(t, w.planner.plan.List(w.input()))
 }
 
-// TestOverdueNodeStandsByUntilItIsReplaced: the transfers must not wait for the places that its joiners seem to take. And until a
+// TestOverdueNodeStandsByUntilItIsReplaced: the moves must not wait for the places that its joiners seem to take. And until a
 // new copy is in sync, the sidelined one is the partition's only reserve.
 func TestOverdueNodeStandsByUntilItIsReplaced(t *testing.T) {
 	w := newWorld(t, 1, ring.Settings{ClusterID: "k", Partitions: 64, Replicas: 3, MinInSync: 2}, []string{""}, 5)

@@ -11,9 +11,9 @@ type verdict struct {
 	epoch    ring.Epoch     // of the configuration; zero: no verdict yet
 	rests    bool           // nothing to do and nothing in progress; the fields for moves are empty
 	alive    int            // live in-sync copies
-	short    int            // missing copies; copies in transfer count as present
+	short    int            // missing copies; copies that are moving count as present
 	urgent   bool           // see assess
-	coming   []ring.Replica // live joiners: each is a transfer
+	coming   []ring.Replica // live joiners: each is a move
 	adds     []ring.Replica // still to join
 	begin    int            // how many of adds may join at once
 	leaves   []ring.Replica // in-sync replicas and standbys that leave after the others have joined
@@ -52,7 +52,7 @@ func (m *Plan) judge(in *Input) {
 func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *partitionTarget) verdict {
 	s := m.assess(settings, p)
 	replicas := int(settings.Replicas)
-	v := verdict{alive: s.alive, urgent: s.urgent, short: max(s.need, 0), coming: Filter(p.Joining, m.transfers)}
+	v := verdict{alive: s.alive, urgent: s.urgent, short: max(s.need, 0), coming: Filter(p.Joining, m.receives)}
 	present := Filter(s.held, m.lives)
 	v.ill = len(present) < min(m.answering, len(target.holders), replicas) || len(Filter(p.InSync, m.answers)) < len(p.InSync)
 	switch {

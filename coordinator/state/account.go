@@ -9,7 +9,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// From ring.OperationsLevel on, each operation has an account of the transfers that began for it. The planner names them in
+// From ring.OperationsLevel on, each operation has an account of the moves that began for it. The planner names them in
 // its changes. So the account is replicated, and a new leader continues it.
 
 // openAccount gives a new operation its account. planned has the leader's figures, and may be nil.
@@ -31,7 +31,7 @@ func closeAccount(op *kringv1.Operation, minimum *kringv1.Amount) {
 	}
 }
 
-// account adds transfers that begin now to the open operations. s.Table must not have them yet.
+// account adds moves that begin now to the open operations. s.Table must not have them yet.
 func (s *State) account(index uint64, moves []*kringv1.PlannedMove) {
 	if len(moves) == 0 {
 		return
@@ -54,7 +54,7 @@ func (s *State) account(index uint64, moves []*kringv1.PlannedMove) {
 	}
 }
 
-// payers returns the positions of the operations for which a transfer counts: those of its nodes. Any other transfer counts
+// payers returns the positions of the operations for which a move counts: those of its nodes. Any other move counts
 // for the newest operation that may have caused it.
 func payers(open []*kringv1.Operation, mv *kringv1.PlannedMove, p *ring.Partition) (at []int) {
 	repairs := mv.GetReason() == ring.ReasonRepair.String()

@@ -27,7 +27,7 @@ import (
 //     sync has another live in-sync copy. The old disk is retired.
 //   - A retired disk is refused permanently: it lacks later writes, or it was removed with its node.
 //
-// After a replacement, failover and repair change the partitions that still name the old disk.
+// After a replacement, failover and re-replication change the partitions that still name the old disk.
 func (s *State) register(index uint64, now int64, c *kringv1.RegisterMemberCommand) error {
 	said := ringpb.ToMember(c.GetMember())
 	said.State = ring.MemberUp

@@ -97,7 +97,7 @@ func median(values []float64) float64 {
 type finding struct {
 	cause, reason string
 	hold          time.Duration // the least time for which it must be well before it returns
-	queued        bool          // the delay arises on the way to the node, where copies in transfer would explain it
+	queued        bool          // the delay arises on the way to the node, where copies that are moving would explain it
 }
 
 // comparison compares the nodes at one moment.
@@ -149,7 +149,7 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 		if size >= moreWork || own.chores.above(win.reports, 1) >= win.over-1 { // its work could explain the slow reports
 			b = choresBar
 		}
-		receives := own.transfers.above(win.reports, 1) >= win.over-1
+		receives := own.moves.above(win.reports, 1) >= win.over-1
 		if f, _ := c.ask(id, b, win); f != nil && (!receives || !f.queued) {
 			return f
 		}

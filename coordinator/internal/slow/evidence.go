@@ -83,10 +83,10 @@ type witness struct {
 	at    time.Time // of the newest report
 	peers map[ring.NodeID]*link
 
-	sync, stall, cpu  series
-	work              series                 // requests a second as a primary
-	chores, transfers series                 // 1 for each report during which the node had chores, or received copies
-	lost              map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
+	sync, stall, cpu series
+	work             series                 // requests a second as a primary
+	chores, moves    series                 // 1 for each report during which the node had chores, or received copies
+	lost             map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
 }
 
 // add stores a report of a node. Only the sender of a packet sees its loss, so the worse direction counts for a link.
@@ -105,7 +105,7 @@ func (w *witness) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	w.at, w.lost = now, map[ring.NodeID]uint32{}
 	one := map[bool]uint32{true: 1}
 	w.chores.push(one[d.GetChores()])
-	w.transfers.push(one[len(req.GetTransfers()) > 0])
+	w.moves.push(one[len(req.GetTransfers()) > 0])
 	w.sync.push(d.GetSyncMicros())
 	w.stall.push(max(d.GetStallMicros(), 1))
 	w.cpu.push(max(d.GetCpuPercent(), 1))

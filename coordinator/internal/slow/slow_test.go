@@ -22,9 +22,9 @@ type cluster struct {
 	second int
 	status map[ring.NodeID]Status // absent: Present
 	// change alters the report of a healthy node, in which every peer answers within 2 ms. nil: nothing.
-	change    func(by string, d *kringv1.Delays, load *kringv1.Load)
-	begun     []*kringv1.Sideline
-	transfers map[ring.NodeID][]*kringv1.TransferProgress
+	change func(by string, d *kringv1.Delays, load *kringv1.Load)
+	begun  []*kringv1.Sideline
+	moves  map[ring.NodeID][]*kringv1.TransferProgress
 }
 
 func newCluster(t *testing.T, nodes int) *cluster {
@@ -63,7 +63,7 @@ func (c *cluster) report(m *ring.Member) {
 	}
 	c.judge.Heard(&kringv1.HeartbeatRequest{
 		Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, BootCount: m.Boot, Delays: d, Load: load,
-		Transfers: c.transfers[m.Node],
+		Transfers: c.moves[m.Node],
 	}, c.now())
 }
 
@@ -221,16 +221,16 @@ func TestNoFalseAlarm(t *testing.T) {
 			d.Chores = by == "n3"
 		},
 		"acks wait behind the copies that it receives": func(c *cluster, _ string, d *kringv1.Delays, _ *kringv1.Load) {
-			c.transfers = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}
+			c.moves = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}
 			delay(d, true, only("n3", 500))
 		},
 		"it catches up after a restart": func(c *cluster, by string, d *kringv1.Delays, load *kringv1.Load) {
 			if c.second == 11 && by == "n3" {
 				c.table().Member("n3").Boot++
 			}
-			c.transfers = nil
+			c.moves = nil
 			if c.second < 19 {
-				c.transfers, d.Chores = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}, by == "n3"
+				c.moves, d.Chores = map[ring.NodeID][]*kringv1.TransferProgress{"n3": {{}}}, by == "n3"
 				slowDisk("n3", 50)(by, d, load)
 				delay(d, true, only("n3", 500))
 			}

@@ -38,7 +38,7 @@ const (
 	maxHeavy    = 1024
 
 	// A copy may move for its load if the load has lasted for one second for each movableRate bytes. That is ten times as long as a
-	// transfer at 8 MiB/s takes. The limit rises in steps, because each step needs a new plan.
+	// move at 8 MiB/s takes. The limit rises in steps, because each step needs a new plan.
 	movableRate, leastMovable, movableStep = (8 << 20) / 10, 16 << 20, 4
 )
 

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	chunkBytes        = 256 << 10              // of items in one message, unless one item is larger
-	transferStall     = 15 * time.Second       // a transfer without progress for this long is aborted
-	transferAlive     = transferStall / 3      // how often a sender that waits for a limit shows that it is alive
-	transferBusyAfter = 100 * time.Millisecond // sent with Busy
+	chunkBytes    = 256 << 10              // of items in one message, unless one item is larger
+	moveStall     = 15 * time.Second       // a snapshot without progress for this long is aborted
+	moveAlive     = moveStall / 3          // how often a sender that waits for a limit shows that it is alive
+	moveBusyAfter = 100 * time.Millisecond // sent with Busy
 )
 
-// Snapshot streams a partition to one of its joiners. This node must be the primary.
+// Snapshot sends a partition to one of its joiners. This node must be the primary.
 func (n *Node) Snapshot(req *kringv1.SnapshotRequest, stream grpc.ServerStreamingServer[kringv1.SnapshotChunk]) error {
 	joiner, refusal := n.greetJoiner(req)
 	if refusal != nil {
@@ -37,12 +37,12 @@ func (n *Node) Snapshot(req *kringv1.SnapshotRequest, stream grpc.ServerStreamin
 	}
 	out := &outgoing{node: n, id: ring.PartitionID(req.Partition), joiner: joiner, stream: stream}
 	done := make(chan error, 1)
-	n.transfers.Go(func() { // Run waits for it before the caller closes the store
+	n.sending.Go(func() { // Run waits for it before the caller closes the store
 		defer release()
 		done <- out.run()
 	})
 	err = out.watch(done)
-	n.metrics.transferred("out", err)
+	n.metrics.snapshotEnded("out", err)
 	return kverr.ToGRPC(err)
 }
 
@@ -75,7 +75,7 @@ type outgoing struct {
 	moved time.Time // time of the last progress
 }
 
-// watch returns when the snapshot has been sent. It returns early if the transfer makes no progress, or if the replica
+// watch returns when the snapshot has been sent. It returns early if sending makes no progress, or if the replica
 // no longer joins the partition. gRPC ends the stream when its handler returns. That also ends a Send that is blocked
 // because the joiner does not read.
 func (o *outgoing) watch(done <-chan error) error {
@@ -90,10 +90,10 @@ func (o *outgoing) watch(done <-chan error) error {
 			return kverr.New(kverr.Canceled, "the joiner went away")
 		case now := <-ticker.C:
 			o.mu.Lock()
-			stalled := now.Sub(o.moved) > transferStall
+			stalled := now.Sub(o.moved) > moveStall
 			o.mu.Unlock()
 			if stalled {
-				return kverr.Newf(kverr.Deadline, "nothing of partition %d was taken for %v", o.id, transferStall)
+				return kverr.Newf(kverr.Deadline, "nothing of partition %d was taken for %v", o.id, moveStall)
 			}
 			// The epoch does not matter: the snapshot stays a correct state of the partition.
 			if t := o.node.table.Load(); !t.Partitions[o.id].IsJoining(o.joiner) {
@@ -164,7 +164,7 @@ func (o *outgoing) send(chunk *kringv1.SnapshotChunk) error {
 		if !o.begun {
 			cost, o.begun = size+movecost.Copy, true
 		}
-		if err := n.pacer.wait(o.stream.Context(), o.id, cost, transferAlive, alive); err != nil {
+		if err := n.pacer.wait(o.stream.Context(), o.id, cost, moveAlive, alive); err != nil {
 			return err
 		}
 	}

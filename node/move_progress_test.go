@@ -10,19 +10,19 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-func TestArrivals(t *testing.T) {
+func TestMoveProgress(t *testing.T) {
 	self, primary := ring.Replica{Node: "n4", Store: 4}, ring.Replica{Node: "n1", Store: 1}
 	joins := func(id ring.PartitionID) ring.Partition {
 		return ring.Partition{ID: id, Epoch: 2, Primary: primary, InSync: []ring.Replica{primary}, Joining: []ring.Replica{self}}
 	}
-	var a arrivals
+	var a moveProgress
 	require.Empty(t, a.tell())
 	var all []ring.Partition
 	for id := range ring.PartitionID(300) {
 		all = append(all, joins(id))
 	}
 	a.moved(self, all)
-	require.Len(t, a.tell(), maxTransfersTold)
+	require.Len(t, a.tell(), maxMovesTold)
 
 	a.begins(299, 100)
 	a.takes(299, 70)

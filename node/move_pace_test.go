@@ -46,7 +46,7 @@ func TestPace(t *testing.T) {
 	})
 }
 
-// TestPaceChangesAtOnce: a transfer that waits uses new limits as soon as they arrive.
+// TestPaceChangesAtOnce: a move that waits uses new limits as soon as they arrive.
 func TestPaceChangesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, better := range map[string]*kringv1.TransferLimits{
@@ -73,20 +73,20 @@ func TestPaceChangesAtOnce(t *testing.T) {
 	})
 }
 
-// TestPaceOfTheSlow: a transfer that waits for long shows that it is alive, and ends when its joiner is gone.
+// TestPaceOfTheSlow: a move that waits for long shows that it is alive, and ends when its joiner is gone.
 func TestPaceOfTheSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer()
 		p.tell(&kringv1.TransferLimits{BytesPerSecond: mib})
 		require.NoError(t, p.wait(t.Context(), 1, 16*mib, time.Minute, nil))
 		alive := 0
-		require.NoError(t, p.wait(t.Context(), 1, 16*mib, transferAlive, func() error { alive++; return nil }))
-		require.NoError(t, p.wait(t.Context(), 1, 1, transferAlive, func() error { alive++; return nil }))
+		require.NoError(t, p.wait(t.Context(), 1, 16*mib, moveAlive, func() error { alive++; return nil }))
+		require.NoError(t, p.wait(t.Context(), 1, 1, moveAlive, func() error { alive++; return nil }))
 		require.InDelta(t, 2*3, alive, 1)
 
 		require.NoError(t, p.wait(t.Context(), 1, 64*mib, time.Minute, nil))
 		gone := kverr.New(kverr.Canceled, "gone")
-		require.ErrorIs(t, p.wait(t.Context(), 1, 1, transferAlive, func() error { return gone }), gone)
+		require.ErrorIs(t, p.wait(t.Context(), 1, 1, moveAlive, func() error { return gone }), gone)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.Equal(t, kverr.Canceled, kverr.CodeOf(p.wait(ctx, 1, 1, time.Minute, nil)))
@@ -97,7 +97,7 @@ func TestPlacesForSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer()
 		var leave []func()
-		for range defaultTransfers {
+		for range defaultPlaces {
 			release, err := p.place(t.Context(), 0)
 			require.NoError(t, err)
 			leave = append(leave, release)
@@ -120,19 +120,19 @@ func TestPlacesForSnapshots(t *testing.T) {
 		require.Equal(t, placePatience/2, <-got, "the next at once")
 		go wait()
 		<-time.After(placePatience / 2)
-		p.tell(&kringv1.TransferLimits{Transfers: defaultTransfers + 1})
+		p.tell(&kringv1.TransferLimits{Transfers: defaultPlaces + 1})
 		require.Equal(t, placePatience/2, <-got, "more places, at once")
-		require.Equal(t, defaultTransfers+1, p.atOnce())
+		require.Equal(t, defaultPlaces+1, p.atOnce())
 		p.tell(&kringv1.TransferLimits{Transfers: 1})
 		leave[1]()
 		_, err = p.place(t.Context(), 0)
 		require.Equal(t, kverr.Busy, kverr.CodeOf(err), "two are being sent, which is one too many already")
 		p.tell(&kringv1.TransferLimits{})
-		require.Equal(t, defaultTransfers, p.atOnce())
+		require.Equal(t, defaultPlaces, p.atOnce())
 	})
 }
 
-func TestRepairWaitsForNoMove(t *testing.T) {
+func TestRereplicationWaitsForNoOtherMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer()
 		p.tell(&kringv1.TransferLimits{Transfers: 1, Repairs: []uint32{1}, FetchesApartMicros: 1})

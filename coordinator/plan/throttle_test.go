@@ -14,9 +14,9 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// plant simulates a cluster for the guard: client latency rises with the actual transfer rate.
+// plant simulates a cluster for the throttle: client latency rises with the actual move rate.
 type plant struct {
-	guard    guard
+	throttle throttle
 	window   clientWindow
 	rng      *rand.Rand
 	now      time.Time
@@ -37,7 +37,7 @@ func newPlant(requests float64, p99 func(float64) float64) *plant {
 // run advances the time and returns the share at each heartbeat.
 func (p *plant) run(d time.Duration) (shares []float64) {
 	const beat = 200 * time.Millisecond
-	told := p.guard.moves.part // nodes receive it with their next heartbeat
+	told := p.throttle.moves.part // nodes receive it with their next heartbeat
 	for i := 0; i < int(d/beat); i++ {
 		p.now = p.now.Add(beat)
 		moved := 0.0
@@ -45,17 +45,17 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			moved = told
 		}
 		p.window.add(p.latencies(p.p99(moved), beat), p.now)
-		told = p.guard.moves.part
+		told = p.throttle.moves.part
 		if i%3 != 0 { // the leader looks at every third heartbeat
-			shares = append(shares, p.guard.moves.part)
+			shares = append(shares, p.throttle.moves.part)
 			continue
 		}
-		p.guard.look(guardLook{
+		p.throttle.look(throttleLook{
 			now: p.now, settings: p.settings, moving: p.moving,
 			recent: p.window.waited(time.Time{}, p.now, 0),
-			fresh:  p.window.waited(p.guard.evidenceFrom(), p.now, p.guard.threshold),
+			fresh:  p.window.waited(p.throttle.evidenceFrom(), p.now, p.throttle.threshold),
 		})
-		shares = append(shares, p.guard.moves.part)
+		shares = append(shares, p.throttle.moves.part)
 	}
 	return shares
 }
@@ -84,9 +84,9 @@ func mean(of []float64) float64 {
 	return sum / float64(len(of))
 }
 
-// TestGuardConverges lets the p99 rise with the rate in different ways. The guard must find the rate at which client
+// TestThrottleConverges lets the p99 rise with the rate in different ways. The throttle must find the rate at which client
 // latency reaches its limit, and stay near it.
-func TestGuardConverges(t *testing.T) {
+func TestThrottleConverges(t *testing.T) {
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		calm := 8 + 42*rng.Float64()        // in milliseconds
@@ -94,76 +94,76 @@ func TestGuardConverges(t *testing.T) {
 		power := 1 + 2*rng.Float64()        // steepness
 		requests := 200 + 300*rng.Float64() // a second
 		at := fmt.Sprintf("calm %.1f ms, right %.2f, power %.1f, %.0f requests/s", calm, right, power, requests)
-		p := newPlant(requests, func(moved float64) float64 { return calm * (1 + (guardTolerance-1)*math.Pow(moved/right, power)) })
+		p := newPlant(requests, func(moved float64) float64 { return calm * (1 + (throttleTolerance-1)*math.Pow(moved/right, power)) })
 		p.run(time.Minute)
-		require.InEpsilon(t, calm*1000, median(p.guard.calm).Microseconds(), 0.25, at)
+		require.InEpsilon(t, calm*1000, median(p.throttle.calm).Microseconds(), 0.25, at)
 		p.moving = true
 		begun := p.run(time.Minute)
-		require.Less(t, begun[3], 2*guardBegin, "moves begin slowly: %s", at)
+		require.Less(t, begun[3], 2*throttleBegin, "moves begin slowly: %s", at)
 		p.all.Reset()
 		settled := p.run(2 * time.Minute)
 		require.InDelta(t, 1, mean(settled)/right, 0.5, "the mean is near the right share: %s", at)
-		require.Less(t, float64(p.all.ValueAtQuantile(99)), 1500*guardTolerance*calm, "clients' p99 of all this time: %s", at)
+		require.Less(t, float64(p.all.ValueAtQuantile(99)), 1500*throttleTolerance*calm, "clients' p99 of all this time: %s", at)
 		slices.Sort(settled)
 		require.Less(t, settled[len(settled)*95/100], 2.2*right, "hardly ever far above: %s", at)
 		require.Greater(t, settled[len(settled)*5/100], right/4, "hardly ever far below: %s", at)
 		p.moving = false
-		p.run(guardPatience)
-		require.InDelta(t, guardBegin, p.guard.moves.part, 1e-9, "the next begin slowly, too: %s", at)
+		p.run(throttlePatience)
+		require.InDelta(t, throttleBegin, p.throttle.moves.part, 1e-9, "the next begin slowly, too: %s", at)
 	}
 }
 
-func TestGuardFloorAndSettings(t *testing.T) {
+func TestThrottleFloorAndSettings(t *testing.T) {
 	p := newPlant(1000, func(moved float64) float64 { return 10 + 20_000*moved })
 	p.run(30 * time.Second)
 	p.moving = true
 	p.run(10 * time.Second)
-	require.InDelta(t, 30, float64(p.guard.threshold.Microseconds())/1000, 8)
-	require.InDelta(t, guardFloor, p.guard.moves.part, 1e-9, "never below the floor")
+	require.InDelta(t, 30, float64(p.throttle.threshold.Microseconds())/1000, 8)
+	require.InDelta(t, throttleFloor, p.throttle.moves.part, 1e-9, "never below the floor")
 
 	p.settings = &kringv1.Guard{P99Micros: 400_000}
 	p.run(2 * time.Minute)
-	require.Equal(t, 400*time.Millisecond, p.guard.threshold)
-	require.InDelta(t, 0.02, p.guard.moves.part, 0.01)
+	require.Equal(t, 400*time.Millisecond, p.throttle.threshold)
+	require.InDelta(t, 0.02, p.throttle.moves.part, 0.01)
 
 	p.settings = &kringv1.Guard{Off: true}
 	p.run(time.Second)
-	require.InDelta(t, 1, p.guard.moves.part, 1e-9)
-	require.Zero(t, p.guard.threshold)
+	require.InDelta(t, 1, p.throttle.moves.part, 1e-9)
+	require.Zero(t, p.throttle.threshold)
 }
 
-// Without clients, or with few, the guard does not limit transfers.
-func TestGuardLetsGoWithoutClients(t *testing.T) {
+// Without clients, or with few, the throttle does not limit moves.
+func TestThrottleLetsGoWithoutClients(t *testing.T) {
 	p := newPlant(5, func(float64) float64 { return 1000 })
 	p.moving = true
 	p.run(10 * time.Second)
-	require.InDelta(t, 1, p.guard.moves.part, 1e-9)
+	require.InDelta(t, 1, p.throttle.moves.part, 1e-9)
 	p.requests = 30
 	p.run(10 * time.Second)
-	require.True(t, p.guard.guarding)
-	p.requests = 15 // enough for a guard that is already on
+	require.True(t, p.throttle.throttling)
+	p.requests = 15 // enough for a throttle that is already on
 	p.run(20 * time.Second)
-	require.True(t, p.guard.guarding)
+	require.True(t, p.throttle.throttling)
 	p.requests = 5
 	p.run(10 * time.Second)
-	require.False(t, p.guard.guarding)
+	require.False(t, p.throttle.throttling)
 }
 
-// A leader that is elected during transfers does not know the baseline. It measures it at the first share.
-func TestGuardOfANewLeader(t *testing.T) {
+// A leader that is elected during moves does not know the baseline. It measures it at the first share.
+func TestThrottleOfANewLeader(t *testing.T) {
 	p := newPlant(1000, func(moved float64) float64 { return 10 + 100*moved })
 	p.moving = true
-	shares := p.run(guardPatience)
+	shares := p.run(throttlePatience)
 	for _, s := range shares[5:] {
-		require.InDelta(t, guardBegin, s, 1e-9)
+		require.InDelta(t, throttleBegin, s, 1e-9)
 	}
 	p.run(90 * time.Second)
-	require.InDelta(t, 49, float64(p.guard.threshold.Microseconds())/1000, 10)
-	require.Greater(t, p.guard.moves.part, 2*guardBegin)
+	require.InDelta(t, 49, float64(p.throttle.threshold.Microseconds())/1000, 10)
+	require.Greater(t, p.throttle.moves.part, 2*throttleBegin)
 }
 
-// If something else causes the latency, transfers do not stay slow permanently.
-func TestGuardRenewsWhatIsUsual(t *testing.T) {
+// If something else causes the latency, moves do not stay slow permanently.
+func TestThrottleRenewsWhatIsUsual(t *testing.T) {
 	calm := 4.0
 	p := newPlant(1000, func(moved float64) float64 { return calm * (1 + moved) })
 	p.run(30 * time.Second)
@@ -171,14 +171,14 @@ func TestGuardRenewsWhatIsUsual(t *testing.T) {
 	p.run(time.Minute)
 	calm = 40 // the load rises for another reason
 	p.run(20 * time.Second)
-	require.InDelta(t, guardFloor, p.guard.moves.part, 1e-9)
+	require.InDelta(t, throttleFloor, p.throttle.moves.part, 1e-9)
 	p.run(2 * time.Minute)
-	require.InDelta(t, 40*guardTolerance, float64(p.guard.threshold.Microseconds())/1000, 15)
-	require.Greater(t, p.guard.moves.part, 0.1)
+	require.InDelta(t, 40*throttleTolerance, float64(p.throttle.threshold.Microseconds())/1000, 15)
+	require.Greater(t, p.throttle.moves.part, 0.1)
 }
 
-// A failure just before a repair does not count as the baseline.
-func TestGuardForgivesAStallBefore(t *testing.T) {
+// A failure just before a re-replication does not count as the baseline.
+func TestThrottleForgivesAStallBefore(t *testing.T) {
 	stalled := false
 	p := newPlant(1000, func(float64) float64 {
 		if stalled {
@@ -188,10 +188,10 @@ func TestGuardForgivesAStallBefore(t *testing.T) {
 	})
 	p.run(30 * time.Second)
 	stalled = true
-	p.run(2 * guardPatience)
+	p.run(2 * throttlePatience)
 	stalled, p.moving = false, true
 	p.run(2 * time.Second)
-	require.InDelta(t, 30, float64(p.guard.threshold.Microseconds())/1000, 8)
+	require.InDelta(t, 30, float64(p.throttle.threshold.Microseconds())/1000, 8)
 }
 
 func TestClientWindow(t *testing.T) {
@@ -225,12 +225,12 @@ func TestClientWindow(t *testing.T) {
 	require.Equal(t, before+1, w.waited(time.Time{}, now, 0).requests)
 }
 
-// If transfers delay no requests, as on a mostly idle machine, a short move takes seconds.
-func TestGuardIsQuickWhereNobodyWaits(t *testing.T) {
+// If moves delay no requests, as on a mostly idle machine, a short move takes seconds.
+func TestThrottleIsQuickWhereNobodyWaits(t *testing.T) {
 	p := newPlant(300, func(moved float64) float64 { return 7 * (1 + moved/8) })
 	p.run(30 * time.Second)
 	p.moving = true
-	moved := 0.0 // in seconds of transfer without a guard
+	moved := 0.0 // in seconds of moving without a throttle
 	for _, share := range p.run(7 * time.Second) {
 		moved += share / 5
 	}
@@ -238,7 +238,7 @@ func TestGuardIsQuickWhereNobodyWaits(t *testing.T) {
 }
 
 // A short latency peak with another cause delays moves by only a few seconds.
-func TestGuardReturnsAfterAFalseAlarm(t *testing.T) {
+func TestThrottleReturnsAfterAFalseAlarm(t *testing.T) {
 	calm := 7.0
 	p := newPlant(300, func(float64) float64 { return calm })
 	p.run(30 * time.Second)

@@ -54,9 +54,9 @@ func (c *cluster) wipe() *member {
 	return nil
 }
 
-// TestLimitsHoldTransfers re-replicates a copy under a limit that lets almost nothing through, and then removes the
+// TestLimitsHoldMoves re-replicates a copy under a limit that lets almost nothing through, and then removes the
 // limit.
-func TestLimitsHoldTransfers(t *testing.T) {
+func TestLimitsHoldMoves(t *testing.T) {
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(64)
 	m := c.wipe()
@@ -90,7 +90,7 @@ func TestLimitsHoldTransfers(t *testing.T) {
 	c.coordinator.limit(&kringv1.TransferLimits{})
 	c.healthy()
 	await.Until(t, "it has ended", func() bool { return len(c.coordinator.beat(m.id).GetTransfers()) == 0 })
-	require.Greater(t, m.node.transferReceived.Load(), uint64(4<<20))
+	require.Greater(t, m.node.pacedReceived.Load(), uint64(4<<20))
 	require.Greater(t, counted(t, m.node.metrics.receivedBytes[viaSnapshot][1]), 4e6, "the partition lacked a copy")
 	var source *member
 	for _, other := range c.members {
@@ -98,10 +98,10 @@ func TestLimitsHoldTransfers(t *testing.T) {
 			source = other
 		}
 	}
-	require.GreaterOrEqual(t, source.node.transferSent.Load(), uint64(4<<20))
+	require.GreaterOrEqual(t, source.node.pacedSent.Load(), uint64(4<<20))
 	await.Until(t, "heartbeats tell it", func() bool {
-		return c.coordinator.beat(m.id).GetTransferBytesReceived() == m.node.transferReceived.Load() &&
-			c.coordinator.beat(source.id).GetTransferBytesSent() == source.node.transferSent.Load()
+		return c.coordinator.beat(m.id).GetTransferBytesReceived() == m.node.pacedReceived.Load() &&
+			c.coordinator.beat(source.id).GetTransferBytesSent() == source.node.pacedSent.Load()
 	})
 }
 
@@ -123,7 +123,7 @@ func TestSnapshotHasCredit(t *testing.T) {
 		return p.IsJoining(self)
 	})
 	options := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	conn, err := grpc.NewClient(source.node.cfg.AdvertiseAddress, append(options, transferWindows()...)...)
+	conn, err := grpc.NewClient(source.node.cfg.AdvertiseAddress, append(options, moveWindows()...)...)
 	require.NoError(t, err)
 	defer conn.Close()
 	p := source.node.table.Load().Partitions[0]
@@ -134,11 +134,11 @@ func TestSnapshotHasCredit(t *testing.T) {
 	chunk, err := stream.Recv()
 	require.NoError(t, err)
 	require.NotNil(t, chunk.Header)
-	sent := source.node.transferSent.Load
-	await.Until(t, "the window is used", func() bool { return sent() > transferWindow })
+	sent := source.node.pacedSent.Load
+	await.Until(t, "the window is used", func() bool { return sent() > moveWindow })
 	before := sent()
-	require.Never(t, func() bool { return sent() > transferWindow+3*chunkBytes }, 300*time.Millisecond, time.Millisecond)
-	t.Logf("%d KiB, then %d KiB are under way, of a window of %d KiB", before>>10, sent()>>10, transferWindow>>10)
+	require.Never(t, func() bool { return sent() > moveWindow+3*chunkBytes }, 300*time.Millisecond, time.Millisecond)
+	t.Logf("%d KiB, then %d KiB are under way, of a window of %d KiB", before>>10, sent()>>10, moveWindow>>10)
 	items := 0
 	for !chunk.Last {
 		chunk, err = stream.Recv()

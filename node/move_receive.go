@@ -17,22 +17,22 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// fetcher fetches the snapshots that the protocol requests, a few at a time. It answers each request exactly once, with
+// receiver receives the snapshots that the protocol requests, a few at a time. It answers each request exactly once, with
 // Installed or InstallFailed. After a failure the protocol requests the snapshot again, and the next attempt for that
 // partition starts after a longer pause.
-type fetcher struct {
+type receiver struct {
 	node *Node
 	due  chan struct{} // capacity 1: a request waits, or a place is free
 
-	connections fetchConnections
+	connections moveConnections
 
-	mu       sync.Mutex
-	waiting  []replica.Fetch // at most one for each partition, because the protocol requests one at a time
-	running  map[ring.PartitionID]*incoming
-	failures map[ring.PartitionID]failures
-	arriving places    // of running
-	storing  int       // of running: they have arrived and wait for the store, so they take no place
-	started  time.Time // of the newest snapshot
+	mu        sync.Mutex
+	waiting   []replica.Fetch // at most one for each partition, because the protocol requests one at a time
+	running   map[ring.PartitionID]*incoming
+	failures  map[ring.PartitionID]failures
+	receiving places    // of running
+	storing   int       // of running: they are complete and wait for the store, so they take no place
+	started   time.Time // of the newest snapshot
 }
 
 type failures struct {
@@ -42,34 +42,34 @@ type failures struct {
 
 // Pauses between attempts for one partition.
 const (
-	fetchRetryMin = 100 * time.Millisecond
-	fetchRetryMax = 5 * time.Second
+	moveRetryMin = 100 * time.Millisecond
+	moveRetryMax = 5 * time.Second
 )
 
 // storingPerPlace limits the snapshots that wait for the store. The store makes those that wait together durable in one step.
 const storingPerPlace = 8
 
-func newFetcher(n *Node) *fetcher {
-	return &fetcher{
+func newReceiver(n *Node) *receiver {
+	return &receiver{
 		node: n, due: make(chan struct{}, 1),
-		connections: fetchConnections{dial: func(address string) (*grpc.ClientConn, error) {
-			return grpc.NewClient(address, append(n.dialOptions(), transferWindows()...)...)
+		connections: moveConnections{dial: func(address string) (*grpc.ClientConn, error) {
+			return grpc.NewClient(address, append(n.dialOptions(), moveWindows()...)...)
 		}},
 		running: make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
 	}
 }
 
 // add queues requests. It may be called while any lock is held.
-func (f *fetcher) add(fetches []replica.Fetch) {
-	f.mu.Lock()
-	f.waiting = append(f.waiting, fetches...)
-	f.mu.Unlock()
-	wake(f.due)
+func (r *receiver) add(requests []replica.Fetch) {
+	r.mu.Lock()
+	r.waiting = append(r.waiting, requests...)
+	r.mu.Unlock()
+	wake(r.due)
 }
 
-// run fetches snapshots until ctx ends. That also cancels the snapshots in transfer, and run waits for their end.
-func (f *fetcher) run(ctx context.Context) {
-	defer func() { f.connections.closeIdle(0, time.Now()) }()
+// run receives snapshots until ctx ends. That also cancels the running snapshots, and run waits for their end.
+func (r *receiver) run(ctx context.Context) {
+	defer func() { r.connections.closeIdle(0, time.Now()) }()
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	timer := time.NewTimer(0)
@@ -78,14 +78,14 @@ func (f *fetcher) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.due:
+		case <-r.due:
 		case <-timer.C:
 		}
-		if f.connections.closeIdle(spareFor, time.Now()) {
+		if r.connections.closeIdle(spareFor, time.Now()) {
 			timer.Reset(spareFor)
 		}
 		for {
-			inCtx, in, after := f.next(ctx, time.Now())
+			inCtx, in, after := r.next(ctx, time.Now())
 			if in == nil {
 				if after > 0 {
 					timer.Reset(after)
@@ -94,7 +94,7 @@ func (f *fetcher) run(ctx context.Context) {
 			}
 			workers.Go(func() {
 				defer in.cancel()
-				f.fetch(inCtx, in)
+				r.receive(inCtx, in)
 			})
 		}
 	}
@@ -102,42 +102,42 @@ func (f *fetcher) run(ctx context.Context) {
 
 // next returns a request that can start now, and reserves a place for it. The partition with the fewest copies comes first. If
 // there is none, after is the time until one can start; 0: wait for due.
-func (f *fetcher) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	limit := f.node.pacer.atOnce()
-	if len(f.waiting) == 0 || !f.arriving.free(limit, true) || f.storing >= storingPerPlace*limit {
+func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	limit := r.node.pacer.atOnce()
+	if len(r.waiting) == 0 || !r.receiving.free(limit, true) || r.storing >= storingPerPlace*limit {
 		return nil, nil, 0
 	}
-	if wait := f.started.Add(f.node.pacer.fetchesApart()).Sub(now); wait > 0 {
+	if wait := r.started.Add(r.node.pacer.snapshotsApart()).Sub(now); wait > 0 {
 		return nil, nil, wait
 	}
-	if f.node.disk().ownPressure() == pressureExhausted {
-		return nil, nil, fetchRetryMax
+	if r.node.disk().ownPressure() == pressureExhausted {
+		return nil, nil, moveRetryMax
 	}
-	t, best, most := f.node.table.Load(), -1, -1
-	for i, fetch := range f.waiting {
-		if f.running[fetch.Partition] != nil {
+	t, best, most := r.node.table.Load(), -1, -1
+	for i, request := range r.waiting {
+		if r.running[request.Partition] != nil {
 			continue
 		}
-		if wait := f.failures[fetch.Partition].notBefore.Sub(now); wait > 0 {
+		if wait := r.failures[request.Partition].notBefore.Sub(now); wait > 0 {
 			if after == 0 || wait < after {
 				after = wait
 			}
 			continue
 		}
-		if missing := missingCopies(t, fetch.Partition); missing > most {
+		if missing := missingCopies(t, request.Partition); missing > most {
 			best, most = i, missing
 		}
 	}
-	if best < 0 || !f.arriving.free(limit, most > 0) {
+	if best < 0 || !r.receiving.free(limit, most > 0) {
 		return nil, nil, after
 	}
-	in = &incoming{node: f.node, Fetch: f.waiting[best], repair: most > 0}
+	in = &incoming{node: r.node, Fetch: r.waiting[best], rereplication: most > 0}
 	inCtx, in.cancel = context.WithCancel(ctx)
-	f.waiting = slices.Delete(f.waiting, best, best+1)
-	f.running[in.Partition], f.started = in, now
-	f.arriving.add(1, in.repair)
+	r.waiting = slices.Delete(r.waiting, best, best+1)
+	r.running[in.Partition], r.started = in, now
+	r.receiving.add(1, in.rereplication)
 	return inCtx, in, 0
 }
 
@@ -150,54 +150,54 @@ func missingCopies(t *ring.Table, id ring.PartitionID) int {
 }
 
 // moved cancels the snapshots of partitions that this node no longer joins.
-func (f *fetcher) moved(partitions []ring.Partition) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.running) == 0 {
+func (r *receiver) moved(partitions []ring.Partition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.running) == 0 {
 		return
 	}
-	self := f.node.self()
+	self := r.node.self()
 	for i := range partitions {
 		p := &partitions[i]
-		if in := f.running[p.ID]; in != nil && p.Epoch > in.Epoch && !p.IsJoining(self) {
+		if in := r.running[p.ID]; in != nil && p.Epoch > in.Epoch && !p.IsJoining(self) {
 			in.cancel()
 		}
 	}
 }
 
-// fetch handles one request and reports the result to the protocol.
-func (f *fetcher) fetch(ctx context.Context, in *incoming) {
-	n, fetch := f.node, in.Fetch
+// receive handles one request and reports the result to the protocol.
+func (r *receiver) receive(ctx context.Context, in *incoming) {
+	n, request := r.node, in.Fetch
 	n.metrics.receiving.Inc()
 	defer n.metrics.receiving.Dec()
 	start := time.Now()
 	err := in.run(ctx)
-	f.arrived(in)
+	r.received(in)
 	if err == nil {
 		err = in.install.Finish()
 	}
-	n.metrics.transferred("in", err)
-	n.arrivals.ends(fetch.Partition, err == nil)
-	log := n.log.With("partition", fetch.Partition, "epoch", fetch.Epoch, "from", fetch.From.Node, "bytes", in.bytes,
+	n.metrics.snapshotEnded("in", err)
+	n.moveProgress.ends(request.Partition, err == nil)
+	log := n.log.With("partition", request.Partition, "epoch", request.Epoch, "from", request.From.Node, "bytes", in.bytes,
 		"took", time.Since(start))
-	f.mu.Lock()
-	delete(f.running, fetch.Partition)
-	f.storing--
+	r.mu.Lock()
+	delete(r.running, request.Partition)
+	r.storing--
 	if err == nil {
-		delete(f.failures, fetch.Partition)
+		delete(r.failures, request.Partition)
 	} else {
-		fail := f.failures[fetch.Partition]
-		pause := min(fetchRetryMin<<min(fail.count, 10), fetchRetryMax)
+		fail := r.failures[request.Partition]
+		pause := min(moveRetryMin<<min(fail.count, 10), moveRetryMax)
 		if kverr.CodeOf(err) == kverr.Busy {
-			pause = 0 // the primary soon has a place for this snapshot; meanwhile, others can be fetched
+			pause = 0 // the primary soon has a place for this snapshot; meanwhile, others can be received
 		} else {
 			fail.count++
 		}
 		fail.notBefore = time.Now().Add(max(pause, kverr.As(err).RetryAfter))
-		f.failures[fetch.Partition] = fail
+		r.failures[request.Partition] = fail
 	}
-	f.mu.Unlock()
-	wake(f.due)
+	r.mu.Unlock()
+	wake(r.due)
 	if err == nil {
 		log.Info("snapshot taken in", "seq", in.header.GetSeq(), "items", in.sum.count)
 		in.finish()
@@ -212,25 +212,25 @@ func (f *fetcher) fetch(ctx context.Context, in *incoming) {
 	in.abort()
 }
 
-// arrived frees the place of a snapshot. The next one may use it while the store makes this one durable.
-func (f *fetcher) arrived(in *incoming) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.arriving.add(-1, in.repair)
-	f.storing++
-	wake(f.due)
+// received frees the place of a snapshot. The next one may use it while the store makes this one durable.
+func (r *receiver) received(in *incoming) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.receiving.add(-1, in.rereplication)
+	r.storing++
+	wake(r.due)
 }
 
 // incoming is one snapshot that this node receives.
 type incoming struct {
 	replica.Fetch
-	node    *Node
-	cancel  context.CancelFunc
-	repair  bool          // the partition lacked copies when the snapshot started
-	install store.Install // nil until the header has arrived
-	header  *kringv1.SnapshotHeader
-	sum     *itemSum
-	bytes   int
+	node          *Node
+	cancel        context.CancelFunc
+	rereplication bool          // the partition lacked copies when the snapshot started
+	install       store.Install // nil until the header has arrived
+	header        *kringv1.SnapshotHeader
+	sum           *itemSum
+	bytes         int
 }
 
 // run receives the whole snapshot.
@@ -242,18 +242,18 @@ func (in *incoming) run(ctx context.Context) (err error) {
 	if address == "" {
 		return kverr.Newf(kverr.Unavailable, "the partition map has no address of %v", in.From)
 	}
-	conn, err := n.fetcher.connections.take(address)
+	conn, err := n.receiver.connections.take(address)
 	if err != nil {
 		return kverr.New(kverr.Unavailable, err.Error())
 	}
 	defer func() {
 		if err == nil {
-			n.fetcher.connections.keep(address, conn, time.Now())
+			n.receiver.connections.keep(address, conn, time.Now())
 		} else {
 			conn.Close()
 		}
 	}()
-	stall := time.AfterFunc(transferStall, cancel)
+	stall := time.AfterFunc(moveStall, cancel)
 	defer stall.Stop()
 	stream, err := kringv1.NewPeerServiceClient(conn).Snapshot(ctx, &kringv1.SnapshotRequest{
 		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
@@ -268,7 +268,7 @@ func (in *incoming) run(ctx context.Context) (err error) {
 		if err != nil {
 			return kverr.FromGRPC(err)
 		}
-		stall.Reset(transferStall)
+		stall.Reset(moveStall)
 		if last, err = in.take(chunk); err != nil {
 			return err
 		}
@@ -276,12 +276,12 @@ func (in *incoming) run(ctx context.Context) (err error) {
 	return nil
 }
 
-// transferWindow is the most bytes that a sender may have in transfer: a few chunks. The joiner reads the next chunk
+// moveWindow is the most bytes that a sender may have in flight: a few chunks. The joiner reads the next chunk
 // only when it has stored the previous one. So a slow disk slows the sender down.
-const transferWindow = 4 * chunkBytes
+const moveWindow = 4 * chunkBytes
 
-func transferWindows() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(transferWindow), grpc.WithStaticConnWindowSize(transferWindow)}
+func moveWindows() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(moveWindow), grpc.WithStaticConnWindowSize(moveWindow)}
 }
 
 // take stores one chunk and reports whether it was the last.
@@ -304,7 +304,7 @@ func (in *incoming) take(chunk *kringv1.SnapshotChunk) (last bool, err error) {
 	size := chunk.SizeVT()
 	in.bytes += size
 	in.node.receivedAsJoiner(in.Partition, viaSnapshot, size)
-	in.node.arrivals.takes(in.Partition, size)
+	in.node.moveProgress.takes(in.Partition, size)
 	if len(items) > 0 {
 		if err := in.install.Add(items); err != nil {
 			return false, fmt.Errorf("node: partition %d: what was received cannot be stored: %w", in.Partition, err)
@@ -324,7 +324,7 @@ func (in *incoming) begin(header *kringv1.SnapshotHeader) error {
 		return fmt.Errorf("node: partition %d: new generation: %w", in.Partition, err)
 	}
 	in.install, in.header = install, header
-	in.node.arrivals.begins(in.Partition, header.GetBytes())
+	in.node.moveProgress.begins(in.Partition, header.GetBytes())
 	in.node.engine.step(&replica.Installing{Partition: in.Partition, Epoch: in.Epoch, Generation: install.Generation()})
 	return nil
 }

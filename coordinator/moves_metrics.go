@@ -9,7 +9,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// movesMetrics returns the metrics of transfers, as the leader sees them. Other coordinators know of no transfers.
+// movesMetrics returns the metrics of moves, as the leader sees them. Other coordinators know of no moves.
 func movesMetrics(m *plan.Moves) []prometheus.Collector {
 	gauge := func(name, help string, read func(*kringv1.GetRebalanceResponse) float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "kring", Subsystem: "coordinator", Name: name, Help: help},

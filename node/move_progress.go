@@ -13,19 +13,19 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-const maxTransfersTold = 256 // in one heartbeat; running transfers come first
+const maxMovesTold = 256 // in one heartbeat; running moves come first
 
-// arrivals tracks the progress of the copies that this node receives, one for each partition that it joins. Heartbeats
+// moveProgress tracks the progress of the copies that this node receives, one for each partition that it joins. Heartbeats
 // report it.
-type arrivals struct {
+type moveProgress struct {
 	joins atomic.Int64 // len(of), readable without the lock
 
 	mu sync.Mutex
-	of map[ring.PartitionID]*arrival
+	of map[ring.PartitionID]*incomingMove
 }
 
-// arrival is one copy in transfer to this node.
-type arrival struct {
+// incomingMove is the move of one copy to this node.
+type incomingMove struct {
 	from     ring.Replica
 	started  time.Time
 	phase    kringv1.TransferProgress_Phase
@@ -35,7 +35,7 @@ type arrival struct {
 }
 
 // moved updates the copies from decided configurations.
-func (a *arrivals) moved(self ring.Replica, partitions []ring.Partition) {
+func (a *moveProgress) moved(self ring.Replica, partitions []ring.Partition) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := range partitions {
@@ -48,16 +48,16 @@ func (a *arrivals) moved(self ring.Replica, partitions []ring.Partition) {
 			known.from = p.Primary
 		default:
 			if a.of == nil {
-				a.of = make(map[ring.PartitionID]*arrival)
+				a.of = make(map[ring.PartitionID]*incomingMove)
 			}
-			a.of[p.ID] = &arrival{from: p.Primary, started: time.Now(), phase: kringv1.TransferProgress_PHASE_WAITING}
+			a.of[p.ID] = &incomingMove{from: p.Primary, started: time.Now(), phase: kringv1.TransferProgress_PHASE_WAITING}
 		}
 	}
 	a.joins.Store(int64(len(a.of)))
 }
 
 // note changes the progress of a partition, if this node joins it.
-func (a *arrivals) note(id ring.PartitionID, change func(*arrival)) {
+func (a *moveProgress) note(id ring.PartitionID, change func(*incomingMove)) {
 	if a.joins.Load() == 0 {
 		return
 	}
@@ -69,20 +69,20 @@ func (a *arrivals) note(id ring.PartitionID, change func(*arrival)) {
 }
 
 // begins records that a snapshot of about this many bytes has started.
-func (a *arrivals) begins(id ring.PartitionID, bytes uint64) {
-	a.note(id, func(x *arrival) {
+func (a *moveProgress) begins(id ring.PartitionID, bytes uint64) {
+	a.note(id, func(x *incomingMove) {
 		x.phase, x.snapshot, x.total = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, bytes
 	})
 }
 
 // takes records that a part of a snapshot has arrived.
-func (a *arrivals) takes(id ring.PartitionID, bytes int) {
-	a.note(id, func(x *arrival) { x.snapshot += uint64(bytes) })
+func (a *moveProgress) takes(id ring.PartitionID, bytes int) {
+	a.note(id, func(x *incomingMove) { x.snapshot += uint64(bytes) })
 }
 
 // ends records that a snapshot is complete, or has failed. After a failure, the partition waits for another one.
-func (a *arrivals) ends(id ring.PartitionID, whole bool) {
-	a.note(id, func(x *arrival) {
+func (a *moveProgress) ends(id ring.PartitionID, whole bool) {
+	a.note(id, func(x *incomingMove) {
 		x.phase = kringv1.TransferProgress_PHASE_WAITING
 		if whole {
 			x.phase, x.total = kringv1.TransferProgress_PHASE_LOG, x.snapshot
@@ -91,7 +91,7 @@ func (a *arrivals) ends(id ring.PartitionID, whole bool) {
 }
 
 // logged records the entries in a frame from a primary. It calls each for the partitions that this node joins.
-func (a *arrivals) logged(f *replica.Frame, each func(id ring.PartitionID, bytes int)) {
+func (a *moveProgress) logged(f *replica.Frame, each func(id ring.PartitionID, bytes int)) {
 	if a.joins.Load() == 0 {
 		return
 	}
@@ -114,9 +114,9 @@ func (a *arrivals) logged(f *replica.Frame, each func(id ring.PartitionID, bytes
 	}
 }
 
-// tell returns the progress of at most maxTransfersTold copies. Snapshots come first and waiting copies last, each
+// tell returns the progress of at most maxMovesTold copies. Snapshots come first and waiting copies last, each
 // group sorted by partition.
-func (a *arrivals) tell() []*kringv1.TransferProgress {
+func (a *moveProgress) tell() []*kringv1.TransferProgress {
 	if a.joins.Load() == 0 {
 		return nil
 	}
@@ -136,7 +136,7 @@ func (a *arrivals) tell() []*kringv1.TransferProgress {
 	slices.SortFunc(all, func(x, y *kringv1.TransferProgress) int {
 		return cmp.Or(cmp.Compare(phaseRank(x.Phase), phaseRank(y.Phase)), cmp.Compare(x.Partition, y.Partition))
 	})
-	return all[:min(len(all), maxTransfersTold)]
+	return all[:min(len(all), maxMovesTold)]
 }
 
 func phaseRank(p kringv1.TransferProgress_Phase) int {

@@ -11,13 +11,13 @@ import (
 // spareFor is how long a connection waits for the next snapshot.
 const spareFor = 2 * time.Second
 
-// fetchConnections lets the next snapshot from a node use the connection of the last one. For a small copy, a new connection
+// moveConnections lets the next snapshot from a node use the connection of the last one. For a small copy, a new connection
 // costs more than the data. A connection carries one snapshot at a time, so that it delays no other snapshot, entry or beacon.
-type fetchConnections struct {
+type moveConnections struct {
 	dial func(address string) (*grpc.ClientConn, error)
 
 	mu    sync.Mutex
-	spare []spareConnection // oldest first; to each node at most as many as snapshots are fetched at once
+	spare []spareConnection // oldest first; to each node at most as many as snapshots are received at once
 }
 
 type spareConnection struct {
@@ -27,7 +27,7 @@ type spareConnection struct {
 }
 
 // take returns a connection. The caller must close it or pass it to keep.
-func (c *fetchConnections) take(address string) (*grpc.ClientConn, error) {
+func (c *moveConnections) take(address string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, s := range slices.Backward(c.spare) {
@@ -40,14 +40,14 @@ func (c *fetchConnections) take(address string) (*grpc.ClientConn, error) {
 }
 
 // keep takes back a connection that has delivered a whole snapshot.
-func (c *fetchConnections) keep(address string, conn *grpc.ClientConn, now time.Time) {
+func (c *moveConnections) keep(address string, conn *grpc.ClientConn, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.spare = append(c.spare, spareConnection{conn, address, now})
 }
 
 // closeIdle closes the connections that have been spare for idle. It reports whether others remain.
-func (c *fetchConnections) closeIdle(idle time.Duration, now time.Time) (remain bool) {
+func (c *moveConnections) closeIdle(idle time.Duration, now time.Time) (remain bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.spare) > 0 && now.Sub(c.spare[0].since) >= idle {

@@ -10,66 +10,66 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Limits for stored transfers.
+// Limits for stored moves.
 const (
 	nodeForgets      = time.Minute // a node that is silent for this long and no longer a member is dropped
 	MaxTransfersTold = 256         // in one heartbeat
-	// Transfers count as in progress for movingFor after the last report, so that a gap between two is no pause.
-	movingFor       = 5 * time.Second
-	transferForgets = 3 * time.Second // the transfers of a node that is silent for this long are no longer reported
-	movesEvery      = 200 * time.Millisecond
+	// Moves count as in progress for movingFor after the last report, so that a gap between two is no pause.
+	movingFor   = 5 * time.Second
+	moveForgets = 3 * time.Second // the moves of a node that is silent for this long are no longer reported
+	movesEvery  = 200 * time.Millisecond
 )
 
-// reasonRepair is the reason of a transfer whose partition lacks copies.
-const reasonRepair = "repair"
+// reasonRereplication is the reason of a move whose partition lacks copies.
+const reasonRereplication = "repair"
 
-// Moves holds the leader's knowledge about transfers, and their rate limits. It comes from heartbeats and is only in
+// Moves holds the leader's knowledge about moves, and their rate limits. It comes from heartbeats and is only in
 // memory. A new leader starts without it. Until that leader sends limits, nodes keep the last ones.
 type Moves struct {
-	mu       sync.Mutex
-	nodes    map[ring.NodeID]*movingNode
-	clients  clientWindow
-	guard    guard
-	moved    time.Time // when a transfer was last reported
-	looked   time.Time
-	guarded  time.Time // when the guard last looked
-	version  uint64    // version of the partition map at the last look
-	recent   clientWait
-	settings *kringv1.Rebalance
-	repairs  map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by the node of their primary; sorted
-	need     need                     // of the transfers at the last look
-	pace     Pace
+	mu             sync.Mutex
+	nodes          map[ring.NodeID]*movingNode
+	clients        clientWindow
+	throttle       throttle
+	moved          time.Time // when a move was last reported
+	looked         time.Time
+	throttled      time.Time // when the throttle last looked
+	version        uint64    // version of the partition map at the last look
+	recent         clientWait
+	settings       *kringv1.Rebalance
+	rereplications map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by the node of their primary; sorted
+	need           need                     // of the moves at the last look
+	pace           Pace
 }
 
 // movingNode holds the reports of one node.
 type movingNode struct {
-	boot      uint64
-	at        time.Time
-	received  meter
-	transfers map[ring.PartitionID]*transfer
+	boot     uint64
+	at       time.Time
+	received meter
+	incoming map[ring.PartitionID]*incomingMove
 }
 
-// transfer is a copy that a node receives.
-type transfer struct {
+// incomingMove is a copy that a node receives.
+type incomingMove struct {
 	told *kringv1.TransferProgress
 	rate meter
 }
 
-// NewMoves returns Moves without transfers.
-func NewMoves() *Moves { return &Moves{nodes: map[ring.NodeID]*movingNode{}, guard: newGuard()} }
+// NewMoves returns Moves without moves.
+func NewMoves() *Moves { return &Moves{nodes: map[ring.NodeID]*movingNode{}, throttle: newThrottle()} }
 
 // Forget drops everything, because this coordinator has gained or lost leadership.
 func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.guard, m.guarded = newGuard(), time.Time{}
-	m.moved, m.looked, m.version, m.recent, m.settings, m.repairs = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
+	m.throttle, m.throttled = newThrottle(), time.Time{}
+	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
 }
 
-// Pace returns how fast copies finish. It follows the transfers.
+// Pace returns how fast copies finish. It follows the moves.
 func (m *Moves) Pace() *Pace { return &m.pace }
 
 // Heard processes an accepted heartbeat.
@@ -95,24 +95,24 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	n.take(told[:min(len(told), MaxTransfersTold)], now)
 }
 
-// take replaces the transfers that the node receives.
+// take replaces the moves that the node receives.
 func (n *movingNode) take(told []*kringv1.TransferProgress, now time.Time) {
 	if len(told) == 0 {
-		n.transfers = nil
+		n.incoming = nil
 		return
 	}
-	next := make(map[ring.PartitionID]*transfer, len(told))
+	next := make(map[ring.PartitionID]*incomingMove, len(told))
 	for _, t := range told {
 		id := ring.PartitionID(t.GetPartition())
-		known := n.transfers[id]
+		known := n.incoming[id]
 		if known == nil || known.told.GetStartedUnixMillis() != t.GetStartedUnixMillis() {
-			known = &transfer{}
+			known = &incomingMove{}
 		}
 		known.told = t
 		known.rate.add(now, t.GetBytesDone())
 		next[id] = known
 	}
-	n.transfers = next
+	n.incoming = next
 }
 
 // Due reports whether it is time for another Look.
@@ -122,36 +122,36 @@ func (m *Moves) Due(t *ring.Table, now time.Time) bool {
 	return t.Version != m.version || now.Sub(m.looked) >= movesEvery
 }
 
-// Look runs the guard and computes the limits for the answers to heartbeats. settings must have no zero fields.
+// Look runs the throttle and computes the limits for the answers to heartbeats. settings must have no zero fields.
 func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now time.Time) {
-	repairs, needs := repairsOf(t, v)
+	rereplications, needs := rereplicationsOf(t, v)
 	m.pace.look(t, now)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.looked, m.version, m.settings, m.repairs = now, t.Version, settings, repairs
+	m.looked, m.version, m.settings, m.rereplications = now, t.Version, settings, rereplications
 	m.need = m.highest(needs, now)
 	for id, n := range m.nodes {
 		if now.Sub(n.at) > nodeForgets && t.Member(id) == nil {
 			delete(m.nodes, id)
 		}
 	}
-	if now.Sub(m.guarded) < movesEvery {
+	if now.Sub(m.throttled) < movesEvery {
 		return
 	}
-	m.guarded, m.recent = now, m.clients.waited(time.Time{}, now, 0)
-	m.guard.look(guardLook{
+	m.throttled, m.recent = now, m.clients.waited(time.Time{}, now, 0)
+	m.throttle.look(throttleLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
-		need: m.need, recent: m.recent, fresh: m.clients.waited(m.guard.evidenceFrom(), now, m.guard.threshold),
-		harmed: m.clients.waited(m.guard.evidenceFrom(), now, repairTolerance*m.guard.threshold),
+		need: m.need, recent: m.recent, fresh: m.clients.waited(m.throttle.evidenceFrom(), now, m.throttle.threshold),
+		harmed: m.clients.waited(m.throttle.evidenceFrom(), now, rereplicationTolerance*m.throttle.threshold),
 	})
 }
 
-// highest returns the highest need among the transfers that nodes report. A joiner that is down or stands by reports none. The
+// highest returns the highest need among the moves that nodes report. A joiner that is down or stands by reports none. The
 // caller must hold mu.
 func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest need) {
 	for _, n := range m.nodes {
-		for id := range n.transfers {
-			if now.Sub(n.at) <= transferForgets {
+		for id := range n.incoming {
+			if now.Sub(n.at) <= moveForgets {
 				highest = max(highest, needs[id])
 			}
 		}
@@ -159,10 +159,10 @@ func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest
 	return highest
 }
 
-// repairsOf returns the partitions that have a joiner and fewer live in-sync copies than planned. They are grouped by
+// rereplicationsOf returns the partitions that have a joiner and fewer live in-sync copies than planned. They are grouped by
 // the node of their primary, which sends the data to joiners.
-func repairsOf(t *ring.Table, v View) (repairs map[ring.NodeID][]uint32, needs map[ring.PartitionID]need) {
-	repairs, needs = map[ring.NodeID][]uint32{}, map[ring.PartitionID]need{}
+func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]uint32, needs map[ring.PartitionID]need) {
+	rereplications, needs = map[ring.NodeID][]uint32{}, map[ring.PartitionID]need{}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		living := len(Filter(p.Joining, func(r ring.Replica) bool { return v.Follows(t, p, r) }))
@@ -175,82 +175,82 @@ func repairsOf(t *ring.Table, v View) (repairs map[ring.NodeID][]uint32, needs m
 			}
 		}
 		if living < int(t.Settings.Replicas) {
-			repairs[p.Primary.Node] = append(repairs[p.Primary.Node], uint32(p.ID))
-			needs[p.ID] = needRepair
+			rereplications[p.Primary.Node] = append(rereplications[p.Primary.Node], uint32(p.ID))
+			needs[p.ID] = needRereplication
 		}
 		if living < int(t.Settings.MinInSync) {
 			needs[p.ID] = needWrites
 		}
 	}
-	return repairs, needs
+	return rereplications, needs
 }
 
-// fetchesApart spreads the small copies that one decision starts, while clients send requests. If a node took them all at once,
+// snapshotsApart spreads the small copies that one decision starts, while clients send requests. If a node took them all at once,
 // its writes would wait for a core until the last one is stored. A small copy costs its two nodes about 8 ms of CPU time.
-const fetchesApart = 16 * time.Millisecond
+const snapshotsApart = 16 * time.Millisecond
 
-// Limits returns the transfer limits for a node, or nil before the first Look.
+// Limits returns the limits of moves for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.settings == nil {
 		return nil
 	}
-	full, places := float64(m.settings.GetNodeBytesPerSecond()), m.guard.moves.part
-	rate := full * m.guard.moves.part
-	repair := max(rate, min(repairAmple*m.guard.repairs.part, full))
-	if m.need >= needRepair {
-		rate, places = rate/2, max(places, m.guard.repairs.part) // repairs stay faster than moves
+	full, places := float64(m.settings.GetNodeBytesPerSecond()), m.throttle.moves.part
+	rate := full * m.throttle.moves.part
+	rereplication := max(rate, min(rereplicationAmple*m.throttle.rereplications.part, full))
+	if m.need >= needRereplication {
+		rate, places = rate/2, max(places, m.throttle.rereplications.part) // re-replications stay faster than other moves
 	}
 	var apart time.Duration
-	if m.guard.watching {
-		apart = fetchesApart
+	if m.throttle.watching {
+		apart = snapshotsApart
 	}
 	return &kringv1.TransferLimits{
 		FetchesApartMicros:   uint32(apart.Microseconds()),
 		BytesPerSecond:       max(uint64(rate), 1), // 0 would mean no limit
-		RepairBytesPerSecond: max(uint64(repair), m.settings.GetRepairFloorBytesPerSecond(), 1),
+		RepairBytesPerSecond: max(uint64(rereplication), m.settings.GetRepairFloorBytesPerSecond(), 1),
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
 		Transfers: max(uint32(float64(m.settings.GetTransfersPerNode())*places), 1),
-		Repairs:   m.repairs[id],
+		Repairs:   m.rereplications[id],
 	}
 }
 
-// Report adds the transfers and the state of the guard to resp. A transfer has a reason only if its partition lacks
+// Report adds the moves and the state of the throttle to resp. A move has a reason only if its partition lacks
 // copies.
 func (m *Moves) Report(resp *kringv1.GetRebalanceResponse, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	resp.Transfers, resp.BytesPerSecond = m.transfers(now), m.bytesPerSecond(now)
-	resp.GuardShare, resp.GuardP99Micros = m.guard.moves.part, uint64(m.guard.threshold.Microseconds())
+	resp.Transfers, resp.BytesPerSecond = m.list(now), m.bytesPerSecond(now)
+	resp.GuardShare, resp.GuardP99Micros = m.throttle.moves.part, uint64(m.throttle.threshold.Microseconds())
 	resp.Clients = &kringv1.ClientLatency{
 		RequestsPerSecond: m.recent.perSecond, ErrorsPerSecond: m.recent.errors,
 		P50Micros: uint64(m.recent.p50.Microseconds()), P99Micros: uint64(m.recent.p99.Microseconds()),
 	}
 }
 
-// transfers returns the transfers, sorted by partition. The caller must hold mu.
-func (m *Moves) transfers(now time.Time) []*kringv1.Transfer {
-	repairing := map[uint32]bool{}
-	for _, ids := range m.repairs {
+// list returns the moves, sorted by partition. The caller must hold mu.
+func (m *Moves) list(now time.Time) []*kringv1.Transfer {
+	rereplicating := map[uint32]bool{}
+	for _, ids := range m.rereplications {
 		for _, id := range ids {
-			repairing[id] = true
+			rereplicating[id] = true
 		}
 	}
 	var out []*kringv1.Transfer
 	for id, n := range m.nodes {
-		if now.Sub(n.at) > transferForgets {
+		if now.Sub(n.at) > moveForgets {
 			continue
 		}
-		for _, moving := range n.transfers {
+		for _, moving := range n.incoming {
 			t := moving.told
 			shown := &kringv1.Transfer{
 				Partition: t.GetPartition(), From: t.GetFrom().GetNodeId(), To: string(id), BytesDone: t.GetBytesDone(),
 				BytesTotal: t.GetBytesTotal(), StartedUnixMillis: t.GetStartedUnixMillis(), Phase: phaseText(t.GetPhase()),
 				BytesPerSecond: uint64(moving.rate.perSecond(now)),
 			}
-			if repairing[t.GetPartition()] {
-				shown.Reason = reasonRepair
+			if rereplicating[t.GetPartition()] {
+				shown.Reason = reasonRereplication
 			}
 			out = append(out, shown)
 		}
@@ -295,7 +295,7 @@ func phaseText(p kringv1.TransferProgress_Phase) string {
 }
 
 // A majority of the coordinators syncs every decision. Then every node and gateway receives it and builds a new
-// partition map. Without batching, transfers caused 80 decisions a second, which took more CPU time than the transfers
+// partition map. Without batching, moves caused 80 decisions a second, which took more CPU time than the moves
 // themselves. So changes that can wait (ring.CanWait) are decided together, and the planner's steps have the same
 // interval. The interval is usually too short to notice. While clients send requests, it is longer.
 const (
@@ -307,7 +307,7 @@ const (
 func (m *Moves) GatherFor() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.guard.guarding {
+	if m.throttle.throttling {
 		return GatherForClients
 	}
 	return gatherFor

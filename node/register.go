@@ -193,13 +193,13 @@ func retiredSince(old, t *ring.Table) []ring.Replica {
 	return retired
 }
 
-// configure passes decided configurations to the protocol, and to the fetcher and the arrivals.
+// configure passes decided configurations to the protocol, and to the moves that this node receives.
 func (n *Node) configure(partitions []ring.Partition) {
 	if len(partitions) == 0 {
 		return
 	}
-	n.fetcher.moved(partitions)
-	n.arrivals.moved(n.self(), partitions)
+	n.receiver.moved(partitions)
+	n.moveProgress.moved(n.self(), partitions)
 	ev := &replica.Configure{Partitions: partitions}
 	if t := n.table.Load(); t != nil {
 		ev.MinInSync, ev.Replicas = int(t.Settings.MinInSync), int(t.Settings.Replicas)

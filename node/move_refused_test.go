@@ -82,12 +82,12 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	}
 	require.Zero(t, source.node.pacer.inUse(), "none of them took a place")
 
-	for range defaultTransfers {
-		_, err := source.node.pacer.place(t.Context(), 99) // no repair
+	for range defaultPlaces {
+		_, err := source.node.pacer.place(t.Context(), 99) // no re-replication
 		require.NoError(t, err)
 	}
 	require.Equal(t, kverr.Busy, refusal(t, source, req))
-	for range defaultTransfers {
+	for range defaultPlaces {
 		source.node.pacer.leave(false)
 	}
 	stream, err := kringv1.NewPeerServiceClient(dial(t, source.node)).Snapshot(t.Context(), req)
@@ -114,7 +114,7 @@ func other(p ring.Partition) ring.Replica {
 	return ring.Replica{}
 }
 
-// TestSnapshotEndsWithItsJoiner: a transfer that waits ends when the replica no longer joins the partition, and when
+// TestSnapshotEndsWithItsJoiner: a move that waits ends when the replica no longer joins the partition, and when
 // the joiner disconnects. Its place is then free again.
 func TestSnapshotEndsWithItsJoiner(t *testing.T) {
 	for name, end := range map[string]struct {

@@ -15,7 +15,7 @@ import (
 )
 
 func TestSnapshotsReuseConnections(t *testing.T) {
-	c := fetchConnections{dial: func(address string) (*grpc.ClientConn, error) {
+	c := moveConnections{dial: func(address string) (*grpc.ClientConn, error) {
 		return grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())) // connects only for a call
 	}}
 	now := time.Now()
@@ -37,10 +37,10 @@ func TestSnapshotsReuseConnections(t *testing.T) {
 	require.Equal(t, connectivity.Shutdown, first.GetState())
 }
 
-func TestFetchesAreSpreadAndLimited(t *testing.T) {
+func TestSnapshotsAreSpreadAndLimited(t *testing.T) {
 	n := newCluster(t, 3, one).members[0].node
 	n.pacer.tell(&kringv1.TransferLimits{Transfers: 2, FetchesApartMicros: 5000})
-	f, now := newFetcher(n), time.Now()
+	f, now := newReceiver(n), time.Now()
 	f.add([]replica.Fetch{{Partition: 1}, {Partition: 2}, {Partition: 3}})
 	starts := func(after time.Duration) bool {
 		_, in, _ := f.next(t.Context(), now.Add(after))
@@ -54,7 +54,7 @@ func TestFetchesAreSpreadAndLimited(t *testing.T) {
 	require.True(t, starts(time.Second))
 }
 
-func TestFetchesBeginWithTheFewestCopies(t *testing.T) {
+func TestMovesBeginWithTheFewestCopies(t *testing.T) {
 	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, pacer: newPacer()}
 	table := &ring.Table{Settings: ring.Settings{Replicas: 3}}
 	for id, copies := range []int{3, 3, 2, 1} {
@@ -62,7 +62,7 @@ func TestFetchesBeginWithTheFewestCopies(t *testing.T) {
 	}
 	n.table.Store(table)
 	n.pacer.tell(&kringv1.TransferLimits{Transfers: 1})
-	f := newFetcher(n)
+	f := newReceiver(n)
 	next := func() *incoming {
 		_, in, _ := f.next(t.Context(), time.Now())
 		return in
@@ -71,11 +71,11 @@ func TestFetchesBeginWithTheFewestCopies(t *testing.T) {
 	move := next()
 	f.add([]replica.Fetch{{Partition: 1}, {Partition: 2}, {Partition: 3}})
 	for _, id := range []ring.PartitionID{3, 2} {
-		repair := next()
-		require.NotNil(t, repair, "the move holds up no repair")
-		require.Equal(t, id, repair.Partition)
+		rereplication := next()
+		require.NotNil(t, rereplication, "the move holds up no repair")
+		require.Equal(t, id, rereplication.Partition)
 		require.Nil(t, next(), "one repair at a time")
-		f.arrived(repair)
+		f.arrived(rereplication)
 	}
 	require.Nil(t, next(), "one move at a time")
 	f.arrived(move)

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// defaultTransfers is how many snapshots are sent at once, and how many are received at once, unless the
+	// defaultPlaces is how many snapshots are sent at once, and how many are received at once, unless the
 	// coordinators send another number.
-	defaultTransfers = 2
+	defaultPlaces = 2
 	// placePatience is how long a joiner's request waits for one of these places. After that, the joiner has to try
 	// again.
 	placePatience = 500 * time.Millisecond
@@ -30,39 +30,40 @@ const (
 //
 // One message may overdraw a bucket, so no message is too large to be sent.
 type pacer struct {
-	mu      sync.Mutex
-	moves   *rate.Limiter // for rebalancing and drains
-	repairs *rate.Limiter
-	repair  map[ring.PartitionID]bool // the partitions that use the bucket for repairs
-	places  int                       // for snapshots that this node sends
-	taken   places
-	changed chan struct{} // closed and replaced when limits change or a place becomes free
-	told    *kringv1.TransferLimits
+	mu             sync.Mutex
+	moves          *rate.Limiter // for rebalancing and drains
+	rereplications *rate.Limiter
+	rereplication  map[ring.PartitionID]bool // the partitions that use the bucket for re-replication
+	places         int                       // for snapshots that this node sends
+	taken          places
+	changed        chan struct{} // closed and replaced when limits change or a place becomes free
+	told           *kringv1.TransferLimits
 }
 
-// places counts the snapshots in transfer.
-type places struct{ all, repairs int }
+// places counts the running snapshots.
+type places struct{ all, rereplications int }
 
-// free reports whether another snapshot may start. A repair waits only for other repairs, because a move may be very slow.
-func (p *places) free(limit int, repair bool) bool {
-	return p.all < limit || repair && p.repairs < limit
+// free reports whether another snapshot may start. A re-replication waits only for others of its kind, because other moves
+// may be very slow.
+func (p *places) free(limit int, rereplication bool) bool {
+	return p.all < limit || rereplication && p.rereplications < limit
 }
 
-func (p *places) add(n int, repair bool) {
+func (p *places) add(n int, rereplication bool) {
 	p.all += n
-	if repair {
-		p.repairs += n
+	if rereplication {
+		p.rereplications += n
 	}
 }
 
 func newPacer() *pacer {
 	return &pacer{
-		moves: rate.NewLimiter(rate.Inf, chunkBytes), repairs: rate.NewLimiter(rate.Inf, chunkBytes),
-		places: defaultTransfers, changed: make(chan struct{}),
+		moves: rate.NewLimiter(rate.Inf, chunkBytes), rereplications: rate.NewLimiter(rate.Inf, chunkBytes),
+		places: defaultPlaces, changed: make(chan struct{}),
 	}
 }
 
-// tell sets the limits. Transfers that are waiting use the new ones at once. It reports whether anything has changed.
+// tell sets the limits. Moves that are waiting use the new ones at once. It reports whether anything has changed.
 func (p *pacer) tell(limits *kringv1.TransferLimits) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,14 +73,14 @@ func (p *pacer) tell(limits *kringv1.TransferLimits) bool {
 	p.told = limits
 	now := time.Now()
 	setRate(p.moves, limits.GetBytesPerSecond(), now)
-	setRate(p.repairs, limits.GetRepairBytesPerSecond(), now)
+	setRate(p.rereplications, limits.GetRepairBytesPerSecond(), now)
 	p.places = int(limits.GetTransfers())
 	if p.places == 0 {
-		p.places = defaultTransfers
+		p.places = defaultPlaces
 	}
-	p.repair = make(map[ring.PartitionID]bool, len(limits.GetRepairs()))
+	p.rereplication = make(map[ring.PartitionID]bool, len(limits.GetRepairs()))
 	for _, id := range limits.GetRepairs() {
-		p.repair[ring.PartitionID(id)] = true
+		p.rereplication[ring.PartitionID(id)] = true
 	}
 	p.announce()
 	return true
@@ -103,8 +104,8 @@ func (p *pacer) announce() {
 }
 
 func (p *pacer) bucket(id ring.PartitionID) *rate.Limiter {
-	if p.repair[id] {
-		return p.repairs
+	if p.rereplication[id] {
+		return p.rereplications
 	}
 	return p.moves
 }
@@ -178,29 +179,29 @@ func (p *pacer) place(ctx context.Context, id ring.PartitionID) (release func(),
 	defer timer.Stop()
 	for {
 		p.mu.Lock()
-		changed, repair := p.changed, p.repair[id]
-		free := p.taken.free(p.places, repair)
+		changed, rereplication := p.changed, p.rereplication[id]
+		free := p.taken.free(p.places, rereplication)
 		if free {
-			p.taken.add(1, repair)
+			p.taken.add(1, rereplication)
 		}
 		p.mu.Unlock()
 		if free {
-			return func() { p.leave(repair) }, nil
+			return func() { p.leave(rereplication) }, nil
 		}
 		select {
 		case <-ctx.Done():
 			return nil, kverr.New(kverr.Canceled, "the joiner went away")
 		case <-timer.C:
-			return nil, kverr.Retry(kverr.Busy, transferBusyAfter, "this node has reached its limit of snapshots in transfer")
+			return nil, kverr.Retry(kverr.Busy, moveBusyAfter, "this node has reached its limit of snapshots in transfer")
 		case <-changed:
 		}
 	}
 }
 
-func (p *pacer) leave(repair bool) {
+func (p *pacer) leave(rereplication bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.taken.add(-1, repair)
+	p.taken.add(-1, rereplication)
 	p.announce()
 }
 
@@ -211,14 +212,14 @@ func (p *pacer) atOnce() int {
 	return p.places
 }
 
-// fetchesApart returns the least time between the starts of two snapshots that this node receives.
-func (p *pacer) fetchesApart() time.Duration {
+// snapshotsApart returns the least time between the starts of two snapshots that this node receives.
+func (p *pacer) snapshotsApart() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Duration(p.told.GetFetchesApartMicros()) * time.Microsecond
 }
 
-// yieldsToClients reports whether the coordinators pace transfers for the sake of clients.
+// yieldsToClients reports whether the coordinators pace moves for the sake of clients.
 func (p *pacer) yieldsToClients() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

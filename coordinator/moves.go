@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// pace lets the guard check client latency, and updates the transfer limits of the nodes.
+// pace lets the throttle check client latency, and updates the nodes' limits.
 func (l *leader) pace(now time.Time) error {
 	t := l.mapFeed.table()
 	if !t.Formed() || !l.moves.Due(t, now) {

@@ -33,10 +33,10 @@ func movesTable(t *testing.T) (table *ring.Table, source, other ring.NodeID) {
 
 func movesSettings() *kringv1.Rebalance { return state.WithDefaults(nil) }
 
-func movesBeat(node string, sent, received uint64, transfers ...*kringv1.TransferProgress) *kringv1.HeartbeatRequest {
+func movesBeat(node string, sent, received uint64, incoming ...*kringv1.TransferProgress) *kringv1.HeartbeatRequest {
 	return &kringv1.HeartbeatRequest{
 		Id: node, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, BootCount: 1, TransferBytesSent: sent, TransferBytesReceived: received,
-		Transfers: transfers,
+		Transfers: incoming,
 	}
 }
 
@@ -66,7 +66,7 @@ func TestMovesAreReported(t *testing.T) {
 	require.Equal(t, "n1", first.From)
 	require.Equal(t, "n4", first.To)
 	require.Equal(t, "snapshot", first.Phase)
-	require.Equal(t, reasonRepair, first.Reason)
+	require.Equal(t, reasonRereplication, first.Reason)
 	require.EqualValues(t, 19<<20, first.BytesDone)
 	require.InEpsilon(t, 5<<20, float64(first.BytesPerSecond), 0.01)
 	require.Equal(t, "waits", second.Phase)
@@ -87,7 +87,7 @@ func TestMovesAreReported(t *testing.T) {
 	require.Empty(t, r.Transfers)
 }
 
-// TestLimits raises client latency during moves. Their rate must fall, and repairs must be able to begin faster.
+// TestLimits raises client latency during moves. Their rate must fall, and re-replications must be able to begin faster.
 func TestLimits(t *testing.T) {
 	table, source, other := movesTable(t)
 	m := NewMoves()
@@ -118,11 +118,11 @@ func TestLimits(t *testing.T) {
 
 	look(viewOf(table, Healthy), 30, 20_000, moving)
 	l = m.Limits(other)
-	require.InDelta(t, state.DefaultNodeBytesPerSecond*guardFloor, float64(l.BytesPerSecond), 2)
-	require.EqualValues(t, repairAmple*repairBegin, l.RepairBytesPerSecond)
+	require.InDelta(t, state.DefaultNodeBytesPerSecond*throttleFloor, float64(l.BytesPerSecond), 2)
+	require.EqualValues(t, rereplicationAmple*rereplicationBegin, l.RepairBytesPerSecond)
 	var r kringv1.GetRebalanceResponse
 	m.Report(&r, now)
-	require.InEpsilon(t, guardFloor, r.GuardShare, 1e-6)
+	require.InEpsilon(t, throttleFloor, r.GuardShare, 1e-6)
 	require.EqualValues(t, 10_000, r.GuardP99Micros)
 	require.InEpsilon(t, 500, r.Clients.RequestsPerSecond, 0.1)
 	require.InEpsilon(t, 20_000, float64(r.Clients.P99Micros), 0.02)
@@ -138,8 +138,8 @@ func TestLimits(t *testing.T) {
 	require.EqualValues(t, state.DefaultTransfersPerNode, m.Limits("n4").Transfers)
 }
 
-// TestRepairsRespectClients has only Go clients, whose latencies a node reports.
-func TestRepairsRespectClients(t *testing.T) {
+// TestRereplicationsRespectClients has only Go clients, whose latencies a node reports.
+func TestRereplicationsRespectClients(t *testing.T) {
 	table, source, _ := movesTable(t)
 	m, settings, now, view := NewMoves(), movesSettings(), movesBegun, viewOf(table, Healthy)
 	m.Forget(now)
@@ -160,7 +160,7 @@ func TestRepairsRespectClients(t *testing.T) {
 
 	l := after(20, 15_000)
 	require.Less(t, l.BytesPerSecond, uint64(200<<10))
-	require.EqualValues(t, repairAmple, l.RepairBytesPerSecond, "a repair tolerates more latency")
+	require.EqualValues(t, rereplicationAmple, l.RepairBytesPerSecond, "a repair tolerates more latency")
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
 
 	l = after(20, 300_000)
@@ -172,7 +172,7 @@ func TestRepairsRespectClients(t *testing.T) {
 
 	view = viewOf(table, Failed, "n2")
 	l = after(5, 300_000)
-	require.EqualValues(t, repairAmple, l.RepairBytesPerSecond, "the clients wait for this repair")
+	require.EqualValues(t, rereplicationAmple, l.RepairBytesPerSecond, "the clients wait for this repair")
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
 }
 
@@ -207,6 +207,6 @@ func TestMeter(t *testing.T) {
 func TestGatherFor(t *testing.T) {
 	m := NewMoves()
 	require.Equal(t, gatherFor, m.GatherFor())
-	m.guard.guarding = true
+	m.throttle.throttling = true
 	require.Equal(t, GatherForClients, m.GatherFor())
 }
