@@ -21,6 +21,22 @@
 // whether the primary may answer. With a lease, it may. Otherwise the answers wait until the in-sync replicas have
 // acknowledged a barrier.
 //
+// # The path of a move
+//
+//  1. The coordinators make this node a joiner of a partition. Its cached ring delivers that (Node.take).
+//  2. If the primary's log cannot supply what the joiner lacks, the protocol requests a snapshot. The joiner asks the primary
+//     for it (move_receive.go).
+//  3. The primary sends the snapshot in chunks (move_send.go), within the coordinators' limits (move_pace.go). It keeps the later
+//     entries in its log (move_pins.go).
+//  4. The joiner installs the snapshot into a new generation of its store, and the protocol switches to that (incoming.finish).
+//     The later entries follow as for any write. Heartbeats report the progress (move_progress.go).
+//  5. When the joiner has caught up, the primary asks the coordinators to add it to the in-sync set (change.go).
+//  6. The coordinators remove the old copy from the configuration. Its node deletes it 30 s later (move_stray.go).
+//
+// # Side jobs
+//
+// Backups, watches, checks, repairs, relays and measurements are packages in node/internal. side_jobs.go gives each what it needs.
+//
 // # Locks
 //
 // engine.mu guards the protocol. It is held during I/O only in rare cases:
