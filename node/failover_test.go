@@ -132,7 +132,7 @@ func TestKilledNode(t *testing.T) {
 	l.more(100)
 	l.stop()
 	l.audit()
-	require.Zero(t, counted(t, killed.node.metrics.transfers.WithLabelValues("in", "ok")), "nothing was copied")
+	require.Zero(t, counted(t, killed.node.metrics.snapshots.WithLabelValues("in", "ok")), "nothing was copied")
 	var sent float64
 	for _, m := range c.members[1:] {
 		sent += counted(t, m.node.metrics.sentBytes[viaLog][1])
@@ -159,7 +159,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 	c.healthy()
 	l.more(100)
 	l.stop()
-	require.Positive(t, counted(t, killed.node.metrics.transfers.WithLabelValues("in", "ok")))
+	require.Positive(t, counted(t, killed.node.metrics.snapshots.WithLabelValues("in", "ok")))
 	l.audit()
 	c.stop(killed)
 	c.start(killed)

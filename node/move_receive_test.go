@@ -50,7 +50,7 @@ func TestSnapshotsAreSpreadAndLimited(t *testing.T) {
 	require.False(t, starts(4*time.Millisecond))
 	require.True(t, starts(5*time.Millisecond))
 	require.False(t, starts(time.Second), "both places are taken")
-	f.arrived(f.running[1])
+	f.received(f.running[1])
 	require.True(t, starts(time.Second))
 }
 
@@ -75,9 +75,9 @@ func TestMovesBeginWithTheFewestCopies(t *testing.T) {
 		require.NotNil(t, rereplication, "the move holds up no repair")
 		require.Equal(t, id, rereplication.Partition)
 		require.Nil(t, next(), "one repair at a time")
-		f.arrived(rereplication)
+		f.received(rereplication)
 	}
 	require.Nil(t, next(), "one move at a time")
-	f.arrived(move)
+	f.received(move)
 	require.EqualValues(t, 1, next().Partition)
 }

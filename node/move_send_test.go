@@ -181,7 +181,7 @@ func TestSlowJoinerNeedsOneSnapshot(t *testing.T) {
 	stop()
 	writers.Wait()
 	t.Logf("%.0f MiB from the log", counted(t, m.node.metrics.receivedBytes[viaLog][1])/(1<<20))
-	require.InDelta(t, 1, counted(t, m.node.metrics.transfers.WithLabelValues("in", "ok")), 0)
+	require.InDelta(t, 1, counted(t, m.node.metrics.snapshots.WithLabelValues("in", "ok")), 0)
 	require.Positive(t, counted(t, m.node.metrics.receivedBytes[viaLog][1]))
 	await.Until(t, "the log is no longer kept for a joiner", func() bool {
 		for _, other := range c.members {
