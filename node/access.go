@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -120,7 +121,7 @@ func (n *Node) GetAccess(_ context.Context, req *kringv1.GetAccessRequest) (*kri
 func (c *caller) holder() (*access.Holder, error) {
 	list := c.node.access.Load()
 	if list == nil {
-		return nil, kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and does not know the tokens yet")
+		return nil, kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node has just started, and does not know the tokens yet")
 	}
 	return c.token.Find(list, time.Now())
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -36,7 +37,7 @@ type backupLoad struct {
 // admit returns a gRPC error unless this node may take part in the caller's backup.
 func (s backupServer) admit(ctx context.Context) error {
 	if s.node.level() < ring.BackupLevel { // the gateway knows a higher one, so this node soon does
-		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node does not know the cluster level for backups yet"))
+		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know the cluster level for backups yet"))
 	}
 	return s.node.checkCluster(ctx)
 }

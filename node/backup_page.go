@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -77,9 +78,7 @@ func pageError(err error) error {
 	if errors.Is(err, errHistoryPending) {
 		return kverr.Retry(kverr.Unavailable, scanBusyAfter, err.Error())
 	}
-	var failure kringv1.Response
-	fillError(&failure, err)
-	return kverr.New(failure.Code, failure.Message)
+	return wire.StoreError(err)
 }
 
 func (s backupServer) position(id ring.PartitionID) (replica.Position, bool) {
@@ -148,7 +147,7 @@ func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
 		}
 		r := kringv1.BackupRecord{Key: key, Kind: kringv1.BackupRecord_KIND_UNCHANGED}
 		if v.Version > req.GetSince() {
-			r = kringv1.BackupRecord{Key: key, Value: v.Value, Attributes: fromAttributes(&v.Attributes)}
+			r = kringv1.BackupRecord{Key: key, Value: v.Value, Attributes: wire.FromAttributes(&v.Attributes)}
 		}
 		p.read += len(key) + len(v.Value) + v.Attributes.EncodedBytes()
 		failure = p.add(&r)
@@ -197,7 +196,7 @@ func noteRecords(changes map[string]*kringv1.BackupRecord, e *entry.Entry) error
 	switch e.Op {
 	case entry.OpNoop, entry.OpPrepare, entry.OpForget:
 	case entry.OpPut:
-		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Value: e.Value, Attributes: fromAttributes(&e.Attributes)}
+		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Value: e.Value, Attributes: wire.FromAttributes(&e.Attributes)}
 	case entry.OpDelete, entry.OpExpire:
 		changes[string(e.Key)] = &kringv1.BackupRecord{Key: e.Key, Kind: kringv1.BackupRecord_KIND_DELETED}
 	case entry.OpTransaction, entry.OpDecide, entry.OpResolve:

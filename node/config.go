@@ -64,11 +64,10 @@ type Config struct {
 
 // Limits that are the same on every node.
 const (
-	MaxValueBytes    = 16 << 20               // of one value
-	maxTimeout       = 60 * time.Second       // of a request
-	defaultTimeout   = 5 * time.Second        // of a request without one
-	busyRetryAfter   = 20 * time.Millisecond  // sent with Busy
-	closedRetryAfter = 250 * time.Millisecond // sent with Unavailable
+	MaxValueBytes  = 16 << 20              // of one value
+	maxTimeout     = 60 * time.Second      // of a request
+	defaultTimeout = 5 * time.Second       // of a request without one
+	busyRetryAfter = 20 * time.Millisecond // sent with Busy
 )
 
 // DefaultConfig returns a Config with all defaults. The caller must set ID, Listener, Store and Seeds.

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -126,7 +127,7 @@ func (n *Node) Feed(stream feedStream) error {
 		return kverr.ToGRPC(errNoHistory)
 	}
 	if !n.formed() {
-		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet"))
+		return kverr.ToGRPC(wire.ErrNoMap)
 	}
 	f := &feed{
 		node: n, history: history, stream: stream, caller: callerOf(stream.Context()), gateway: guard.FromGateway(stream.Context()),
@@ -379,7 +380,7 @@ func (f *feed) appendChange(run *kringv1.FeedRun, e *entry.Entry) {
 		item.Value = e.Value
 	}
 	if e.Op == entry.OpPut && (values || e.Attributes.ExpiresMillis != 0) {
-		item.Attributes = fromAttributes(&e.Attributes)
+		item.Attributes = wire.FromAttributes(&e.Attributes)
 	}
 	run.Changes = append(run.Changes, &kringv1.FeedChange{Item: item, Deleted: e.Op != entry.OpPut, Expired: e.Op == entry.OpExpire})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/txn"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -15,7 +16,7 @@ func encodeMessage(to *kringv1.TransactionMessage, m *txn.Message) {
 	to.Home, to.Epoch, to.Number, to.Seq = uint32(m.Run.Home), uint64(m.Run.Epoch), m.Run.Number, m.Seq
 	to.AgeMillis, to.AgeNumber, to.Reservation = m.Age.Millis, m.Age.Number, m.Reservation
 	to.Outcome, to.Reason = uint32(m.Outcome), m.Reason
-	to.Parts, to.States = nil, fromStates(m.States)
+	to.Parts, to.States = nil, wire.FromStates(m.States)
 	if m.Share != nil {
 		to.Parts = fromShare(m.Share)
 	}
@@ -30,7 +31,7 @@ func fromShare(s *txn.Share) []*kringv1.Request_Part {
 		parts[i] = part
 		if i < len(s.Checks) {
 			check := &s.Checks[i]
-			part.Key, part.Condition = check.Key, fromCondition(check.Condition)
+			part.Key, part.Condition = check.Key, wire.FromCondition(check.Condition)
 			if check.WithValue {
 				part.Op = kringv1.Op_OP_GET
 			}
@@ -39,7 +40,7 @@ func fromShare(s *txn.Share) []*kringv1.Request_Part {
 		write := &s.Writes[i-len(s.Checks)]
 		part.Op, part.Key = kringv1.Op_OP_DELETE, write.Key
 		if write.Op == entry.OpPut {
-			part.Op, part.Value, part.Attributes = kringv1.Op_OP_PUT, write.Value, fromAttributes(&write.Attributes)
+			part.Op, part.Value, part.Attributes = kringv1.Op_OP_PUT, write.Value, wire.FromAttributes(&write.Attributes)
 			part.TtlMillis = s.TTLs[i-len(s.Checks)]
 		}
 	}
@@ -54,7 +55,7 @@ func decodeMessage(in *kringv1.TransactionMessage, partitions uint32) (*txn.Mess
 	m := &txn.Message{
 		Kind: txn.Kind(in.Kind), From: ring.PartitionID(in.From), To: ring.PartitionID(in.To), Forwarded: in.Forwarded,
 		Run: entry.RunID{Home: ring.PartitionID(in.Home), Epoch: ring.Epoch(in.Epoch), Number: in.Number}, Seq: in.Seq,
-		Reservation: in.Reservation, Outcome: txn.Outcome(in.Outcome), Reason: in.Reason, States: toStates(in.States),
+		Reservation: in.Reservation, Outcome: txn.Outcome(in.Outcome), Reason: in.Reason, States: wire.ToStates(in.States),
 	}
 	if len(in.Parts) > 0 {
 		m.Share, m.Age = &txn.Share{Partition: m.To}, entry.Age{Millis: in.AgeMillis, Home: m.Run.Home, Number: in.AgeNumber}
@@ -68,38 +69,4 @@ func decodeMessage(in *kringv1.TransactionMessage, partitions uint32) (*txn.Mess
 		}
 	}
 	return m, m.Validate(partitions)
-}
-
-func fromCondition(c *entry.Condition) *kringv1.Condition {
-	if c == nil {
-		return nil
-	}
-	return &kringv1.Condition{
-		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions, AbsentSince: c.AbsentSince,
-		Guards: c.Guards,
-	}
-}
-
-func fromStates(states []entry.State) []*kringv1.Response_State {
-	if len(states) == 0 {
-		return nil
-	}
-	all, out := make([]kringv1.Response_State, len(states)), make([]*kringv1.Response_State, len(states))
-	for i := range states {
-		s, to := &states[i], &all[i]
-		to.Exists, to.Version, to.Value, to.Attributes = s.Exists, s.Version, s.Value, fromAttributes(&s.Attributes)
-		to.TtlMillis, to.Absence, to.Guard, to.Failed, to.Skipped = s.TTLMillis, s.Absence, s.Guard, s.Failed, s.Skipped
-		out[i] = to
-	}
-	return out
-}
-
-func toStates(in []*kringv1.Response_State) (states []entry.State) {
-	for _, s := range in {
-		states = append(states, entry.State{
-			Exists: s.Exists, Version: s.Version, Value: s.Value, Attributes: toAttributes(s.Attributes),
-			TTLMillis: s.TtlMillis, Absence: s.Absence, Failed: s.Failed, Skipped: s.Skipped,
-		})
-	}
-	return states
 }

@@ -1,11 +1,11 @@
 package node
 
 import (
-	"sort"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -60,7 +60,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	onStream := s.inFlight.Add(1)
 	switch {
 	case n.draining.Load():
-		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node is stopping")
+		return kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node is stopping")
 	case onStream > int64(n.cfg.MaxStreamInFlight):
 		return kverr.Retry(kverr.Busy, busyRetryAfter, "this stream has too much in flight")
 	}
@@ -75,7 +75,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	}
 	if partitions == 0 && req.Op == kringv1.Op_OP_TRANSACT {
 		// check could not split the keys by partition. checkLevel is no protection, because the map may have arrived since.
-		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet")
+		return wire.ErrNoMap
 	}
 	if err := n.checkLevel(r, req); err != nil {
 		return err
@@ -173,7 +173,7 @@ func (r *request) checkMutation(req *kringv1.Request) *kverr.Error {
 		e.Op = entry.OpDelete
 	} else {
 		e.Value = req.Value
-		e.Attributes = toAttributes(req.Attributes)
+		e.Attributes = wire.ToAttributes(req.Attributes)
 		if req.TtlMillis != 0 {
 			e.Attributes.ExpiresMillis = req.TtlMillis // the protocol replaces the duration with a time
 		}
@@ -213,7 +213,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Partition: ring.PartitionID(req.Partition),
 		Epoch:     ring.Epoch(req.Epoch),
 		Entry:     e,
-		Condition: toCondition(req.Condition),
+		Condition: wire.ToCondition(req.Condition),
 		Deadline:  deadline(req, at),
 
 		KnownCommitted: req.KnownCommitted,
@@ -232,46 +232,6 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Others: others,
 	}
 	return &r.mutation.propose
-}
-
-func toCondition(c *kringv1.Condition) *replica.Condition {
-	if c == nil {
-		return nil
-	}
-	return &replica.Condition{
-		IfVersions: c.IfVersions, IfExists: c.IfExists, IfAbsent: c.IfAbsent, IfNotVersions: c.IfNotVersions, AbsentSince: c.AbsentSince,
-		Guards: c.Guards,
-	}
-}
-
-func toAttributes(a *kringv1.Attributes) entry.Attributes {
-	if a == nil {
-		return entry.Attributes{}
-	}
-	out := entry.Attributes{
-		ContentType: a.ContentType, ContentEncoding: a.ContentEncoding, ExpiresMillis: a.ExpiresUnixMillis,
-	}
-	for name, value := range a.Metadata {
-		out.Metadata = append(out.Metadata, entry.Pair{Name: name, Value: value})
-	}
-	sort.Slice(out.Metadata, func(i, j int) bool { return out.Metadata[i].Name < out.Metadata[j].Name })
-	return out
-}
-
-func fromAttributes(a *entry.Attributes) *kringv1.Attributes {
-	if a.ContentType == "" && a.ContentEncoding == "" && len(a.Metadata) == 0 && a.ExpiresMillis == 0 {
-		return nil
-	}
-	out := &kringv1.Attributes{
-		ContentType: a.ContentType, ContentEncoding: a.ContentEncoding, ExpiresUnixMillis: a.ExpiresMillis,
-	}
-	if len(a.Metadata) > 0 {
-		out.Metadata = make(map[string]string, len(a.Metadata))
-		for _, m := range a.Metadata {
-			out.Metadata[m.Name] = m.Value
-		}
-	}
-	return out
 }
 
 // frameWork contains the events for the protocol from one frame of requests, or from a part of it.
@@ -354,11 +314,11 @@ func (n *Node) read(r *request, req *kringv1.Request) {
 	}
 	switch {
 	case err != nil:
-		fillError(resp, err)
+		wire.FillError(resp, err)
 	case !found:
 		resp.Code = kverr.NotFound
 	default:
 		resp.Version, resp.Value, resp.ValueBytes = v.Version, v.Value, uint64(size)
-		resp.Attributes = fromAttributes(&v.Attributes)
+		resp.Attributes = wire.FromAttributes(&v.Attributes)
 	}
 }

@@ -1,12 +1,10 @@
 package node
 
 import (
-	"errors"
 	"time"
 
-	"github.com/kringdb/kring/node/internal/repair"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -16,7 +14,7 @@ import (
 func (r *request) finish(a *replica.Answer) {
 	fill(&r.response, a)
 	if len(a.States) > 0 {
-		r.response.States = r.mutation.inOrder(fromStates(a.States))
+		r.response.States = r.mutation.inOrder(wire.FromStates(a.States))
 	}
 	if a.Read != nil {
 		fillState(&r.response, a.Read, r.withoutValue)
@@ -68,7 +66,7 @@ func fill(resp *kringv1.Response, a *replica.Answer) {
 	case replica.TooLate:
 		resp.Code = kverr.Deadline
 	case replica.Failed:
-		fillError(resp, a.Err)
+		wire.FillError(resp, a.Err)
 	case replica.OK:
 	}
 }
@@ -80,26 +78,10 @@ func fillState(resp *kringv1.Response, s *replica.State, withoutValue bool) {
 		resp.Code = kverr.NotFound
 		return
 	}
-	resp.Attributes = fromAttributes(&s.Attributes)
+	resp.Attributes = wire.FromAttributes(&s.Attributes)
 	if withoutValue {
 		resp.Value = nil
 	}
 }
 
 func millis(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
-
-// fillError writes an error of the store. Nothing was logged. If the store has stopped or has found damaged data, the
-// client gets Unavailable: another node is about to take over, or this one repairs the data. Only a value without an intact
-// copy gives Corrupt.
-func fillError(resp *kringv1.Response, err error) {
-	resp.Code, resp.Message = kverr.Internal, err.Error()
-	if errors.Is(err, replica.ErrReadTooLarge) {
-		resp.Code = kverr.ValueTooLarge
-	}
-	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrClosed) {
-		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(closedRetryAfter)
-	}
-	if errors.Is(err, repair.ErrLost) {
-		resp.Code, resp.RetryAfterMillis = kverr.Corrupt, 0
-	}
-}

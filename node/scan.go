@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -37,7 +38,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	n.inFlight.Add(1)
 	defer n.endOne(&n.inFlight)
 	if n.draining.Load() {
-		return nil, kverr.ToGRPC(kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node is stopping"))
+		return nil, kverr.ToGRPC(kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node is stopping"))
 	}
 	if c := callerOf(ctx); c != nil {
 		h, err := c.holder()
@@ -77,7 +78,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	}
 	if failure != nil {
 		resp := &kringv1.Response{}
-		fillError(resp, failure)
+		wire.FillError(resp, failure)
 		return nil, kverr.ToGRPC(kverr.New(resp.Code, resp.Message))
 	}
 	refused, committed, failure := n.mayAnswer(ctx, req, at)
@@ -145,7 +146,7 @@ func rangeOf(ctx context.Context, req *kringv1.ScanRequest) store.ScanRange {
 func (n *Node) scannedPartitions(req *kringv1.ScanRequest) ([]ring.PartitionID, *kverr.Error) {
 	count := n.partitionCount()
 	if count == 0 {
-		return nil, kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet")
+		return nil, wire.ErrNoMap
 	}
 	if len(req.GetPartitions()) == 0 || len(req.GetPartitions()) > int(count) {
 		return nil, kverr.Newf(kverr.BadRequest, "%d partitions in a listing: name 1 to %d", len(req.GetPartitions()), count)
@@ -172,7 +173,7 @@ func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
 		item.Key, item.Version, item.ValueBytes = k.Key, k.Version, uint64(k.Size)
 		// The gateway looks up the size of a collection, because its head is only a small part of it.
 		if k.Attributes.ExpiresMillis != 0 || values || tree.IsHead(k.Attributes.ContentType) {
-			item.Attributes = fromAttributes(&k.Attributes)
+			item.Attributes = wire.FromAttributes(&k.Attributes)
 		}
 		if values {
 			item.Value = k.Value.Value

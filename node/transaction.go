@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/txn"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -143,7 +144,7 @@ func checkShares(own *txn.Share, others []txn.Share) *kverr.Error {
 // addPart adds a part of a transaction to the share of its partition.
 func addPart(s *txn.Share, part *kringv1.Request_Part) *kverr.Error {
 	if part.Op == kringv1.Op_OP_GET || part.Condition != nil {
-		s.Checks = append(s.Checks, entry.Check{Key: part.Key, Condition: toCondition(part.Condition), WithValue: part.Op == kringv1.Op_OP_GET})
+		s.Checks = append(s.Checks, entry.Check{Key: part.Key, Condition: wire.ToCondition(part.Condition), WithValue: part.Op == kringv1.Op_OP_GET})
 	}
 	if part.Op != kringv1.Op_OP_PUT && (len(part.Value) != 0 || part.Attributes != nil || part.TtlMillis != 0) {
 		return kverr.New(kverr.BadRequest, "only a put carries a value, attributes or a time to live")
@@ -158,7 +159,7 @@ func addPart(s *txn.Share, part *kringv1.Request_Part) *kverr.Error {
 			return kverr.New(kverr.BadRequest, "a part without an operation needs a condition")
 		}
 	case kringv1.Op_OP_PUT:
-		put := entry.Entry{Op: entry.OpPut, Key: part.Key, Value: part.Value, Attributes: toAttributes(part.Attributes)}
+		put := entry.Entry{Op: entry.OpPut, Key: part.Key, Value: part.Value, Attributes: wire.ToAttributes(part.Attributes)}
 		if part.TtlMillis != 0 {
 			put.Attributes.ExpiresMillis = part.TtlMillis // the protocol replaces the duration with a time
 		}
@@ -192,7 +193,7 @@ func (n *Node) checkLevel(r *request, req *kringv1.Request) *kverr.Error {
 		needs, what = ring.AnyKeysLevel, "transactions of so many keys need"
 	}
 	if needs > level && n.table.Load() == nil {
-		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and does not know the cluster level yet")
+		return kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node has just started, and does not know the cluster level yet")
 	}
 	if needs > level {
 		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and %s %d", n.cfg.ID, level, what, needs)

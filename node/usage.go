@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/usage"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -72,9 +73,7 @@ func (s *usageServer) measure(ctx context.Context, req *kringv1.GetUsageRequest)
 	source := &usageSource{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, began: time.Now()}
 	resp, err := usage.Measure(source, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
-		failure := &kringv1.Response{}
-		fillError(failure, err)
-		return nil, kverr.New(failure.Code, failure.Message)
+		return nil, wire.StoreError(err)
 	}
 	if _, lost := n.inSyncAmong(req.GetPartitions()); len(lost) > 0 { // the node may have deleted them meanwhile
 		resp.Estimate, resp.Rough = true, true
@@ -85,7 +84,7 @@ func (s *usageServer) measure(ctx context.Context, req *kringv1.GetUsageRequest)
 
 func checkUsageRequest(req *kringv1.GetUsageRequest, partitions uint32) error {
 	if partitions == 0 {
-		return kverr.Retry(kverr.Unavailable, closedRetryAfter, "this node has just started, and has no partition map yet")
+		return wire.ErrNoMap
 	}
 	ids := slices.Compact(slices.Sorted(slices.Values(req.GetPartitions())))
 	if len(ids) == 0 || len(ids) < len(req.GetPartitions()) || ids[len(ids)-1] >= partitions {
