@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/node/internal/survey"
+	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -74,7 +75,7 @@ type Node struct {
 	checker      *checker
 	repairer     *repairer
 	surveyor     *survey.Surveyor
-	usage        *usageServer
+	usage        *usage.Server
 	moveProgress moveProgress
 	catchUp      catchUp
 	pins         pins
@@ -128,8 +129,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
-	n.checker, n.repairer, n.usage = newChecker(n), newRepairer(n), &usageServer{node: n}
-	n.surveyor = newSurveyor(n)
+	n.checker, n.repairer = newChecker(n), newRepairer(n)
 	var err error
 	n.fullPeers.table = &n.table
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
@@ -137,6 +137,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.engine.changes, n.engine.joins, n.engine.receiver, n.engine.setBack = n.changer, n.joins, n.receiver, n.reportSetBack
 	n.engine.links.node = n
+	n.createSideJobs()
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
 	})

@@ -79,12 +79,3 @@ func withUsageFaults(faults *sync.Map) func(*Config) {
 			}))
 	}
 }
-
-func TestUsageRefusesBadRequests(t *testing.T) {
-	for _, req := range []*kringv1.GetUsageRequest{
-		{}, {Partitions: []uint32{4}}, {Partitions: []uint32{1, 2, 1}},
-		{Partitions: []uint32{1}, Prefix: []byte("ab"), Within: [][]byte{[]byte("a")}},
-	} {
-		require.Equal(t, kverr.BadRequest, kverr.CodeOf(checkUsageRequest(req, 4)), req)
-	}
-}

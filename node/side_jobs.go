@@ -1,17 +1,26 @@
 package node
 
 import (
-	"context"
 	"time"
 
+	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/survey"
+	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-// largestKeyMillis is how long the node looks for the largest key of a partition.
-const largestKeyMillis = 500
+// createSideJobs gives each package of node/internal what it needs of n.
+func (n *Node) createSideJobs() {
+	h := host.Host{
+		Store: n.cfg.Store, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
+		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount,
+	}
+	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
+	// JOBS
+	n.surveyor = newSurveyor(n)
+}
 
 // newSurveyor gives package survey what it needs of n.
 func newSurveyor(n *Node) *survey.Surveyor {
@@ -33,12 +42,6 @@ func newSurveyor(n *Node) *survey.Surveyor {
 			}
 			return keys
 		},
-		LargestKey: func(ctx context.Context, id ring.PartitionID) ([]byte, error) {
-			found, err := n.usage.measure(ctx, &kringv1.GetUsageRequest{Partitions: []uint32{uint32(id)}, Millis: largestKeyMillis})
-			if len(found.GetLargest()) == 0 {
-				return nil, err
-			}
-			return found.GetLargest()[0].GetName(), nil
-		},
+		LargestKey: n.usage.LargestKey,
 	})
 }
