@@ -98,7 +98,7 @@ func (c *cluster) start(m *member) {
 	}
 	m.node, err = New(cfg)
 	require.NoError(c.t, err)
-	m.node.dialRelayed = c.via.dialer(string(m.id))
+	m.node.relay.Dial = c.via.dialer(string(m.id))
 	ctx, cancel := context.WithCancel(context.Background())
 	m.cancel, m.done, m.store = cancel, make(chan error, 1), disk
 	go func() { m.done <- m.node.Run(ctx) }()

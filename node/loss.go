@@ -52,3 +52,7 @@ func (e *engine) takeLosses() map[ring.NodeID]uint32 {
 	}
 	return losses
 }
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}

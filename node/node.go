@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/proto/codec"
@@ -39,7 +39,6 @@ type Node struct {
 	engine  *engine
 
 	coordinators *client.Coordinators
-	dialRelayed  func(ctx context.Context, address string) (net.Conn, error) // tests put their own network here
 
 	inFlight       atomic.Int64
 	inFlightBytes  atomic.Int64
@@ -75,6 +74,7 @@ type Node struct {
 	checker      *checker
 	repairer     *repairer
 	surveyor     *survey.Surveyor
+	relay        *relay.Server
 	usage        *usage.Server
 	moveProgress moveProgress
 	catchUp      catchUp
@@ -97,7 +97,6 @@ type Node struct {
 	draining  atomic.Bool    // new requests are refused
 	closing   chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
 	sessions  atomic.Int64   // batch streams that are open
-	relays    atomic.Int64   // connections to other nodes; see Connect
 	drained   chan struct{}  // capacity 1: while draining, inFlight or sessions has reached 0
 	parting   chan struct{}  // closed: the streams of peers end too
 	receiving sync.WaitGroup // goroutines that wait for messages of streams
@@ -125,7 +124,7 @@ func New(cfg Config) (*Node, error) {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), pacer: newPacer(), refusals: rate.Sometimes{Interval: time.Second},
 		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
-		closing: make(chan struct{}), parting: make(chan struct{}), dialRelayed: dialTCP,
+		closing: make(chan struct{}), parting: make(chan struct{}),
 	}
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)

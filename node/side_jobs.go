@@ -1,9 +1,13 @@
 package node
 
 import (
+	"context"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/kringdb/kring/node/internal/host"
+	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/node/store"
@@ -18,6 +22,7 @@ func (n *Node) createSideJobs() {
 		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
+	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
 	// JOBS
 	n.surveyor = newSurveyor(n)
 }
@@ -44,4 +49,14 @@ func newSurveyor(n *Node) *survey.Surveyor {
 		},
 		LargestKey: n.usage.LargestKey,
 	})
+}
+
+// Connect relays a connection to another node of the partition map.
+func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse]) error {
+	return n.relay.Connect(stream)
+}
+
+// Echo returns the padding of the request.
+func (n *Node) Echo(_ context.Context, req *kringv1.EchoRequest) (*kringv1.EchoResponse, error) {
+	return relay.Echo(req)
 }

@@ -1,14 +1,17 @@
-package node
+// Package relay passes a connection through this node, for a client that cannot reach another node directly.
+package relay
 
 import (
 	"context"
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/node/internal/host"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -23,20 +26,32 @@ const (
 	relayBusyWait = time.Second
 )
 
+// Server relays connections.
+type Server struct {
+	host.Host
+	Dial    func(ctx context.Context, address string) (net.Conn, error)
+	Go      func(func())    // starts a goroutine for which the node waits when it stops
+	Parting <-chan struct{} // closed: the node ends all connections
+
+	relays atomic.Int64
+}
+
+type relayStream = grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse]
+
 // Connect relays a connection to another node. The caller cannot choose an address: only the partition map can.
-func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse]) error {
-	if err := n.checkCluster(stream.Context()); err != nil {
+func (s *Server) Connect(stream relayStream) error {
+	if err := s.CheckCluster(stream.Context()); err != nil {
 		return err
 	}
-	defer n.relays.Add(-1)
-	if n.relays.Add(1) > maxRelays {
+	defer s.relays.Add(-1)
+	if s.relays.Add(1) > maxRelays {
 		return kverr.ToGRPC(kverr.Retry(kverr.Busy, relayBusyWait, "this node has reached its limit of relayed connections"))
 	}
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
-	conn, err := n.dialMember(stream.Context(), ring.NodeID(first.GetNodeId()))
+	conn, err := s.dialMember(stream.Context(), ring.NodeID(first.GetNodeId()))
 	if err != nil {
 		return kverr.ToGRPC(err)
 	}
@@ -44,13 +59,13 @@ func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kri
 		return errors.Join(err, conn.Close())
 	}
 	back, out := make(chan error, 1), make(chan error, 1)
-	n.receiving.Go(func() { back <- relayBack(stream, conn) })
-	n.receiving.Go(func() { out <- relayOut(stream, conn) }) // ends when this method returns
+	s.Go(func() { back <- relayBack(stream, conn) })
+	s.Go(func() { out <- relayOut(stream, conn) }) // ends when this method returns
 	select {
 	case err = <-back:
 		return kverr.ToGRPC(errors.Join(err, conn.Close()))
 	case err = <-out:
-	case <-n.parting:
+	case <-s.Parting:
 		err = kverr.New(kverr.Unavailable, "this node is stopping")
 	}
 	err = errors.Join(err, conn.Close())
@@ -58,30 +73,26 @@ func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kri
 }
 
 // dialMember connects to the node that the partition map has under this ID.
-func (n *Node) dialMember(ctx context.Context, id ring.NodeID) (net.Conn, error) {
-	t := n.table.Load()
+func (s *Server) dialMember(ctx context.Context, id ring.NodeID) (net.Conn, error) {
+	t := s.Table()
 	if t == nil {
 		return nil, kverr.New(kverr.Unavailable, "this node has no partition map yet")
 	}
 	m := t.Member(id)
-	if m == nil || id == n.cfg.ID {
+	if m == nil || id == s.Self().Node {
 		return nil, kverr.Newf(kverr.BadRequest, "%q is no other node of this cluster", id)
 	}
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
-	conn, err := n.dialRelayed(ctx, m.Address)
+	conn, err := s.Dial(ctx, m.Address)
 	if err != nil {
 		return nil, kverr.Newf(kverr.Unavailable, "node %s cannot be reached from here: %v", id, err)
 	}
 	return conn, nil
 }
 
-func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
-}
-
 // relayOut sends what the client sends to the other node. It returns nil when the client has closed the connection.
-func relayOut(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse], conn net.Conn) error {
+func relayOut(stream relayStream, conn net.Conn) error {
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -97,7 +108,7 @@ func relayOut(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.Rela
 }
 
 // relayBack sends what the other node sends to the client. It returns nil when the node has closed the connection.
-func relayBack(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse], conn net.Conn) error {
+func relayBack(stream relayStream, conn net.Conn) error {
 	buffer := make([]byte, relayBuffer)
 	for {
 		count, err := conn.Read(buffer)
@@ -116,7 +127,7 @@ func relayBack(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.Rel
 }
 
 // Echo returns the padding of the request.
-func (n *Node) Echo(_ context.Context, req *kringv1.EchoRequest) (*kringv1.EchoResponse, error) {
+func Echo(req *kringv1.EchoRequest) (*kringv1.EchoResponse, error) {
 	if len(req.GetPadding()) > maxEchoBytes {
 		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "the padding has %d bytes: give at most %d", len(req.GetPadding()), maxEchoBytes))
 	}
