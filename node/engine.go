@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -45,7 +46,7 @@ type engine struct {
 	expiryDelay  prometheus.Histogram
 	expired      atomic.Uint64 // see countExpired
 
-	feeds feeds
+	feeds feed.Server
 	loads loadQueue
 
 	tickAt replica.Time  // guarded by mu; when the next tick is due
@@ -288,7 +289,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 				return
 			}
 			e.step(&replica.Applied{Batch: batch})
-			e.feeds.mark(forStore)
+			e.feeds.Mark(forStore)
 			e.countExpired(forStore)
 		}
 		clear(batch)

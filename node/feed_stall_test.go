@@ -1,13 +1,21 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/node/internal/feed"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -163,13 +171,33 @@ func changeKey(t *testing.T, cl *client.Client, stored map[string]uint64, key st
 	}
 }
 
+// idleFeed is a client that watches nothing until ctx ends.
+type idleFeed struct {
+	grpc.ServerStream
+	ctx  context.Context
+	open chan struct{} // receives a token when the node has accepted the feed
+}
+
+func (f idleFeed) Context() context.Context         { return f.ctx }
+func (f idleFeed) Send(*kringv1.FeedResponse) error { return nil }
+
+func (f idleFeed) Recv() (*kringv1.FeedRequest, error) {
+	f.open <- struct{}{}
+	<-f.ctx.Done()
+	return nil, io.EOF
+}
+
 func TestWatchAboveTheLimitOfFeeds(t *testing.T) {
 	c := newCluster(t, 1, watchable(1, 1))
-	cl, feeds := c.client(), &c.members[0].node.engine.feeds
-	for range maxFeeds {
-		require.True(t, feeds.add(&feed{}))
+	cl, n := c.client(), c.members[0].node
+	await.Until(t, "the node has its partition map", n.formed)
+	idle := idleFeed{ctx: t.Context(), open: make(chan struct{})}
+	var feeds sync.WaitGroup
+	t.Cleanup(feeds.Wait)
+	for range feed.MaxFeeds {
+		feeds.Go(func() { assert.NoError(t, n.Feed(idle)) })
+		<-idle.open
 	}
-	require.True(t, feeds.add(&feed{gateway: true}), "gateways have places of their own")
 	w := startWatch(t, cl, client.Range{}, client.WatchOptions{})
 	var err error
 	for err == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
@@ -115,7 +116,7 @@ func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanRespo
 func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
 	history, ok := n.cfg.Store.(store.Historian)
 	if !ok {
-		return nil, kverr.ToGRPC(errNoHistory)
+		return nil, kverr.ToGRPC(feed.ErrNoHistory)
 	}
 	at := n.cfg.Clock()
 	applied := make([]uint64, len(req.GetPartitions()))

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
@@ -23,6 +24,7 @@ func (n *Node) createSideJobs() {
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
+	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing}
 	// JOBS
 	n.surveyor = newSurveyor(n)
 }
@@ -59,4 +61,12 @@ func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kri
 // Echo returns the padding of the request.
 func (n *Node) Echo(_ context.Context, req *kringv1.EchoRequest) (*kringv1.EchoResponse, error) {
 	return relay.Echo(req)
+}
+
+// Feed serves the watches of a client.
+func (n *Node) Feed(stream grpc.BidiStreamingServer[kringv1.FeedRequest, kringv1.FeedResponse]) error {
+	if c := callerOf(stream.Context()); c != nil {
+		return n.engine.feeds.Serve(stream, c.holder)
+	}
+	return n.engine.feeds.Serve(stream, nil)
 }

@@ -1,4 +1,9 @@
-package node
+// Package feed serves watches.
+//
+// A feed sends one client the changes that its watches select. The applier only marks the partitions that have changed.
+// The feed's own goroutine reads them from the log. So a slow client falls behind in the log: it costs one response of
+// memory, and delays no write.
+package feed
 
 import (
 	"errors"
@@ -15,6 +20,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
@@ -24,11 +30,8 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-// A feed sends one client the changes that its watches select. The applier only marks the partitions that have changed.
-// The feed's own goroutine reads them from the log. So a slow client falls behind in the log: it costs one response of
-// memory, and delays no write.
 const (
-	maxFeeds        = 1024      // of applications
+	MaxFeeds        = 1024      // of applications
 	maxGatewayFeeds = 1024      // besides those, so that applications cannot lock gateways out
 	feedBytes       = 256 << 10 // of entries that are read for one response
 	feedFilterBytes = 16 << 20  // of all filters of a feed
@@ -38,10 +41,15 @@ const (
 	feedRest = 2 * time.Millisecond
 )
 
-var errNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell what has changed")
+// ErrNoHistory refuses a call that needs the log of changes.
+var ErrNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell what has changed")
 
-// feeds is the set of open feeds.
-type feeds struct {
+// Server has the open feeds of a node.
+type Server struct {
+	host.Host
+	Go      func(func())    // starts a goroutine for which the node waits when it stops
+	Closing <-chan struct{} // closed: the node is stopping
+
 	count atomic.Int64 // len(all): without feeds, the applier takes no lock
 
 	mu         sync.Mutex
@@ -49,38 +57,38 @@ type feeds struct {
 	ofGateways int
 }
 
-func (fs *feeds) add(f *feed) bool {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	if f.gateway && fs.ofGateways == maxGatewayFeeds || !f.gateway && len(fs.all)-fs.ofGateways == maxFeeds {
+func (s *Server) add(f *feed) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f.gateway && s.ofGateways == maxGatewayFeeds || !f.gateway && len(s.all)-s.ofGateways == MaxFeeds {
 		return false
 	}
 	if f.gateway {
-		fs.ofGateways++
+		s.ofGateways++
 	}
-	fs.all = append(fs.all, f)
-	fs.count.Add(1)
+	s.all = append(s.all, f)
+	s.count.Add(1)
 	return true
 }
 
-func (fs *feeds) remove(f *feed) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	fs.all = slices.DeleteFunc(fs.all, func(other *feed) bool { return other == f })
-	fs.count.Add(-1)
+func (s *Server) remove(f *feed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all = slices.DeleteFunc(s.all, func(other *feed) bool { return other == f })
+	s.count.Add(-1)
 	if f.gateway {
-		fs.ofGateways--
+		s.ofGateways--
 	}
 }
 
-// mark wakes the feeds that follow a partition of the batch.
-func (fs *feeds) mark(batch []store.Applied) {
-	if fs.count.Load() == 0 {
+// Mark wakes the feeds that follow a partition of the batch.
+func (s *Server) Mark(batch []store.Applied) {
+	if s.count.Load() == 0 {
 		return
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	for _, f := range fs.all {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.all {
 		f.mu.Lock()
 		for i := range batch {
 			f.mark(f.followed[batch[i].Partition])
@@ -92,10 +100,10 @@ func (fs *feeds) mark(batch []store.Applied) {
 type feedStream = grpc.BidiStreamingServer[kringv1.FeedRequest, kringv1.FeedResponse]
 
 type feed struct {
-	node    *Node
+	server  *Server
 	history store.Historian
 	stream  feedStream
-	caller  *caller
+	caller  Caller
 	gateway bool
 	rights  *access.Holder // by which the filters were judged last
 
@@ -117,26 +125,29 @@ type cursor struct {
 	marked     bool // guarded by feed.mu
 }
 
-// Feed serves the watches of a client.
-func (n *Node) Feed(stream feedStream) error {
-	if err := n.checkCluster(stream.Context()); err != nil {
+// Caller returns the present rights of a client. It is nil for a member of the cluster, which may read everything.
+type Caller func() (*access.Holder, error)
+
+// Serve serves the watches of a client.
+func (s *Server) Serve(stream feedStream, caller Caller) error {
+	if err := s.CheckCluster(stream.Context()); err != nil {
 		return err
 	}
-	history, ok := n.cfg.Store.(store.Historian)
+	history, ok := s.Store.(store.Historian)
 	if !ok {
-		return kverr.ToGRPC(errNoHistory)
+		return kverr.ToGRPC(ErrNoHistory)
 	}
-	if !n.formed() {
+	if !s.Formed() {
 		return kverr.ToGRPC(wire.ErrNoMap)
 	}
 	f := &feed{
-		node: n, history: history, stream: stream, caller: callerOf(stream.Context()), gateway: guard.FromGateway(stream.Context()),
+		server: s, history: history, stream: stream, caller: caller, gateway: guard.FromGateway(stream.Context()),
 		changed: make(chan struct{}, 1), followed: make(map[ring.PartitionID]*cursor),
 	}
-	if !n.engine.feeds.add(f) {
+	if !s.add(f) {
 		return kverr.ToGRPC(kverr.Retry(kverr.Busy, time.Second, "a node has reached its limit of watching clients: watch through fewer clients, such as gateways"))
 	}
-	defer n.engine.feeds.remove(f)
+	defer s.remove(f)
 	if err := f.serve(); !errors.Is(err, io.EOF) {
 		return kverr.ToGRPC(err)
 	}
@@ -145,7 +156,7 @@ func (n *Node) Feed(stream feedStream) error {
 
 func (f *feed) serve() (err error) {
 	requests, ended := make(chan *kringv1.FeedRequest), make(chan error, 1)
-	f.node.receiving.Go(func() { ended <- f.receive(requests) })
+	f.server.Go(func() { ended <- f.receive(requests) })
 	// A tick looks at every followed partition. If the ticks of many feeds came together, they would delay new changes.
 	ticker, rested := time.NewTicker(backoff.Phase(feedEvery)), time.NewTimer(0)
 	defer ticker.Stop()
@@ -165,7 +176,7 @@ func (f *feed) serve() (err error) {
 			ticker.Reset(feedEvery)
 			err = f.sendProgress(f.unsettled())
 		case err = <-ended:
-		case <-f.node.closing:
+		case <-f.server.Closing:
 			err = kverr.New(kverr.Unavailable, "this node is stopping")
 		}
 	}
@@ -188,7 +199,7 @@ func (f *feed) receive(requests chan<- *kringv1.FeedRequest) error {
 
 func (f *feed) handle(req *kringv1.FeedRequest) error {
 	for _, at := range slices.Concat(req.GetFollow(), req.GetRead()) {
-		if at.GetPartition() >= f.node.partitionCount() {
+		if at.GetPartition() >= f.server.PartitionCount() {
 			return kverr.Newf(kverr.BadRequest, "partition %d does not exist", at.GetPartition())
 		}
 	}
@@ -227,7 +238,10 @@ func (f *feed) handle(req *kringv1.FeedRequest) error {
 func (f *feed) mark(c *cursor) {
 	if c != nil && !c.marked {
 		c.marked, f.marked = true, append(f.marked, c)
-		wake(f.changed)
+		select {
+		case f.changed <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -414,7 +428,7 @@ func (f *feed) checkRights() error {
 	if f.caller == nil {
 		return nil
 	}
-	rights, err := f.caller.holder()
+	rights, err := f.caller()
 	if err != nil || rights == f.rights {
 		return err
 	}
