@@ -396,7 +396,7 @@ func TestVirtualBackupWaitsForTransactions(t *testing.T) {
 		stopped, resume := c.stopAt(entry.OpResolve)
 		done := c.transfer()
 		<-stopped
-		home := backupServer{node: c.primary(homePartition).node}
+		home := c.primary(homePartition).node.backups
 		_, err := home.HoldWrites(t.Context(), &kringv1.HoldWritesRequest{Hold: 1, Millis: 100})
 		require.NoError(t, err)
 		_, err = home.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Hold: 1})

@@ -4,9 +4,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/kringdb/kring/node/internal/backup"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 )
 
 // The moment of a backup. A gateway makes every primary hold. When all have answered, at a time T, it ends the holds and
@@ -29,6 +31,12 @@ const (
 	backupRetains = 2 * time.Minute
 )
 
+// backupServer adds the calls that need the engine to those of package backup.
+type backupServer struct {
+	*backup.Server
+	engine *engine
+}
+
 // backupState is what the engine knows of backups. engine.mu guards it.
 type backupState struct {
 	hold        uint64 // while it is not 0, applyLoop takes no entries
@@ -45,14 +53,14 @@ type backupState struct {
 
 // HoldWrites stops applying entries until GetPositions ends the hold, or until its time is over.
 func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesRequest) (*kringv1.HoldWritesResponse, error) {
-	if err := s.admit(ctx); err != nil {
+	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
 	id, limit := req.GetHold(), time.Duration(req.GetMillis())*time.Millisecond
 	if id == 0 || limit > maxHold {
 		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "a hold has a number, and lasts at most %v", maxHold))
 	}
-	e := s.node.engine
+	e := s.engine
 	if req.GetDecisions() {
 		return &kringv1.HoldWritesResponse{}, kverr.ToGRPC(e.pauseDecisions(ctx, id, limit))
 	}
@@ -123,10 +131,10 @@ func (e *engine) endHold(id uint64) (time.Duration, bool) {
 
 // GetPositions returns the positions of the partitions for which this node has the lease.
 func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, error) {
-	if err := s.admit(ctx); err != nil {
+	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	e := s.node.engine
+	e := s.engine
 	defer e.endPause(req.GetHold())
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -139,20 +147,20 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 		}
 		resp.HeldMicros = uint64(held.Microseconds())
 	}
-	if !req.GetStream() { // it would never stop asking, and a longer recent log makes restarts slower
+	if !req.GetStream() { // a continuous backup never stops asking, and a longer recent log makes restarts slower
 		e.backup.retainUntil = now + replica.Time(backupRetains)
 	}
 	for _, p := range e.core.LeasedPositions(now) {
 		if p.Unsettled && req.GetHold() != 0 {
 			return nil, kverr.ToGRPC(kverr.Newf(kverr.Unavailable, "a transaction of partition %d is not complete", p.Partition))
 		}
-		resp.Partitions = append(resp.Partitions, s.fromPosition(p, p.Taken))
+		resp.Partitions = append(resp.Partitions, s.PositionAt(p, p.Taken))
 	}
 	return resp, nil
 }
 
-func (s backupServer) fromPosition(p replica.Position, seq uint64) *kringv1.BackupPosition {
-	return &kringv1.BackupPosition{
-		Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners, Run: s.run(),
-	}
+func (e *engine) position(id ring.PartitionID) (replica.Position, bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.core.PositionOf(id)
 }

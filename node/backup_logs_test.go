@@ -88,11 +88,11 @@ func TestReadLogs(t *testing.T) {
 	require.True(t, none.Trimmed)
 }
 
-func TestStreamKeepsNoAdditionalLog(t *testing.T) {
+func TestContinuousBackupKeepsNoAdditionalLog(t *testing.T) {
 	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.StreamLevel})
 	n := c.members[0].node
 	for _, stream := range []bool{true, false} {
-		_, err := backupServer{node: n}.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Stream: stream})
+		_, err := n.backups.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Stream: stream})
 		require.NoError(t, err)
 		var retains bool
 		n.engine.do(func(now replica.Time, _ *replica.Core) { retains = n.engine.backup.retainUntil > now })
@@ -100,7 +100,7 @@ func TestStreamKeepsNoAdditionalLog(t *testing.T) {
 	}
 }
 
-func TestStreamNeedsItsLevel(t *testing.T) {
+func TestContinuousBackupNeedsItsLevel(t *testing.T) {
 	ctx, _, cl, b := backupCluster(t, 1, 1)
 	_, err := b.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: true, Stream: true})
 	require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))

@@ -12,8 +12,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestVirtualStreamRestsAfterFailedCuts: while one transaction is slow, each attempt of a cut pauses all others in vain.
-func TestVirtualStreamRestsAfterFailedCuts(t *testing.T) {
+// TestVirtualContinuousBackupRestsAfterFailedCuts: while one transaction is slow, each attempt of a cut pauses all others in vain.
+func TestVirtualContinuousBackupRestsAfterFailedCuts(t *testing.T) {
 	settings := anyKeys
 	settings.Level = ring.StreamLevel
 	withTraps(t, settings, func(t *testing.T, c *trapped) {

@@ -46,7 +46,7 @@ func backupCluster(t *testing.T, nodes, partitions uint32) (context.Context, *cl
 // TestHoldEndsByItself: a write waits for a hold that no gateway ends, and the hold is then of no use.
 func TestHoldEndsByItself(t *testing.T) {
 	ctx, c, cl, _ := backupCluster(t, 1, 1)
-	s := backupServer{node: c.members[0].node}
+	s := c.members[0].node.backups
 	_, err := s.HoldWrites(ctx, &kringv1.HoldWritesRequest{Hold: 7, Millis: 1001})
 	require.Equal(t, kverr.BadRequest, kverr.CodeOf(kverr.FromGRPC(err)))
 	_, err = s.HoldWrites(ctx, &kringv1.HoldWritesRequest{Hold: 7, Millis: 200})
@@ -128,11 +128,11 @@ func TestPages(t *testing.T) {
 	log := &kringv1.ReadPageRequest{Log: true, Urgent: true, Since: first.Version - 1, Until: last.Version}
 	require.Equal(t, "a=1 b deleted 0 false", read(log))
 
-	s := backupServer{node: c.members[0].node}
+	s := c.members[0].node.backups
 	_, err = s.ReadPage(ctx, &kringv1.ReadPageRequest{Until: last.Version + 1})
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "a primary that is behind serves no page")
-	s.node.pacer.tell(&kringv1.TransferLimits{BytesPerSecond: 1})
-	s.charge(1 << 30)
+	c.members[0].node.pacer.tell(&kringv1.TransferLimits{BytesPerSecond: 1})
+	s.Charge(1 << 30)
 	require.Equal(t, "a=1 b deleted 0 false", read(log), "the log must not wait for the limit")
 	resp, err := b.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: id, Records: records[:2]})
 	require.NoError(t, err)

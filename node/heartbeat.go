@@ -72,7 +72,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		TransferBytesSent:     n.pacedSent.Load(),
 		TransferBytesReceived: n.pacedReceived.Load(),
 		NewestLevel:           ring.NewestLevel,
-		BackingUp:             n.backups.active.Swap(false),
+		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
 		Standbys:              n.standbys(),

@@ -79,7 +79,7 @@ type Node struct {
 	moveProgress moveProgress
 	catchUp      catchUp
 	pins         pins
-	backups      backupLoad
+	backups      backupServer
 	sending      sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
 	pacedSent, pacedReceived atomic.Uint64
@@ -211,7 +211,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterFeedServiceServer(server, n)
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)
-	kringv1.RegisterBackupServiceServer(server, backupServer{node: n})
+	kringv1.RegisterBackupServiceServer(server, n.backups)
 	kringv1.RegisterRelayServiceServer(server, n)
 	kringv1.RegisterUsageServiceServer(server, n.usage)
 	kringv1.RegisterCheckServiceServer(server, checkServer{checker: n.checker})

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/node/internal/backup"
 	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/relay"
@@ -25,8 +26,32 @@ func (n *Node) createSideJobs() {
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing}
+	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
 	// JOBS
 	n.surveyor = newSurveyor(n)
+}
+
+// noPartition makes side jobs share the rate limit of moves, and never that of re-replications.
+const noPartition = ring.PartitionID(ring.MaxPartitions)
+
+// pace waits until the rate limit of moves allows a side job to use bytes.
+func (n *Node) pace(ctx context.Context, bytes int) error {
+	return n.pacer.wait(ctx, noPartition, bytes, time.Hour, func() error { return nil })
+}
+
+// reservePaced is pace for bytes that count as sent.
+func (n *Node) reservePaced(ctx context.Context, bytes int) error {
+	err := n.pace(ctx, bytes)
+	if err == nil {
+		n.pacedSent.Add(uint64(bytes))
+	}
+	return err
+}
+
+// chargePaced is reservePaced without the wait. It may overdraw the limit.
+func (n *Node) chargePaced(bytes int) {
+	(&linkPace{pacer: n.pacer}).Sent(noPartition, bytes)
+	n.pacedSent.Add(uint64(bytes))
 }
 
 // newSurveyor gives package survey what it needs of n.

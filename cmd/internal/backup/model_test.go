@@ -192,7 +192,7 @@ func (l *modelLog) entry(seq uint64) modelEntry {
 	return modelEntry{}
 }
 
-// proves follows the rule of node/backup_mark.go.
+// proves follows the rule of node/internal/backup/mark.go.
 func (m *model) proves(l *modelLog, mark *kringv1.BackupMark) bool {
 	switch found := l.fingerprint(mark.GetSeq()); {
 	case mark == nil || m.noMarks:

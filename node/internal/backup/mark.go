@@ -1,9 +1,8 @@
-package node
+package backup
 
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -18,13 +17,6 @@ import (
 
 // errHistoryPending means that the store cannot say yet whether its log has an entry.
 var errHistoryPending = errors.New("it is still indexing its log")
-
-// run returns the random ID of this process, which is never 0.
-func (s backupServer) run() uint64 {
-	b := &s.node.backups
-	b.drawRun.Do(func() { b.run = rand.Uint64() | 1 })
-	return b.run
-}
 
 // newMark returns the mark of the last applied entry. A page that was read before has no later change.
 func newMark(history store.Historian, at *kringv1.BackupPosition) (*kringv1.BackupMark, error) {

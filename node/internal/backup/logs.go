@@ -1,10 +1,9 @@
-package node
+package backup
 
 import (
 	"context"
 	"errors"
 
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -13,19 +12,19 @@ import (
 
 const logsBytes = 1 << 20 // that one call of ReadLogs reads; the last entry may exceed it
 
-// ReadLogs reads log entries for a stream. Applied entries are the same on all replicas, so it needs no role. It leaves out
-// a range that this replica has not reached. It does not wait for the rate limit of moves: a stream that is slower than the
+// ReadLogs reads log entries for a continuous backup. Applied entries are the same on all replicas, so it needs no role.
+// It leaves out a range that this replica has not reached. It does not wait for the rate limit of moves: a backup that is slower than the
 // clients' writes would lose its place in the log.
-func (s backupServer) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
-	if err := s.admit(ctx); err != nil {
+func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
+	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	history, ok := s.node.cfg.Store.(store.Historian)
+	history, ok := s.Store.(store.Historian)
 	if !ok {
-		return nil, kverr.ToGRPC(pageError(errors.New("this node's store has no history")))
+		return nil, kverr.ToGRPC(pageError(errNoHistory))
 	}
-	defer s.node.backups.pages.Add(-1)
-	if s.node.backups.pages.Add(1) > maxPages {
+	defer s.pages.Add(-1)
+	if s.pages.Add(1) > maxPages {
 		return nil, kverr.ToGRPC(errTooManyPages)
 	}
 	resp, left := new(kringv1.LogPages), logsBytes
@@ -40,7 +39,7 @@ func (s backupServer) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest
 		case err != nil:
 			return nil, kverr.ToGRPC(pageError(err))
 		default:
-			p.Run = s.run()
+			p.Run = s.run
 			resp.Pages = append(resp.Pages, p)
 		}
 	}
@@ -72,17 +71,11 @@ func readRange(history store.Historian, r *kringv1.LogRange, left *int) (*kringv
 		if len(encoded) == 0 {
 			return nil, errHistoryPending
 		}
-		var e entry.Entry
-		for _, b := range encoded {
-			e, *left = entry.Entry{}, *left-len(b)
-			if err := entry.Decode(b, &e); err != nil {
-				return nil, err
-			}
-			if err := noteRecords(changes, &e); err != nil {
-				return nil, err
-			}
+		last, read, err := noteEntries(changes, encoded)
+		if err != nil {
+			return nil, err
 		}
-		out.Seq, out.Fingerprint = e.Seq, fingerprint(&e)
+		out.Seq, out.Fingerprint, *left = last.Seq, fingerprint(&last), *left-read
 	}
 	var p page
 	err = p.addSorted(changes)

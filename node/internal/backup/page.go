@@ -1,4 +1,4 @@
-package node
+package backup
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/wire"
-	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -26,20 +25,21 @@ const (
 	maxPages = 16 // being read at a time
 )
 
-var errTooManyPages = kverr.Retry(kverr.Busy, scanBusyAfter, "this node has reached its limit of concurrent reads for backups")
+var errNoHistory = errors.New("this node's store has no history")
+var errTooManyPages = kverr.Retry(kverr.Busy, busyAfter, "this node has reached its limit of concurrent reads for backups")
 
 // ReadPage reads keys or log entries for a backup. It needs no lease: a page may be old, as long as it has everything up
 // to the position that it names.
-func (s backupServer) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
-	if err := s.admit(ctx); err != nil {
+func (s *Server) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (*kringv1.ReadPageResponse, error) {
+	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
 	if req.GetLog() && req.GetSince() >= req.GetUntil() {
 		return nil, kverr.ToGRPC(kverr.New(kverr.BadRequest, "a page of the log has at least one entry"))
 	}
 	paced := !req.GetLog() || !req.GetUrgent()
-	defer s.node.backups.pages.Add(-1)
-	if s.node.backups.pages.Add(1) > maxPages {
+	defer s.pages.Add(-1)
+	if s.pages.Add(1) > maxPages {
 		return nil, kverr.ToGRPC(errTooManyPages)
 	}
 	if paced && !s.reserve(ctx, pageCost) {
@@ -50,24 +50,24 @@ func (s backupServer) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest
 		return nil, kverr.ToGRPC(err)
 	}
 	if paced {
-		s.charge(p.read)
+		s.Charge(p.read)
 	}
 	return &p.ReadPageResponse, nil
 }
 
-func (s backupServer) readPage(req *kringv1.ReadPageRequest) (*page, error) {
+func (s *Server) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 	id := ring.PartitionID(req.GetPartition())
-	before, ok := s.position(id)
+	before, ok := s.Position(id)
 	if !ok || before.Applied < req.GetUntil() {
 		return nil, kverr.Newf(kverr.Unavailable, "it is not the open primary of partition %d with entry %d", id, req.GetUntil())
 	}
 	p := new(page)
-	p.Position = s.fromPosition(before, before.Applied)
-	if err := p.fill(s.node.cfg.Store, req); err != nil {
+	p.Position = s.PositionAt(before, before.Applied)
+	if err := p.fill(s.Store, req); err != nil {
 		return nil, pageError(err)
 	}
 	// In another epoch, this copy may have been dropped or replaced while it was read.
-	if after, ok := s.position(id); !ok || after.Epoch != before.Epoch {
+	if after, ok := s.Position(id); !ok || after.Epoch != before.Epoch {
 		return nil, kverr.Newf(kverr.Unavailable, "partition %d has changed its epoch", id)
 	}
 	return p, nil
@@ -76,16 +76,9 @@ func (s backupServer) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 // pageError converts an error of the store into one for the caller.
 func pageError(err error) error {
 	if errors.Is(err, errHistoryPending) {
-		return kverr.Retry(kverr.Unavailable, scanBusyAfter, err.Error())
+		return kverr.Retry(kverr.Unavailable, busyAfter, err.Error())
 	}
 	return wire.StoreError(err)
-}
-
-func (s backupServer) position(id ring.PartitionID) (replica.Position, bool) {
-	e := s.node.engine
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.core.PositionOf(id)
 }
 
 // page is an answer while it is built.
@@ -98,7 +91,7 @@ type page struct {
 func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
 	history, ok := disk.(store.Historian)
 	if !ok {
-		return errors.New("this node's store has no history")
+		return errNoHistory
 	}
 	proven, err := continuesMark(history, p.Position, req.GetMark())
 	p.Unproven = !proven
@@ -168,17 +161,23 @@ func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) 
 		return err
 	}
 	changes := make(map[string]*kringv1.BackupRecord)
-	for _, b := range encoded {
-		var e entry.Entry
-		if err := entry.Decode(b, &e); err != nil {
-			return err
-		}
-		if err := noteRecords(changes, &e); err != nil {
-			return err
-		}
-		p.Position.Seq, p.read = e.Seq, p.read+len(b)
+	last, read, err := noteEntries(changes, encoded)
+	if err != nil {
+		return err
 	}
+	p.Position.Seq, p.read = last.Seq, p.read+read
 	return p.addSorted(changes)
+}
+
+// noteEntries adds the changes of encoded entries. It returns the last entry, and the size of all.
+func noteEntries(changes map[string]*kringv1.BackupRecord, encoded [][]byte) (last entry.Entry, size int, err error) {
+	for i := 0; i < len(encoded) && err == nil; i++ {
+		size += len(encoded[i])
+		if err = entry.Decode(encoded[i], &last); err == nil {
+			err = noteRecords(changes, &last)
+		}
+	}
+	return last, size, err
 }
 
 func (p *page) addSorted(changes map[string]*kringv1.BackupRecord) error {

@@ -1,0 +1,76 @@
+// Package backup reads a node's keys and logs for backups, and paces restores. The moment of a backup needs the engine, so
+// node/backup_hold.go serves those calls.
+package backup
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/node/internal/host"
+	"github.com/kringdb/kring/node/internal/wire"
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	patience  = time.Second // how long a call waits for the rate limit of moves
+	busyAfter = 50 * time.Millisecond
+)
+
+// Server serves backups and restores.
+type Server struct {
+	kringv1.UnimplementedBackupServiceServer
+	Config
+	run    uint64       // random ID of this process; never 0
+	pages  atomic.Int64 // being read
+	active atomic.Bool  // since the last call of WasActive
+}
+
+// Config is what a Server needs of its node.
+type Config struct {
+	host.Host
+	Position func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
+	Reserve  func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
+	Charge   func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
+}
+
+func New(cfg Config) *Server { return &Server{Config: cfg, run: rand.Uint64() | 1} }
+
+// WasActive reports whether a backup or restore has used the rate limit since the last call. The throttle then watches client latency.
+func (s *Server) WasActive() bool { return s.active.Swap(false) }
+
+// Admit returns a gRPC error unless this node may take part in the caller's backup.
+func (s *Server) Admit(ctx context.Context) error {
+	if t := s.Table(); t == nil || t.Settings.Level < ring.BackupLevel { // the gateway knows a higher one, so this node soon does
+		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know the cluster level for backups yet"))
+	}
+	return s.CheckCluster(ctx)
+}
+
+// ReserveBytes waits until the rate limit of moves allows a restore to write.
+func (s *Server) ReserveBytes(ctx context.Context, req *kringv1.ReserveBytesRequest) (*kringv1.ReserveBytesResponse, error) {
+	if err := s.Admit(ctx); err != nil {
+		return nil, err
+	}
+	return &kringv1.ReserveBytesResponse{Postponed: !s.reserve(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))}, nil
+}
+
+// reserve takes bytes from the rate limit of moves. It returns false if that is not possible within patience.
+func (s *Server) reserve(ctx context.Context, bytes int) bool {
+	s.active.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return s.Reserve(ctx, bytes) == nil
+}
+
+// PositionAt returns the position of entry seq in the log of a primary at p.
+func (s *Server) PositionAt(p replica.Position, seq uint64) *kringv1.BackupPosition {
+	return &kringv1.BackupPosition{
+		Partition: uint32(p.Partition), Seq: seq, Epoch: uint64(p.Epoch), SeqFloor: p.SeqFloor, Joiners: p.Joiners, Run: s.run,
+	}
+}
