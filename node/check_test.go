@@ -168,7 +168,7 @@ func TestCheckResumes(t *testing.T) {
 	c.stop(m) // it fails if the damage has stopped the node
 	restarted.Store(true)
 	c.start(m)
-	await.Until(t, "checks follow the schedule", func() bool { return m.node.checker.state().GetCompleted() >= 2 })
+	await.Until(t, "checks follow the schedule", func() bool { return m.node.checker.State().GetCompleted() >= 2 })
 	require.EqualValues(t, 2, firstAfterRestart.Load())
 	beat := c.coordinator.nextBeat(t, m)
 	require.Empty(t, beat.GetConcerns())
@@ -187,16 +187,4 @@ func TestOnlyTheCoordinatorsStopADamagedNode(t *testing.T) {
 	c.coordinator.mu.Unlock()
 	require.True(t, store.Damaged(<-m.done))
 	m.done <- nil // for the cleanup
-}
-
-func TestCheckObeysTheLimitForTransfers(t *testing.T) {
-	n := &Node{pacer: newPacer()}
-	n.pacer.tell(&kringv1.TransferLimits{BytesPerSecond: 1})
-	c := newChecker(n)
-	c.limit, c.saved = unlimited(), time.Now().Add(time.Hour)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	require.Error(t, c.pace(ctx, 64<<20), "a byte a second never suffices")
-	n.pacer.tell(&kringv1.TransferLimits{})
-	require.NoError(t, c.pace(t.Context(), 64<<20))
 }

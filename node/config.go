@@ -16,6 +16,9 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
+// DefaultCheckEvery is the default of Config.CheckEvery.
+const DefaultCheckEvery = 7 * 24 * time.Hour
+
 // Config configures a node. DefaultConfig sets every field that has a default.
 type Config struct {
 	ID     ring.NodeID

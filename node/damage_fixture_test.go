@@ -204,13 +204,13 @@ func (f *fragile) answerKeys(m *member, id ring.PartitionID) (keys []string) {
 
 // check runs a check on m to its end. It calls meanwhile after the start.
 func (f *fragile) check(m *member, meanwhile func()) *kringv1.CheckState {
-	begun, err := checkServer{checker: m.node.checker}.StartCheck(f.t.Context(), nil)
+	begun, err := m.node.checker.StartCheck(f.t.Context(), nil)
 	require.NoError(f.t, err)
 	meanwhile()
 	var state *kringv1.CheckState
 	await.Until(f.t, "the check is complete", func() bool {
 		require.Empty(f.t, m.done, "the node has stopped")
-		state = m.node.checker.state()
+		state = m.node.checker.State()
 		return state.GetCompleted() > begun.GetCompleted() || state.GetDamage() != ""
 	})
 	return state

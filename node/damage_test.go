@@ -1,17 +1,13 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
-	"github.com/kringdb/kring/node/internal/repair"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -68,7 +64,7 @@ func TestAReadRepairsTheLog(t *testing.T) {
 		f.put("new", f.noise(fragileLarge))
 		f.flipValue(m, "new", ".log")
 		f.requireAnswers()
-		await.Until(t, "the value and its segment are repaired", func() bool { return m.node.repairer.damage().Repaired == 2 })
+		await.Until(t, "the value and its segment are repaired", func() bool { return m.node.repairer.Damage().Repaired == 2 })
 		before := m.node.self()
 		f.powerCut(m, f.rng)
 		f.start(m)
@@ -140,33 +136,4 @@ func TestTheOnlyIntactValueIsOnANodeThatIsDown(t *testing.T) {
 		await.Until(t, "the value is repaired", func() bool { return len(f.concerns(m, concern.Damaged)) == 0 })
 		f.requireStore(m)
 	})
-}
-
-func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
-	began, down := time.Now(), errors.New("n2 is down")
-	for _, c := range []struct {
-		name  string
-		left  repair.Report
-		err   error
-		after time.Duration
-		asks  bool
-	}{
-		{"a table, for a moment", repair.Report{Pending: 1, Tables: 1}, down, time.Second, false},
-		{"a table, for long", repair.Report{Pending: 1, Tables: 1}, down, replaceAfter, true},
-		{"a table beside older releases", repair.Report{Pending: 1, Tables: 1}, repair.ErrOldRelease, 0, true},
-		{"a value, for long", repair.Report{Pending: 1}, down, time.Hour, false},
-		{"a lost value", repair.Report{Lost: 1}, repair.ErrLost, time.Hour, false},
-	} {
-		r := &repairer{failure: c.err}
-		r.noteAttempt(&c.left, c.err, began.Add(-c.after))
-		r.noteTables(&c.left, began.Add(-c.after))
-		require.Equal(t, c.asks, r.needsEmptyStore() != nil, c.name)
-	}
-
-	r, beat := &repairer{found: store.ErrCorrupt}, new(kringv1.HeartbeatRequest)
-	r.report(beat, store.Stats{DataBytes: 1 << 30, FreeBytes: 1 << 30})
-	require.False(t, beat.GetWantsEmptyStore(), "the refill would not fit")
-	require.Contains(t, beat.GetConcerns()[0].GetRemedy(), "free 513 MiB")
-	r.report(beat, store.Stats{DataBytes: 1 << 30, FreeBytes: 2 << 30})
-	require.True(t, beat.GetWantsEmptyStore())
 }

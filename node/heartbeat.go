@@ -86,9 +86,9 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	}
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
-	n.checker.report(req)
+	n.checker.Report(req)
 	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
-	n.repairer.report(req, stats)
+	n.repairer.Report(req, stats)
 	*last = next
 	return req
 }
@@ -115,7 +115,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 		wake(n.receiver.due) // there may be more places for snapshots
 	}
 	if resp.GetEmptyStorePermitted() {
-		n.repairer.permitted()
+		n.repairer.Permitted()
 	}
 	n.surveyor.Request(resp.GetSurvey(), resp.GetSurveyIsRoutine())
 	n.handOver(resp.GetHandovers())

@@ -65,7 +65,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 		m.changeFailures, m.snapshots, m.sending, m.receiving, moveBytes,
 		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, n.engine.expiryDelay,
 	}, n.gauges()...)
-	collectors = append(collectors, n.checker.gauges()...)
+	collectors = append(collectors, n.checker.Gauges()...)
 	m.registry = registry
 	for _, c := range collectors {
 		if err := registry.Register(c); err != nil {

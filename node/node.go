@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -71,8 +72,8 @@ type Node struct {
 	joins        *changer
 	receiver     *receiver
 	pacer        *pacer
-	checker      *checker
-	repairer     *repairer
+	checker      *integrity.Checker
+	repairer     *integrity.Repairer
 	surveyor     *survey.Surveyor
 	relay        *relay.Server
 	usage        *usage.Server
@@ -128,7 +129,6 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
-	n.checker, n.repairer = newChecker(n), newRepairer(n)
 	var err error
 	n.fullPeers.table = &n.table
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
@@ -214,7 +214,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterBackupServiceServer(server, n.backups)
 	kringv1.RegisterRelayServiceServer(server, n)
 	kringv1.RegisterUsageServiceServer(server, n.usage)
-	kringv1.RegisterCheckServiceServer(server, checkServer{checker: n.checker})
+	kringv1.RegisterCheckServiceServer(server, n.checker)
 
 	var tasks sync.WaitGroup
 	run := func(f func(context.Context) error) {
@@ -240,8 +240,8 @@ func (n *Node) Run(ctx context.Context) error {
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
 	run(n.thawStates)
-	forever(n.checker.run)
-	forever(n.repairer.run)
+	forever(n.checker.Run)
+	forever(n.repairer.Run)
 	forever(n.surveyor.Run)
 	run(n.join)
 

@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/node/internal/backup"
 	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/host"
+	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -27,7 +28,10 @@ func (n *Node) createSideJobs() {
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
-	// JOBS
+	n.checker, n.repairer = integrity.New(&integrity.Config{
+		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
+		HasTokens: func() bool { return n.access.Load().Version() != 0 },
+	})
 	n.surveyor = newSurveyor(n)
 }
 

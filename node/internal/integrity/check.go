@@ -1,39 +1,48 @@
-package node
+// Package integrity finds and repairs damaged data. The Checker reads all data of a node in the background, and serves the
+// calls of other nodes' checks and repairs. The Repairer replaces damaged pieces with data from other replicas.
+package integrity
 
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-// DefaultCheckEvery is the default of Config.CheckEvery.
-const DefaultCheckEvery = 7 * 24 * time.Hour
-
 const (
 	// A scheduled check reads so fast that it takes 1/checkShare of the interval, but at least checkLeastRate bytes a
-	// second. The rate limit of moves applies to every check, and with it the throttle of the clients' latency.
+	// second. The rate limit of moves applies to every check, and with it the throttle.
 	checkShare     = 7
 	checkLeastRate = 4 << 20
-	checkPaceBytes = 256 << 10                        // a check waits for the limits each time it has read this much
-	checkBucket    = ring.PartitionID(math.MaxUint32) // no partition, so never one that is being repaired
+	checkPaceBytes = 256 << 10 // a check waits for the limits each time it has read this much
 
 	checkSaveEvery  = 10 * time.Second
 	checkRetryAfter = 30 * time.Second
 	maxDifferences  = 128 // listed by one node
 )
 
-// checker reads all data of the node in the background, so that damage is found while other copies can still repair it.
+// Config is what the Checker and the Repairer need of their node.
+type Config struct {
+	host.Host
+	CheckEvery  time.Duration // 0 or less: no scheduled checks
+	DialOptions []grpc.DialOption
+	Pace        func(ctx context.Context, bytes int) error // waits for the rate limit of moves
+	HasTokens   func() bool                                // the cluster has tokens, so the status must not show keys
+	Fail        func(error)                                // stops the node
+}
+
+// Checker reads all data of the node in the background, so that damage is found while other copies can still repair it.
 // A check has two parts:
 //
 //  1. It verifies the checksums of all tables, of the log and of the other files.
@@ -42,59 +51,66 @@ const (
 //
 // The store notes the damage that a check finds, and the repairer repairs it (repair.go). After each part, the check waits
 // for that.
-type checker struct {
-	node    *Node
-	disk    store.Checker // nil: the store cannot be checked
-	due     chan struct{} // capacity 1: a check was requested
-	serving chan struct{} // one token for each digest that is computed for another node
+type Checker struct {
+	kringv1.UnimplementedCheckServiceServer
+	node     *Config
+	repairer *Repairer
+	disk     store.Checker // nil: the store cannot be checked
+	due      chan struct{} // capacity 1: a check was requested
+	serving  chan struct{} // one token for each digest that is computed for another node
 
-	// Only run uses these.
+	// Only Run uses these.
 	limit  *rate.Limiter
 	unpaid int // bytes that were read since the last wait
 	saved  time.Time
 
 	mu      sync.Mutex
 	record  *kringv1.CheckRecord
-	restart bool // a check was requested, and run has not begun it yet
+	restart bool // a check was requested, and Run has not begun it yet
 }
 
 // errRestart ends a scheduled check in favour of a requested one.
 var errRestart = errors.New("another check was requested")
 
-func newChecker(n *Node) *checker {
-	c := &checker{node: n, due: make(chan struct{}, 1), serving: make(chan struct{}, digestsAtOnce), record: new(kringv1.CheckRecord)}
-	c.disk, _ = n.cfg.Store.(store.Checker)
+// New loads the progress of the last check. It starts nothing.
+func New(n *Config) (*Checker, *Repairer) {
+	c := &Checker{node: n, due: make(chan struct{}, 1), serving: make(chan struct{}, digestsAtOnce), record: new(kringv1.CheckRecord)}
+	c.disk, _ = n.Store.(store.Checker)
 	if c.disk != nil {
 		b, err := c.disk.CheckRecord()
 		if err = errors.Join(err, proto.Unmarshal(b, c.record)); err != nil {
-			n.log.Warn("the progress of the background check is lost", "error", err)
+			n.Log.Warn("the progress of the background check is lost", "error", err)
 			c.record.Reset()
 		}
 	}
 	if c.record.State == nil {
 		c.record = &kringv1.CheckRecord{State: new(kringv1.CheckState), SinceUnixMillis: time.Now().UnixMilli()}
 	}
-	return c
+	c.repairer = &Repairer{node: n, checker: c}
+	if s, ok := n.Store.(interface{ Repairs() repair.Store }); ok {
+		c.repairer.disk = s.Repairs()
+	}
+	return c, c.repairer
 }
 
 // update changes the record, and returns a copy of it.
-func (c *checker) update(change func(r *kringv1.CheckRecord)) *kringv1.CheckRecord {
+func (c *Checker) update(change func(r *kringv1.CheckRecord)) *kringv1.CheckRecord {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change(c.record)
 	return proto.CloneOf(c.record)
 }
 
-func (c *checker) progress() *kringv1.CheckRecord { return c.update(func(*kringv1.CheckRecord) {}) }
+func (c *Checker) progress() *kringv1.CheckRecord { return c.update(func(*kringv1.CheckRecord) {}) }
 
-// run checks until ctx ends.
-func (c *checker) run(ctx context.Context) {
+// Run checks until ctx ends.
+func (c *Checker) Run(ctx context.Context) {
 	for c.disk != nil && c.awaitTurn(ctx) {
 		err := c.check(ctx)
 		switch {
 		case err == nil || ctx.Err() != nil || errors.Is(err, errRestart):
 			c.save()
-		case errors.Is(err, repair.ErrConfined) && c.node.repairer.settle(ctx) == nil && c.node.repairer.stuck() == nil:
+		case errors.Is(err, repair.ErrConfined) && c.repairer.settle(ctx) == nil && c.repairer.stuck() == nil:
 			c.pause(ctx, repairRetryMin)
 		default:
 			c.noteFailure(err)
@@ -103,7 +119,7 @@ func (c *checker) run(ctx context.Context) {
 	}
 }
 
-func (c *checker) pause(ctx context.Context, d time.Duration) {
+func (c *Checker) pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -114,10 +130,10 @@ func (c *checker) pause(ctx context.Context, d time.Duration) {
 }
 
 // awaitTurn waits until a check is to begin or to resume. It returns false when ctx ends.
-func (c *checker) awaitTurn(ctx context.Context) bool {
+func (c *Checker) awaitTurn(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		wait := time.Second
-		if c.node.formed() {
+		if c.node.Formed() {
 			wait = c.begin(time.Now())
 		}
 		if wait <= 0 {
@@ -133,11 +149,11 @@ func (c *checker) awaitTurn(ctx context.Context) bool {
 }
 
 // begin begins a check if one is due. Otherwise it returns the time until then.
-func (c *checker) begin(now time.Time) (wait time.Duration) {
+func (c *Checker) begin(now time.Time) (wait time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.record.GetState()
-	every := c.node.cfg.CheckEvery
+	every := c.node.CheckEvery
 	switch {
 	case c.restart:
 	case old.GetRunning() && (every > 0 || old.GetRequested()):
@@ -146,7 +162,7 @@ func (c *checker) begin(now time.Time) (wait time.Duration) {
 		old.Running = false
 		return time.Hour
 	default:
-		if wait := nextCheck(c.record, every, c.node.self().Store).Sub(now); wait > 0 {
+		if wait := nextCheck(c.record, every, c.node.Self().Store).Sub(now); wait > 0 {
 			return wait
 		}
 	}
@@ -167,15 +183,13 @@ func nextCheck(r *kringv1.CheckRecord, every time.Duration, id ring.StoreID) tim
 	return time.UnixMilli(r.GetSinceUnixMillis()).Add(every/4 + time.Duration(uint64(id)%uint64(every/2+1)))
 }
 
-func unlimited() *rate.Limiter { return rate.NewLimiter(rate.Inf, checkPaceBytes) }
-
 // check continues the running check to its end.
-func (c *checker) check(ctx context.Context) error {
+func (c *Checker) check(ctx context.Context) error {
 	r := c.progress()
-	c.limit = unlimited()
+	c.limit = rate.NewLimiter(rate.Inf, checkPaceBytes)
 	if !r.GetState().GetRequested() {
-		stats := c.node.cfg.Store.Stats()
-		c.limit.SetLimit(rate.Limit(max(checkLeastRate, checkShare*float64(stats.DataBytes+stats.LogBytes)/c.node.cfg.CheckEvery.Seconds())))
+		stats := c.node.Store.Stats()
+		c.limit.SetLimit(rate.Limit(max(checkLeastRate, checkShare*float64(stats.DataBytes+stats.LogBytes)/c.node.CheckEvery.Seconds())))
 	}
 	c.save()
 	if !r.GetTablesDone() {
@@ -186,21 +200,21 @@ func (c *checker) check(ctx context.Context) error {
 	if err := c.checkPartitions(ctx); err != nil {
 		return err
 	}
-	if err := c.node.repairer.settle(ctx); err != nil {
+	if err := c.repairer.settle(ctx); err != nil {
 		return err
 	}
 	state := c.update(func(r *kringv1.CheckRecord) {
 		s := r.GetState()
 		s.Running, s.Completed, s.CompletedUnixMillis = false, s.GetCompleted()+1, time.Now().UnixMilli()
 	}).GetState()
-	c.node.log.Info("checked all data", "partitions", state.GetPartitions(), "bytes", state.GetBytes(),
-		"not_compared", state.GetNotCompared(), "differing", len(c.state().GetDifferences()))
+	c.node.Log.Info("checked all data", "partitions", state.GetPartitions(), "bytes", state.GetBytes(),
+		"not_compared", state.GetNotCompared(), "differing", len(c.State().GetDifferences()))
 	return nil
 }
 
 // checkTables checks the tables with numbers above after, and all other files. Compactions verify what they read, so a
 // table that one has written meanwhile is left for the next check.
-func (c *checker) checkTables(ctx context.Context, after uint64) error {
+func (c *Checker) checkTables(ctx context.Context, after uint64) error {
 	pace := func(bytes int) error { return c.pace(ctx, bytes) }
 	numbers, err := c.disk.Tables()
 	if err != nil {
@@ -208,23 +222,23 @@ func (c *checker) checkTables(ctx context.Context, after uint64) error {
 	}
 	for _, number := range slices.DeleteFunc(numbers, func(n uint64) bool { return n <= after }) {
 		if err := c.disk.CheckTable(number, pace); errors.Is(err, repair.ErrConfined) {
-			c.node.log.Error("the background check has found damage", "error", err)
+			c.node.Log.Error("the background check has found damage", "error", err)
 		} else if err != nil {
 			return err
 		}
 		c.update(func(r *kringv1.CheckRecord) { r.Table = number })
 	}
-	if disk := c.node.repairer.disk; disk != nil {
+	if disk := c.repairer.disk; disk != nil {
 		if err := disk.CheckFiles(pace); err != nil {
 			return err
 		}
 	}
 	c.update(func(r *kringv1.CheckRecord) { r.TablesDone = true })
-	return c.node.repairer.settle(ctx)
+	return c.repairer.settle(ctx)
 }
 
 // pace counts bytes that were read, waits until the limits allow more, and saves the progress from time to time.
-func (c *checker) pace(ctx context.Context, bytes int) error {
+func (c *Checker) pace(ctx context.Context, bytes int) error {
 	c.mu.Lock()
 	c.record.State.Bytes += uint64(bytes)
 	restart := c.restart
@@ -236,7 +250,7 @@ func (c *checker) pace(ctx context.Context, bytes int) error {
 		if err := c.limit.WaitN(ctx, checkPaceBytes); err != nil {
 			return err
 		}
-		if err := c.node.pacer.wait(ctx, checkBucket, checkPaceBytes, time.Hour, func() error { return nil }); err != nil {
+		if err := c.node.Pace(ctx, checkPaceBytes); err != nil {
 			return err
 		}
 	}
@@ -247,25 +261,25 @@ func (c *checker) pace(ctx context.Context, bytes int) error {
 }
 
 // save stores the progress. If that fails, a restart only repeats some work.
-func (c *checker) save() {
+func (c *Checker) save() {
 	c.saved = time.Now()
 	b, err := proto.Marshal(c.progress())
 	if err == nil {
 		err = c.disk.KeepCheckRecord(b)
 	}
 	if err != nil && !errors.Is(err, store.ErrClosed) {
-		c.node.log.Warn("the progress of the background check cannot be saved", "error", err)
+		c.node.Log.Warn("the progress of the background check cannot be saved", "error", err)
 	}
 }
 
 // noteFailure reports why the check cannot continue now.
-func (c *checker) noteFailure(err error) {
+func (c *Checker) noteFailure(err error) {
 	if !store.Damaged(err) {
-		c.node.log.Warn("the background check pauses", "error", err)
+		c.node.Log.Warn("the background check pauses", "error", err)
 		return
 	}
-	c.node.log.Error("the background check has found damage that only an empty store repairs; this node asks the coordinators", "error", err)
-	c.node.repairer.noteFound(err)
+	c.node.Log.Error("the background check has found damage that only an empty store repairs; this node asks the coordinators", "error", err)
+	c.repairer.noteFound(err)
 	c.save()
 }
 

@@ -1,4 +1,4 @@
-package node
+package integrity
 
 import (
 	"context"
@@ -22,16 +22,13 @@ const repairCallTimeout = 5 * time.Second
 
 // repairSource fetches data from other nodes during one attempt of a repair. It makes one call at a time.
 type repairSource struct {
-	node   *Node
-	peers  peerConnections
-	silent map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
+	node    *Config
+	checker *Checker
+	peers   peerConnections
+	silent  map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
 }
 
 var _ repair.Source = (*repairSource)(nil)
-
-func newRepairSource(n *Node) *repairSource {
-	return &repairSource{node: n, peers: peerConnections{node: n, open: make(map[string]*grpc.ClientConn)}, silent: make(map[ring.NodeID]error)}
-}
 
 // call runs f with a connection to m and a time limit.
 func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.Context, *grpc.ClientConn) error) error {
@@ -54,7 +51,7 @@ func isOldRelease(err error) bool { return status.Code(err) == codes.Unimplement
 
 // Value asks the in-sync replicas first. Then it asks all other nodes, because a joiner or a stray copy may have the version.
 func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error) {
-	t, self := s.node.table.Load(), s.node.self()
+	t, self := s.node.Table(), s.node.Self()
 	p := t.Partition(v.Partition)
 	if p == nil {
 		return nil, fmt.Errorf("the partition map lacks partition %d", v.Partition)
@@ -92,7 +89,7 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 func (s *repairSource) valueFrom(ctx context.Context, m *ring.Member, v repair.Value) (value []byte, err error) {
 	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := kringv1.NewCheckServiceClient(conn).GetValue(ctx, &kringv1.GetValueRequest{
-			ClusterId: s.node.clusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(v.Partition), Key: v.Key, Version: v.Version,
+			ClusterId: s.node.ClusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(v.Partition), Key: v.Key, Version: v.Version,
 		})
 		value = resp.GetValue()
 		return err
@@ -102,12 +99,12 @@ func (s *repairSource) valueFrom(ctx context.Context, m *ring.Member, v repair.V
 
 // Range takes the page from the first in-sync replica that can read its beginning.
 func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.Page, err error) {
-	t := s.node.table.Load()
+	t := s.node.Table()
 	p := t.Partition(r.Partition)
-	if p == nil || s.node.checker.disk == nil {
+	if p == nil || s.checker.disk == nil {
 		return page, fmt.Errorf("partition %d cannot be repaired here", r.Partition)
 	}
-	others := othersInSync(t, p, s.node.self())
+	others := othersInSync(t, p, s.node.Self())
 	failure, old := errors.New("no other replica is in sync"), 0
 	for _, m := range others {
 		page, err = s.rangeFrom(ctx, m, r)
@@ -127,10 +124,10 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 }
 
 func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.Range) (page repair.Page, err error) {
-	c := s.node.checker
+	c := s.checker
 	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := kringv1.NewCheckServiceClient(conn).ReadRange(ctx, &kringv1.ReadRangeRequest{
-			ClusterId: s.node.clusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(r.Partition),
+			ClusterId: s.node.ClusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(r.Partition),
 			From: r.From, To: r.To, LeastApplied: c.disk.LastApplied(r.Partition),
 		})
 		if err != nil {

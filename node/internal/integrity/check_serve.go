@@ -1,4 +1,4 @@
-package node
+package integrity
 
 import (
 	"bytes"
@@ -24,70 +24,62 @@ const (
 	digestSlack = 16
 )
 
-// checkServer serves the calls of the background check.
-type checkServer struct {
-	kringv1.UnimplementedCheckServiceServer
-	*checker
-}
-
-func (s checkServer) admit(ctx context.Context) error {
-	if s.disk == nil {
+func (c *Checker) admit(ctx context.Context) error {
+	if c.disk == nil {
 		return kverr.ToGRPC(kverr.New(kverr.BadRequest, "this node's store cannot be checked"))
 	}
-	return s.node.checkCluster(ctx)
+	return c.node.CheckCluster(ctx)
 }
 
 // StartCheck starts a check now.
-func (s checkServer) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) (*kringv1.CheckState, error) {
-	if err := s.admit(ctx); err != nil {
+func (c *Checker) StartCheck(ctx context.Context, _ *kringv1.StartCheckRequest) (*kringv1.CheckState, error) {
+	if err := c.admit(ctx); err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	if state := s.record.GetState(); !state.GetRunning() || !state.GetRequested() {
-		s.restart = true
+	c.mu.Lock()
+	if state := c.record.GetState(); !state.GetRunning() || !state.GetRequested() {
+		c.restart = true
 	}
-	s.mu.Unlock()
-	state := s.state() // before the check can end, so that the caller sees Completed rise
-	wake(s.due)
+	c.mu.Unlock()
+	state := c.State() // before the check can end, so that the caller sees Completed rise
+	select {
+	case c.due <- struct{}{}:
+	default:
+	}
 	return state, nil
 }
 
 // GetCheck returns the state of the check.
-func (s checkServer) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kringv1.CheckState, error) {
-	if err := s.admit(ctx); err != nil {
+func (c *Checker) GetCheck(ctx context.Context, _ *kringv1.GetCheckRequest) (*kringv1.CheckState, error) {
+	if err := c.admit(ctx); err != nil {
 		return nil, err
 	}
-	return s.state(), nil
+	return c.State(), nil
 }
 
 // GetDigest returns the digest of a range for another replica.
-func (s checkServer) GetDigest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
-	if err := s.admit(ctx); err != nil {
+func (c *Checker) GetDigest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
+	if err := c.admit(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := s.digest(ctx, req)
+	resp, err := c.digest(ctx, req)
 	return resp, kverr.ToGRPC(err)
 }
 
-func (c *checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
+func (c *Checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*kringv1.GetDigestResponse, error) {
 	n, id := c.node, ring.PartitionID(req.GetPartition())
 	switch {
-	case req.GetClusterId() != n.clusterID() || ringpb.ToReplica(req.GetReplica()) != n.self():
-		return nil, kverr.Newf(kverr.WrongStore, "this is %v of cluster %s", n.self(), n.clusterID())
+	case req.GetClusterId() != n.ClusterID() || ringpb.ToReplica(req.GetReplica()) != n.Self():
+		return nil, kverr.Newf(kverr.WrongStore, "this is %v of cluster %s", n.Self(), n.ClusterID())
 	case len(req.GetTo()) > 0 && bytes.Compare(req.GetFrom(), req.GetTo()) > 0:
 		return nil, kverr.New(kverr.BadRequest, "the range ends before it begins")
 	case !c.inSync(id):
 		return nil, kverr.Newf(kverr.StaleEpoch, "this node has no in-sync copy of partition %d", id)
 	}
-	if err := c.awaitApplied(ctx, id, req.GetLeastApplied()); err != nil {
+	if err := c.beginServing(ctx, id, req.GetLeastApplied()); err != nil {
 		return nil, err
 	}
-	select {
-	case c.serving <- struct{}{}:
-		defer func() { <-c.serving }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	defer func() { <-c.serving }()
 	sums, err := c.disk.Sums(id, store.SumRange{From: req.GetFrom(), To: req.GetTo(), Keys: digestSlack * rangeKeys, Bytes: digestSlack * rangeBytes})
 	switch {
 	case err != nil:
@@ -100,21 +92,34 @@ func (c *checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*k
 	return &kringv1.GetDigestResponse{Applied: sums.Applied, Digest: sums.Digest()}, nil
 }
 
-func (c *checker) inSync(id ring.PartitionID) bool {
-	t := c.node.table.Load()
-	return t != nil && t.Partition(id) != nil && t.Partition(id).IsInSync(c.node.self())
+// beginServing waits until entry seq is applied, and then for a token in c.serving. The caller must take the token out again.
+func (c *Checker) beginServing(ctx context.Context, id ring.PartitionID, seq uint64) error {
+	if err := c.awaitApplied(ctx, id, seq); err != nil {
+		return err
+	}
+	select {
+	case c.serving <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
-// state returns the state of the check. It omits differences from copies that are no longer in sync.
-func (c *checker) state() *kringv1.CheckState {
+func (c *Checker) inSync(id ring.PartitionID) bool {
+	t := c.node.Table()
+	return t != nil && t.Partition(id) != nil && t.Partition(id).IsInSync(c.node.Self())
+}
+
+// State returns the state of the check. It omits differences from copies that are no longer in sync.
+func (c *Checker) State() *kringv1.CheckState {
 	var restart bool
 	r := c.update(func(*kringv1.CheckRecord) { restart = c.restart })
-	s, t, self := r.GetState(), c.node.table.Load(), c.node.self()
+	s, t, self := r.GetState(), c.node.Table(), c.node.Self()
 	if restart {
 		s.Running, s.Requested, s.Bytes, s.Partitions, s.NotCompared, r.Partition = true, true, 0, 0, 0, 0
 	}
 	s.Replica = ringpb.FromReplica(self)
-	c.node.repairer.describe(s)
+	c.repairer.describe(s)
 	if s.GetRunning() {
 		s.PartitionsLeft = uint32(len(copiesFrom(t, self, ring.PartitionID(r.GetPartition()))))
 	}
@@ -129,9 +134,9 @@ func (c *checker) state() *kringv1.CheckState {
 	return s
 }
 
-// report adds the state of the check to a heartbeat. While a check reads, the coordinators guard the clients' latency.
-func (c *checker) report(req *kringv1.HeartbeatRequest) {
-	paused := c.node.repairer.stuck() != nil
+// Report adds the state of the check to a heartbeat. While a check reads, the throttle watches client latency.
+func (c *Checker) Report(req *kringv1.HeartbeatRequest) {
+	paused := c.repairer.stuck() != nil
 	c.mu.Lock()
 	s := c.record.GetState()
 	req.Load.CheckedUnixMillis, req.Load.Checking = s.GetCompletedUnixMillis(), s.GetRunning()
@@ -139,7 +144,7 @@ func (c *checker) report(req *kringv1.HeartbeatRequest) {
 	findings := len(s.GetDifferences()) > 0
 	c.mu.Unlock()
 	if findings {
-		req.Concerns = append(req.Concerns, checkConcerns(c.state())...)
+		req.Concerns = append(req.Concerns, checkConcerns(c.State())...)
 	}
 }
 
@@ -158,7 +163,7 @@ func checkConcerns(s *kringv1.CheckState) (out []*kringv1.Concern) {
 		"has copies that differ from those on %s", strings.Join(slices.Compact(others), ", ")))
 }
 
-func (c *checker) gauges() []prometheus.Collector {
+func (c *Checker) Gauges() []prometheus.Collector {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
@@ -168,16 +173,16 @@ func (c *checker) gauges() []prometheus.Collector {
 			return time.Since(time.UnixMilli(cmp.Or(r.GetState().GetCompletedUnixMillis(), r.GetSinceUnixMillis()))).Seconds()
 		}),
 		gauge("kring_node_check_interval_seconds", "Time between scheduled checks; 0: there are none.", func() float64 {
-			return max(c.node.cfg.CheckEvery, 0).Seconds()
+			return max(c.node.CheckEvery, 0).Seconds()
 		}),
 		gauge("kring_node_check_differing_partitions", "Partitions whose copy on this node differs from another in-sync copy.", func() float64 {
-			return float64(len(c.state().GetDifferences()))
+			return float64(len(c.State().GetDifferences()))
 		}),
 		gauge("kring_node_check_damaged", "1 if the node has found damage that it cannot repair yet.", func() float64 {
-			s := c.state()
+			s := c.State()
 			return float64(min(len(s.GetDamage())+int(s.GetLostValues()), 1))
 		}),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "kring_node_repairs_total", Help: "Damaged values and files that the node has repaired."},
-			func() float64 { return float64(c.node.repairer.damage().Repaired) }),
+			func() float64 { return float64(c.repairer.Damage().Repaired) }),
 	}
 }

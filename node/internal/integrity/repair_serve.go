@@ -1,4 +1,4 @@
-package node
+package integrity
 
 import (
 	"context"
@@ -15,24 +15,24 @@ import (
 var errOtherVersion = kverr.New(kverr.NotFound, "it has another version of the key")
 
 // admitPeer returns a gRPC error unless a call is meant for this store, and names a partition of the cluster.
-func (s checkServer) admitPeer(ctx context.Context, cluster string, called *kringv1.Replica, partition uint32) error {
-	n := s.node
+func (c *Checker) admitPeer(ctx context.Context, cluster string, called *kringv1.Replica, partition uint32) error {
+	n := c.node
 	switch {
-	case cluster != n.clusterID() || ringpb.ToReplica(called) != n.self():
-		return kverr.ToGRPC(kverr.Newf(kverr.WrongStore, "this is %v of cluster %s", n.self(), n.clusterID()))
-	case partition >= n.partitionCount():
-		return kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "partition %d of %d", partition, n.partitionCount()))
+	case cluster != n.ClusterID() || ringpb.ToReplica(called) != n.Self():
+		return kverr.ToGRPC(kverr.Newf(kverr.WrongStore, "this is %v of cluster %s", n.Self(), n.ClusterID()))
+	case partition >= n.PartitionCount():
+		return kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "partition %d of %d", partition, n.PartitionCount()))
 	}
-	return s.admit(ctx)
+	return c.admit(ctx)
 }
 
 // GetValue returns one version of a value for another node's repair. A version has the same bytes on every copy that has
 // applied it, so this copy need not be in sync.
-func (s checkServer) GetValue(ctx context.Context, req *kringv1.GetValueRequest) (*kringv1.GetValueResponse, error) {
-	if err := s.admitPeer(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
+func (c *Checker) GetValue(ctx context.Context, req *kringv1.GetValueRequest) (*kringv1.GetValueResponse, error) {
+	if err := c.admitPeer(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
 		return nil, err
 	}
-	disk, id := s.node.cfg.Store, ring.PartitionID(req.GetPartition())
+	disk, id := c.node.Store, ring.PartitionID(req.GetPartition())
 	v, _, found, err := disk.Head(id, req.GetKey())
 	if err == nil && found && v.Version == req.GetVersion() {
 		v, found, err = disk.Get(id, req.GetKey())
@@ -49,29 +49,24 @@ func (s checkServer) GetValue(ctx context.Context, req *kringv1.GetValueRequest)
 }
 
 // ReadRange returns records of an in-sync copy for another node's repair.
-func (s checkServer) ReadRange(ctx context.Context, req *kringv1.ReadRangeRequest) (*kringv1.ReadRangeResponse, error) {
-	if err := s.admitPeer(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
+func (c *Checker) ReadRange(ctx context.Context, req *kringv1.ReadRangeRequest) (*kringv1.ReadRangeResponse, error) {
+	if err := c.admitPeer(ctx, req.GetClusterId(), req.GetReplica(), req.GetPartition()); err != nil {
 		return nil, err
 	}
-	resp, err := s.readRange(ctx, req)
+	resp, err := c.readRange(ctx, req)
 	return resp, kverr.ToGRPC(err)
 }
 
-func (c *checker) readRange(ctx context.Context, req *kringv1.ReadRangeRequest) (*kringv1.ReadRangeResponse, error) {
-	id, disk := ring.PartitionID(req.GetPartition()), c.node.repairer.disk
+func (c *Checker) readRange(ctx context.Context, req *kringv1.ReadRangeRequest) (*kringv1.ReadRangeResponse, error) {
+	id, disk := ring.PartitionID(req.GetPartition()), c.repairer.disk
 	stale := kverr.Newf(kverr.StaleEpoch, "it has no in-sync copy of partition %d", id)
 	if disk == nil || !c.inSync(id) {
 		return nil, stale
 	}
-	if err := c.awaitApplied(ctx, id, req.GetLeastApplied()); err != nil {
+	if err := c.beginServing(ctx, id, req.GetLeastApplied()); err != nil {
 		return nil, err
 	}
-	select {
-	case c.serving <- struct{}{}:
-		defer func() { <-c.serving }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	defer func() { <-c.serving }()
 	page, err := disk.ReadRange(repair.Range{Partition: id, From: req.GetFrom(), To: req.GetTo()})
 	switch {
 	case errors.Is(err, store.ErrMalformed):

@@ -1,4 +1,4 @@
-package node
+package integrity
 
 import (
 	"context"
@@ -11,23 +11,25 @@ import (
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
 
 const (
 	repairApart     = 20 * time.Millisecond // the least time between two attempts
 	repairRetryMin  = 100 * time.Millisecond
-	repairRetryMax  = 10 * time.Second // far below strayFor: a returning node may have the only intact copy
+	repairRetryMax  = 10 * time.Second // far below the time for which a node keeps a stray copy: a returning node may have the only intact copy
 	repairPatience  = 10 * time.Second // damage is reported once its repair has failed for this long
 	replaceAfter    = 5 * time.Minute  // if a table stays damaged for this long, the node asks for an empty store
 	replaceHeadroom = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
 )
 
-// repairer repairs the damage that the store has found, with data from other replicas (docs/internals/damage.md). The node
+// Repairer repairs the damage that the store has found, with data from other replicas (docs/internals/damage.md). The node
 // serves meanwhile. If the store cannot be repaired in place, the node asks the coordinators to let it start empty.
-type repairer struct {
-	node *Node
-	disk repair.Store // nil: the store cannot be repaired
+type Repairer struct {
+	node    *Config
+	checker *Checker
+	disk    repair.Store // nil: the store cannot be repaired
 
 	mu          sync.Mutex
 	failure     error     // of the last attempt; nil: it has left no damage
@@ -36,23 +38,15 @@ type repairer struct {
 	found       error     // damage that the check has found outside of any value or table; nil: none
 }
 
-func newRepairer(n *Node) *repairer {
-	r := &repairer{node: n}
-	if s, ok := n.cfg.Store.(interface{ Repairs() repair.Store }); ok {
-		r.disk = s.Repairs()
-	}
-	return r
-}
-
-func (r *repairer) damage() repair.Report {
+func (r *Repairer) Damage() repair.Report {
 	if r.disk == nil {
 		return repair.Report{}
 	}
 	return r.disk.Damage()
 }
 
-// run repairs until ctx ends.
-func (r *repairer) run(ctx context.Context) {
+// Run repairs until ctx ends.
+func (r *Repairer) Run(ctx context.Context) {
 	if r.disk == nil {
 		return
 	}
@@ -65,7 +59,7 @@ func (r *repairer) run(ctx context.Context) {
 		case <-again:
 		}
 		progress, left := false, true
-		if r.node.formed() {
+		if r.node.Formed() {
 			progress, left = r.attempt(ctx)
 		}
 		if progress || !left {
@@ -80,8 +74,8 @@ func (r *repairer) run(ctx context.Context) {
 }
 
 // attempt tries once to repair all damage. left reports whether there is some afterwards.
-func (r *repairer) attempt(ctx context.Context) (progress, left bool) {
-	source := newRepairSource(r.node)
+func (r *Repairer) attempt(ctx context.Context) (progress, left bool) {
+	source := &repairSource{node: r.node, checker: r.checker, peers: newPeerConnections(r.node), silent: make(map[ring.NodeID]error)}
 	defer source.peers.close()
 	before := r.disk.Damage()
 	r.noteTables(&before, time.Now())
@@ -89,7 +83,7 @@ func (r *repairer) attempt(ctx context.Context) (progress, left bool) {
 	after := r.disk.Damage()
 	progress = after.Repaired > before.Repaired
 	if progress {
-		r.node.log.Warn("damaged data was repaired: check the disk", "pieces", after.Repaired-before.Repaired,
+		r.node.Log.Warn("damaged data was repaired: check the disk", "pieces", after.Repaired-before.Repaired,
 			"fetched_bytes", after.FetchedBytes-before.FetchedBytes)
 	}
 	if ctx.Err() == nil {
@@ -99,11 +93,11 @@ func (r *repairer) attempt(ctx context.Context) (progress, left bool) {
 	return progress, after.Pending+after.Lost > 0
 }
 
-func (r *repairer) noteAttempt(left *repair.Report, err error, now time.Time) {
+func (r *Repairer) noteAttempt(left *repair.Report, err error, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil && r.failure == nil {
-		r.node.log.Error("damaged data cannot be repaired now; the node continues, and tries again", "error", err)
+		r.node.Log.Error("damaged data cannot be repaired now; the node continues, and tries again", "error", err)
 	}
 	r.failure = err
 	switch {
@@ -114,7 +108,7 @@ func (r *repairer) noteAttempt(left *repair.Report, err error, now time.Time) {
 	}
 }
 
-func (r *repairer) noteTables(d *repair.Report, now time.Time) {
+func (r *Repairer) noteTables(d *repair.Report, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if d.Tables == 0 {
@@ -125,14 +119,14 @@ func (r *repairer) noteTables(d *repair.Report, now time.Time) {
 }
 
 // noteFound sets the damage that the check has found and that the store cannot repair; nil: none.
-func (r *repairer) noteFound(err error) {
+func (r *Repairer) noteFound(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.found = err
 }
 
 // stuck returns why pending damage stays; nil: there is none, or its repair has only just begun.
-func (r *repairer) stuck() error {
+func (r *Repairer) stuck() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.since.IsZero() && time.Since(r.since) >= repairPatience {
@@ -143,7 +137,7 @@ func (r *repairer) stuck() error {
 
 // overdue returns damage that no attempt is about to repair. An attempt may never end: while Pebble cannot compact a
 // damaged table, it may block all writes. mu must be held.
-func (r *repairer) overdue() error {
+func (r *Repairer) overdue() error {
 	if r.found == nil && !r.tablesSince.IsZero() && time.Since(r.tablesSince) >= replaceAfter {
 		return errors.Join(fmt.Errorf("a table has been damaged for over %v", replaceAfter), r.failure)
 	}
@@ -151,8 +145,8 @@ func (r *repairer) overdue() error {
 }
 
 // settle waits until no damage is pending, or its repair is stuck.
-func (r *repairer) settle(ctx context.Context) error {
-	for r.damage().Pending > 0 && r.stuck() == nil {
+func (r *Repairer) settle(ctx context.Context) error {
+	for r.Damage().Pending > 0 && r.stuck() == nil {
 		if !backoff.Pause(ctx, repairApart) {
 			return ctx.Err()
 		}
@@ -161,7 +155,7 @@ func (r *repairer) settle(ctx context.Context) error {
 }
 
 // needsEmptyStore returns the damage that only an empty store repairs; nil: none.
-func (r *repairer) needsEmptyStore() error {
+func (r *Repairer) needsEmptyStore() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.tablesSince.IsZero() && (errors.Is(r.failure, repair.ErrTooLarge) || errors.Is(r.failure, repair.ErrOldRelease)) {
@@ -179,8 +173,8 @@ func missingRoom(s store.Stats) uint64 {
 	return needed - s.FreeBytes
 }
 
-// report adds the damage to a heartbeat.
-func (r *repairer) report(req *kringv1.HeartbeatRequest, stats store.Stats) {
+// Report adds the damage to a heartbeat.
+func (r *Repairer) Report(req *kringv1.HeartbeatRequest, stats store.Stats) {
 	remedy := "bring the other replicas in sync, and the node repairs itself; without any, restore a backup"
 	if r.needsEmptyStore() != nil {
 		missing := missingRoom(stats)
@@ -193,16 +187,16 @@ func (r *repairer) report(req *kringv1.HeartbeatRequest, stats store.Stats) {
 		req.Concerns = append(req.Concerns, concern.New(concern.Damaged, remedy,
 			"has damaged data that it cannot repair yet; 'kring check --status' says why"))
 	}
-	if d := r.damage(); d.Lost > 0 {
+	if d := r.Damage(); d.Lost > 0 {
 		req.Concerns = append(req.Concerns, concern.New(concern.ValuesLost, "overwrite or delete each key, or restore it from a backup",
 			"has keys (%s) whose values are damaged on all replicas", r.lostText(&d)))
 	}
 }
 
 // lostText names some lost keys. Any token may read the status, so in a cluster with tokens it only counts them.
-func (r *repairer) lostText(d *repair.Report) string {
+func (r *Repairer) lostText(d *repair.Report) string {
 	const mostKeys, mostBytes = 3, 100
-	if r.node.access.Load().Version() != 0 {
+	if r.node.HasTokens() {
 		return fmt.Sprintf("%d, which 'kring check --status' lists", d.Lost)
 	}
 	text := fmt.Sprintf("%.*q", mostBytes, d.LostKeys[0])
@@ -216,8 +210,8 @@ func (r *repairer) lostText(d *repair.Report) string {
 }
 
 // describe adds the damage to the state of the check.
-func (r *repairer) describe(s *kringv1.CheckState) {
-	d := r.damage()
+func (r *Repairer) describe(s *kringv1.CheckState) {
+	d := r.Damage()
 	s.Repaired, s.RepairBytes, s.LostValues, s.LostKeys = d.Repaired, d.FetchedBytes, uint32(d.Lost), d.LostKeys
 	s.Damage = ""
 	if err := r.stuck(); err != nil {
@@ -225,9 +219,9 @@ func (r *repairer) describe(s *kringv1.CheckState) {
 	}
 }
 
-// permitted stops the node, because the coordinators let it start with an empty store.
-func (r *repairer) permitted() {
+// Permitted stops the node, because the coordinators let it start with an empty store.
+func (r *Repairer) Permitted() {
 	if err := r.needsEmptyStore(); err != nil {
-		r.node.engine.fail(fmt.Errorf("node: the coordinators permit an empty store, so this node stops: %w: %s", store.ErrCorrupt, err.Error()))
+		r.node.Fail(fmt.Errorf("node: the coordinators permit an empty store, so this node stops: %w: %s", store.ErrCorrupt, err.Error()))
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package integrity
 
 import (
 	"cmp"
@@ -38,12 +38,12 @@ const (
 )
 
 // checkPartitions checks the copies in the order of their partitions, from where the record says.
-func (c *checker) checkPartitions(ctx context.Context) error {
-	peers := peerConnections{node: c.node, open: make(map[string]*grpc.ClientConn)}
+func (c *Checker) checkPartitions(ctx context.Context) error {
+	peers := newPeerConnections(c.node)
 	defer peers.close()
 	for {
 		r := c.progress()
-		left := copiesFrom(c.node.table.Load(), c.node.self(), ring.PartitionID(r.GetPartition()))
+		left := copiesFrom(c.node.Table(), c.node.Self(), ring.PartitionID(r.GetPartition()))
 		if len(left) == 0 {
 			return nil
 		}
@@ -54,7 +54,7 @@ func (c *checker) checkPartitions(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.node.repairer.noteFound(nil) // a check resumes at the range in which it has found damage
+		c.repairer.noteFound(nil) // a check resumes at the range in which it has found damage
 		c.update(func(r *kringv1.CheckRecord) { c.noteRange(r, &result) })
 		if err := c.pace(ctx, result.bytes); err != nil {
 			return err
@@ -101,13 +101,13 @@ func moveTo(r *kringv1.CheckRecord, partition uint32) {
 
 // noteRange adds the result for the range at which the record is. An earlier difference counts until all of the
 // partition was compared again.
-func (c *checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
+func (c *Checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 	s := r.GetState()
 	r.Key, r.Missed = result.next, r.GetMissed() || result.missed
 	for _, other := range result.differing {
 		if !slices.ContainsFunc(r.GetDiffering(), func(known *kringv1.Replica) bool { return ringpb.ToReplica(known) == other }) {
 			r.Differing = append(r.Differing, ringpb.FromReplica(other))
-			c.node.log.Error("the copies of a partition differ at the same position", "partition", r.GetPartition(), "other", other.Node)
+			c.node.Log.Error("the copies of a partition differ at the same position", "partition", r.GetPartition(), "other", other.Node)
 		}
 	}
 	done := len(result.next) == 0
@@ -128,7 +128,7 @@ func (c *checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 }
 
 // checkRange reads the range that begins at from, and compares it. The error is one of this node's disk.
-func (c *checker) checkRange(ctx context.Context, peers *peerConnections, id ring.PartitionID, from []byte) (result rangeResult, err error) {
+func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id ring.PartitionID, from []byte) (result rangeResult, err error) {
 	retry := backoff.Backoff{Base: 250 * time.Millisecond, Max: time.Second}
 	for attempt := 1; ; attempt++ {
 		sums, err := c.disk.Sums(id, store.SumRange{From: from, Keys: rangeKeys, Bytes: rangeBytes, Values: true})
@@ -142,7 +142,7 @@ func (c *checker) checkRange(ctx context.Context, peers *peerConnections, id rin
 			return result, ctx.Err()
 		}
 		if attempt == compareAttempts || status.Code(failure) == codes.Unimplemented {
-			c.node.log.Debug("a range of keys was not compared", "partition", id, "error", failure)
+			c.node.Log.Debug("a range of keys was not compared", "partition", id, "error", failure)
 			return result, nil
 		}
 		backoff.Pause(ctx, retry.Next())
@@ -153,9 +153,9 @@ var errUnsettled = errors.New("the log has not been applied again since the star
 
 // compareWithOthers compares with the first replica that answers. If that one differs, it compares with the others too.
 // It returns an error if there are replicas and none has answered.
-func (c *checker) compareWithOthers(ctx context.Context, peers *peerConnections, id ring.PartitionID, sums *store.Sums, result *rangeResult) (failure error) {
-	t := c.node.table.Load()
-	for _, m := range othersInSync(t, t.Partition(id), c.node.self()) {
+func (c *Checker) compareWithOthers(ctx context.Context, peers *peerConnections, id ring.PartitionID, sums *store.Sums, result *rangeResult) (failure error) {
+	t := c.node.Table()
+	for _, m := range othersInSync(t, t.Partition(id), c.node.Self()) {
 		if sums.Unsettled {
 			return errUnsettled
 		}
@@ -176,7 +176,7 @@ func (c *checker) compareWithOthers(ctx context.Context, peers *peerConnections,
 }
 
 // compare does steps 2 and 3 with one replica.
-func (c *checker) compare(ctx context.Context, peers *peerConnections, m *ring.Member, id ring.PartitionID, sums *store.Sums) (equal bool, err error) {
+func (c *Checker) compare(ctx context.Context, peers *peerConnections, m *ring.Member, id ring.PartitionID, sums *store.Sums) (equal bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	conn, err := peers.to(m.Address)
@@ -184,7 +184,7 @@ func (c *checker) compare(ctx context.Context, peers *peerConnections, m *ring.M
 		return false, err
 	}
 	theirs, err := kringv1.NewCheckServiceClient(conn).GetDigest(ctx, &kringv1.GetDigestRequest{
-		ClusterId: c.node.clusterID(), Replica: ringpb.FromReplica(ring.Replica{Node: m.Node, Store: m.Store}),
+		ClusterId: c.node.ClusterID(), Replica: ringpb.FromReplica(ring.Replica{Node: m.Node, Store: m.Store}),
 		Partition: uint32(id), From: sums.From, To: sums.To, LeastApplied: sums.Applied,
 	})
 	if err != nil {
@@ -197,7 +197,7 @@ func (c *checker) compare(ctx context.Context, peers *peerConnections, m *ring.M
 }
 
 // advance applies the entries up to position to sums.
-func (c *checker) advance(ctx context.Context, id ring.PartitionID, sums *store.Sums, position uint64) error {
+func (c *Checker) advance(ctx context.Context, id ring.PartitionID, sums *store.Sums, position uint64) error {
 	if err := c.awaitApplied(ctx, id, position); err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (c *checker) advance(ctx context.Context, id ring.PartitionID, sums *store.
 
 // awaitApplied waits until an entry that another replica has applied is applied here. A follower learns of a commit with
 // the next entry or beacon. It polls, so that the path of writes needs to know nothing of checks.
-func (c *checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uint64) error {
+func (c *Checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uint64) error {
 	poll := backoff.Backoff{Base: time.Millisecond, Max: 20 * time.Millisecond}
 	for c.disk.LastApplied(id) < seq {
 		if !backoff.Pause(ctx, poll.Exact()) {
@@ -234,11 +234,15 @@ func (c *checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uin
 
 // peerConnections keeps the connections of one check.
 type peerConnections struct {
-	node *Node
+	node *Config
 	open map[string]*grpc.ClientConn // by address
 }
 
 const maxPeerConnections = 16
+
+func newPeerConnections(n *Config) peerConnections {
+	return peerConnections{node: n, open: make(map[string]*grpc.ClientConn)}
+}
 
 func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
 	if conn := p.open[address]; conn != nil {
@@ -247,7 +251,7 @@ func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
 	if len(p.open) >= maxPeerConnections {
 		p.close()
 	}
-	conn, err := grpc.NewClient(address, p.node.dialOptions()...)
+	conn, err := grpc.NewClient(address, p.node.DialOptions...)
 	if err == nil {
 		p.open[address] = conn
 	}
@@ -257,7 +261,7 @@ func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
 func (p *peerConnections) close() {
 	for address, conn := range p.open {
 		if err := conn.Close(); err != nil {
-			p.node.log.Debug("closing a connection of the background check", "address", address, "error", err)
+			p.node.Log.Debug("closing a connection of the background check", "address", address, "error", err)
 		}
 	}
 	clear(p.open)

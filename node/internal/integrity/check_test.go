@@ -1,0 +1,24 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/time/rate"
+)
+
+func TestCheckObeysTheLimitOfMoves(t *testing.T) {
+	allowed, errLimit := 64<<20, errors.New("the limit allows no more")
+	c, _ := New(&Config{Pace: func(_ context.Context, bytes int) error {
+		if allowed -= bytes; allowed < 0 {
+			return errLimit
+		}
+		return nil
+	}})
+	c.limit, c.saved = rate.NewLimiter(rate.Inf, checkPaceBytes), time.Now().Add(time.Hour)
+	require.NoError(t, c.pace(t.Context(), 64<<20))
+	require.ErrorIs(t, c.pace(t.Context(), checkPaceBytes), errLimit)
+}
