@@ -117,7 +117,7 @@ func (s *swarm) follow(seed string) {
 		Seeds: client.StaticSeeds(seed), Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(s.t, err)
-	w, err := client.NewWatcher(client.WatcherConfig{Coordinators: coordinators, Logger: slog.New(slog.DiscardHandler)})
+	w, err := client.NewCachedRing(client.CachedRingConfig{Coordinators: coordinators, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(s.t, err)
 	s.wg.Go(func() {
 		if err := w.Run(s.ctx, s.take); err != nil {

@@ -23,13 +23,13 @@ func (n *Node) join(ctx context.Context) error {
 		return err
 	}
 	n.askTime(ctx)
-	watcher, err := client.NewWatcher(client.WatcherConfig{
+	cachedRing, err := client.NewCachedRing(client.CachedRingConfig{
 		Coordinators: n.coordinators, ClusterID: n.clusterID(), Logger: n.log,
 	})
 	if err != nil {
 		return err
 	}
-	// The watcher learns from the registration and from the answers to heartbeats which version exists. If its
+	// The cached ring learns from the registration and from the answers to heartbeats which version exists. If its
 	// coordinator is cut off and does not send that version, it changes to another one. Otherwise this node would wait
 	// forever.
 	ctx, expel := context.WithCancelCause(ctx)
@@ -37,7 +37,7 @@ func (n *Node) join(ctx context.Context) error {
 	var beside sync.WaitGroup
 	beside.Go(func() { n.heartbeats(ctx) })
 	beside.Go(func() { n.staysMember(ctx, expel) })
-	err = watcher.Run(ctx, n.take)
+	err = cachedRing.Run(ctx, n.take)
 	beside.Wait()
 	if expelled := context.Cause(ctx); err == nil && !errors.Is(expelled, context.Canceled) {
 		return expelled

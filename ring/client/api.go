@@ -5,10 +5,10 @@
 // Programs that store data need Open, the methods of Client, the Options and the Err… values: see the examples.
 //
 // A request's way: call.go sends each attempt to the primary that the partition map names, and decides what follows a
-// failed one. node.go and stream.go send it to the node, together with others. After a failover, map_watcher.go
+// failed one. node.go and stream.go send it to the node, together with others. After a failover, cached_ring.go
 // receives the new primary.
 //
-// Coordinators and Watcher are for programs that operate a cluster: they start operations, change limits and follow
+// Coordinators and CachedRing are for programs that operate a cluster: they start operations, change limits and follow
 // events. Kring's own members use them too. Most programs use the gateway's REST API or the command line instead.
 package client
 

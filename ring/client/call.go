@@ -184,7 +184,7 @@ func (c *Client) number(q *call, w *waiter) {
 
 // attempt sends the request once, to the primary that the partition map names now.
 func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
-	t := c.watcher.Table()
+	t := c.cachedRing.Table()
 	q.partition = ring.PartitionOf(q.key, uint32(len(t.Partitions)))
 	p := &t.Partitions[q.partition]
 	q.epoch, q.node, q.address = p.Epoch, p.Primary.Node, ""
@@ -256,7 +256,7 @@ func (q *call) result(resp *kringv1.Response) Result {
 // overlay adopts the configuration that came with a refusal, if it is newer than the client's.
 func (c *Client) overlay(p *kringv1.Partition) {
 	if p != nil {
-		c.watcher.Overlay(ringpb.ToPartition(p))
+		c.cachedRing.Overlay(ringpb.ToPartition(p))
 	}
 }
 
@@ -360,7 +360,7 @@ func (q *call) giveUpError(err *kverr.Error, next time.Duration) *kverr.Error {
 
 // newer reports whether the partition map now has a newer configuration or address for q than its last attempt used.
 func (c *Client) newer(q *call) bool {
-	t := c.watcher.Table()
+	t := c.cachedRing.Table()
 	p := t.Partition(q.partition)
 	if p == nil {
 		return false
@@ -375,7 +375,7 @@ func (c *Client) pauseOrNews(ctx context.Context, q *call, d time.Duration, know
 	t := time.NewTimer(d)
 	defer t.Stop()
 	for {
-		changed := c.watcher.Changed()
+		changed := c.cachedRing.Changed()
 		if !known && c.newer(q) {
 			return true
 		}

@@ -23,7 +23,7 @@ const askWhatIsMissing = time.Second
 type Client struct {
 	cfg          Config
 	coordinators *Coordinators
-	watcher      *Watcher
+	cachedRing   *CachedRing
 	refresher    *refresher
 	pool         *pool
 	preferred    preferredCache
@@ -62,7 +62,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, errors.Join(err, c.Close())
 	}
 	// The number of partitions never changes once a cluster has formed.
-	c.committed = make(committed, len(c.watcher.Table().Partitions))
+	c.committed = make(committed, len(c.cachedRing.Table().Partitions))
 	return c, nil
 }
 
@@ -74,12 +74,12 @@ func newClient(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	watcher, err := NewWatcher(WatcherConfig{Coordinators: coordinators, ClusterID: cfg.ClusterID, Logger: cfg.Logger})
+	cachedRing, err := NewCachedRing(CachedRingConfig{Coordinators: coordinators, ClusterID: cfg.ClusterID, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}
 	c := &Client{
-		cfg: cfg, coordinators: coordinators, watcher: watcher, refresher: newRefresher(coordinators, watcher),
+		cfg: cfg, coordinators: coordinators, cachedRing: cachedRing, refresher: newRefresher(coordinators, cachedRing),
 		waiting: newWaiting(cfg.MaxWaiting),
 	}
 	if _, err := rand.Read(c.random[:]); err != nil {
@@ -92,7 +92,7 @@ func newClient(cfg Config) (*Client, error) {
 	running, cancel := context.WithCancel(context.Background())
 	c.cancel, c.closed = cancel, running.Done()
 	c.running.Go(func() {
-		if err := watcher.Run(running, c.pool.reconcile); err != nil {
+		if err := cachedRing.Run(running, c.pool.reconcile); err != nil {
 			cfg.Logger.Error("following the partition map has ended", "error", err)
 		}
 	})
@@ -112,8 +112,8 @@ func (c *Client) withdrawMoved(ctx context.Context) {
 	defer again.Stop()
 	again.Stop()
 	for {
-		changed := c.watcher.Changed()
-		if t := c.watcher.Table(); t != nil && t != seen {
+		changed := c.cachedRing.Changed()
+		if t := c.cachedRing.Table(); t != nil && t != seen {
 			seen = t
 			c.withdraw(t, again)
 			continue
@@ -140,12 +140,12 @@ func (c *Client) withdraw(t *ring.Table, again *time.Timer) {
 // awaitFormed waits for the first partition map of a formed cluster.
 func (c *Client) awaitFormed(ctx context.Context) error {
 	for {
-		changed := c.watcher.Changed()
-		if t := c.watcher.Table(); t != nil && t.Formed() {
+		changed := c.cachedRing.Changed()
+		if t := c.cachedRing.Table(); t != nil && t.Formed() {
 			return nil
 		}
-		err := c.watcher.Err()
-		if c.watcher.strangers.Load() {
+		err := c.cachedRing.Err()
+		if c.cachedRing.strangers.Load() {
 			return err
 		}
 		select {
@@ -159,7 +159,7 @@ func (c *Client) awaitFormed(ctx context.Context) error {
 // whatIsMissing explains why Open got no partition map of a formed cluster before ctx ended.
 func (c *Client) whatIsMissing(ctx context.Context, last error) error {
 	code := kverr.CodeOf(ctx.Err())
-	if c.watcher.Table() == nil {
+	if c.cachedRing.Table() == nil {
 		if last == nil {
 			last = errors.New("none has been reached yet")
 		}
@@ -176,14 +176,14 @@ func (c *Client) whatIsMissing(ctx context.Context, last error) error {
 
 // Table returns the partition map that routes requests now. It is the newest from the coordinators, updated with newer
 // configurations that nodes have reported.
-func (c *Client) Table() *ring.Table { return c.watcher.Table() }
+func (c *Client) Table() *ring.Table { return c.cachedRing.Table() }
 
 // CoordinatorsTable returns the newest partition map from the coordinators, without what nodes have reported. The same
 // version is the same map in every client. It may be older than Table, which routes requests.
 func (c *Client) CoordinatorsTable() *ring.Table {
-	c.watcher.mu.Lock()
-	defer c.watcher.mu.Unlock()
-	return c.watcher.base
+	c.cachedRing.mu.Lock()
+	defer c.cachedRing.mu.Unlock()
+	return c.cachedRing.base
 }
 
 // Coordinators returns the Coordinators that this client uses.
@@ -199,14 +199,14 @@ func (c *Client) Stats() Stats {
 		Attempts:       c.attempts.Load(),
 		Withdrawn:      c.withdrawn.Load(),
 		MasterRequests: c.lookups.Load(),
-		TableUpdates:   c.watcher.Updates(),
-		WatchConnected: c.watcher.Connected(),
+		TableUpdates:   c.cachedRing.Updates(),
+		WatchConnected: c.cachedRing.Connected(),
 		InFlight:       int(c.inFlight.Load()),
 		Waiting:        c.waiting.now(),
 		WaitRefused:    c.waiting.refused.Load(),
 		Frames:         c.frames.Load(),
 	}
-	if t := c.watcher.Table(); t != nil {
+	if t := c.cachedRing.Table(); t != nil {
 		s.TableVersion = t.Version
 	}
 	return s
@@ -217,7 +217,7 @@ func (c *Client) Stats() Stats {
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
 		// The streams end first, so that nothing new is sent. Then callers in a pause wake up and fail. The
-		// coordinators' connections close last, once the watcher no longer uses them.
+		// coordinators' connections close last, once the cached ring no longer uses them.
 		c.closeErr = c.pool.close()
 		c.cancel()
 		c.running.Wait()

@@ -47,15 +47,15 @@ type Coordinators struct {
 	cfg   CoordinatorsConfig
 	seeds *seedList
 
-	mu        sync.Mutex
-	conns     map[string]*seedConn
-	preferred string    // tried first: it answered last, is the leader, or follows one that failed
-	unreached string    // the last one that gave no answer
-	again     time.Time // when preferLeader may choose unreached again
-	cluster   string    // the only one that is accepted; empty: any
-	closed    bool
-	named     uint64         // the newest map version that an answer named
-	watchers  []func(uint64) // called with every version that an answer names
+	mu          sync.Mutex
+	conns       map[string]*seedConn
+	preferred   string    // tried first: it answered last, is the leader, or follows one that failed
+	unreached   string    // the last one that gave no answer
+	again       time.Time // when preferLeader may choose unreached again
+	cluster     string    // the only one that is accepted; empty: any
+	closed      bool
+	named       uint64         // the newest map version that an answer named
+	cachedRings []func(uint64) // called with every version that an answer names
 }
 
 // api has the calls of both services of a coordinator.
@@ -208,7 +208,7 @@ func (c *Coordinators) GetCluster(ctx context.Context) (*kringv1.GetClusterRespo
 // version that a later answer names.
 func (c *Coordinators) tell(f func(version uint64)) {
 	c.mu.Lock()
-	c.watchers = append(c.watchers, f)
+	c.cachedRings = append(c.cachedRings, f)
 	named := c.named
 	c.mu.Unlock()
 	f(named)
@@ -218,9 +218,9 @@ func (c *Coordinators) tell(f func(version uint64)) {
 func (c *Coordinators) name(version uint64) {
 	c.mu.Lock()
 	c.named = max(c.named, version)
-	watchers := c.watchers
+	cachedRings := c.cachedRings
 	c.mu.Unlock()
-	for _, f := range watchers {
+	for _, f := range cachedRings {
 		f(version)
 	}
 }

@@ -65,11 +65,11 @@ func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, opts 
 
 // HasLevel reports whether the cluster has at least this cluster level, such as ring.AnyKeysLevel. It sends no request.
 // The level never falls.
-func (c *Client) HasLevel(level uint32) bool { return c.watcher.Table().Settings.Level >= level }
+func (c *Client) HasLevel(level uint32) bool { return c.cachedRing.Table().Settings.Level >= level }
 
 // requireLevel returns an error if the cluster level is too low for some calls. calls names them, in the plural.
 func (c *Client) requireLevel(needed uint32, calls string) error {
-	if level := c.watcher.Table().Settings.Level; level < needed {
+	if level := c.cachedRing.Table().Settings.Level; level < needed {
 		return kverr.Newf(kverr.UpgradeFirst, "%s need cluster level %d, and this cluster has level %d: once all members "+
 			"run this release, run 'kring level raise'", calls, needed, level)
 	}

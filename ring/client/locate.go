@@ -15,7 +15,7 @@ func (c *Client) Locate(key []byte) Location {
 	t := c.Table()
 	l, err := t.Locate(key, c.preferred.owners(t))
 	if err != nil {
-		// Open has waited for a formed cluster, and after that the watcher accepts only maps of formed clusters.
+		// Open has waited for a formed cluster, and after that the cached ring accepts only maps of formed clusters.
 		panic("client: " + err.Error())
 	}
 	return l

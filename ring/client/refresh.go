@@ -14,20 +14,20 @@ import (
 // broken. It requests each partition once at a time, however many requests wait for it.
 type refresher struct {
 	coordinators *Coordinators
-	watcher      *Watcher
+	cachedRing   *CachedRing
 
 	mu     sync.Mutex
 	wanted map[ring.PartitionID]struct{}
 	wake   chan struct{} // capacity 1
 }
 
-func newRefresher(c *Coordinators, w *Watcher) *refresher {
+func newRefresher(c *Coordinators, cached *CachedRing) *refresher {
 	return &refresher{
-		coordinators: c, watcher: w, wanted: map[ring.PartitionID]struct{}{}, wake: make(chan struct{}, 1),
+		coordinators: c, cachedRing: cached, wanted: map[ring.PartitionID]struct{}{}, wake: make(chan struct{}, 1),
 	}
 }
 
-// ask requests id's configuration without waiting for it. The answer arrives as a change of the watcher's partition
+// ask requests id's configuration without waiting for it. The answer arrives as a change of the cached ring's partition
 // map.
 func (r *refresher) ask(id ring.PartitionID) {
 	r.mu.Lock()
@@ -71,6 +71,6 @@ func (r *refresher) fetch(ctx context.Context, id ring.PartitionID) {
 		Target: &kringv1.LocateRequest_Partition{Partition: uint32(id)},
 	})
 	if err == nil && resp.GetPartition() != nil {
-		r.watcher.Overlay(ringpb.ToPartition(resp.GetPartition()))
+		r.cachedRing.Overlay(ringpb.ToPartition(resp.GetPartition()))
 	}
 }

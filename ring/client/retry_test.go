@@ -228,7 +228,7 @@ func TestContextThatHasEndedSendsNothing(t *testing.T) {
 func TestGoingOnWithoutCoordinators(t *testing.T) {
 	c, _, co := cluster(t, Config{}, echo)
 	co.server.Stop()
-	<-c.watcher.Changed() // the watcher has noticed
+	<-c.cachedRing.Changed() // the cached ring has noticed
 	for range 100 {
 		_, err := c.Put(t.Context(), []byte("k"), []byte("v"))
 		require.NoError(t, err)

@@ -158,7 +158,7 @@ func newScan(c *Client, r *Range) *scan {
 	if end := afterPrefix(r.Prefix); end != nil && (s.to == nil || bytes.Compare(end, s.to) < 0) {
 		s.to = end
 	}
-	partitions := len(c.watcher.Table().Partitions)
+	partitions := len(c.cachedRing.Table().Partitions)
 	if id, ok := r.onePartition(partitions); ok {
 		s.loose = []ring.PartitionID{id}
 	} else {
@@ -248,7 +248,7 @@ func (s *scan) fill(ctx context.Context) error {
 	}
 	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
-		changed := s.client.watcher.Changed()
+		changed := s.client.cachedRing.Changed()
 		failure := s.place()
 		if err := s.read(ctx); err != nil {
 			if !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
@@ -281,7 +281,7 @@ func (s *scan) fill(ctx context.Context) error {
 
 // place gives each loose partition to its primary. It returns an error if one has no known primary.
 func (s *scan) place() (failure *kverr.Error) {
-	t := s.client.watcher.Table()
+	t := s.client.cachedRing.Table()
 	sources := map[*node]*scanSource{}
 	var left []ring.PartitionID
 	for _, id := range s.loose {

@@ -214,7 +214,7 @@ func (w *watchRun) resume(ctx context.Context, since Position) error {
 // sendStart sends the position at which the watch begins. If that lacks partitions, the event is ChangeStalled.
 func (w *watchRun) sendStart(kind ChangeKind) error {
 	if skipped := w.skipped(); len(skipped) > 0 {
-		kind, w.stall = ChangeStalled, newStall(w.client.watcher.Table(), skipped, w.scope.count, true)
+		kind, w.stall = ChangeStalled, newStall(w.client.cachedRing.Table(), skipped, w.scope.count, true)
 	}
 	return w.send(&Change{Kind: kind, Position: w.position(), Stall: w.stall})
 }
@@ -228,7 +228,7 @@ func (w *watch) position() Position {
 }
 
 func (w *watchRun) scopeNow() scope {
-	return scope{historyOf(w.client.watcher.Table()), w.scope.first, w.scope.count}
+	return scope{historyOf(w.client.cachedRing.Table()), w.scope.first, w.scope.count}
 }
 
 // follow sends the changes after w.at, until the watch leaves the hub.

@@ -58,7 +58,7 @@ func (fs *feeds) do(step func(h *hub)) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	if fs.hub == nil {
-		fs.hub = newHub(fs.client.watcher.Table())
+		fs.hub = newHub(fs.client.cachedRing.Table())
 	}
 	h := fs.hub
 	step(h)
@@ -70,7 +70,7 @@ func (fs *feeds) do(step func(h *hub)) {
 // enter adds a watch to the hub; see hub.enter.
 func (fs *feeds) enter(w *watch) (ok bool) {
 	fs.do(func(h *hub) {
-		h.route(fs.client.watcher.Table())
+		h.route(fs.client.cachedRing.Table())
 		ok = h.enter(w)
 	})
 	return ok
@@ -121,9 +121,9 @@ func (fs *feeds) run(ctx context.Context) {
 	admitted := time.NewTimer(0)
 	defer admitted.Stop()
 	for {
-		changed, woken := fs.client.watcher.Changed(), 0
+		changed, woken := fs.client.cachedRing.Changed(), 0
 		fs.do(func(h *hub) {
-			h.route(fs.client.watcher.Table())
+			h.route(fs.client.cachedRing.Table())
 			if len(h.waiting) > 0 && !fs.admits {
 				h.admit()
 				fs.admits = true
@@ -142,7 +142,7 @@ func (fs *feeds) run(ctx context.Context) {
 			fs.do(func(*hub) { fs.admits = false })
 		case <-ticker.C:
 			fs.do(func(h *hub) {
-				h.mapIsCurrent = fs.client.watcher.Connected()
+				h.mapIsCurrent = fs.client.cachedRing.Connected()
 				h.tick()
 			})
 		case <-ctx.Done():
@@ -196,7 +196,7 @@ func (fs *feeds) keepOpen(ctx context.Context, f *feed) {
 
 // stream runs one stream of f, and returns why it has ended.
 func (fs *feeds) stream(ctx context.Context, f *feed) *kverr.Error {
-	m := fs.client.watcher.Table().Member(f.node)
+	m := fs.client.cachedRing.Table().Member(f.node)
 	if m == nil {
 		return errMoved
 	}

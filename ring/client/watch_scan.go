@@ -33,7 +33,7 @@ func (w *watchRun) begin(ctx context.Context) (Position, error) {
 
 // offline returns the partitions that a new watch begins without, in order.
 func (w *watchRun) offline() (partitions []ring.PartitionID) {
-	t := w.client.watcher.Table()
+	t := w.client.cachedRing.Table()
 	if w.scope.count == 1 || !slices.ContainsFunc(t.Members, func(m ring.Member) bool { return m.State == ring.MemberDown }) {
 		return nil
 	}
@@ -123,8 +123,8 @@ func (w *watchRun) scanOnce(ctx context.Context, timeout time.Duration, use func
 	if err = use(attempt, s); err == nil || len(s.loose) == 0 || ctx.Err() != nil {
 		return nil, err
 	}
-	t := w.client.watcher.Table()
-	offline := w.client.watcher.Connected() && slices.ContainsFunc(s.loose, func(id ring.PartitionID) bool { return down(t, id) })
+	t := w.client.cachedRing.Table()
+	offline := w.client.cachedRing.Connected() && slices.ContainsFunc(s.loose, func(id ring.PartitionID) bool { return down(t, id) })
 	stall = newStall(t, slices.Sorted(slices.Values(s.loose)), w.scope.count, offline)
 	stall.Partial = false // a scan needs all partitions
 	return stall, err

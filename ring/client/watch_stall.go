@@ -252,7 +252,7 @@ func (fs *feeds) keepConfirming(ctx context.Context, f *feed) {
 }
 
 func (fs *feeds) ask(ctx context.Context, id ring.NodeID, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
-	m := fs.client.watcher.Table().Member(id)
+	m := fs.client.cachedRing.Table().Member(id)
 	if m == nil {
 		return nil, kverr.Newf(kverr.Unavailable, "the address of node %s is not known yet", id)
 	}

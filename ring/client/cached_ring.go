@@ -21,31 +21,31 @@ import (
 
 // Pauses between rounds over all seeds.
 const (
-	watchBackoffBase = 20 * time.Millisecond
-	watchBackoffMax  = time.Second
+	followBackoffBase = 20 * time.Millisecond
+	followBackoffMax  = time.Second
 )
 
 const (
-	// watchSettled is how long a stream without a new map must last to count as a success. A coordinator without a
-	// leader ends the stream as soon as it has sent its map. That must not count, or the watcher would ask it
+	// followSettled is how long a stream without a new map must last to count as a success. A coordinator without a
+	// leader ends the stream as soon as it has sent its map. That must not count, or the cached ring would ask it
 	// repeatedly without growing pauses.
-	watchSettled = time.Second
+	followSettled = time.Second
 	// defaultExpectWithin is far longer than a decision takes to reach every coordinator that is not cut off.
 	defaultExpectWithin = 2 * time.Second
 )
 
-// WatcherConfig configures a Watcher.
-type WatcherConfig struct {
+// CachedRingConfig configures a CachedRing.
+type CachedRingConfig struct {
 	Coordinators *Coordinators // to follow. Required; the caller closes it
 	ClusterID    string        // the only cluster to accept; empty: the first one that answers
 	Logger       *slog.Logger  // nil: slog.Default
-	ExpectWithin time.Duration // see Watcher.Expect; 0: 2 s
+	ExpectWithin time.Duration // see CachedRing.Expect; 0: 2 s
 }
 
-// Watcher holds the newest partition map that it has received, and follows its changes from any coordinator. If no
-// coordinator answers, it keeps the last map. Watcher is safe for concurrent use.
-type Watcher struct {
-	cfg       WatcherConfig
+// CachedRing is the copy of the partition map by which a gateway or another client routes keys. Nodes have one too. It follows
+// the changes from any coordinator. If no coordinator answers, it keeps the last map. CachedRing is safe for concurrent use.
+type CachedRing struct {
+	cfg       CachedRingConfig
 	published atomic.Pointer[ring.Table]
 	updates   atomic.Uint64
 	connected atomic.Bool
@@ -64,10 +64,19 @@ type Watcher struct {
 	expected expectation
 }
 
-// NewWatcher returns a watcher. It follows no coordinator before Run.
-func NewWatcher(cfg WatcherConfig) (*Watcher, error) {
+// Watcher is the earlier name of CachedRing.
+type Watcher = CachedRing
+
+// WatcherConfig is the earlier name of CachedRingConfig.
+type WatcherConfig = CachedRingConfig
+
+// NewWatcher is the earlier name of NewCachedRing.
+func NewWatcher(cfg WatcherConfig) (*Watcher, error) { return NewCachedRing(cfg) }
+
+// NewCachedRing returns a cached ring. It follows no coordinator before Run.
+func NewCachedRing(cfg CachedRingConfig) (*CachedRing, error) {
 	if cfg.Coordinators == nil {
-		return nil, errors.New("client: WatcherConfig.Coordinators is missing: make it with NewCoordinators")
+		return nil, errors.New("client: CachedRingConfig.Coordinators is missing: make it with NewCoordinators")
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
@@ -75,59 +84,59 @@ func NewWatcher(cfg WatcherConfig) (*Watcher, error) {
 	if cfg.ExpectWithin <= 0 {
 		cfg.ExpectWithin = defaultExpectWithin
 	}
-	w := &Watcher{
+	c := &CachedRing{
 		cfg: cfg, clusterID: cfg.ClusterID, overlay: map[ring.PartitionID]ring.Partition{}, changed: make(chan struct{}),
 	}
 	if cfg.ClusterID != "" {
 		cfg.Coordinators.SetCluster(cfg.ClusterID)
 	}
-	cfg.Coordinators.tell(w.Expect)
-	return w, nil
+	cfg.Coordinators.tell(c.Expect)
+	return c, nil
 }
 
 // Table returns the newest partition map; nil before the first. The map may be that of a cluster that has not formed
 // yet.
-func (w *Watcher) Table() *ring.Table { return w.published.Load() }
+func (c *CachedRing) Table() *ring.Table { return c.published.Load() }
 
 // Changed returns a channel that is closed when the next map is published, or when following a coordinator fails. To
 // wait for a condition, call Changed, check Table, and then wait.
-func (w *Watcher) Changed() <-chan struct{} {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.changed
+func (c *CachedRing) Changed() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.changed
 }
 
-// Err returns why the watcher follows no coordinator now. It is nil while the watcher follows one, and before the first
+// Err returns why the cached ring follows no coordinator now. It is nil while the cached ring follows one, and before the first
 // attempt.
-func (w *Watcher) Err() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.lastErr
+func (c *CachedRing) Err() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lastErr
 }
 
-// Connected reports whether the watcher follows a coordinator now.
-func (w *Watcher) Connected() bool { return w.connected.Load() }
+// Connected reports whether the cached ring follows a coordinator now.
+func (c *CachedRing) Connected() bool { return c.connected.Load() }
 
 // Updates returns the number of maps taken from coordinators.
-func (w *Watcher) Updates() uint64 { return w.updates.Load() }
+func (c *CachedRing) Updates() uint64 { return c.updates.Load() }
 
 // Run follows the partition map until ctx ends, and then returns nil. If onTable is not nil, Run calls it with every
 // map that results from a coordinator's message. The calls are in order and come from one goroutine. onTable must not
 // block for long.
-func (w *Watcher) Run(ctx context.Context, onTable func(*ring.Table)) error {
-	b := backoff.Backoff{Base: watchBackoffBase, Max: watchBackoffMax}
+func (c *CachedRing) Run(ctx context.Context, onTable func(*ring.Table)) error {
+	b := backoff.Backoff{Base: followBackoffBase, Max: followBackoffMax}
 	said := map[string]error{} // last failure by seed, so that each is logged once
 	for ctx.Err() == nil {
-		seeds := w.cfg.Coordinators.order(ctx)
-		// The order is random, so that the watchers do not all follow the first coordinator.
+		seeds := c.cfg.Coordinators.order(ctx)
+		// The order is random, so that the cached rings do not all follow the first coordinator.
 		rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
 		maps.DeleteFunc(said, func(address string, _ error) bool { return !slices.Contains(seeds, address) })
 		if len(seeds) == 0 {
-			w.failed(w.cfg.Coordinators.seeds.problem())
+			c.failed(c.cfg.Coordinators.seeds.problem())
 		}
 		strangers := 0
 		for _, address := range seeds {
-			heard, settled, err := w.follow(ctx, address, onTable)
+			heard, settled, err := c.follow(ctx, address, onTable)
 			if ctx.Err() != nil {
 				break
 			}
@@ -136,15 +145,15 @@ func (w *Watcher) Run(ctx context.Context, onTable func(*ring.Table)) error {
 			}
 			if kverr.CodeOf(err) == kverr.WrongCluster {
 				strangers++
-				w.strangers.Store(strangers == len(seeds))
+				c.strangers.Store(strangers == len(seeds))
 			}
 			if last := said[address]; heard && settled || last == nil || last.Error() != err.Error() {
-				w.log(ctx, address, err)
+				c.log(ctx, address, err)
 			}
 			said[address] = err
-			w.failed(failures(address, said))
+			c.failed(failures(address, said))
 		}
-		w.cfg.Coordinators.seeds.unanswered()
+		c.cfg.Coordinators.seeds.unanswered()
 		backoff.Pause(ctx, b.Next())
 	}
 	return nil
@@ -163,32 +172,32 @@ func failures(newest string, failed map[string]error) error {
 
 // log reports a stream that ended. It warns if the address belongs to another cluster, because a retry does not fix
 // that.
-func (w *Watcher) log(ctx context.Context, address string, err error) {
+func (c *CachedRing) log(ctx context.Context, address string, err error) {
 	level := slog.LevelInfo
 	if kverr.CodeOf(err) == kverr.WrongCluster {
 		level = slog.LevelWarn
 	}
-	w.cfg.Logger.Log(ctx, level, "a coordinator does not send the partition map; trying the next", "coordinator", address,
+	c.cfg.Logger.Log(ctx, level, "a coordinator does not send the partition map; trying the next", "coordinator", address,
 		"error", err)
 }
 
 // follow takes what one coordinator sends until the stream ends. heard reports whether anything arrived. settled
 // reports whether a new map arrived, or whether the stream at least lasted.
-func (w *Watcher) follow(ctx context.Context, address string, onTable func(*ring.Table)) (heard, settled bool, err error) {
-	conn, release, err := w.cfg.Coordinators.acquire(address)
+func (c *CachedRing) follow(ctx context.Context, address string, onTable func(*ring.Table)) (heard, settled bool, err error) {
+	conn, release, err := c.cfg.Coordinators.acquire(address)
 	if err != nil {
 		return false, false, err
 	}
 	defer release()
 	ctx, cancel := context.WithCancelCause(ctx) // ends the stream if a message cannot be used
 	defer cancel(nil)
-	w.begin(cancel)
-	defer w.end()
+	c.begin(cancel)
+	defer c.end()
 	started := time.Now()
-	defer func() { settled = settled || heard && time.Since(started) > watchSettled }()
+	defer func() { settled = settled || heard && time.Since(started) > followSettled }()
 	// at is the map that this coordinator's stream has reached. It may be older than a map from another coordinator.
 	// The stream's changes apply to at.
-	at, clusterID := w.position()
+	at, clusterID := c.position()
 	req := &kringv1.WatchRingRequest{ClusterId: clusterID}
 	if at != nil {
 		req.FromVersion = at.Version
@@ -197,18 +206,18 @@ func (w *Watcher) follow(ctx context.Context, address string, onTable func(*ring
 	if err != nil {
 		return false, false, kverr.FromGRPC(err)
 	}
-	defer w.connected.Store(false)
+	defer c.connected.Store(false)
 	for {
 		resp, err := stream.Recv()
 		if err != nil {
 			return heard, settled, streamError(ctx, err)
 		}
 		heard = true
-		if at, err = w.advance(at, resp); err != nil {
+		if at, err = c.advance(at, resp); err != nil {
 			return heard, settled, err
 		}
-		w.connected.Store(true)
-		t := w.take(at)
+		c.connected.Store(true)
+		t := c.take(at)
 		settled = settled || t != nil
 		if t != nil && onTable != nil {
 			onTable(t)
@@ -216,7 +225,7 @@ func (w *Watcher) follow(ctx context.Context, address string, onTable func(*ring
 	}
 }
 
-// streamError returns why a stream ended, including the watcher's own reason if it ended the stream.
+// streamError returns why a stream ended, including the cached ring's own reason if it ended the stream.
 func streamError(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); kverr.CodeOf(cause) == kverr.Unavailable {
 		return cause
@@ -225,17 +234,17 @@ func streamError(ctx context.Context, err error) error {
 }
 
 // advance applies one message to at, the map that the stream has reached.
-func (w *Watcher) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*ring.Table, error) {
+func (c *CachedRing) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*ring.Table, error) {
 	switch u := resp.GetUpdate().(type) {
 	case *kringv1.WatchRingResponse_Table:
-		return w.snapshot(u.Table)
+		return c.snapshot(u.Table)
 	case *kringv1.WatchRingResponse_Change:
 		if at == nil {
 			return nil, errors.New("it sent a change of the partition map before the map")
 		}
 		t, err := ring.Apply(at, ringpb.ToChange(u.Change))
 		if err != nil {
-			w.forget()
+			c.forget()
 			return nil, err
 		}
 		return t, nil
@@ -244,7 +253,7 @@ func (w *Watcher) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*rin
 }
 
 // snapshot decodes and checks a whole partition map.
-func (w *Watcher) snapshot(m *kringv1.Table) (*ring.Table, error) {
+func (c *CachedRing) snapshot(m *kringv1.Table) (*ring.Table, error) {
 	t, err := ringpb.ToTable(m)
 	if err != nil {
 		return nil, err
@@ -253,75 +262,75 @@ func (w *Watcher) snapshot(m *kringv1.Table) (*ring.Table, error) {
 		if err := t.Validate(); err != nil {
 			return nil, err
 		}
-	} else if held := w.Table(); held != nil && held.Formed() {
+	} else if held := c.Table(); held != nil && held.Formed() {
 		return nil, kverr.New(kverr.WrongCluster, "it has no cluster yet, while we hold the partition map of one")
 	}
-	return t, w.checkCluster(t.Settings.ClusterID)
+	return t, c.checkCluster(t.Settings.ClusterID)
 }
 
 // position returns the map and the cluster ID from which the next stream continues. If the map is nil, the stream
 // starts with a whole one.
-func (w *Watcher) position() (*ring.Table, string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.resync {
-		return nil, w.clusterID
+func (c *CachedRing) position() (*ring.Table, string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.resync {
+		return nil, c.clusterID
 	}
-	return w.base, w.clusterID
+	return c.base, c.clusterID
 }
 
 // forget makes the next stream start with the whole map.
-func (w *Watcher) forget() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.resync = true
+func (c *CachedRing) forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.resync = true
 }
 
 // checkCluster refuses a map from another cluster. If no cluster is set yet, it accepts this one from now on.
-func (w *Watcher) checkCluster(id string) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.clusterID == "" && id != "" {
-		w.clusterID = id
-		w.cfg.Coordinators.SetCluster(id)
+func (c *CachedRing) checkCluster(id string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.clusterID == "" && id != "" {
+		c.clusterID = id
+		c.cfg.Coordinators.SetCluster(id)
 	}
-	if id != w.clusterID && id != "" { // empty: not formed
-		return kverr.Newf(kverr.WrongCluster, "it belongs to cluster %q, not to %q: check the list of coordinators", id, w.clusterID)
+	if id != c.clusterID && id != "" { // empty: not formed
+		return kverr.Newf(kverr.WrongCluster, "it belongs to cluster %q, not to %q: check the list of coordinators", id, c.clusterID)
 	}
 	return nil
 }
 
-// take publishes t unless the watcher has a map that is at least as new. It returns the published map, or nil if there
+// take publishes t unless the cached ring has a map that is at least as new. It returns the published map, or nil if there
 // is none.
-func (w *Watcher) take(t *ring.Table) *ring.Table {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lastErr = nil
-	if t == nil || w.base != nil && t.Version <= w.base.Version {
+func (c *CachedRing) take(t *ring.Table) *ring.Table {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastErr = nil
+	if t == nil || c.base != nil && t.Version <= c.base.Version {
 		return nil
 	}
-	w.base, w.resync = t, false
-	w.reached()
-	w.updates.Add(1)
-	newer := make([]ring.Partition, 0, len(w.overlay))
-	for id, p := range w.overlay {
+	c.base, c.resync = t, false
+	c.reached()
+	c.updates.Add(1)
+	newer := make([]ring.Partition, 0, len(c.overlay))
+	for id, p := range c.overlay {
 		if current := t.Partition(id); current == nil || current.Epoch >= p.Epoch {
-			delete(w.overlay, id)
+			delete(c.overlay, id)
 			continue
 		}
 		newer = append(newer, p)
 	}
 	t = t.WithNewer(newer...)
-	w.publish(t)
+	c.publish(t)
 	return t
 }
 
 // Overlay replaces a partition's configuration with a newer one that a node reported. It lasts until the coordinators'
 // own map has one that is at least as new. Overlay reports whether p was new.
-func (w *Watcher) Overlay(p ring.Partition) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	t := w.published.Load()
+func (c *CachedRing) Overlay(p ring.Partition) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.published.Load()
 	if t == nil || p.Primary.IsZero() {
 		return false
 	}
@@ -329,23 +338,23 @@ func (w *Watcher) Overlay(p ring.Partition) bool {
 		return false
 	}
 	p = p.Clone()
-	w.overlay[p.ID] = p
-	w.publish(t.WithNewer(p))
+	c.overlay[p.ID] = p
+	c.publish(t.WithNewer(p))
 	return true
 }
 
 // publish replaces the map and closes changed. Called with mu held.
-func (w *Watcher) publish(t *ring.Table) {
-	w.published.Store(t)
-	close(w.changed)
-	w.changed = make(chan struct{})
+func (c *CachedRing) publish(t *ring.Table) {
+	c.published.Store(t)
+	close(c.changed)
+	c.changed = make(chan struct{})
 }
 
 // failed records why following a coordinator ended, for callers that wait for the first map.
-func (w *Watcher) failed(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lastErr = err
-	close(w.changed)
-	w.changed = make(chan struct{})
+func (c *CachedRing) failed(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastErr = err
+	close(c.changed)
+	c.changed = make(chan struct{})
 }

@@ -19,18 +19,18 @@ import (
 // fakeMembers are two nodes that no test connects to.
 var fakeMembers = []*fakeNode{{id: "n1", address: "127.0.0.1:1"}, {id: "n2", address: "127.0.0.1:2"}}
 
-// followMap runs a watcher until the test ends.
-func followMap(t *testing.T, clusterID string, seeds func() []string) (*Watcher, <-chan *ring.Table) {
+// followMap runs a cached ring until the test ends.
+func followMap(t *testing.T, clusterID string, seeds func() []string) (*CachedRing, <-chan *ring.Table) {
 	t.Helper()
-	return watchWith(t, WatcherConfig{ClusterID: clusterID}, seeds)
+	return watchWith(t, CachedRingConfig{ClusterID: clusterID}, seeds)
 }
 
-func watchWith(t *testing.T, cfg WatcherConfig, seeds func() []string) (*Watcher, <-chan *ring.Table) {
+func watchWith(t *testing.T, cfg CachedRingConfig, seeds func() []string) (*CachedRing, <-chan *ring.Table) {
 	t.Helper()
 	co, err := NewCoordinators(CoordinatorsConfig{Seeds: seeds})
 	require.NoError(t, err)
 	cfg.Coordinators, cfg.Logger = co, slog.New(slog.DiscardHandler)
-	w, err := NewWatcher(cfg)
+	w, err := NewCachedRing(cfg)
 	require.NoError(t, err)
 	tables := make(chan *ring.Table, 64)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -50,7 +50,7 @@ func watchWith(t *testing.T, cfg WatcherConfig, seeds func() []string) (*Watcher
 	return w, tables
 }
 
-func TestWatcherFollowsChanges(t *testing.T) {
+func TestCachedRingFollowsChanges(t *testing.T) {
 	first := tableOf(1, fakeMembers...)
 	co := startCoordinator(t, first)
 	w, tables := followMap(t, "test", StaticSeeds(co.address))
@@ -64,7 +64,7 @@ func TestWatcherFollowsChanges(t *testing.T) {
 	require.EqualValues(t, 2, w.Updates())
 }
 
-func TestWatcherGoesOnWhereItWas(t *testing.T) {
+func TestCachedRingGoesOnWhereItWas(t *testing.T) {
 	first := tableOf(1, fakeMembers...)
 	second := led(first, first.Member("n2"))
 	a, b := startCoordinator(t, first), startCoordinator(t, first)
@@ -84,7 +84,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 	require.Equal(t, second, <-tables)
 	require.Equal(t, second, w.Table())
 
-	// A coordinator that does not know the watcher's version sends the whole map.
+	// A coordinator that does not know the cached ring's version sends the whole map.
 	b.server.Stop()
 	third := led(second, second.Member("n1"))
 	c := startCoordinator(t, third)
@@ -94,7 +94,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 	require.Equal(t, third, <-tables)
 }
 
-func TestWatcherNeverGoesBack(t *testing.T) {
+func TestCachedRingNeverGoesBack(t *testing.T) {
 	first := tableOf(1, fakeMembers...)
 	second := led(first, first.Member("n2"))
 	third := led(second, second.Member("n1"))
@@ -113,7 +113,7 @@ func TestWatcherNeverGoesBack(t *testing.T) {
 	ahead.server.Stop()
 	await.Until(t, "it follows the one that is behind", w.Connected)
 	await.Until(t, "the one behind has sent its table", func() bool { return behind.watches.Load() > 0 })
-	// The changes apply to that coordinator's own map. The watcher publishes nothing until that map is newer than its
+	// The changes apply to that coordinator's own map. The cached ring publishes nothing until that map is newer than its
 	// own.
 	behind.set(second)
 	behind.set(third)
@@ -121,7 +121,7 @@ func TestWatcherNeverGoesBack(t *testing.T) {
 	require.EqualValues(t, 2, w.Updates())
 }
 
-func TestWatcherRefusesStrangers(t *testing.T) {
+func TestCachedRingRefusesStrangers(t *testing.T) {
 	mine := tableOf(5, fakeMembers...)
 	other := tableOf(9, fakeMembers...)
 	other.Settings.ClusterID = "other"
@@ -130,7 +130,7 @@ func TestWatcherRefusesStrangers(t *testing.T) {
 	await.Until(t, "it says so", func() bool { return kverr.CodeOf(w.Err()) == kverr.WrongCluster })
 	require.Nil(t, w.Table())
 
-	// The watcher skips a seed from another cluster. Once it has a map, it also refuses a cluster that has not formed
+	// The cached ring skips a seed from another cluster. Once it has a map, it also refuses a cluster that has not formed
 	// yet.
 	home := startCoordinator(t, mine)
 	w, tables := followMap(t, "test", StaticSeeds(stranger.address, home.address))
@@ -142,7 +142,7 @@ func TestWatcherRefusesStrangers(t *testing.T) {
 	require.Equal(t, mine, w.Table())
 }
 
-func TestWatcherAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
+func TestCachedRingAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
 	w, tables := followMap(t, "", StaticSeeds())
 	at, err := w.snapshot(ringpb.FromTable(tableOf(5, fakeMembers...)))
 	require.NoError(t, err)
@@ -198,8 +198,8 @@ func TestChangedIsClosedAtEveryPublication(t *testing.T) {
 	}
 }
 
-func TestWatcherConfig(t *testing.T) {
-	_, err := NewWatcher(WatcherConfig{})
+func TestCachedRingConfig(t *testing.T) {
+	_, err := NewCachedRing(CachedRingConfig{})
 	require.ErrorContains(t, err, "NewCoordinators")
 	w, _ := followMap(t, "", StaticSeeds())
 	await.Until(t, "an empty list of seeds is said to be one", func() bool { return w.Err() != nil })

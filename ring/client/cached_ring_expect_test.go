@@ -19,15 +19,15 @@ type seedsInTurn struct{ now atomic.Pointer[[]string] }
 func (s *seedsInTurn) set(addresses ...string) { s.now.Store(&addresses) }
 func (s *seedsInTurn) seeds() []string         { return *s.now.Load() }
 
-// A coordinator that is cut off still serves its watchers but has no news. A watcher that knows of a newer version
+// A coordinator that is cut off still serves its cached rings but has no news. A cached ring that knows of a newer version
 // leaves it.
-func TestWatcherLeavesACoordinatorThatIsBehind(t *testing.T) {
+func TestCachedRingLeavesACoordinatorThatIsBehind(t *testing.T) {
 	first := tableOf(1, fakeMembers...)
 	second := led(first, first.Member("n2"))
 	stale, current := startCoordinator(t, first), startCoordinator(t, second)
 	var at seedsInTurn
 	at.set(stale.address)
-	w, tables := watchWith(t, WatcherConfig{ExpectWithin: soon}, at.seeds)
+	w, tables := watchWith(t, CachedRingConfig{ExpectWithin: soon}, at.seeds)
 	require.Equal(t, first, <-tables)
 	at.set(stale.address, current.address)
 	w.Expect(1) // held already: no reason to leave
@@ -44,26 +44,26 @@ func TestAnswersOfCoordinatorsNameTheVersion(t *testing.T) {
 	stale, current := startCoordinator(t, first), startCoordinator(t, second)
 	var at seedsInTurn
 	at.set(stale.address)
-	w, tables := watchWith(t, WatcherConfig{ExpectWithin: soon}, at.seeds)
+	w, tables := watchWith(t, CachedRingConfig{ExpectWithin: soon}, at.seeds)
 	require.Equal(t, first, <-tables)
 	at.set(current.address, stale.address)
 	_, err := w.cfg.Coordinators.Locate(t.Context(), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 3}})
 	require.NoError(t, err)
 	require.Equal(t, second, <-tables)
 
-	// This includes answers from before the watcher existed, such as the one to a node's registration.
+	// This includes answers from before the cached ring existed, such as the one to a node's registration.
 	co := coordinators(t, StaticSeeds(current.address))
 	_, err = co.Locate(t.Context(), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 3}})
 	require.NoError(t, err)
-	later, err := NewWatcher(WatcherConfig{Coordinators: co})
+	later, err := NewCachedRing(CachedRingConfig{Coordinators: co})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, later.expecting())
 }
 
-// The watcher drops a version that no coordinator has. Each try costs only one stream.
+// The cached ring drops a version that no coordinator has. Each try costs only one stream.
 func TestExpectationsAreGivenUp(t *testing.T) {
 	co := startCoordinator(t, tableOf(1, fakeMembers...))
-	w, tables := watchWith(t, WatcherConfig{ExpectWithin: time.Millisecond}, StaticSeeds(co.address))
+	w, tables := watchWith(t, CachedRingConfig{ExpectWithin: time.Millisecond}, StaticSeeds(co.address))
 	<-tables
 	w.Expect(1000)
 	await.Until(t, "it is given up", func() bool { return w.expecting() == 0 })
@@ -73,7 +73,7 @@ func TestExpectationsAreGivenUp(t *testing.T) {
 	require.Equal(t, next, <-tables)
 }
 
-// If no coordinator has a leader, the watcher still gets the partition map, and does not request it constantly.
+// If no coordinator has a leader, the cached ring still gets the partition map, and does not request it constantly.
 func TestTableOfLeaderlessCoordinators(t *testing.T) {
 	table := tableOf(7, fakeMembers...)
 	a, b := startCoordinator(t, table), startCoordinator(t, table)
@@ -112,7 +112,7 @@ func TestClusterFromACoordinatorWithALeader(t *testing.T) {
 }
 
 // expecting returns the expected version; 0: none.
-func (w *Watcher) expecting() uint64 {
+func (w *CachedRing) expecting() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.expected.version

@@ -1,0 +1,96 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// maxMissed is how many streams in a row may end without an expected version before the cached ring drops the version. A
+// cluster has no more coordinators than that. If the version exists, the next answer names it again.
+const maxMissed = 5
+
+// expectation is a version of the partition map that a coordinator's answer named and that the stream has not sent yet.
+// It exposes a coordinator that is cut off from the others. Watchers can still reach such a coordinator, and would
+// otherwise follow it forever.
+type expectation struct {
+	version uint64      // 0: none
+	missed  int         // streams ended because of it
+	timer   *time.Timer // runs while version is expected and a stream is open
+	cancel  context.CancelCauseFunc
+}
+
+// Expect tells the cached ring that the partition map has reached version, according to a coordinator. If the current
+// stream does not send it within CachedRingConfig.ExpectWithin, the cached ring ends the stream and tries another coordinator.
+// Answers to calls through CachedRingConfig.Coordinators call Expect automatically. Expect does not block.
+func (c *CachedRing) Expect(version uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// The cached ring expects one version at a time. If newer ones replaced it, a stream whose map changes constantly would
+	// look stuck.
+	if c.expected.version != 0 || c.holds(version) {
+		return
+	}
+	c.expected.version = version
+	if c.expected.cancel != nil {
+		c.expected.timer = time.AfterFunc(c.cfg.ExpectWithin, c.overdue)
+	}
+}
+
+// holds reports whether the cached ring has reached version. Called with mu held.
+func (c *CachedRing) holds(version uint64) bool {
+	return version == 0 || c.base != nil && c.base.Version >= version
+}
+
+// overdue ends the stream, because it did not send the expected version in time.
+func (c *CachedRing) overdue() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.expected.version == 0 || c.expected.cancel == nil {
+		return
+	}
+	held := uint64(0)
+	if c.base != nil {
+		held = c.base.Version
+	}
+	version := c.expected.version
+	c.expected.missed++
+	if c.expected.missed >= maxMissed {
+		c.expected.version, c.expected.missed = 0, 0
+	}
+	c.expected.cancel(kverr.Newf(kverr.Unavailable, "its partition map is behind: version %d is known to be decided, and it stays at %d or below "+
+		"for %s", version, held, c.cfg.ExpectWithin))
+}
+
+// begin starts the timer of a new stream if a version is expected. end undoes what begin did.
+func (c *CachedRing) begin(cancel context.CancelCauseFunc) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expected.cancel = cancel
+	if c.expected.version != 0 {
+		c.expected.timer = time.AfterFunc(c.cfg.ExpectWithin, c.overdue)
+	}
+}
+
+func (c *CachedRing) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expected.cancel = nil
+	c.stopTimer()
+}
+
+// reached ends the expectation if base fulfils it. Called with mu held, after base has changed.
+func (c *CachedRing) reached() {
+	if c.expected.version != 0 && c.holds(c.expected.version) {
+		c.expected.version, c.expected.missed = 0, 0
+		c.stopTimer()
+	}
+}
+
+func (c *CachedRing) stopTimer() {
+	if c.expected.timer != nil {
+		c.expected.timer.Stop()
+		c.expected.timer = nil
+	}
+}
