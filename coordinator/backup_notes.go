@@ -40,7 +40,7 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 		strings.ContainsFunc(t.GetName(), func(r rune) bool { return r < ' ' })) {
 		return nil, kverr.New(kverr.BadRequest, "the name or the ID of the stream's target is not valid")
 	}
-	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all streams
+	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all continuous backups
 		req.StreamTarget = nil
 	}
 	level := uint32(ring.BackupLevel)

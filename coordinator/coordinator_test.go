@@ -405,7 +405,7 @@ func TestASilentNodeIsFailedOver(t *testing.T) {
 }
 
 // TestANodeComesBackWithAnEmptyDisk: other nodes take over the partitions of a node that returns with an empty disk.
-// The new disk joins within the transfer limits. The old disk is refused permanently.
+// The new disk joins within the limits of moves. The old disk is refused permanently.
 func TestANodeComesBackWithAnEmptyDisk(t *testing.T) {
 	c := watchful(t, 3, 3)
 	c.allReady()

@@ -67,13 +67,13 @@ func TestScale(t *testing.T) {
 		c.swarm.every.Store(int64(size.beat))
 	}
 	c.killNodes("one node dies", "n0003")
-	c.repair("its copies are re-replicated, with the wait before")
+	c.awaitCopies("its copies are re-replicated, with the wait before")
 	c.join("one node joins")
 	c.killLeaders()
 	if size.full {
-		c.repair("that node's copies are re-replicated, with the wait before")
+		c.awaitCopies("that node's copies are re-replicated, with the wait before")
 		c.killNodes("ten nodes of a zone die", c.ofZone(0, 10)...)
-		c.repair("their copies are re-replicated, with the wait before")
+		c.awaitCopies("their copies are re-replicated, with the wait before")
 		c.rest("at rest again")
 		c.killNodes("a zone dies", c.ofZone(1, size.nodes)...)
 	}
@@ -361,8 +361,8 @@ func (c *scaleCluster) failedOver(started time.Time, leads int, ids []ring.NodeI
 	require.Less(c.t, all, limit, "a failover takes too long")
 }
 
-// repair waits until every partition has all its copies, on nodes that live.
-func (c *scaleCluster) repair(what string) {
+// awaitCopies waits until every partition has all its copies, on nodes that live.
+func (c *scaleCluster) awaitCopies(what string) {
 	c.during(what, func() {
 		c.swarm.until("all copies", wellReplicated)
 	})

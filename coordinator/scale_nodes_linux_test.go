@@ -27,8 +27,8 @@ const (
 	askAgain                  = 100 * time.Millisecond // before a change that was not decided is requested again
 )
 
-// transferKey identifies a copy in transfer.
-type transferKey struct {
+// moveKey identifies a copy that is moving.
+type moveKey struct {
 	partition ring.PartitionID
 	replica   ring.Replica
 }
@@ -51,7 +51,7 @@ type swarm struct {
 	mu      sync.Mutex
 	nodes   map[ring.NodeID]*simNode
 	changed chan struct{} // closed and replaced with every partition map
-	due     map[transferKey]time.Time
+	due     map[moveKey]time.Time
 
 	every                    atomic.Int64  // nanoseconds between two heartbeats of a node
 	watched, frames, largest atomic.Uint64 // bytes of the partition map streams, their frames, and the largest frame
@@ -78,7 +78,7 @@ type simNode struct {
 
 func newSwarm(t *testing.T, size scaleSize, seeds []string) *swarm {
 	s := &swarm{
-		t: t, seeds: seeds, size: size, nodes: map[ring.NodeID]*simNode{}, changed: make(chan struct{}), due: map[transferKey]time.Time{},
+		t: t, seeds: seeds, size: size, nodes: map[ring.NodeID]*simNode{}, changed: make(chan struct{}), due: map[moveKey]time.Time{},
 	}
 	s.table.Store(&ring.Table{})
 	s.every.Store(int64(size.beat))
@@ -298,7 +298,7 @@ func (s *swarm) look(t *ring.Table, nodes map[ring.NodeID]*simNode) {
 	now := time.Now()
 	asks, silent := map[*simNode][]*kringv1.ChangePartitionsRequest_Change{}, map[*simNode]map[string]bool{}
 	arriving := map[*simNode][]*kringv1.TransferProgress{}
-	due := map[transferKey]time.Time{}
+	due := map[moveKey]time.Time{}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		s.noticeSilent(p, nodes, silent)
@@ -308,7 +308,7 @@ func (s *swarm) look(t *ring.Table, nodes map[ring.NodeID]*simNode) {
 			if joiner == nil || primary == nil {
 				continue
 			}
-			k := transferKey{p.ID, r}
+			k := moveKey{p.ID, r}
 			at, known := s.due[k]
 			if !known {
 				at = now.Add(catchUpLeast + rand.N(catchUpMost-catchUpLeast))

@@ -91,12 +91,12 @@ func TestReadLogs(t *testing.T) {
 func TestContinuousBackupKeepsNoAdditionalLog(t *testing.T) {
 	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.StreamLevel})
 	n := c.members[0].node
-	for _, stream := range []bool{true, false} {
-		_, err := n.backups.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Stream: stream})
+	for _, continuous := range []bool{true, false} {
+		_, err := n.backups.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Stream: continuous})
 		require.NoError(t, err)
 		var retains bool
 		n.engine.do(func(now replica.Time, _ *replica.Core) { retains = n.engine.backup.retainUntil > now })
-		require.Equal(t, !stream, retains)
+		require.Equal(t, !continuous, retains)
 	}
 }
 

@@ -13,14 +13,14 @@ import (
 // a new connection with TLS.
 const linkIdle = 10 * time.Second
 
-// linkSet has the links of a node. The links to its neighbours are standing. Others open when either side needs them, and end when
+// linkSet has the links of a node. The links to its neighbours are permanent. Others open when either side needs them, and end when
 // they are idle. engine.mu must be held for all methods.
 type linkSet struct {
-	node     *Node
-	all      map[ring.Replica]*link
-	standing map[ring.Replica]bool
-	closed   bool // the node stops
-	running  sync.WaitGroup
+	node      *Node
+	all       map[ring.Replica]*link
+	permanent map[ring.Replica]bool
+	closed    bool // the node stops
+	running   sync.WaitGroup
 }
 
 // needsLink reports whether a frame keeps the links between two nodes open. Empty beacons and their answers do not, because every
@@ -65,10 +65,10 @@ func (s *linkSet) end(l *link) {
 	e.core.Step(e.now(), &replica.PeerDown{Peer: l.peer})
 }
 
-// endIdle ends the links that are neither standing nor in use.
+// endIdle ends the links that are neither permanent nor in use.
 func (s *linkSet) endIdle(now replica.Time) {
 	for r, l := range s.all {
-		if s.standing[r] {
+		if s.permanent[r] {
 			l.used = now // the other node may get the next partition map later
 		} else if now-l.used > replica.Time(linkIdle) {
 			s.end(l)
@@ -76,7 +76,7 @@ func (s *linkSet) endIdle(now replica.Time) {
 	}
 }
 
-// keepLinks follows a new partition map. It makes the links to the neighbours standing, and ends those to former addresses.
+// keepLinks follows a new partition map. It makes the links to the neighbours permanent, and ends those to former addresses.
 func (e *engine) keepLinks(neighbours map[ring.Replica]bool) {
 	e.do(func(replica.Time, *replica.Core) {
 		s := &e.links
@@ -85,7 +85,7 @@ func (e *engine) keepLinks(neighbours map[ring.Replica]bool) {
 				s.end(l)
 			}
 		}
-		s.standing = neighbours
+		s.permanent = neighbours
 		for r := range neighbours {
 			s.use(r)
 		}

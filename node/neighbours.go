@@ -18,7 +18,7 @@ const (
 	witnesses    = 3
 )
 
-// neighbours returns the replicas with which self keeps standing links: those that share a partition with it, its witnesses, and
+// neighbours returns the replicas with which self keeps permanent links: those that share a partition with it, its witnesses, and
 // those whose witness it is. The relation is symmetric.
 func neighbours(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
 	if level := t.Settings.Level; level >= ring.AnyKeysLevel && level < demandLevel {

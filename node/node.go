@@ -243,7 +243,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.checker.Run)
 	forever(n.repairer.Run)
 	forever(n.surveyor.Run)
-	run(n.join)
+	run(n.takePart)
 
 	var err error
 	select {

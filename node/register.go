@@ -17,8 +17,8 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// join registers this node. Then it sends heartbeats and follows the partition map until ctx ends.
-func (n *Node) join(ctx context.Context) error {
+// takePart registers this node. Then it sends heartbeats and follows the partition map until ctx ends.
+func (n *Node) takePart(ctx context.Context) error {
 	if err := n.register(ctx); err != nil {
 		return err
 	}

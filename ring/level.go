@@ -51,7 +51,7 @@ const AnyKeysLevel = 6
 const SidelineLevel = 7
 
 // RepairLevel is the cluster level from which a snapshot may contain a key whose value is damaged on all replicas. Below
-// it, such a key stops the transfer of its partition. All other repairs need no level.
+// it, such a key stops the moves of its partition. All other repairs need no level.
 const RepairLevel = 7
 
 // TreeLevel is the cluster level from which gateways store streams and large collections of Redis as trees.

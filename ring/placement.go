@@ -20,7 +20,7 @@ type Reason uint8
 // The reasons.
 const (
 	ReasonNone    Reason = iota // nothing changes
-	ReasonRepair                // copies are missing
+	ReasonRepair                // a re-replication: copies are missing
 	ReasonDrain                 // a draining node moves copies to others
 	ReasonSpread                // too many copies share a machine or a zone
 	ReasonBalance               // nodes are above or below their share
@@ -95,7 +95,7 @@ type Target struct {
 // Room is how many more bytes a node can take, joiners not subtracted. Negative numbers admit not even an empty copy.
 type Room struct {
 	Ample int64 // for any move
-	Tight int64 // for a repair that has no other place
+	Tight int64 // for a re-replication that has no other place
 }
 
 // PlanOptions are the inputs of Plan besides the partition map.
@@ -124,7 +124,7 @@ type PlanOptions struct {
 //
 //  1. Every surviving copy stays, except for the moves below. A partition takes part in at most one move in a plan, and
 //     only if its in-sync set is complete and alive. So a plan costs at most one copy of three.
-//  2. Joiners count as copies, so a plan continues the transfers in progress instead of choosing other nodes. If a
+//  2. Joiners count as copies, so a plan continues the moves in progress instead of choosing other nodes. If a
 //     partition has too many copies with them, the one that it needs least leaves. Missing copies are refilled, in
 //     partitions with the fewest copies first. The preferred owner gets the copy unless another node lacks far more;
 //     otherwise weighted rendezvous hashing chooses the node. Copies are spread over zones, and no node gets more than

@@ -99,7 +99,7 @@ type placedPartition struct {
 
 	hot, large float64 // its weights; 0: it is ordinary
 	home       int32   // group, or none
-	homing     bool    // a copy moves there in this plan, or is in transfer
+	homing     bool    // a copy moves there in this plan, or is moving
 	lead       int32   // of a hot partition, or none; see hot.go
 }
 
@@ -270,7 +270,7 @@ func (p *placer) setBounds() {
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		n.low, n.tight, n.high = bounds(n.share, n.offset, slack)
-		if p.initial { // an even layout costs no transfers
+		if p.initial { // an even layout costs no moves
 			n.low, n.tight, n.high = bounds(n.share, n.offset, 0)
 		}
 	}

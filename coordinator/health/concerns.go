@@ -18,9 +18,9 @@ import (
 const (
 	// maxAhead is how wrong a wall clock may be. It allows for the delay of the message that reports it.
 	maxAhead = 2 * time.Second
-	// maxStreamLag is how old the newest moment of a continuous backup may be. It reports every 5 s, and a failover or a
+	// maxBackupLag is how old the newest moment of a continuous backup may be. It reports every 5 s, and a failover or a
 	// restart takes some more.
-	maxStreamLag = 30 * time.Second
+	maxBackupLag = 30 * time.Second
 	// Bounds of what one member reports.
 	maxReported  = 16
 	maxTextBytes = 512
@@ -56,7 +56,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addShared(in.State.Table)
 	l.addHeavy(in)
 	l.addOutgrown(in.State.Table)
-	l.addStream(in)
+	l.addStoppedBackups(in)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
 			"runs at %s and %s", c.GetAddress(), strings.Join(c.GetOthers(), ", ")))
@@ -85,10 +85,10 @@ func (l *list) addWaits(waits []*kringv1.Wait) {
 	l.add("", concern.New(concern.NotServing, waits[0].GetRemedy(), "%s: %s", subject, waits[0].GetReason()))
 }
 
-func (l *list) addStream(in *Input) {
+func (l *list) addStoppedBackups(in *Input) {
 	for _, n := range state.Streams(in.State.Backups) {
 		saved := time.UnixMilli(n.GetSavedUnixMillis())
-		if in.Now.Sub(saved) <= maxStreamLag {
+		if in.Now.Sub(saved) <= maxBackupLag {
 			continue
 		}
 		var into, argument string
@@ -129,8 +129,8 @@ func (l *list) addCoordinator(c *Coordinator) {
 	}
 }
 
-// addStanding adds a concern that degrades the cluster only while the node has copies. Otherwise it adds a warning.
-func (l *list) addStanding(in *Input, id ring.NodeID, degrading, warning concern.Kind, remedy, reason string) {
+// addByCopies adds a concern that degrades the cluster only while the node has copies. Otherwise it adds a warning.
+func (l *list) addByCopies(in *Input, id ring.NodeID, degrading, warning concern.Kind, remedy, reason string) {
 	kind := degrading
 	if in.State.CopiesOf(id) == 0 {
 		kind = warning
@@ -144,10 +144,10 @@ func (l *list) addNode(in *Input, id ring.NodeID) {
 	const moreSpace = "free space on its disk, delete keys, or add a node"
 	switch free := n.Load.GetDiskFreeBytes() >> 20; {
 	case in.State.Table.Member(id).Full:
-		l.addStanding(in, id, concern.DiskFull, concern.DiskLow, "free space on its disk, or add a node",
+		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, "free space on its disk, or add a node",
 			fmt.Sprintf("has a full disk, with %d MiB left: partitions continue without it, and its copies move where there is room", free))
 	case n.Load.GetDiskFull():
-		l.addStanding(in, id, concern.DiskFull, concern.DiskLow, moreSpace, fmt.Sprintf("has a full disk, with %d MiB left", free))
+		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, moreSpace, fmt.Sprintf("has a full disk, with %d MiB left", free))
 	case condition.Full:
 		l.add(name, concern.New(concern.DiskLow, moreSpace, "has %d MiB of disk space left: its primaries and copies move to nodes with room", free))
 	}

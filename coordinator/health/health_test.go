@@ -52,13 +52,13 @@ func (c *cluster) stall(by ring.NodeID, cause kringv1.Stall_Cause, about string)
 	c.Nodes[by] = Node{Stalls: []*kringv1.Stall{{Cause: cause, NodeId: about, Partitions: []uint32{0, 77}}}}
 }
 
-func TestRunningStreamHidesNoStoppedOne(t *testing.T) {
+func TestRunningBackupHidesNoStoppedOne(t *testing.T) {
 	in := Input{Now: time.UnixMilli(100_000), State: &state.State{Backups: &kringv1.BackupNotes{Streams: []*kringv1.StreamNote{
 		{Target: &kringv1.StreamTarget{Name: "/near"}, SavedUnixMillis: 99_000},
 		{Target: &kringv1.StreamTarget{Name: "/far away"}, SavedUnixMillis: 60_000},
 	}}}}
 	var l list
-	l.addStream(&in)
+	l.addStoppedBackups(&in)
 	require.Len(t, l, 1)
 	require.Contains(t, l[0].GetRemedy(), "kring backup --abandon-stream '/far away'")
 }
@@ -126,7 +126,7 @@ func TestEveryKindOfConcern(t *testing.T) {
 			c.Gateways[0].Concerns = []*kringv1.Concern{concern.New(k, "mend it", "has trouble")}
 		}
 	}
-	streamed := func(ago time.Duration) func(*cluster) {
+	saved := func(ago time.Duration) func(*cluster) {
 		return func(c *cluster) {
 			c.State.Backups = &kringv1.BackupNotes{StreamUnixMillis: c.Now.Add(-ago).UnixMilli()}
 		}
@@ -156,7 +156,7 @@ func TestEveryKindOfConcern(t *testing.T) {
 		concern.NotServing:         {func(c *cluster) { c.down(n2, n3) }},
 		concern.Clash:              {func(c *cluster) { c.Clashes = []*kringv1.GetClusterResponse_Clash{{Member: "node n1"}} }},
 		concern.Level:              {func(c *cluster) { c.Level.Now = 4 }},
-		concern.StreamStopped:      {streamed(maxStreamLag + time.Second)},
+		concern.StreamStopped:      {saved(maxBackupLag + time.Second)},
 		concern.GatewayPath:        {reports(concern.GatewayPath)},
 		concern.Detour:             {reports(concern.Detour)},
 		concern.CertificateInvalid: {reports(concern.CertificateInvalid)},
@@ -185,7 +185,7 @@ func TestEveryKindOfConcern(t *testing.T) {
 	}
 
 	c := healthy()
-	streamed(maxStreamLag)(c)
+	saved(maxBackupLag)(c)
 	require.Empty(t, find(c), "a stream may pause for a failover")
 	c.Nodes["n2"] = Node{Unreachable: []ring.NodeID{"n3"}}
 	c.down(n3)

@@ -17,7 +17,7 @@ func (l *list) addSlow(in *Input) {
 		if s.GetCause() == slow.CauseOperator {
 			remedy = "run 'kring sideline " + s.GetNodeId() + " --end'"
 		}
-		l.addStanding(in, ring.NodeID(s.GetNodeId()), concern.Sidelined, concern.Slow, remedy, "is sidelined: "+s.GetReason())
+		l.addByCopies(in, ring.NodeID(s.GetNodeId()), concern.Sidelined, concern.Slow, remedy, "is sidelined: "+s.GetReason())
 	}
 	for i := range t.Members {
 		m := &t.Members[i]

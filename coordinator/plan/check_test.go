@@ -25,14 +25,14 @@ func (w *world) check(c *kringv1.ChangePartitionCommand) {
 		w.bad("partition %d: a planner does not replace primaries", p.ID)
 	}
 	for _, r := range slices.Concat(Without(p.InSync, next.InSync...), Without(p.Joining, next.Joining...)) {
-		w.left[transferKey{p.ID, r}] = true
+		w.left[moveKey{p.ID, r}] = true
 	}
 	counted, coming := 0, 0
 	for i, r := range slices.Concat(p.InSync, p.Joining) {
 		m, c := w.table.Member(r.Node), w.view[r.Node]
 		joins, drains := i >= len(p.InSync), m.State == ring.MemberDraining
 		if m.Store != r.Store || w.out[r.Node] || drains && (joins || c.Health == Failed) {
-			continue // lost permanently, or in transfer to a node where it must not stay
+			continue // lost permanently, or moving to a node where it must not stay
 		}
 		counted++
 		if joins && c.Health != Failed && next.IsJoining(r) {
@@ -58,7 +58,7 @@ func (w *world) checkJoin(p *ring.Partition, r ring.Replica, urgent, moves bool)
 	switch m := w.table.Member(r.Node); {
 	case m.Store != r.Store || !mayJoin(w.view, m, urgent || !moves):
 		w.bad("partition %d: %s may not be given copies", p.ID, r)
-	case w.left[transferKey{p.ID, r}]:
+	case w.left[moveKey{p.ID, r}]:
 		w.back++
 		w.note("partition %d: %s has just left and joins again", p.ID, r)
 	case moves && !urgent && (w.rebalance.GetPaused() || w.held[r.Node]):

@@ -14,12 +14,12 @@ const maxChanges = 256 // changes in one look; the next look adds more
 type rank uint8
 
 const (
-	rankUrgent rank = iota
-	rankRepair      // one live copy; the next ranks are for two, three and so on
-	rankDrain  = rankRepair + ring.MaxReplicas
-	rankSpread = rankDrain + 1
-	rankLevel  = rankSpread + 1 // balance
-	ranks      = rankLevel + 1
+	rankUrgent        rank = iota
+	rankRereplication      // one live copy; the next ranks are for two, three and so on
+	rankDrain         = rankRereplication + ring.MaxReplicas
+	rankSpread        = rankDrain + 1
+	rankLevel         = rankSpread + 1 // balance
+	ranks             = rankLevel + 1
 )
 
 // A small copy takes only a part of a place among the moves: one of placeParts for each partBytes. So one decision starts many
@@ -210,7 +210,7 @@ func (m *Plan) rankOf(p *ring.Partition, v *verdict, i int) rank {
 	case v.urgent:
 		return rankUrgent
 	case reason == ring.ReasonRepair:
-		return rankRepair + rank(min(v.alive, ring.MaxReplicas)-1)
+		return rankRereplication + rank(min(v.alive, ring.MaxReplicas)-1)
 	case reason == ring.ReasonDrain:
 		return rankDrain
 	case reason == ring.ReasonSpread:

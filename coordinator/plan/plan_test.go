@@ -158,7 +158,7 @@ func TestRereplicationHoldsForAnyTable(t *testing.T) {
 			before := table
 			changes := planOf(t, table, v, out).changes
 			table = applyChanges(t, table, changes)
-			checkRepair(t, before, table, v)
+			checkRereplication(t, before, table, v)
 			took := takeIn(t, handOverNeeded(t, table, v, out), v)
 			if len(changes) == 0 && took == table {
 				break
@@ -203,7 +203,7 @@ func mayJoin(v View, m *ring.Member, rereplications bool) bool {
 	return c.Health == Healthy && !c.Leaving && m.State != ring.MemberDraining && (rereplications || !c.Full)
 }
 
-func checkRepair(t *rapid.T, before, after *ring.Table, v View) {
+func checkRereplication(t *rapid.T, before, after *ring.Table, v View) {
 	for i := range after.Partitions {
 		old, now := &before.Partitions[i], &after.Partitions[i]
 		require.Equal(t, old.Primary, now.Primary)

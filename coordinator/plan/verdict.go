@@ -20,7 +20,7 @@ type verdict struct {
 	keeps    []ring.Replica // see keepsOf
 	standbys []ring.Replica // those in the target: they must follow the log before a copy leaves
 	sheds    shedding
-	// ill: copies are being repaired, or are on nodes that do not answer, so handovers for balance must wait.
+	// ill: copies are being re-replicated, or are on nodes that do not answer, so handovers for balance must wait.
 	ill   bool
 	wish  PrimaryWish // zero: none
 	stale staleness

@@ -30,7 +30,7 @@ type world struct {
 	planner   Planner
 	preferred PreferredCache
 	handovers *Handovers
-	catching  map[transferKey]int // looks until the joiner has caught up
+	catching  map[moveKey]int // looks until the joiner has caught up
 	handing   map[ring.PartitionID]int
 	looks     int
 	names     int
@@ -40,14 +40,14 @@ type world struct {
 	tamper func(in *Input)
 	ruin   func(m *Plan)
 
-	left  map[transferKey]bool // replicas that have left a partition since the last event
-	began int                  // copies that have started to join
-	back  int                  // those of them that had left without an event since
-	wrong []string             // violations of the rules
+	left  map[moveKey]bool // replicas that have left a partition since the last event
+	began int              // copies that have started to join
+	back  int              // those of them that had left without an event since
+	wrong []string         // violations of the rules
 	log   []string
 }
 
-type transferKey struct {
+type moveKey struct {
 	partition ring.PartitionID
 	replica   ring.Replica
 }
@@ -61,8 +61,8 @@ const (
 func newWorld(t *testing.T, seed uint64, settings ring.Settings, zones []string, nodes int) *world {
 	w := &world{
 		t: t, random: rand.New(rand.NewPCG(seed, 4)), view: View{}, out: map[ring.NodeID]bool{}, downFor: map[ring.NodeID]int{},
-		rebalance: state.WithDefaults(nil), handovers: NewHandovers(), catching: map[transferKey]int{}, handing: map[ring.PartitionID]int{},
-		left: map[transferKey]bool{}, zones: zones,
+		rebalance: state.WithDefaults(nil), handovers: NewHandovers(), catching: map[moveKey]int{}, handing: map[ring.PartitionID]int{},
+		left: map[moveKey]bool{}, zones: zones,
 	}
 	table := &ring.Table{Version: 1, Settings: settings}
 	for range nodes {
@@ -209,7 +209,7 @@ func (w *world) catchUp() {
 	for i := range w.table.Partitions {
 		p := &w.table.Partitions[i]
 		for _, r := range p.Joining {
-			k := transferKey{p.ID, r}
+			k := moveKey{p.ID, r}
 			if w.view.lost(w.table, r) || w.view.lost(w.table, p.Primary) || w.table.Member(r.Node).Sidelined {
 				continue
 			}
@@ -237,7 +237,7 @@ func (w *world) takeIn(p *ring.Partition, r ring.Replica) {
 	next.InSync = append(slices.Clone(Filter(next.InSync, func(old ring.Replica) bool { return old.Node != r.Node })), r)
 	decided, err := w.table.Change(p.Epoch, next)
 	require.NoError(w.t, err)
-	delete(w.catching, transferKey{p.ID, r})
+	delete(w.catching, moveKey{p.ID, r})
 	w.table = w.table.WithPartition(w.table.Version+1, decided)
 }
 

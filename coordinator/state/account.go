@@ -57,19 +57,19 @@ func (s *State) account(index uint64, moves []*kringv1.PlannedMove) {
 // payers returns the positions of the operations for which a move counts: those of its nodes. Any other move counts
 // for the newest operation that may have caused it.
 func payers(open []*kringv1.Operation, mv *kringv1.PlannedMove, p *ring.Partition) (at []int) {
-	repairs := mv.GetReason() == ring.ReasonRepair.String()
+	rereplicates := mv.GetReason() == ring.ReasonRepair.String()
 	for i, op := range open {
 		if slices.ContainsFunc(Subjects(op), func(id string) bool {
 			if !Leaves(op) {
 				return id == mv.GetTo() || id == mv.GetFrom()
 			}
-			return id == mv.GetFrom() || repairs && p != nil && NamesNode(p.Joining, ring.NodeID(id))
+			return id == mv.GetFrom() || rereplicates && p != nil && NamesNode(p.Joining, ring.NodeID(id))
 		}) {
 			at = append(at, i)
 		}
 	}
 	for i := len(open) - 1; i >= 0 && len(at) == 0; i-- {
-		if op := open[i]; op.GetState() == OpRunning && (!repairs || Leaves(op) || op.GetKind() == OpReplication) {
+		if op := open[i]; op.GetState() == OpRunning && (!rereplicates || Leaves(op) || op.GetKind() == OpReplication) {
 			at = append(at, i)
 		}
 	}

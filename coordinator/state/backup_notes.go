@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	maxRestoreNotes = 64
-	maxStreamNotes  = 16
+	maxRestoreNotes    = 64
+	maxContinuousNotes = 16
 )
 
 // noteBackup applies the command. The notes are replaced and never modified, because others read them.
@@ -26,14 +26,14 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
 		Restores:         slices.Clone(s.Backups.GetRestores()),
 	}
-	streams, err := noteStream(Streams(s.Backups), now, c)
+	continuous, err := noteContinuous(Streams(s.Backups), now, c)
 	if err != nil {
 		return err
 	}
-	for _, n := range streams {
+	for _, n := range continuous {
 		next.StreamUnixMillis = min(cmp.Or(next.StreamUnixMillis, n.GetSavedUnixMillis()), n.GetSavedUnixMillis())
 		if n.GetTarget() != nil { // otherwise the state is that of older releases
-			next.Streams = streams
+			next.Streams = continuous
 		}
 	}
 	if r := proto.CloneOf(c.GetRestore()); r != nil {
@@ -52,7 +52,7 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 	return nil
 }
 
-// Streams returns a note for each stream that the cluster expects. The notes must not be modified.
+// Streams returns a note for each continuous backup that the cluster expects. The notes must not be modified.
 func Streams(notes *kringv1.BackupNotes) []*kringv1.StreamNote {
 	if len(notes.GetStreams()) == 0 && notes.GetStreamUnixMillis() != 0 {
 		return []*kringv1.StreamNote{{SavedUnixMillis: notes.GetStreamUnixMillis()}}
@@ -60,8 +60,8 @@ func Streams(notes *kringv1.BackupNotes) []*kringv1.StreamNote {
 	return notes.GetStreams()
 }
 
-// noteStream returns the notes of the streams after a command.
-func noteStream(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupRequest) (next []*kringv1.StreamNote, _ error) {
+// noteContinuous returns the notes of the continuous backups after a command.
+func noteContinuous(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupRequest) (next []*kringv1.StreamNote, _ error) {
 	target := c.GetStreamTarget()
 	own := slices.IndexFunc(old, func(n *kringv1.StreamNote) bool { return proto.Equal(n.GetTarget(), target) })
 	reports := c.GetStreamUnixMillis() > 0 && !c.GetForgetStream()
@@ -71,7 +71,7 @@ func noteStream(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupReque
 		case c.GetForgetStream() && (n.GetTarget().GetName() == target.GetName() || target == nil && own < 0):
 			continue
 		case reports && own < 0 && n.GetTarget() == nil:
-			// The stream has probably named no target before its upgrade. If another one still names none, its note returns.
+			// The continuous backup has probably named no target before its upgrade. If another one still names none, its note returns.
 			continue
 		case reports && i == own:
 			saved = max(saved, c.GetStreamUnixMillis())
@@ -81,9 +81,9 @@ func noteStream(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupReque
 	if reports && own < 0 {
 		next = append(next, &kringv1.StreamNote{Target: proto.CloneOf(target), SavedUnixMillis: min(c.GetStreamUnixMillis(), now)})
 	}
-	if len(next) > maxStreamNotes {
+	if len(next) > maxContinuousNotes {
 		return nil, kverr.Newf(kverr.BadRequest, "the cluster watches at most %d continuous backups: retire one that 'kring status' "+
-			"lists, with 'kring backup --abandon-stream TARGET'", maxStreamNotes)
+			"lists, with 'kring backup --abandon-stream TARGET'", maxContinuousNotes)
 	}
 	return next, nil
 }

@@ -34,7 +34,7 @@ func TestBackupNotes(t *testing.T) {
 	require.Zero(t, s.State.Backups.GetStreamUnixMillis())
 }
 
-func TestEachStreamHasItsNote(t *testing.T) {
+func TestEachContinuousBackupHasItsNote(t *testing.T) {
 	s := statetest.Formed(t)
 	note := func(name, id string, saved int64) error {
 		req := &kringv1.NoteBackupRequest{StreamUnixMillis: saved, ForgetStream: saved == 0}
@@ -49,7 +49,7 @@ func TestEachStreamHasItsNote(t *testing.T) {
 		notes         int
 	}{
 		{"", "", 10, 10, 0},      // the state of older releases
-		{"near", "1", 20, 20, 1}, // the same stream after its upgrade
+		{"near", "1", 20, 20, 1}, // the same continuous backup after its upgrade
 		{"far", "2", 30, 20, 2},
 		{"near", "1", 40, 30, 2},
 		{"near", "3", 50, 30, 3}, // the same path on another machine

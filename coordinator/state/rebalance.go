@@ -22,7 +22,7 @@ const (
 	maxTransfers          = 4096
 	minNodeBytesPerSecond = 64 << 10
 	maxNodeBytesPerSecond = 1 << 40
-	maxGuardMicros        = 60e6
+	maxThrottleMicros     = 60e6
 )
 
 // WithDefaults returns a copy of r with defaults for the settings that are zero.
@@ -59,8 +59,8 @@ func CheckRebalance(r *kringv1.Rebalance) error {
 		return bad("transfers_per_node", uint64(r.GetTransfersPerNode()), 1, maxTransfersPerNode)
 	case r.GetTransfers() > maxTransfers:
 		return bad("transfers", uint64(r.GetTransfers()), 1, maxTransfers)
-	case r.GetGuard().GetP99Micros() > maxGuardMicros:
-		return bad("guard.p99_micros", r.GetGuard().GetP99Micros(), 1, maxGuardMicros)
+	case r.GetGuard().GetP99Micros() > maxThrottleMicros:
+		return bad("guard.p99_micros", r.GetGuard().GetP99Micros(), 1, maxThrottleMicros)
 	}
 	for name, rate := range map[string]uint64{
 		"node_bytes_per_second": r.GetNodeBytesPerSecond(), "repair_floor_bytes_per_second": r.GetRepairFloorBytesPerSecond(),

@@ -219,12 +219,12 @@ func dropping(p *profile) {
 	}
 }
 
-// copying is a profile in which joiners nearly always need snapshots, and the transfers are slow.
+// copying is a profile in which joiners nearly always need snapshots, and these are slow.
 func copying(p *profile) {
 	deposing(p)
 	p.trims, p.keeps, p.supervises = true, 1, true
 	p.configure = 100 * time.Millisecond
-	p.transfer = 500 * time.Millisecond
+	p.snapshotStep = 500 * time.Millisecond
 	p.often = func(w *world) {
 		switch n := pick(w, w.nodes...); w.rnd.IntN(4) {
 		case 0:
@@ -241,7 +241,7 @@ func copying(p *profile) {
 func syncingLate(p *profile) {
 	copying(p)
 	p.sync = 300 * time.Millisecond
-	p.transfer = 20 * time.Millisecond
+	p.snapshotStep = 20 * time.Millisecond
 	p.faultEvery = 150 * time.Millisecond
 }
 
@@ -366,8 +366,8 @@ var ablations = []ablation{
 	}},
 	{rule: "10", what: "a replica flips whatever it has acked since", first: 2118, seeds: 4000, profile: copying, trusts: true, onBefore: func(n *simNode, ev Event) func() {
 		if ev, ok := ev.(*Installed); ok {
-			if p := n.core.partitions[ev.Partition]; p != nil && p.fetch != nil {
-				p.fetch.void, p.fetch.cap = false, 0
+			if p := n.core.partitions[ev.Partition]; p != nil && p.incoming != nil {
+				p.incoming.void, p.incoming.cap = false, 0
 				p.committed, p.matched = p.applied, 0
 			}
 		}
@@ -380,7 +380,7 @@ var ablations = []ablation{
 		}
 		p := n.core.partitions[d.Partition]
 		config, role, matched := p.config, p.role, p.matched
-		if role != roleFollower || p.queued != p.applied || p.fetch != nil {
+		if role != roleFollower || p.queued != p.applied || p.incoming != nil {
 			return nil
 		}
 		d.Epoch, p.role = config.Epoch, roleNone

@@ -155,7 +155,7 @@ type Received struct {
 	Frame *Frame
 }
 
-// PeerUp reports a new connection to a peer, on which frames can be sent. Frames in transfer before may be lost.
+// PeerUp reports a new connection to a peer, on which frames can be sent. Frames in flight before may be lost.
 type PeerUp struct {
 	Peer ring.Replica
 	Boot uint64

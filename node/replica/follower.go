@@ -34,12 +34,12 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 		// primary's log has everything committed, so the logs agree up to the commit point. Another snapshot would
 		// bring nothing.
 		p.matched = max(p.matched, p.committed)
-		c.voidFetch(p)
+		c.voidSnapshot(p)
 	case a.FetchSnapshot:
 		c.wantSnapshot(p, a)
 	case p.matches(a):
 		c.appendEntries(p, a)
-		c.voidFetch(p)
+		c.voidSnapshot(p)
 		c.learnCommitted(p, a.Committed)
 		p.learnComplete(a)
 		c.learnJump(p, a)

@@ -115,7 +115,7 @@ func (c *Core) learnJump(p *partition, a *Append) {
 	if a.JumpEpoch == 0 || a.JumpEpoch > a.Epoch || a.JumpEpoch < p.epochAt(p.last) { // the last two are bugs of the sender
 		return
 	}
-	if end := a.PrevSeq + uint64(len(a.Entries)); p.last == end && p.matched == end && p.fetch == nil {
+	if end := a.PrevSeq + uint64(len(a.Entries)); p.last == end && p.matched == end && p.incoming == nil {
 		p.jumpEpoch = a.JumpEpoch
 		c.followJump(p)
 	}
@@ -129,6 +129,6 @@ func (p *partition) followsJump() bool { return p.jumpEpoch != 0 && p.last < p.c
 func (c *Core) followJump(p *partition) {
 	if p.followsJump() && c.jump(p, p.jumpEpoch) {
 		p.matched, p.mismatch = p.last, false // acked once the record is durable
-		c.voidFetch(p)
+		c.voidSnapshot(p)
 	}
 }

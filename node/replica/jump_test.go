@@ -152,12 +152,12 @@ func TestOverriddenWhileFetching(t *testing.T) {
 		r := outlived(t)
 		core := r.nodes[2].core
 		p := core.partitions[0]
-		p.fetch = &fetch{cap: 2}
+		p.incoming = &incoming{cap: 2}
 		core.Step(r.now, &Installing{Epoch: 2, Generation: 2})
 		r.settle()
 		done := &Installed{Epoch: 2, Generation: 2, Seq: 4, SeqEpoch: 2}
 		if ready {
-			p.fetch.ready = done // complete, but entries are still being applied
+			p.incoming.ready = done // complete, but entries are still being applied
 		}
 		r.configure(r.overridden(3), 2)
 		if !ready {
@@ -165,7 +165,7 @@ func TestOverriddenWhileFetching(t *testing.T) {
 		}
 		r.pass(3 * time.Second)
 		require.Equal(t, rolePrimary, p.role)
-		require.Nil(t, p.fetch)
+		require.Nil(t, p.incoming)
 		require.EqualValues(t, testFloor+1, p.applied)
 	}
 }
@@ -192,7 +192,7 @@ func TestReturningReplicaAgreesWithNothing(t *testing.T) {
 			SentAt: 1, Appends: []Append{{Epoch: 3, PrevSeq: 4, Committed: testFloor + 1, FetchSnapshot: true}},
 		}})
 		require.Zero(t, p.matched)
-		require.NotNil(t, p.fetch, "nothing of it is taken for the new log")
+		require.NotNil(t, p.incoming, "nothing of it is taken for the new log")
 	}
 }
 
@@ -205,13 +205,13 @@ func TestSnapshotThatWasGivenUpIsDropped(t *testing.T) {
 	config := r.partition(3, 1)
 	config.InSync, config.Joining = config.InSync[1:], config.InSync[:1]
 	r.configure(config, 0)
-	p.fetch = &fetch{cap: 5}
+	p.incoming = &incoming{cap: 5}
 	n1.core.Step(r.now, &Installing{Epoch: 3, Generation: 2})
 	r.settle()
 	r.configure(r.overridden(4), 0)
 	n1.core.Step(r.now, &Installed{Epoch: 3, Generation: 2, Seq: 9, SeqEpoch: 3})
 	r.settle()
-	require.Nil(t, p.fetch)
+	require.Nil(t, p.incoming)
 	require.EqualValues(t, 5, p.last)
 	require.Zero(t, p.matched)
 }

@@ -90,8 +90,8 @@ type partition struct {
 	deletes *txn.Deletes  // nil until a transaction needs them
 	pins    pins          // nil: none
 
-	fetch *fetch // as a joiner; nil: none
-	since Time   // see Status.Since
+	incoming *incoming // as a joiner; nil: none
+	since    Time      // see Status.Since
 }
 
 // tailEntry is an entry in memory. On the primary, it also holds the request that waits for the entry.
@@ -232,7 +232,7 @@ func (c *Core) adopt(p *partition, config ring.Partition) {
 	c.router.learn(&config)
 	p.restarted = false
 	p.asked, p.closing, p.blocked, p.tells = nil, nil, "", false
-	c.voidFetch(p)
+	c.voidSnapshot(p)
 	c.record(p, entry.Record{
 		Kind: entry.RecordPromise, Epoch: config.Epoch, Payload: entry.EncodeConfiguration(config),
 	})

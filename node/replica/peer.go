@@ -85,7 +85,7 @@ func (c *Core) usable(q *peer) bool {
 	return q.connected && !c.silent(q)
 }
 
-// peerUp starts a connection. Everything that was in transfer before counts as lost.
+// peerUp starts a connection. Everything that was in flight before counts as lost.
 func (c *Core) peerUp(ev *PeerUp) {
 	q := c.peer(ev.Peer)
 	q.connected, q.wake, q.demand.dialing = true, false, false

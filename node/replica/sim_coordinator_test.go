@@ -198,7 +198,7 @@ func (t *toyCoordinator) supervise() {
 	for id := range t.current {
 		if t.decides() {
 			t.failOver(t.current[id])
-			t.repair(t.current[id])
+			t.rereplicate(t.current[id])
 		}
 	}
 	t.w.after(200*time.Millisecond, t.supervise)
@@ -227,8 +227,8 @@ func (t *toyCoordinator) failOver(current ring.Partition) {
 	t.try(current, desired)
 }
 
-// repair adds a joiner to an incomplete partition, and removes joiners whose disk is lost.
-func (t *toyCoordinator) repair(current ring.Partition) {
+// rereplicate adds a joiner to an incomplete partition, and removes joiners whose disk is lost.
+func (t *toyCoordinator) rereplicate(current ring.Partition) {
 	desired := current.Clone()
 	desired.Joining = slices.DeleteFunc(desired.Joining, func(r ring.Replica) bool { return t.w.nodeOf(r).replica != r })
 	if n := t.lacks(&desired); n != nil && t.alive(n) {

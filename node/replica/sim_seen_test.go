@@ -20,7 +20,7 @@ const (
 	sawDemotion
 	sawContinued // an open primary continued in the next epoch
 	sawSnapshot
-	sawBroken // the transfer of a snapshot failed
+	sawBroken // sending a snapshot failed
 	sawFlip
 	sawDrop
 	sawEmptied // a stray copy was dropped

@@ -6,7 +6,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// fetch transfers one snapshot from the primary in steps. Each step may fail because a node crashes or a link is cut,
+// fetch sends one snapshot from the primary in steps. Each step may fail because a node crashes or a link is cut,
 // or at random.
 func (n *simNode) fetch(f Fetch) {
 	w := n.w
@@ -19,7 +19,7 @@ func (n *simNode) fetch(f Fetch) {
 		}
 		s := from.disk.state[f.Partition].clone()
 		s.shared = true
-		t := &transfer{
+		t := &sending{
 			n: n, from: from, life: from.life, fetch: f, state: s,
 			seqEpoch: from.disk.epochOf(f.Partition, s.applied), requests: from.core.Requests(f.Partition),
 		}
@@ -42,10 +42,10 @@ func (n *simNode) isPrimary(id ring.PartitionID) bool {
 	return p != nil && p.isPrimary()
 }
 
-// transfer is the transfer of one snapshot.
-type transfer struct {
+// sending is one snapshot on its way to a joiner.
+type sending struct {
 	n, from    *simNode
-	life       int // life of from when the transfer began
+	life       int // life of from when the snapshot began
 	fetch      Fetch
 	generation uint32
 	state      simState
@@ -53,7 +53,7 @@ type transfer struct {
 	requests   [][]byte
 }
 
-func (t *transfer) begin() {
+func (t *sending) begin() {
 	if t.broken() || t.state.applied == 0 {
 		t.fail()
 		return
@@ -63,10 +63,10 @@ func (t *transfer) begin() {
 	t.next(t.n.w.rnd.IntN(4))
 }
 
-// next runs one step of the transfer. left is the number of steps after it.
-func (t *transfer) next(left int) {
+// next runs one step of the snapshot. left is the number of steps after it.
+func (t *sending) next(left int) {
 	w := t.n.w
-	t.n.after(w.between(0, w.profile.transfer), func() {
+	t.n.after(w.between(0, w.profile.snapshotStep), func() {
 		switch {
 		case t.broken() || !w.healed && w.chance(0.05):
 			t.fail()
@@ -82,11 +82,11 @@ func (t *transfer) next(left int) {
 	})
 }
 
-func (t *transfer) broken() bool {
+func (t *sending) broken() bool {
 	return t.from.life != t.life || !t.n.w.reach(t.n, t.from)
 }
 
-func (t *transfer) fail() {
+func (t *sending) fail() {
 	t.n.w.saw(sawBroken)
 	t.n.step(&InstallFailed{Partition: t.fetch.Partition, Epoch: t.fetch.Epoch, Generation: t.generation})
 }

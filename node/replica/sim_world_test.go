@@ -103,7 +103,7 @@ type profile struct {
 	sync                                     time.Duration // longest duration of a sync
 	configure                                time.Duration // longest delay from a decision to a node
 	faultEvery                               time.Duration
-	transfer                                 time.Duration // longest duration of one step of a snapshot
+	snapshotStep                             time.Duration // longest duration of one step of a snapshot
 	promotes, removes, trims                 bool
 	wipes, restores, supervises, mourns      bool
 	keeps                                    int // a trim keeps fewer entries than this
@@ -128,32 +128,32 @@ func pick[T any](w *world, from ...T) T { return from[w.rnd.IntN(len(from))] }
 func (w *world) pickProfile() profile {
 	nodes := pick(w, 3, 3, 3, 3, 3, 3, 3, 3, 2, 1, 5, 5)
 	p := profile{
-		nodes:      nodes,
-		copies:     min(nodes, 3),
-		minInSync:  (min(nodes, 3) + 1) / 2,
-		partitions: 1 + w.rnd.IntN(3),
-		clients:    2 + w.rnd.IntN(3),
-		chaos:      w.between(2*time.Second, 5*time.Second),
-		think:      pick(w, 20*time.Millisecond, 60*time.Millisecond, 150*time.Millisecond),
-		delay:      pick(w, time.Millisecond, 5*time.Millisecond, 20*time.Millisecond),
-		late:       pick(w, 20*time.Millisecond, 100*time.Millisecond, 600*time.Millisecond),
-		lateChance: pick(w, 0, 0.02, 0.1),
-		loss:       pick(w, 0, 0, 0.01, 0.05),
-		duplicate:  pick(w, 0, 0, 0.02, 0.1),
-		sync:       pick(w, time.Millisecond, 5*time.Millisecond, 30*time.Millisecond),
-		configure:  pick(w, 20*time.Millisecond, 300*time.Millisecond, 2*time.Second),
-		faultEvery: pick(w, 150*time.Millisecond, 300*time.Millisecond, 600*time.Millisecond),
-		promotes:   w.chance(0.7),
-		removes:    w.chance(0.6),
-		trims:      w.chance(0.75),
-		wipes:      w.chance(0.4),
-		supervises: w.chance(0.7),
-		keeps:      pick(w, 1, 1, 3, 20),
-		transfer:   pick(w, 5*time.Millisecond, 50*time.Millisecond, 500*time.Millisecond),
-		mourns:     nodes >= 3 && w.chance(0.4),
-		expires:    w.chance(0.6),
-		remembers:  pick(w, 10*time.Second, 10*time.Second, time.Second, 100*time.Millisecond),
-		requests:   pick(w, 1<<20, 1<<20, 50, 3),
+		nodes:        nodes,
+		copies:       min(nodes, 3),
+		minInSync:    (min(nodes, 3) + 1) / 2,
+		partitions:   1 + w.rnd.IntN(3),
+		clients:      2 + w.rnd.IntN(3),
+		chaos:        w.between(2*time.Second, 5*time.Second),
+		think:        pick(w, 20*time.Millisecond, 60*time.Millisecond, 150*time.Millisecond),
+		delay:        pick(w, time.Millisecond, 5*time.Millisecond, 20*time.Millisecond),
+		late:         pick(w, 20*time.Millisecond, 100*time.Millisecond, 600*time.Millisecond),
+		lateChance:   pick(w, 0, 0.02, 0.1),
+		loss:         pick(w, 0, 0, 0.01, 0.05),
+		duplicate:    pick(w, 0, 0, 0.02, 0.1),
+		sync:         pick(w, time.Millisecond, 5*time.Millisecond, 30*time.Millisecond),
+		configure:    pick(w, 20*time.Millisecond, 300*time.Millisecond, 2*time.Second),
+		faultEvery:   pick(w, 150*time.Millisecond, 300*time.Millisecond, 600*time.Millisecond),
+		promotes:     w.chance(0.7),
+		removes:      w.chance(0.6),
+		trims:        w.chance(0.75),
+		wipes:        w.chance(0.4),
+		supervises:   w.chance(0.7),
+		keeps:        pick(w, 1, 1, 3, 20),
+		snapshotStep: pick(w, 5*time.Millisecond, 50*time.Millisecond, 500*time.Millisecond),
+		mourns:       nodes >= 3 && w.chance(0.4),
+		expires:      w.chance(0.6),
+		remembers:    pick(w, 10*time.Second, 10*time.Second, time.Second, 100*time.Millisecond),
+		requests:     pick(w, 1<<20, 1<<20, 50, 3),
 	}
 	p.keys = p.partitions + w.rnd.IntN(2)
 	p.restores = !p.wipes && w.chance(0.5)

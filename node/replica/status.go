@@ -84,7 +84,7 @@ func (c *Core) waiting(p *partition) string {
 		if p.config.Short(c.cfg.MinInSync) {
 			return "too few replicas are in sync"
 		}
-	case p.fetch != nil:
+	case p.incoming != nil:
 		return "fetches a snapshot"
 	}
 	return ""

@@ -29,7 +29,7 @@ func (c *Core) Strays() []Stray {
 func (c *Core) isStray(p *partition) bool {
 	return p.role == roleNone && !p.restarted && !p.config.Primary.IsZero() &&
 		!p.config.IsInSync(c.cfg.Self) && !p.config.IsJoining(c.cfg.Self) &&
-		p.last > 0 && p.queued == p.applied && p.fetch == nil
+		p.last > 0 && p.queued == p.applied && p.incoming == nil
 }
 
 // drop replaces a stray copy by an empty generation, as if this node had never had data of the partition. The promise

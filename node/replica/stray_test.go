@@ -91,9 +91,9 @@ func TestBusyStrayIsLeftAlone(t *testing.T) {
 	require.Empty(t, r.nodes[2].core.Strays())
 	require.True(t, r.drop(2, 2).Ignored)
 	p.applied = 4
-	p.fetch = &fetch{}
+	p.incoming = &incoming{}
 	require.Empty(t, r.nodes[2].core.Strays())
 	require.True(t, r.drop(2, 2).Ignored)
-	p.fetch = nil
+	p.incoming = nil
 	require.False(t, r.drop(2, 2).Ignored)
 }

@@ -26,9 +26,9 @@ const (
 	firstHold, longestHold = 50 * time.Millisecond, time.Second
 	// Before a hold, the nodes complete their transactions, which takes up to three syncs. New ones pause so many times as long.
 	pauseOfHold = 5
-	// A stream never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
+	// A continuous backup never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
 	restOfHold = 10
-	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The stream then rests only as long as
+	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The continuous backup then rests only as long as
 	// the nodes demand, because a join or a drain has hundreds of handovers.
 	restOfHandover = 4
 )
@@ -71,7 +71,7 @@ func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (re
 // Positions returns the position of every partition. For exact ones, all primaries hold writes for one round trip.
 func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequest) (resp *kringv1.BackupPositions, err error) {
 	if req.GetStream() {
-		if err := b.checkStreamLevel(); err != nil {
+		if err := b.checkContinuousLevel(); err != nil {
 			return nil, err
 		}
 	}
@@ -106,7 +106,7 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 func pauseBefore(limit time.Duration) time.Duration { return min(pauseOfHold*limit, longestHold) }
 
 // cut makes one attempt to get exact positions. The primaries hold writes for at most limit.
-func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, stream bool) (*kringv1.BackupPositions, *kverr.Error) {
+func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, continuous bool) (*kringv1.BackupPositions, *kverr.Error) {
 	hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
 	var refused *kverr.Error
 	if t.Settings.Level >= ring.AnyKeysLevel {
@@ -116,7 +116,7 @@ func (b Backups) cut(ctx context.Context, t *ring.Table, limit time.Duration, st
 		refused = b.hold(ctx, t, hold)
 	}
 	// Also after a refusal, to end the other holds.
-	resp, failure := b.positions(ctx, t, &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: stream})
+	resp, failure := b.positions(ctx, t, &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: continuous})
 	return resp, cmp.Or(refused, failure)
 }
 

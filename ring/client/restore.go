@@ -17,14 +17,14 @@ const (
 	restoreAtOnce = 64        // partitions that one call writes at a time
 	restoreStep   = 64 << 10  // bytes that a transaction has at most
 	reserveStep   = 128 << 10 // bytes that are reserved at a node at a time
-	// keyCost counts against the limit for transfers for each key, in addition to its bytes. Checking, logging and applying
+	// keyCost counts against the rate limit of moves for each key, in addition to its bytes. Checking, logging and applying
 	// a key on every replica takes about as much processor time as reading that many bytes for a backup.
 	keyCost = 1 << 10
 	// After restoreFor, a call postpones its remaining keys. So it ends in time, however low the limit is.
 	restoreFor = time.Second
 )
 
-// RestoreKeys writes keys with their attributes, within the limit for transfers. It is not atomic, and may be repeated.
+// RestoreKeys writes keys with their attributes, within the rate limit of moves. It is not atomic, and may be repeated.
 func (b Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	if err := b.checkCluster(req.GetClusterId()); err != nil {
 		return nil, err

@@ -176,7 +176,7 @@ func (h *hub) receiveRun(f *feed, resp *kringv1.FeedResponse, id ring.PartitionI
 		l = r.advance(l)
 		p.lags[g] = l
 		// Only the following feed orders this run with the live ones. In another feed, a live run without the group's changes
-		// could still be in transfer.
+		// could still be in flight.
 		if l.seq == p.seq && l.seq != unknownSeq && l.seq >= l.until && p.followedBy(f, r) {
 			h.endLag(g, id)
 		}

@@ -5,7 +5,7 @@
 // replication protocol are a model. The checks use the true state of that model:
 //
 //  1. It serves. A partition takes writes if an in-sync copy is alive, and enough live nodes have room.
-//  2. It repairs. A partition gets all its copies, as far as live nodes have room.
+//  2. It re-replicates. A partition gets all its copies, as far as live nodes have room.
 //  3. Jobs end. A job that cannot end names a node that really hinders it, and the remedy ends the wait.
 //  4. It rests. Afterwards no copy and no primary moves, and no node changes its standing.
 //

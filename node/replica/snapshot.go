@@ -2,14 +2,14 @@ package replica
 
 import "github.com/kringdb/kring/node/entry"
 
-// fetch is a snapshot in progress on a joiner, at most one per partition.
+// incoming is a snapshot in progress on a joiner, at most one per partition.
 //
 // The switch to the snapshot moves this replica to Seq, whatever its log held. So no entry above Seq may have been
 // acked to a primary that counts the ack. When a primary tells a joiner to fetch a snapshot, it has no ack from it
 // above the message's PrevSeq (cap). The primary's log begins above cap, and its snapshot does not end before its log
-// begins. From then on, an ack above cap makes the fetch void, in every epoch. A joiner whose log has advanced needs no
+// begins. From then on, an ack above cap makes the snapshot void, in every epoch. A joiner whose log has advanced needs no
 // snapshot.
-type fetch struct {
+type incoming struct {
 	generation uint32 // 0: loading has not begun
 	cap        uint64
 	void       bool       // the snapshot must be dropped
@@ -18,73 +18,73 @@ type fetch struct {
 
 // wantSnapshot requests a snapshot, because the primary's log no longer holds the next entry of this joiner.
 func (c *Core) wantSnapshot(p *partition, a *Append) {
-	if p.fetch != nil || p.matched > a.PrevSeq || !p.config.IsJoining(c.cfg.Self) || c.leaving {
+	if p.incoming != nil || p.matched > a.PrevSeq || !p.config.IsJoining(c.cfg.Self) || c.leaving {
 		return
 	}
-	p.fetch = &fetch{cap: a.PrevSeq}
+	p.incoming = &incoming{cap: a.PrevSeq}
 	c.Out.Fetches = append(c.Out.Fetches, Fetch{Partition: p.id, Epoch: p.config.Epoch, From: p.config.Primary})
 }
 
-// voidFetch voids p's fetch if it is no longer needed. It is called whenever p.matched or the configuration has
+// voidSnapshot voids p's incoming snapshot if it is no longer needed. It is called whenever p.matched or the configuration has
 // changed.
-func (c *Core) voidFetch(p *partition) {
-	if f := p.fetch; f != nil && (p.matched > f.cap || !p.config.IsJoining(c.cfg.Self)) {
+func (c *Core) voidSnapshot(p *partition) {
+	if f := p.incoming; f != nil && (p.matched > f.cap || !p.config.IsJoining(c.cfg.Self)) {
 		f.void = true
 	}
 }
 
 func (c *Core) installing(ev *Installing) {
 	p := c.partitions[ev.Partition]
-	if p == nil || p.fetch == nil || ev.Generation == 0 {
+	if p == nil || p.incoming == nil || ev.Generation == 0 {
 		return
 	}
-	p.fetch.generation = ev.Generation
+	p.incoming.generation = ev.Generation
 	c.record(p, entry.Record{Kind: entry.RecordOpen, Generation: ev.Generation})
 }
 
 func (c *Core) installed(ev *Installed) {
 	p := c.partitions[ev.Partition]
-	if p == nil || p.fetch == nil || p.fetch.generation != ev.Generation {
+	if p == nil || p.incoming == nil || p.incoming.generation != ev.Generation {
 		ev.Ignored = true
 		return
 	}
-	p.fetch.ready = ev
+	p.incoming.ready = ev
 	c.flipIfReady(p)
 }
 
 func (c *Core) installFailed(ev *InstallFailed) {
 	p := c.partitions[ev.Partition]
-	if p == nil || p.fetch == nil || p.fetch.generation != ev.Generation {
+	if p == nil || p.incoming == nil || p.incoming.generation != ev.Generation {
 		return
 	}
-	c.dropFetch(p)
+	c.dropSnapshot(p)
 }
 
-func (c *Core) dropFetch(p *partition) {
-	if g := p.fetch.generation; g != 0 {
+func (c *Core) dropSnapshot(p *partition) {
+	if g := p.incoming.generation; g != 0 {
 		c.record(p, entry.Record{Kind: entry.RecordDrop, Generation: g})
 	}
-	p.fetch = nil
+	p.incoming = nil
 	c.applySoon(p)
 }
 
 // flipping reports whether p waits for its switch to a snapshot. Meanwhile, TakeApplies returns none of its entries.
-func (p *partition) flipping() bool { return p.fetch != nil && p.fetch.ready != nil }
+func (p *partition) flipping() bool { return p.incoming != nil && p.incoming.ready != nil }
 
 // flipIfReady switches to an installed snapshot once no entry is being applied to the previous generation. Only a
 // joiner switches, and only forwards. Any other snapshot is dropped.
 func (c *Core) flipIfReady(p *partition) {
-	f := p.fetch
+	f := p.incoming
 	if f == nil || f.ready == nil || p.queued != p.applied {
 		return
 	}
 	ev := f.ready
 	given := ev.Seq < p.config.SeqFloor // dropped by an operator, together with the copy that it was made from
 	if f.void || given || p.role != roleFollower || ev.Seq <= f.cap || ev.Seq < p.committed || ev.Seq <= p.applied {
-		c.dropFetch(p)
+		c.dropSnapshot(p)
 		return
 	}
-	p.fetch = nil
+	p.incoming = nil
 	p.matched, p.mismatch = ev.Seq, false // acked once the record is durable
 	c.flipTo(p, ev)
 }
