@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -158,7 +159,7 @@ func TestVirtualFrozenState(t *testing.T) {
 		values, err := read(keys...)
 		require.NoError(t, err)
 		require.Equal(t, slices.Repeat([]string{"old"}, 3), values)
-		v.pass(2 * frozenIdle)
+		v.pass(2 * frozen.MaxIdle)
 		_, err = read(keys...)
 		require.ErrorIs(t, err, client.ErrPreconditionFailed)
 	})

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
@@ -74,6 +75,7 @@ type Node struct {
 	pacer        *pacer
 	checker      *integrity.Checker
 	repairer     *integrity.Repairer
+	frozen       *frozen.States
 	surveyor     *survey.Surveyor
 	relay        *relay.Server
 	usage        *usage.Server
@@ -93,8 +95,7 @@ type Node struct {
 	halted  chan struct{} // closed: stop at once, like a crash
 
 	// Run shuts down in this order.
-	scans     atomic.Int64 // in progress
-	frozen    frozenStates
+	scans     atomic.Int64   // in progress
 	draining  atomic.Bool    // new requests are refused
 	closing   chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
 	sessions  atomic.Int64   // batch streams that are open
@@ -239,7 +240,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.probeDisk)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
-	run(n.thawStates)
+	run(n.frozen.Run)
 	forever(n.checker.Run)
 	forever(n.repairer.Run)
 	forever(n.surveyor.Run)

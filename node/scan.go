@@ -67,7 +67,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	var found store.Scanned
 	var failure error
 	if req.GetFrozen() != 0 {
-		found, failure = n.frozen.scan(n.cfg.Store, partitions, req)
+		found, failure = n.frozen.Scan(partitions, req)
 	} else {
 		found, failure = scanner.Scan(partitions, rangeOf(ctx, req))
 	}

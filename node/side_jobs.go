@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/node/internal/backup"
 	"github.com/kringdb/kring/node/internal/feed"
+	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/relay"
@@ -32,6 +33,7 @@ func (n *Node) createSideJobs() {
 		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
 		HasTokens: func() bool { return n.access.Load().Version() != 0 },
 	})
+	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
 	n.surveyor = newSurveyor(n)
 }
 

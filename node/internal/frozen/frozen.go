@@ -1,4 +1,5 @@
-package node
+// Package frozen keeps states of partitions that clients read over several requests, as an export of a busy collection does.
+package frozen
 
 import (
 	"bytes"
@@ -14,9 +15,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// frozenStates has the states of partitions that clients read over several requests, as an export of a busy collection does.
-// Each keeps overwritten data on the disk, so their number and their time are bounded.
-type frozenStates struct {
+// States has the frozen states of a node. Each keeps overwritten data on the disk, so their number and their time are bounded.
+type States struct {
+	Store             store.Store
+	MaxKeys, MaxBytes int // of one answer
+
 	mu     sync.Mutex
 	states []*frozenState // the least recently used first
 }
@@ -29,18 +32,18 @@ type frozenState struct {
 }
 
 const (
-	maxFrozenStates = 16
-	frozenIdle      = 15 * time.Second // a reader that pauses for longer must begin with another state
-	frozenAtMost    = time.Hour
+	maxStates = 16
+	MaxIdle   = 15 * time.Second // a reader that pauses for longer must begin with another state
+	maxAge    = time.Hour
 )
 
 var errThawed = kverr.New(kverr.PreconditionFailed, "the node no longer has the frozen state: freeze another one")
 
-// scan serves a listing with ScanRequest.frozen.
-func (f *frozenStates) scan(s store.Store, partitions []ring.PartitionID, req *kringv1.ScanRequest) (store.Scanned, error) {
-	freezer, ok := s.(store.Freezer)
-	if !ok || len(partitions) != 1 || len(req.GetKeys()) > maxScanKeys {
-		return store.Scanned{}, kverr.Newf(kverr.BadRequest, "a frozen state has one partition, and a request at most %d keys", maxScanKeys)
+// Scan serves a listing with ScanRequest.frozen.
+func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (store.Scanned, error) {
+	freezer, ok := f.Store.(store.Freezer)
+	if !ok || len(partitions) != 1 || len(req.GetKeys()) > f.MaxKeys {
+		return store.Scanned{}, kverr.Newf(kverr.BadRequest, "a frozen state has one partition, and a request at most %d keys", f.MaxKeys)
 	}
 	state := f.use(req.GetFrozen(), partitions[0])
 	switch {
@@ -57,14 +60,14 @@ func (f *frozenStates) scan(s store.Store, partitions []ring.PartitionID, req *k
 		return bytes.Compare(key, req.GetFrom()) < 0 || len(req.GetTo()) > 0 && bytes.Compare(key, req.GetTo()) >= 0
 	})
 	slices.SortFunc(keys, bytes.Compare)
-	found, err := state.Read(keys, scanBytes)
+	found, err := state.Read(keys, f.MaxBytes)
 	if errors.Is(err, store.ErrThawed) {
 		err = errThawed
 	}
 	return found, err
 }
 
-func (f *frozenStates) use(id uint64, p ring.PartitionID) *frozenState {
+func (f *States) use(id uint64, p ring.PartitionID) *frozenState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	i := slices.IndexFunc(f.states, func(s *frozenState) bool { return s.id == id && s.partition == p })
@@ -76,16 +79,16 @@ func (f *frozenStates) use(id uint64, p ring.PartitionID) *frozenState {
 	return state
 }
 
-func (f *frozenStates) add(state *frozenState) error {
+func (f *States) add(state *frozenState) error {
 	f.mu.Lock()
 	f.states = append(f.states, state)
-	surplus := len(f.states) - maxFrozenStates
+	surplus := len(f.states) - maxStates
 	f.mu.Unlock()
 	return f.end(func(*frozenState) bool { surplus--; return surplus >= 0 })
 }
 
 // end closes the states for which ends returns true.
-func (f *frozenStates) end(ends func(*frozenState) bool) (err error) {
+func (f *States) end(ends func(*frozenState) bool) (err error) {
 	var ended []*frozenState
 	f.mu.Lock()
 	f.states = slices.DeleteFunc(f.states, func(s *frozenState) bool {
@@ -102,18 +105,18 @@ func (f *frozenStates) end(ends func(*frozenState) bool) (err error) {
 	return err
 }
 
-// thawStates ends old and unused frozen states until ctx ends, and then all. On a full disk, a state lasts only frozenIdle.
-func (n *Node) thawStates(ctx context.Context) error {
-	ticker := time.NewTicker(frozenIdle / 3)
+// Run ends old and unused frozen states until ctx ends, and then all. On a full disk, a state lasts only MaxIdle.
+func (f *States) Run(ctx context.Context) error {
+	ticker := time.NewTicker(MaxIdle / 3)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 		}
-		err := n.frozen.end(func(s *frozenState) bool {
+		err := f.end(func(s *frozenState) bool {
 			age := time.Since(s.began)
-			return ctx.Err() != nil || time.Since(s.used) > frozenIdle || age > frozenAtMost || age > frozenIdle && n.cfg.Store.Full()
+			return ctx.Err() != nil || time.Since(s.used) > MaxIdle || age > maxAge || age > MaxIdle && f.Store.Full()
 		})
 		if err != nil {
 			return err
