@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
@@ -94,23 +93,18 @@ func publicNotes(notes *kringv1.BackupNotes) *kringv1.BackupNotes {
 	return notes
 }
 
-func backupMetrics(c *Coordinator) []prometheus.Collector {
-	gauge := func(name, help string, read func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "kring", Subsystem: "coordinator", Name: name, Help: help}, read)
-	}
-	return []prometheus.Collector{
-		gauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
-			return float64(c.machine.backups().GetNewestUnixMillis()) / 1000
-		}),
-		gauge("backup_stream_timestamp_seconds", "The newest moment that all continuous backups have reported as saved; 0: there is none.", func() float64 {
-			return float64(c.machine.backups().GetStreamUnixMillis()) / 1000
-		}),
-		gauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {
-			idle := 0.0
-			for _, r := range c.machine.backups().GetRestores() {
-				idle = max(idle, time.Since(time.UnixMilli(r.GetNotedUnixMillis())).Seconds())
-			}
-			return idle
-		}),
-	}
+func (m *metrics) addBackups(c *Coordinator) {
+	m.gauge("backup_timestamp_seconds", "The moment of the newest complete backup of the keys; 0: there is none.", func() float64 {
+		return float64(c.machine.backups().GetNewestUnixMillis()) / 1000
+	})
+	m.gauge("backup_stream_timestamp_seconds", "The newest moment that all continuous backups have reported as saved; 0: there is none.", func() float64 {
+		return float64(c.machine.backups().GetStreamUnixMillis()) / 1000
+	})
+	m.gauge("restore_idle_seconds", "The longest time for which an unfinished restore has reported nothing; 0: there is none.", func() float64 {
+		idle := 0.0
+		for _, r := range c.machine.backups().GetRestores() {
+			idle = max(idle, time.Since(time.UnixMilli(r.GetNotedUnixMillis())).Seconds())
+		}
+		return idle
+	})
 }

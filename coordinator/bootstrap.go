@@ -146,8 +146,7 @@ func (c *Coordinator) beginLife(ctx context.Context, d *consensus.Disk) error {
 func (c *Coordinator) bootstrap(ctx context.Context) error {
 	changes := c.cfg.Gossip.Subscribe()
 	defer changes.Close()
-	ticker := time.NewTicker(bootstrapPoll)
-	defer ticker.Stop()
+	ticks := time.Tick(bootstrapPoll)
 	started := time.Now()
 	for {
 		if c.consensus.LastIndex() > 0 {
@@ -161,7 +160,7 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changes.C:
-		case <-ticker.C:
+		case <-ticks:
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/health"
+	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -40,18 +41,7 @@ type colleague struct {
 
 // watchColleagues checks the other coordinators until ctx ends.
 func (c *Coordinator) watchColleagues(ctx context.Context) error {
-	ticker := time.NewTicker(colleaguesEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-		if err := c.checkColleagues(ctx); err != nil {
-			return err
-		}
-	}
+	return backoff.Every(ctx, colleaguesEvery, c.checkColleagues)
 }
 
 func (c *Coordinator) checkColleagues(ctx context.Context) error {

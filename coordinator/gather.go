@@ -56,12 +56,10 @@ func (g *gatherer) shut(b *gathering, now time.Time) {
 func (c *Coordinator) decideSoon(changes []*kringv1.ChangePartitionCommand) (state.Result, error) {
 	b, from, first := c.gatherer.join(changes)
 	if first {
-		timer := time.NewTimer(c.gatherer.due(c.moves.GatherFor(), time.Now()))
 		select {
-		case <-timer.C:
+		case <-time.After(c.gatherer.due(c.moves.GatherFor(), time.Now())):
 		case <-c.stopping:
 		}
-		timer.Stop()
 		c.gatherer.shut(b, time.Now())
 		b.result, b.err = c.decide(byPrimary, b.changes)
 		close(b.done)

@@ -96,8 +96,7 @@ func (l *leader) lead(ctx context.Context) {
 	defer l.endLead()
 	members := l.cfg.Gossip.Subscribe()
 	defer members.Close()
-	ticker := time.NewTicker(leadEvery)
-	defer ticker.Stop()
+	ticks := time.Tick(leadEvery)
 	for last := time.Now(); ; {
 		now := time.Now()
 		l.beats.kept(last, now)
@@ -113,7 +112,7 @@ func (l *leader) lead(ctx context.Context) {
 		case <-members.C:
 		case <-l.look:
 		case <-changed:
-		case <-ticker.C:
+		case <-ticks:
 		}
 	}
 }

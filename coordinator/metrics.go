@@ -31,67 +31,61 @@ type metrics struct {
 	sampled   []prometheus.Collector // read when scraped
 }
 
+const metricPrefix = "kring_coordinator_"
+
+func metricOpts(name, help string) prometheus.GaugeOpts {
+	return prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}
+}
+
+// gauge adds a metric that is read at each scrape.
+func (m *metrics) gauge(name, help string, read func() float64) {
+	m.sampled = append(m.sampled, prometheus.NewGaugeFunc(metricOpts(name, help), read))
+}
+
 func newMetrics(c *Coordinator) *metrics {
-	const ns, sub = "kring", "coordinator"
-	opts := func(name, help string) prometheus.GaugeOpts {
-		return prometheus.GaugeOpts{Namespace: ns, Subsystem: sub, Name: name, Help: help}
-	}
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: ns, Subsystem: sub, Name: name, Help: help}, labels)
+		return prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts(name, help)), labels)
+	}
+	histogram := func(name, help string, buckets ...float64) prometheus.Histogram {
+		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: metricPrefix + name, Help: help, Buckets: buckets})
 	}
 	m := &metrics{
-		watchers:  prometheus.NewGauge(opts("watchers", "Streams that follow the partition map.")),
-		inFlight:  prometheus.NewGauge(opts("calls_in_flight", "Unary calls being answered.")),
+		watchers:  prometheus.NewGauge(metricOpts("watchers", "Streams that follow the partition map.")),
+		inFlight:  prometheus.NewGauge(metricOpts("calls_in_flight", "Unary calls being answered.")),
 		forwarded: counter("forwarded_total", "Calls handed on to the leader.", "method", "code"),
 		proposals: counter("proposals_total", "Commands that this coordinator had decided while it led.", "command", "code"),
 		changes:   counter("partition_changes_total", "Changes of configurations decided or refused while leading.", "by", "code"),
 		calls:     counter("calls_total", "Calls answered.", "method", "code"),
 		sidelines: counter("sidelines_total", "Nodes that this coordinator has sidelined automatically: disk, cpu, network or failures.", "cause"),
-		decided: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Namespace: ns, Subsystem: sub, Name: "decision_seconds", Help: "From a proposal to its being applied.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
-		}),
+		decided:   histogram("decision_seconds", "From a proposal to its being applied.", prometheus.ExponentialBuckets(0.0005, 2, 14)...),
 	}
-	m.failovers = prometheus.NewCounter(prometheus.CounterOpts{
-		Namespace: ns, Subsystem: sub, Name: "failovers_total", Help: "Nodes whose roles were given to others because they failed.",
-	})
-	m.handovers = prometheus.NewCounter(prometheus.CounterOpts{
-		Namespace: ns, Subsystem: sub, Name: "handovers_total", Help: "Partitions whose lead was handed over because the leader asked for it.",
-	})
-	m.moves = prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Namespace: ns, Subsystem: sub, Name: "moves", Help: "Copies that are to come to their place, by state: under_way, waiting, held; only while leading.",
-	}, []string{"state"})
-	m.begun = prometheus.NewCounter(prometheus.CounterOpts{
-		Namespace: ns, Subsystem: sub, Name: "moves_begun_total", Help: "Copies that the planner had join.",
-	})
-	m.ahead = prometheus.NewGauge(opts("copies_ahead", "Copies on nodes whose epoch is above the partition map's for long: the coordinators were set back."))
-	m.detected = prometheus.NewHistogram(prometheus.HistogramOpts{
-		Namespace: ns, Subsystem: sub, Name: "failover_silence_seconds", Help: "How long a failed node had been silent when it was failed over.",
-		Buckets: []float64{0.25, 0.5, 0.75, 1, 1.25, 1.5, 2, 3, 4, 6, 10},
-	})
-	gauge := func(name, help string, read func() float64) {
-		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(opts(name, help), read))
-	}
-	gauge("leader", "1 while this coordinator leads.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leading()) }) })
-	gauge("has_leader", "1 while a leader is known.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leader() != "") }) })
-	gauge("has_vote", "1 unless the disk was empty and not everything decided is on it yet.", func() float64 {
+	m.failovers = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("failovers_total", "Nodes whose roles were given to others because they failed.")))
+	m.handovers = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("handovers_total", "Partitions whose lead was handed over because the leader asked for it.")))
+	m.moves = prometheus.NewGaugeVec(metricOpts("moves", "Copies that are to come to their place, by state: under_way, waiting, held; only while leading."), []string{"state"})
+	m.begun = prometheus.NewCounter(prometheus.CounterOpts(metricOpts("moves_begun_total", "Copies that the planner had join.")))
+	m.ahead = prometheus.NewGauge(metricOpts("copies_ahead", "Copies on nodes whose epoch is above the partition map's for long: the coordinators were set back."))
+	m.detected = histogram("failover_silence_seconds", "How long a failed node had been silent when it was failed over.",
+		0.25, 0.5, 0.75, 1, 1.25, 1.5, 2, 3, 4, 6, 10)
+	m.gauge("leader", "1 while this coordinator leads.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leading()) }) })
+	m.gauge("has_leader", "1 while a leader is known.", func() float64 { return c.sample(func() float64 { return flag(c.consensus.Leader() != "") }) })
+	m.gauge("has_vote", "1 unless the disk was empty and not everything decided is on it yet.", func() float64 {
 		return c.sample(func() float64 { return flag(c.consensus.HasVote()) })
 	})
-	gauge("raft_state", "0 follower, 1 candidate, 2 leader, 3 stopped.", func() float64 {
+	m.gauge("raft_state", "0 follower, 1 candidate, 2 leader, 3 stopped.", func() float64 {
 		return c.sample(func() float64 { return float64(c.consensus.State()) })
 	})
-	gauge("raft_applied_index", "Log index applied.", func() float64 {
+	m.gauge("raft_applied_index", "Log index applied.", func() float64 {
 		return c.sample(func() float64 { return float64(c.consensus.AppliedIndex()) })
 	})
-	gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.mapFeed.table().Version) })
-	gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })
-	gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
+	m.gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.mapFeed.table().Version) })
+	m.gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })
+	m.gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
 		func() float64 { return c.beats.oldest(c.mapFeed.table(), time.Now()).Seconds() })
-	m.sampled = append(m.sampled, movesMetrics(c.moves)...)
-	m.sampled = append(m.sampled, backupMetrics(c)...)
+	m.addMoves(c.moves)
+	m.addBackups(c)
 	m.sampled = append(m.sampled, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
-		o := opts("members", "Storage nodes by state.")
+		o := metricOpts("members", "Storage nodes by state.")
 		o.ConstLabels = prometheus.Labels{"state": s.String()}
 		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(o, func() float64 { return float64(countState(c.mapFeed.table(), s)) }))
 	}

@@ -187,11 +187,9 @@ func stopServer(s *grpc.Server, timeout time.Duration) {
 		defer close(done)
 		s.GracefulStop()
 	}()
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
 	select {
 	case <-done:
-	case <-timer.C:
+	case <-time.After(timeout):
 		s.Stop()
 		<-done
 	}

@@ -20,8 +20,7 @@ const maxCoordinators = 9 // more would only make decisions slower
 // up, and removes those that have to leave. Every step follows from raft's configuration and the state, so any leader
 // continues the work. changeVoters waits for raft, so it has its own goroutine.
 func (c *Coordinator) changeVoters(ctx context.Context) {
-	ticker := time.NewTicker(leadEvery)
-	defer ticker.Stop()
+	ticks := time.Tick(leadEvery)
 	said := ""
 	for {
 		if c.led.Load() {
@@ -37,7 +36,7 @@ func (c *Coordinator) changeVoters(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-ticks:
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kringdb/kring/coordinator/internal/consensus"
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 const removalEvery = 500 * time.Millisecond
@@ -16,14 +17,7 @@ const removalEvery = 500 * time.Millisecond
 // watchRemoval stops this coordinator after its removal, so that it does not pass for a valid one. It learns of the
 // removal from its own log. If it was down or cut off at that time, it learns of it from the other coordinators.
 func (c *Coordinator) watchRemoval(ctx context.Context, d *consensus.Disk) error {
-	ticker := time.NewTicker(removalEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	return backoff.Every(ctx, removalEvery, func(ctx context.Context) error {
 		is, err := c.removed(ctx)
 		switch {
 		case err != nil:
@@ -33,7 +27,8 @@ func (c *Coordinator) watchRemoval(ctx context.Context, d *consensus.Disk) error
 		case is:
 			return errors.Join(d.RemovedError(), d.MarkRemoved())
 		}
-	}
+		return nil
+	})
 }
 
 // removed reports whether the removal of this coordinator was decided and carried out.

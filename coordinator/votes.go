@@ -29,8 +29,7 @@ func mostAreNew(expected int, members []gossip.Member) bool {
 
 // earnVote waits until this coordinator holds all decisions, and then gives it its permanent vote.
 func (c *Coordinator) earnVote(ctx context.Context, d *consensus.Disk) error {
-	ticker := time.NewTicker(votesPoll)
-	defer ticker.Stop()
+	ticks := time.Tick(votesPoll)
 	for said := false; ; {
 		if c.led.Load() || c.consensus.CaughtUp() { // a leader has applied all decisions
 			err := d.MarkCaughtUp()
@@ -45,7 +44,7 @@ func (c *Coordinator) earnVote(ctx context.Context, d *consensus.Disk) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-ticks:
 		}
 	}
 	c.consensus.GrantVote()

@@ -66,7 +66,7 @@ func (w *watcher) step(ctx context.Context, send func(any) error) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-w.c.stopping:
-		return kverr.New(kverr.Unavailable, "this coordinator is stopping: ask another")
+		return errStopping
 	case <-lost:
 		return kverr.Retry(kverr.Unavailable, retryNoLeader, "this coordinator knows no leader, and its partition map may be old: ask another")
 	case <-behind:

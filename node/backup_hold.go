@@ -94,12 +94,10 @@ func (e *engine) pauseDecisions(ctx context.Context, id uint64, limit time.Durat
 	if rest > 0 {
 		return kverr.Retry(kverr.Busy, rest, "this node has just paused transactions for a backup")
 	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case <-settled:
 		return nil
-	case <-timer.C:
+	case <-time.After(limit):
 		return kverr.New(kverr.Unavailable, "a transaction waits for one of its partitions: see kring status")
 	case <-ctx.Done():
 		return ctx.Err()

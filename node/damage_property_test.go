@@ -28,7 +28,7 @@ var fileKinds = []string{
 }
 
 // TestAnyDamage damages one file of a node. The seed chooses the kind of file, the damage, whether the node runs, and whether
-// it has got its copies by a transfer.
+// it has got its copies by a move.
 //
 // No client may get a wrong answer or an error. After one check, the node's store must be complete, also after a crash. A
 // running node must neither stop nor give up its store.

@@ -81,7 +81,7 @@ func (f *fragile) concerns(m *member, kind concern.Kind) (found []*kringv1.Conce
 	return found
 }
 
-// TestLostValue damages two values on all replicas. Only their keys may fail, also after a transfer.
+// TestLostValue damages two values on all replicas. Only their keys may fail, also after a move.
 func TestLostValue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFragile(t, 1, 3, threeCopies)

@@ -26,14 +26,13 @@ type pulse struct {
 // heartbeats regularly tells the coordinators that this node is alive and how loaded it is. It continues if no
 // coordinator answers.
 func (n *Node) heartbeats(ctx context.Context) {
-	ticker := time.NewTicker(n.cfg.HeartbeatEvery)
-	defer ticker.Stop()
+	ticks := time.Tick(n.cfg.HeartbeatEvery)
 	last := pulse{at: time.Now()}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-ticks:
 		case <-n.beat: // a heartbeat is due at once
 		}
 		n.Ready() // notes the moment even if nothing asks at /readyz

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/spare"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
@@ -43,19 +44,8 @@ type strays struct {
 
 // dropStrays deletes useless stray copies until ctx ends. An error comes from the store.
 func (n *Node) dropStrays(ctx context.Context) error {
-	ticker := time.NewTicker(strayEvery)
-	defer ticker.Stop()
 	s := strays{node: n}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-		if err := s.look(time.Now()); err != nil {
-			return err
-		}
-	}
+	return backoff.Every(ctx, strayEvery, func(context.Context) error { return s.look(time.Now()) })
 }
 
 // look deletes the copies that have been useless for strayFor.

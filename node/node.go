@@ -305,11 +305,9 @@ func (n *Node) sayGoodbye(server *grpc.Server) {
 		defer close(said)
 		server.GracefulStop()
 	}()
-	timer := time.NewTimer(goodbyeTimeout)
-	defer timer.Stop()
 	select {
 	case <-said:
-	case <-timer.C:
+	case <-time.After(goodbyeTimeout):
 		server.Stop() // also ends GracefulStop
 		<-said
 	case <-n.halted:

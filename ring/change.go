@@ -201,7 +201,7 @@ func checkShape(p *Partition) error {
 		if r.Node == "" || r.Store == 0 {
 			return fmt.Errorf("partition %d: %w: %s", p.ID, ErrUnnamedReplica, r)
 		}
-		if i > 0 && p.Joining[i-1].Node == r.Node || contains(p.InSync, r) {
+		if i > 0 && p.Joining[i-1].Node == r.Node || slices.Contains(p.InSync, r) {
 			return fmt.Errorf("partition %d: %w: %s", p.ID, ErrDuplicateNode, r.Node)
 		}
 	}

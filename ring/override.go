@@ -3,6 +3,7 @@ package ring
 import (
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // OverrideGap is how far above the highest known sequence number an overridden partition continues. The lost copies may
@@ -37,7 +38,7 @@ func Override(current Partition, expected Epoch, chosen Replica, highestKnown ui
 	next := Partition{ID: current.ID, Primary: chosen, InSync: []Replica{chosen}, SeqFloor: known + OverrideGap}
 	for _, set := range [][]Replica{current.InSync, current.Joining} {
 		for _, r := range set {
-			if r.Node != chosen.Node && !contains(next.Joining, r) {
+			if r.Node != chosen.Node && !slices.Contains(next.Joining, r) {
 				next.Joining = append(next.Joining, r)
 			}
 		}

@@ -65,7 +65,7 @@ func (l *Placement) Drops(p *Partition) []Replica { return without(p.InSync, l.H
 func without(set, other []Replica) []Replica {
 	var rest []Replica
 	for _, r := range set {
-		if !contains(other, r) {
+		if !slices.Contains(other, r) {
 			rest = append(rest, r)
 		}
 	}

@@ -55,7 +55,7 @@ func checkPlacement(t testing.TB, table *Table, options PlanOptions, p *Partitio
 	if evicted == 1 && alive < want {
 		t.Errorf("partition %d loses a copy although only %d of %d are alive", p.ID, alive, want)
 	}
-	if !contains(survivors, placed.Primary) || !contains(placed.Holders, placed.Primary) {
+	if !slices.Contains(survivors, placed.Primary) || !slices.Contains(placed.Holders, placed.Primary) {
 		t.Errorf("partition %d would be led by %s, which does not hold it; survivors %v, holders %v", p.ID, placed.Primary,
 			survivors, placed.Holders)
 	}
@@ -66,7 +66,7 @@ func checkPlacement(t testing.TB, table *Table, options PlanOptions, p *Partitio
 		if j > 0 && placed.Holders[j-1].Node >= r.Node {
 			t.Errorf("partition %d: holders %v are not sorted or not unique", p.ID, placed.Holders)
 		}
-		if m := table.Member(r.Node); !contains(survivors, r) && (m == nil || m.Store != r.Store || m.State != MemberUp ||
+		if m := table.Member(r.Node); !slices.Contains(survivors, r) && (m == nil || m.Store != r.Store || m.State != MemberUp ||
 			slices.Contains(options.Out, r.Node)) {
 			t.Errorf("partition %d: new copy on %s, which cannot take one", p.ID, r)
 		}
@@ -278,7 +278,7 @@ func TestAnEmptiedNodeComesFirst(t *testing.T) {
 	target := checkPlan(t, table, PlanOptions{Preferred: preferred})
 	back := 0
 	for i := range target.Placements {
-		if contains(target.Placements[i].Adds(&table.Partitions[i]), wiped.Replica()) {
+		if slices.Contains(target.Placements[i].Adds(&table.Partitions[i]), wiped.Replica()) {
 			back++
 		}
 	}

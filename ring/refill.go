@@ -110,8 +110,8 @@ func (p *placer) cost(part *placedPartition, node int32) float64 {
 // nodes that receive copies for any reason, then those of the home group, then the emptiest, then those with the best rank. pick exceeds a cap only if all
 // those nodes are at their caps.
 //
-// Only a re-replication or a drain may use a node that stands aside or yields. A re-replication does so last, because its partition needs another
-// in-sync copy more than another zone. Only a re-replication may leave a disk low.
+// Only a re-replication or a drain may use a node that stands aside or yields. A re-replication does so last, because its
+// partition needs another in-sync copy more than another zone. Only a re-replication may leave a disk low.
 func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
 	best, bestOrder, bestCost := none, [6]int{}, 0.0
 	for i := range p.nodes {

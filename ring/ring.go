@@ -5,7 +5,10 @@
 // configuration. diff.go computes and applies changes of the partition map.
 package ring
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Limits and defaults of a cluster.
 const (
@@ -89,10 +92,10 @@ type Partition struct {
 }
 
 // IsInSync reports whether r is in the in-sync set.
-func (p *Partition) IsInSync(r Replica) bool { return contains(p.InSync, r) }
+func (p *Partition) IsInSync(r Replica) bool { return slices.Contains(p.InSync, r) }
 
 // IsJoining reports whether r is a joiner.
-func (p *Partition) IsJoining(r Replica) bool { return contains(p.Joining, r) }
+func (p *Partition) IsJoining(r Replica) bool { return slices.Contains(p.Joining, r) }
 
 // Clone returns a copy that shares nothing with p.
 func (p *Partition) Clone() Partition {
@@ -100,15 +103,6 @@ func (p *Partition) Clone() Partition {
 	c.InSync = append([]Replica(nil), p.InSync...)
 	c.Joining = append([]Replica(nil), p.Joining...)
 	return c
-}
-
-func contains(set []Replica, r Replica) bool {
-	for _, m := range set {
-		if m == r {
-			return true
-		}
-	}
-	return false
 }
 
 // MemberState is the state of a node as the coordinators see it.

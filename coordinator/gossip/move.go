@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 const (
@@ -42,18 +44,7 @@ func (g *Gossip) followName(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	ticker := time.NewTicker(nameEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-		if err := g.checkName(ctx); err != nil {
-			return err
-		}
-	}
+	return backoff.Every(ctx, nameEvery, g.checkName)
 }
 
 // checkName looks the advertised name up once. If that fails, the announced address stays.

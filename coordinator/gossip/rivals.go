@@ -124,8 +124,7 @@ func runningOf(live []Member) []Member {
 func (g *Gossip) probeRivals(ctx context.Context) {
 	changes := g.Subscribe()
 	defer changes.Close()
-	ticker := time.NewTicker(probeRivalsEvery)
-	defer ticker.Stop()
+	ticks := time.Tick(probeRivalsEvery)
 	for {
 		if rivals := g.view.rivals(); len(rivals) > 0 {
 			g.view.judge(g.BootID(), time.Now(), rivals, g.answering(rivals))
@@ -134,7 +133,7 @@ func (g *Gossip) probeRivals(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changes.C:
-		case <-ticker.C:
+		case <-ticks:
 		}
 	}
 }

@@ -24,8 +24,9 @@ const (
 	throttleTolerance = 3
 	throttleLeast     = 20 * time.Millisecond
 
-	// A missing copy is a risk, so re-replications have a share of their own, which falls only above rereplicationTolerance times the limit. That
-	// share is of rereplicationAmple bytes a second, which most links carry beside their clients. Re-replications get more only when other moves do.
+	// A missing copy is a risk, so re-replications have a share of their own, which falls only above rereplicationTolerance
+	// times the limit. That share is of rereplicationAmple bytes a second, which most links carry beside their clients.
+	// Re-replications get more only when other moves do.
 	rereplicationTolerance = 2
 	rereplicationAmple     = 8 << 20
 	rereplicationBegin     = 1.0 / 4  // three senders then exceed a link of 3 MiB/s only briefly

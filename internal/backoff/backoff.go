@@ -53,3 +53,17 @@ func Pause(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// Every calls f after each interval. It returns f's first error, or nil when ctx ends.
+func Every(ctx context.Context, interval time.Duration, f func(context.Context) error) error {
+	for ticks := time.Tick(interval); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticks:
+		}
+		if err := f(ctx); err != nil {
+			return err
+		}
+	}
+}

@@ -33,15 +33,7 @@ func (d *disk) replay() error {
 	if err := d.loadValueFiles(); err != nil {
 		return err
 	}
-	// During the replay, the state of a partition is that of its trim. Afterwards, applied is restored.
-	flushed := make([]partition, len(d.partitions))
-	for id, p := range d.partitions {
-		if p != nil {
-			flushed[id] = *p
-			p.applied = p.run.trim
-		}
-	}
-	r := replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
+	r := d.newReplayer()
 	if err := d.log.Replay(meta.first, meta.synced, r.replay); err != nil {
 		return err
 	}
@@ -185,4 +177,16 @@ func (d *disk) loadTime(p *partition) error {
 	}
 	p.hybrid = e.HybridTime
 	return nil
+}
+
+// newReplayer sets each partition back to its trim for the replay. Afterwards, the caller restores applied from flushed.
+func (d *disk) newReplayer() replayer {
+	flushed := make([]partition, len(d.partitions))
+	for id, p := range d.partitions {
+		if p != nil {
+			flushed[id] = *p
+			p.applied = p.run.trim
+		}
+	}
+	return replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
 }

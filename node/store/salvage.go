@@ -214,14 +214,7 @@ func (d *disk) replayDamaged() (damage, err error) {
 		return nil, err
 	}
 	d.files.anyNumber = true
-	flushed := make([]partition, len(d.partitions))
-	for id, p := range d.partitions {
-		if p != nil {
-			flushed[id] = *p
-			p.applied = p.run.trim
-		}
-	}
-	r := replayer{partitions: &d.partitions, orphans: make(map[ring.PartitionID]uint64), flushed: flushed}
+	r := d.newReplayer()
 	// Without the L record, all segments are read. The replay skips what the M records include.
 	meta, damage := readLogMeta(d.db)
 	damage = firstError(damage, d.log.Salvage(meta.first, r.replay))
@@ -232,8 +225,8 @@ func (d *disk) replayDamaged() (damage, err error) {
 		if p == nil {
 			continue
 		}
-		if i < len(flushed) && flushed[i].generation == p.generation {
-			p.applied = max(p.applied, flushed[i].applied)
+		if i < len(r.flushed) && r.flushed[i].generation == p.generation {
+			p.applied = max(p.applied, r.flushed[i].applied)
 		}
 		if p.applied > p.run.last() {
 			p.run.reset(p.applied, 0) // the epoch is unknown

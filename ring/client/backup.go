@@ -28,7 +28,7 @@ const (
 	pauseOfHold = 5
 	// A continuous backup never stops asking. So after a failed hold, it rests this many times as long as transactions may have paused.
 	restOfHold = 10
-	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The continuous backup then rests only as long as
+	// If the partition map has changed meanwhile, a handover has probably spoiled the cut. The backup then rests only as long as
 	// the nodes demand, because a join or a drain has hundreds of handovers.
 	restOfHandover = 4
 )

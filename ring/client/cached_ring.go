@@ -237,7 +237,7 @@ func streamError(ctx context.Context, err error) error {
 func (c *CachedRing) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*ring.Table, error) {
 	switch u := resp.GetUpdate().(type) {
 	case *kringv1.WatchRingResponse_Table:
-		return c.snapshot(u.Table)
+		return c.decodeMap(u.Table)
 	case *kringv1.WatchRingResponse_Change:
 		if at == nil {
 			return nil, errors.New("it sent a change of the partition map before the map")
@@ -252,8 +252,8 @@ func (c *CachedRing) advance(at *ring.Table, resp *kringv1.WatchRingResponse) (*
 	return at, nil // a message that only names the leader
 }
 
-// snapshot decodes and checks a whole partition map.
-func (c *CachedRing) snapshot(m *kringv1.Table) (*ring.Table, error) {
+// decodeMap decodes and checks a whole partition map.
+func (c *CachedRing) decodeMap(m *kringv1.Table) (*ring.Table, error) {
 	t, err := ringpb.ToTable(m)
 	if err != nil {
 		return nil, err

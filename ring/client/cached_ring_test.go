@@ -136,7 +136,7 @@ func TestCachedRingRefusesStrangers(t *testing.T) {
 	w, tables := followMap(t, "test", StaticSeeds(stranger.address, home.address))
 	require.Equal(t, mine, <-tables)
 	for _, table := range []*ring.Table{other, {Version: 99}, {Version: 99, Partitions: mine.Partitions}} {
-		_, err := w.snapshot(ringpb.FromTable(table))
+		_, err := w.decodeMap(ringpb.FromTable(table))
 		require.Error(t, err)
 	}
 	require.Equal(t, mine, w.Table())
@@ -144,7 +144,7 @@ func TestCachedRingRefusesStrangers(t *testing.T) {
 
 func TestCachedRingAsksForTheWholeTableWhenAChangeDoesNotFit(t *testing.T) {
 	w, tables := followMap(t, "", StaticSeeds())
-	at, err := w.snapshot(ringpb.FromTable(tableOf(5, fakeMembers...)))
+	at, err := w.decodeMap(ringpb.FromTable(tableOf(5, fakeMembers...)))
 	require.NoError(t, err)
 	w.take(at)
 	at, _ = w.position()

@@ -262,16 +262,12 @@ func (s *scan) fill(ctx context.Context) error {
 		if failure == nil {
 			continue // a source was emptied by other ones' refusals
 		}
-		timer := time.NewTimer(b.AtLeast(failure.RetryAfter))
 		select {
-		case <-timer.C:
+		case <-time.After(b.AtLeast(failure.RetryAfter)):
 		case <-changed:
-			timer.Stop()
 		case <-s.client.closed:
-			timer.Stop()
 			return errClosed
 		case <-ctx.Done():
-			timer.Stop()
 			e := contextError(ctx)
 			e.Message += "; the listing stopped because of: " + failure.Error()
 			return e

@@ -166,12 +166,10 @@ func (l *diskLog) close() error {
 		defer l.mu.Unlock()
 		closed <- l.closeLog()
 	}()
-	timer := time.NewTimer(diskStopTimeout)
-	defer timer.Stop()
 	select {
 	case err := <-closed:
 		return err
-	case <-timer.C:
+	case <-time.After(diskStopTimeout):
 		return ErrDiskStuck
 	}
 }

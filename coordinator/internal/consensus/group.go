@@ -246,12 +246,10 @@ func (g *Group) Close() error {
 	err := g.votes.Close()
 	g.log.stop()
 	go func() { stopped <- future.Error() }()
-	timer := time.NewTimer(diskStopTimeout)
-	defer timer.Stop()
 	select {
 	case serr := <-stopped:
 		err = errors.Join(err, serr)
-	case <-timer.C:
+	case <-time.After(diskStopTimeout):
 		err = errors.Join(err, ErrDiskStuck)
 	}
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 const logsBytes = 1 << 20 // that one call of ReadLogs reads; the last entry may exceed it
 
 // ReadLogs reads log entries for a continuous backup. Applied entries are the same on all replicas, so it needs no role.
-// It leaves out a range that this replica has not reached. It does not wait for the rate limit of moves: a backup that is slower than the
-// clients' writes would lose its place in the log.
+// It leaves out a range that this replica has not reached. It does not wait for the rate limit of moves: a backup that is
+// slower than the clients' writes would lose its place in the log.
 func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
 	if err := s.Admit(ctx); err != nil {
 		return nil, err

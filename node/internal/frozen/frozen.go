@@ -107,11 +107,10 @@ func (f *States) end(ends func(*frozenState) bool) (err error) {
 
 // Run ends old and unused frozen states until ctx ends, and then all. On a full disk, a state lasts only MaxIdle.
 func (f *States) Run(ctx context.Context) error {
-	ticker := time.NewTicker(MaxIdle / 3)
-	defer ticker.Stop()
+	ticks := time.Tick(MaxIdle / 3)
 	for ctx.Err() == nil {
 		select {
-		case <-ticker.C:
+		case <-ticks:
 		case <-ctx.Done():
 		}
 		err := f.end(func(s *frozenState) bool {

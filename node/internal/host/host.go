@@ -1,4 +1,4 @@
-// Package host describes a node to its side jobs: backup, feed, integrity, relay and usage. None of them sees the node itself.
+// Package host describes a node to its side jobs. None of them sees the node itself.
 package host
 
 import (

@@ -120,12 +120,10 @@ func (c *Checker) Run(ctx context.Context) {
 }
 
 func (c *Checker) pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-c.due:
-	case <-timer.C:
+	case <-time.After(d):
 	}
 }
 
