@@ -233,6 +233,19 @@ linters:
             - {pkg: github.com/kringdb/kring/gateway, desc: components meet only in proto}
             - {pkg: github.com/kringdb/kring/coordinator, desc: components meet only in proto}
             - {pkg: github.com/kringdb/kring/bench, desc: components meet only in proto}
+        side-jobs-see-no-node:
+          files: ["${base-path}/node/internal/**"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/node/entry$
+            - github.com/kringdb/kring/node/replica$
+            - github.com/kringdb/kring/node/store$
+            - github.com/kringdb/kring/node/internal/host$
+            - github.com/kringdb/kring/node/internal/repair$
+            - github.com/kringdb/kring/node/internal/wire$
+          deny:
+            - {pkg: github.com/kringdb/kring/node, desc: "a side job declares what it needs, and imports neither the node nor another job"}
+            - {pkg: github.com/kringdb/kring/ring/client, desc: only package node talks to the coordinators}
         coordinator-is-alone:
           files: ["${base-path}/coordinator/**"]
           deny:
