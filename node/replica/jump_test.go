@@ -145,8 +145,7 @@ func TestReturningReplicaTakesASnapshot(t *testing.T) {
 	}
 }
 
-// TestOverriddenWhileFetching checks that the chosen copy discards a snapshot that it was fetching, at any point of the
-// transfer.
+// TestOverriddenWhileFetching checks that the chosen copy discards a snapshot that it was fetching, at any point.
 func TestOverriddenWhileFetching(t *testing.T) {
 	for _, ready := range []bool{false, true} {
 		r := outlived(t)
