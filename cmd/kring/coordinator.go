@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/commands/backup"
+	"github.com/kringdb/kring/cmd/internal/commands/operate"
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -43,7 +46,7 @@ func newCoordinator() *cobra.Command {
 		Short:   "Run a coordinator",
 		Long:    coordinatorHelp,
 		Example: coordinatorExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := needData(config.Data, "/var/lib/kring/c1"); err != nil {
 				return err
@@ -67,9 +70,9 @@ func newCoordinator() *cobra.Command {
 	f, defaults := cmd.Flags(), coordinator.DefaultConfig()
 	f.StringVar(&config.Data, "data", "", "directory for the cluster's metadata")
 	settings.DataDirectory(f, "data", datadir.Coordinator)
-	f.StringVar(&config.Listen, "listen", coordinatorListen, "IP:PORT for gRPC, from nodes and gateways")
+	f.StringVar(&config.Listen, "listen", cli.CoordinatorListen, "IP:PORT for gRPC, from nodes and gateways")
 	f.StringVar(&config.AdvertiseListen, "advertise-listen", "", "IP:PORT or NAME:PORT at which others reach --listen, if different")
-	f.StringVar(&config.Raft, "raft", coordinatorRaft, "IP:PORT for raft, from other coordinators")
+	f.StringVar(&config.Raft, "raft", cli.CoordinatorRaft, "IP:PORT for raft, from other coordinators")
 	f.StringVar(&config.AdvertiseRaft, "advertise-raft", "", "IP:PORT or NAME:PORT at which others reach --raft, if different")
 	f.StringVar(&config.Metrics, "metrics", coordinatorMetrics, "IP:PORT for /metrics, /livez and /readyz; empty: none")
 	settings.MayBeEmpty(f, "metrics")
@@ -93,8 +96,8 @@ func newCoordinator() *cobra.Command {
 		"a node is down after this time without heartbeats, or with a disk that hangs")
 	f.DurationVar(&config.OutAfter, "out-after", defaults.OutAfter,
 		"re-replicate the copies of a node that has been down for this time; allow for restarts")
-	cmd.AddCommand(newAddCoordinator(), newRemoveCoordinator(), newReplaceCoordinator(), newBackup(), newRestore(), newRebuild(),
-		newAcceptMissing())
+	cmd.AddCommand(operate.CoordinatorCommands()...)
+	cmd.AddCommand(backup.CoordinatorCommands()...)
 	return cmd
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/logging"
@@ -56,6 +57,7 @@ const (
 // devFlags are the flags of kring dev.
 type devFlags struct {
 	nodes, coordinators, gateways int
+	partitions                    uint32
 	data, http                    string
 	processes, secure, insecure   bool
 	demo                          bool
@@ -72,13 +74,14 @@ func newDev() *cobra.Command {
 		Short:   "Run a whole cluster on this machine",
 		Long:    devHelp,
 		Example: devExamples,
-		Args:    arguments(0, 0, "no arguments"),
+		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runDev(cmd, &flags) },
 	}
 	f := cmd.Flags()
 	f.IntVar(&flags.nodes, "nodes", 3, "storage nodes; fewer than 3 keep as many copies as there are nodes")
 	f.IntVar(&flags.coordinators, "coordinators", 1, "coordinators: 1, 3 or 5")
 	f.IntVar(&flags.gateways, "gateways", 1, "gateways; the first is at --http")
+	f.Uint32Var(&flags.partitions, "partitions", 0, "number of partitions of a new cluster; 0: 1024")
 	f.StringVar(&flags.data, "data", "", "directory of the cluster; empty: a temporary one")
 	f.StringVar(&flags.http, "http", gatewayHTTP, "IP:PORT of the first gateway; port 0: a free one")
 	f.BoolVar(&flags.insecure, "insecure", false, "allow other machines to use --http and --redis, which are not encrypted: you trust the network")
@@ -106,7 +109,7 @@ func runDev(cmd *cobra.Command, flags *devFlags) (err error) {
 	}
 	began := time.Now()
 	cmd.SetOut(logging.NewWriter(cmd.OutOrStdout(), nil)) // a paused terminal does not stop the cluster
-	defer closeOutput(cmd.OutOrStdout())
+	defer cli.CloseOutput(cmd.OutOrStdout())
 	limit := stopLimit
 	if flags.processes {
 		limit *= 2 // the processes stop role by role, and those that hang are killed
@@ -197,6 +200,7 @@ func devTopology(cmd *cobra.Command, flags *devFlags, dir string) (_ *local.Topo
 	if t == nil {
 		t, err = local.NewTopology(local.Request{
 			Dir: dir, Coordinators: flags.coordinators, Nodes: flags.nodes, Gateways: flags.gateways, HTTP: flags.http,
+			Partitions: flags.partitions,
 		})
 		if err != nil {
 			return nil, false, exit.With(exit.Usage, err)
@@ -377,7 +381,7 @@ func (d *dev) watch(ctx context.Context, publish func()) error {
 func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 	switch {
 	case failure == nil:
-		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, program(), m.ID)
+		d.printf("%s is dead. Bring it back: %s dev start %s\n", m.ID, cli.ProgramName(), m.ID)
 	case m.Role == local.Node && d.wasRemoved(ctx, m.ID):
 		if err := d.cluster.ForgetNode(d.dir, m.ID); err != nil {
 			d.printf("%s is removed, but stays in the cluster's directory: %v\n", m.ID, err)
@@ -385,9 +389,24 @@ func (d *dev) ended(ctx context.Context, m *local.Member, failure error) error {
 		}
 		d.printf("%s is removed, and its directory is deleted.\n", m.ID)
 	case d.flags.processes:
-		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, program(), m.ID)
+		d.printf("%s ended unexpectedly: %v\nStart it again: %s dev start %s\n", m.ID, failure, cli.ProgramName(), m.ID)
 	default:
 		return fmt.Errorf("%s ended: %w", m.ID, failure)
+	}
+	return nil
+}
+
+// checkNotRunning returns an error if another kring dev of this user runs the cluster in dir.
+func checkNotRunning(dir string) error {
+	states, err := local.RunningDevs()
+	if err != nil {
+		return nil //nolint:nilerr // the members lock their directories
+	}
+	for i := range states {
+		if states[i].Data == dir {
+			return fmt.Errorf("the cluster in %s is running already, at %s: use it, end it with Ctrl-C in its terminal, or name another --data",
+				dir, states[i].Address)
+		}
 	}
 	return nil
 }

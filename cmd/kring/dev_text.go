@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/sample"
@@ -45,8 +45,9 @@ func (d *dev) announce() {
 		d.printf("It asks for the token in %s.\n", output.Printable(filepath.Join(d.dir, tokenFile)))
 	}
 	d.printf("\n")
-	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(t, local.Coordinator),
-		amount(t, local.Node), amount(t, local.Gateway), how)
+	amount := func(role local.Role) string { return wording.Plural(len(t.Of(role)), string(role)) }
+	d.printf("kring %s: %s, %s and %s, %s\n\n", versionName(), amount(local.Coordinator),
+		amount(local.Node), amount(local.Gateway), how)
 	for _, m := range t.Members {
 		switch m.Role {
 		case local.Gateway:
@@ -65,15 +66,6 @@ func (d *dev) announce() {
 	}
 }
 
-func amount(t *local.Topology, role local.Role) string {
-	n := len(t.Of(role))
-	text := fmt.Sprintf("%d %s", n, role)
-	if n > 1 {
-		text += "s"
-	}
-	return text
-}
-
 // ready prints that the cluster is ready, and which commands to try.
 func (d *dev) ready() {
 	t := d.cluster.Topology()
@@ -82,8 +74,8 @@ func (d *dev) ready() {
 		copies = "one copy of each"
 	}
 	d.printf("Ready after %.1f s: %d partitions, %s.\n", time.Since(d.began).Seconds(), t.Partitions, copies)
-	k, addr, nodes := program(), "", t.Of(local.Node)
-	if d.address() != defaultAddr {
+	k, addr, nodes := cli.ProgramName(), "", t.Of(local.Node)
+	if d.address() != cli.DefaultAddr {
 		addr = " --addr " + d.address()
 	}
 	if t.Identities != "" {
@@ -122,20 +114,4 @@ func sampleFile() string {
 		return "README.md"
 	}
 	return "/etc/hosts"
-}
-
-// program returns how to call this binary from the current directory, as a word for commands that users copy.
-func program() string {
-	name := os.Args[0]
-	if !filepath.IsAbs(name) {
-		return wording.ShellWord(name)
-	}
-	here, err := os.Getwd()
-	if err != nil {
-		return wording.ShellWord(name)
-	}
-	if short, err := filepath.Rel(here, name); err == nil && !strings.HasPrefix(short, "..") && strings.Contains(short, "/") {
-		return wording.ShellWord(short)
-	}
-	return wording.ShellWord(name)
 }

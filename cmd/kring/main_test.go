@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,14 +9,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-func kring(args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
-	code = run(args, strings.NewReader(""), &out, &errs)
-	return code, out.String(), errs.String()
-}
+var run, kring = clitest.Program(newRoot).Run, clitest.Program(newRoot).Output
 
 func TestEveryCommandTeaches(t *testing.T) {
 	var walk func(c *cobra.Command)
@@ -29,7 +26,7 @@ func TestEveryCommandTeaches(t *testing.T) {
 			require.Equal(t, exit.OK, code)
 			require.Contains(t, out, "Usage:")
 			for line := range strings.Lines(out) {
-				require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
+				require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), output.Width, line)
 			}
 		})
 		for _, sub := range c.Commands() {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
+	"github.com/kringdb/kring/cmd/internal/diagnosis"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/logging"
@@ -25,8 +26,6 @@ import (
 // Default addresses. Each role has its own range of ports, so that one member of each role runs on a machine without
 // flags for ports.
 const (
-	coordinatorListen  = cli.CoordinatorListen
-	coordinatorRaft    = "127.0.0.1:7101"
 	coordinatorGossip  = "127.0.0.1:7102"
 	coordinatorMetrics = "127.0.0.1:7103"
 	nodeListen         = "127.0.0.1:7200"
@@ -50,7 +49,7 @@ type memberFlags struct {
 
 func (f *memberFlags) register(cmd *cobra.Command, gossip string) {
 	flags := cmd.Flags()
-	idFlag(flags, &f.id, "permanent name of this member, unique in the cluster (default: the ID in --data, or else the machine's host name)")
+	cli.IDFlag(flags, &f.id, "permanent name of this member, unique in the cluster (default: the ID in --data, or else the machine's host name)")
 	flags.StringVar(&f.cluster, "cluster-name", "kring", "ignore members of clusters with other names")
 	flags.StringVar(&f.gossip, "gossip", gossip, "IP:PORT for gossip, UDP and TCP")
 	flags.StringVar(&f.advertiseGossip, "advertise-gossip", "", "IP:PORT or NAME:PORT at which others reach --gossip, if different")
@@ -73,12 +72,6 @@ func (f *memberFlags) pprofFlag(flags *pflag.FlagSet, at string) {
 // stopWaitFlag registers --stop-wait. until says what the member waits for.
 func (f *memberFlags) stopWaitFlag(flags *pflag.FlagSet, until string) {
 	flags.DurationVar(&f.stopWait, "stop-wait", 0, "after SIGTERM, continue for at most this time until "+until+"; 0: stop at once")
-}
-
-// idFlag registers --id. usage describes the default, because the name of this machine would look like a constant.
-func idFlag(flags *pflag.FlagSet, id *string, usage string) {
-	flags.StringVar(id, "id", hostName(), usage)
-	flags.Lookup("id").DefValue = ""
 }
 
 // common returns the configuration that all members have. kept reads the ID that is in the data directory. Without --id,
@@ -153,23 +146,6 @@ func (f *logFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
 	return logger, nil
 }
 
-// lastWords limits how long an ending member waits until its last lines are read.
-const lastWords = time.Second
-
-func closeOutput(w io.Writer) {
-	if out, ok := w.(*logging.Writer); ok {
-		out.Close(lastWords)
-	}
-}
-
-func hostName() string {
-	name, err := os.Hostname()
-	if err != nil {
-		return ""
-	}
-	return name
-}
-
 // stopLimit is how long a member may take to stop. After that, its process ends, and others recover as after a crash.
 const stopLimit = 8 * time.Second
 
@@ -179,9 +155,10 @@ func runMember(cmd *cobra.Command, common *member.Common, delay time.Duration, o
 	logger := common.Logger
 	ctx, stop := service.StopWithin(cmd.Context(), common.StopWait+stopLimit+delay)
 	defer stop()
-	m, err := openUntil(ctx, open)
-	if errors.Is(err, errStopped) {
-		logger.Info(err.Error())
+	// An opening may read for a long time, or hang. A signal abandons it, as a crash would.
+	m, err := cli.UntilDone(ctx, open)
+	if errors.Is(err, exit.ErrInterrupted) {
+		logger.Info("stopped while opening")
 		return nil
 	}
 	if err != nil {
@@ -216,29 +193,6 @@ func runUntilSpared(ctx context.Context, m *member.Member, logger *slog.Logger, 
 	return m.Run(running)
 }
 
-// errStopped means that the signal came before the member was open.
-var errStopped = errors.New("stopped while opening")
-
-// openUntil calls open and waits for its result until ctx ends. An opening may read for a long time, or hang. When ctx
-// ends, openUntil abandons it, as a crash would.
-func openUntil(ctx context.Context, open func() (*member.Member, error)) (*member.Member, error) {
-	type opened struct {
-		member *member.Member
-		err    error
-	}
-	done := make(chan opened, 1)
-	go func() {
-		m, err := open()
-		done <- opened{m, err}
-	}()
-	select {
-	case o := <-done:
-		return o.member, o.err
-	case <-ctx.Done():
-		return nil, errStopped
-	}
-}
-
 // needData creates the data directory if it is missing. If dir is empty, it returns a usage error.
 func needData(dir, example string) error {
 	if dir == "" {
@@ -248,4 +202,17 @@ func needData(dir, example string) error {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
+}
+
+// processOf returns how cmd has started this process. The flags already have the values of variables and the file.
+func processOf(cmd *cobra.Command) diagnosis.Process {
+	p := diagnosis.Process{Version: versionName(), Settings: map[string]string{}}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		p.Settings[f.Name] = f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			p.Settings[f.Name] = strings.Join(list.GetSlice(), ",")
+		}
+	})
+	delete(p.Settings, "help")
+	return p
 }

@@ -1,0 +1,58 @@
+// Package clitest runs commands in tests, without linking the other commands of kring.
+package clitest
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+)
+
+// Program creates the root of the commands under test.
+type Program func() *cobra.Command
+
+// Run runs a command line, and returns the exit code.
+func (p Program) Run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	return cli.Execute(p(), args, stdin, stdout, stderr)
+}
+
+// Answering runs a command line with input on standard input, as if an operator typed it.
+func (p Program) Answering(input string, args ...string) (code int, stdout, stderr string) {
+	var out, errs bytes.Buffer
+	code = p.Run(args, strings.NewReader(input), &out, &errs)
+	return code, out.String(), errs.String()
+}
+
+// Output runs a command line without input.
+func (p Program) Output(args ...string) (code int, stdout, stderr string) {
+	return p.Answering("", args...)
+}
+
+// Gateway starts a gateway that answers with h. last is the newest request to it.
+func Gateway(t *testing.T, h http.HandlerFunc) (address string, last *http.Request) {
+	last = &http.Request{}
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		*last = *r
+		h(w, r)
+	}))
+	t.Cleanup(s.Close)
+	return s.URL, last
+}
+
+// File creates a temporary file, and returns its path.
+func File(t *testing.T, name, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}

@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/service"
+)
+
+const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what a backup has written; NEEDS includes the files that it shares
+with earlier ones. A backup is complete if all its files are there with their sizes, and no check has found damage. No
+cluster and no secret key is needed.
+
+A second table shows the periods of 'kring backup --continuous'. Any second of a period can be restored. Between two
+periods lies a gap of more than 3 s, in which keys may have changed. While no key changes, a running stream extends its
+period only every 5 minutes.`
+
+const backupVerifyHelp = `Read every file of the backups in TARGET and check its checksum. Then read the newest backup as a restore does, and count
+its keys. If it is encrypted, that last step needs --decrypt-with. Then read every segment of the periods. No cluster is
+needed.
+
+The command marks damaged files in TARGET, so that no later backup builds on them. The exit code is 1 if a backup or
+a period is damaged or cannot be read, and 3 if none is complete.`
+
+func newBackupList() *cobra.Command {
+	return inspectBackups(&cobra.Command{
+		Use: "list TARGET", Aliases: []string{"ls"}, Short: "List backups", Long: backupListHelp, Example: "  kring backup list s3://backups/kring",
+	}, backup.List, false)
+}
+
+func newBackupVerify() *cobra.Command {
+	return inspectBackups(&cobra.Command{
+		Use: "verify TARGET", Short: "Check every byte of the backups", Long: backupVerifyHelp, Example: "  kring backup verify s3://backups/kring",
+	}, backup.Verify, true)
+}
+
+// inspectBackups completes a command that prints the backups of a target. If strict is set, it fails unless they are good.
+func inspectBackups(
+	cmd *cobra.Command, inspect func(context.Context, target.Target, backup.Common) ([]backup.Info, error), strict bool,
+) *cobra.Command {
+	var f targetFlags
+	f.register(cmd)
+	if strict {
+		f.secret.register(cmd)
+	}
+	timeout := cmd.Flags().Duration("timeout", cli.WaitTimeout, "how long to wait for one file")
+	cmd.Args = cli.Arguments(0, 1, "one TARGET")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := f.openExisting(args, *timeout)
+		if err != nil {
+			return err
+		}
+		ctx, stop := service.UntilSignal(cmd.Context())
+		defer stop()
+		ctx, common, end := f.begin(ctx, cmd.ErrOrStderr())
+		infos, err := inspect(ctx, t, common)
+		var periods []backup.Period
+		if err == nil {
+			periods, err = backup.Periods(ctx, t, common, strict)
+		}
+		end()
+		if err == nil {
+			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods)
+		}
+		has := func(state string) bool {
+			return slices.ContainsFunc(infos, func(i backup.Info) bool { return i.State == state })
+		}
+		switch {
+		case err != nil || !strict:
+			return err
+		case has(backup.Damaged):
+			return fmt.Errorf("%s has damaged backups. If the newest is one of them, take another: it is full. 'kring backup delete' then "+
+				"removes the damaged ones", t)
+		case has(backup.Unreadable):
+			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
+		case slices.ContainsFunc(periods, func(p backup.Period) bool { return p.State != backup.Complete }):
+			return fmt.Errorf("%s has periods that end early: the moments from their end up to the stream's next backup cannot be restored", t)
+		case !has(backup.Complete):
+			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
+		}
+		return nil
+	}
+	return cmd
+}
+
+func printBackups(w io.Writer, format string, t target.Target, infos []backup.Info, periods []backup.Period) error {
+	if format == output.JSON {
+		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods})
+	}
+	if len(infos) == 0 {
+		_, err := fmt.Fprintln(w, "no backups in", t)
+		return err
+	}
+	var rows [][]string
+	for _, i := range infos {
+		moment, age, state := "-", "-", cmp.Or(i.Problem, i.State)
+		if !i.Moment.IsZero() {
+			moment, age = backup.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
+		}
+		if i.Keys != nil {
+			state += fmt.Sprintf(", %d keys", *i.Keys)
+		}
+		state += describeContents(&i)
+		if i.Misdated {
+			state += "; the date may be wrong"
+		}
+		if time.Until(i.Moment) > time.Minute {
+			age = "future"
+		}
+		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
+	}
+	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil || len(periods) == 0 {
+		return err
+	}
+	return printPeriods(w, periods)
+}
+
+func printPeriods(w io.Writer, periods []backup.Period) error {
+	var rows [][]string
+	for len(periods) > 0 {
+		p, count, apart := periods[0], 1, time.Duration(0)
+		state := cmp.Or(p.Problem, p.State)
+		// A continuous backup that takes fewer cuts would get a row for each.
+		for ; count < len(periods) && isSingleMoment(periods[count-1]) && isSingleMoment(periods[count]) && periods[count].From.After(p.To); count++ {
+			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
+			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
+		}
+		rows = append(rows, []string{backup.Stamp(p.From), backup.Stamp(p.To), output.Span(p.To.Sub(p.From)), state})
+		periods = periods[count:]
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return output.Rows(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
+}
+
+func isSingleMoment(p backup.Period) bool { return p.State == backup.Complete && p.From.Equal(p.To) }
+
+func describeContents(i *backup.Info) (text string) {
+	if i.Encrypted {
+		text += ", encrypted"
+	}
+	if i.Tokens {
+		text += ", with tokens"
+	}
+	return text
+}

@@ -1,0 +1,260 @@
+package inspect
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+const statusHelp = `Show the health of the cluster, what is wrong, and what helps.
+
+  healthy    every key can be read and written, and the cluster has all its
+             copies and coordinators: any one member may stop
+  degraded   every partition serves, but copies or members are missing, or
+             there is a "problem"
+  partial    some partitions do not serve
+  forming    the cluster waits for its first members
+  unknown    no coordinator answers; reads and writes continue
+
+Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
+"sidelined" (slow, so no request waits for it), "full" (its disk is, so writes continue without it) or "joining" (catching
+up with missed writes). Partitions with problems are
+
+  offline           every node with an up-to-date copy is down
+  leaderless        the primary is down, or too few copies are up
+  blocked           the primary is up, and refuses writes
+  under-replicated  serving, with too few copies
+
+For all partitions that do not serve, "waiting" gives the reason and "remedy" what helps.
+
+A "problem" makes requests fail or the next restart unsafe: a full disk, a coordinator without contact, a broken path, an
+invalid certificate. A "warning" becomes a problem unless you act, and leaves the cluster healthy.
+
+A "clash" is a member as which several processes run, such as one on a cloned machine. The first address is that of the
+process that remains the member. Stop the others, or give them an ID and a data directory of their own.
+
+In scripts, use 'kring wait --healthy'.`
+
+func newStatus() *cobra.Command {
+	return cli.Look[api.Cluster]{
+		Use: "status", Short: "Show cluster health", Long: statusHelp,
+		Example:   "  kring status\n  kring status -o json | jq .health\n  kring status -o json | jq '.problems[] | select(.kind == \"offline\")'",
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath), Table: printStatus,
+	}.Command()
+}
+
+func printStatus(w io.Writer, c *api.Cluster) error {
+	rows := output.FoldedRows("health", c.Summary())
+	add := func(name, format string, args ...any) {
+		rows = append(rows, []string{name, fmt.Sprintf(format, args...)})
+	}
+	if c.Coordinators != nil {
+		add("coordinators", "%s", count(*c.Coordinators))
+	}
+	add("nodes", "%s", count(c.Nodes))
+	if c.Gateways != nil {
+		add("gateways", "%d", *c.Gateways)
+	}
+	if c.Formed {
+		add("partitions", "%d, %d copies each, %d needed to write", c.Partitions.Total, c.Settings.Replicas, c.Settings.MinInSync)
+		add("table", "version %d", c.TableVersion)
+	}
+	if c.Primaries != nil {
+		rows = append(rows, output.FoldedRows("primaries", cli.PrimariesText(c.Primaries))...)
+	}
+	rows = append(rows, balanceRows(c.Balance)...)
+	now := time.Now()
+	rows = append(rows, backupRows(c.Backups, now)...)
+	if c.Checked != nil {
+		add("checked", "%s", checkedText(c.Checked, now))
+	}
+	for i := range c.NodeProblems {
+		n := &c.NodeProblems[i]
+		add(n.Node, "%s", nodeProblemText(n, now))
+	}
+	for _, d := range c.Detours {
+		text := "this gateway cannot reach it for " + output.Since(d.Since, now) + ", and no node relays the requests"
+		if d.Via != "" {
+			text = "this gateway reaches it only through " + d.Via + ", for " + output.Since(d.Since, now)
+		}
+		add(d.Node, "%s", text)
+	}
+	for _, kind := range []string{"offline", "leaderless", "blocked", "under_replicated"} {
+		if text := partitionsText(c.Problems, kind, now); text != "" {
+			add(strings.ReplaceAll(kind, "_", "-"), "%s", text)
+		}
+	}
+	for _, clash := range c.Clashes {
+		add("clash", "%s runs at %s and %s", clash.Member, clash.Address, strings.Join(clash.Others, ", "))
+	}
+	if id := c.Identity; id != nil && id.Expires.Sub(now) < identity.WarnBefore {
+		add("identities", "expire on %s: run 'kring certs rotate'", id.Expires.Format(time.DateOnly))
+	}
+	return output.Rows(w, []string{"cluster", c.ClusterID}, append(rows, explanationRows(c)...))
+}
+
+// balanceRows returns the heavy partitions, and the busiest and the fullest node. A cluster without heavy partitions has no such rows.
+func balanceRows(b *api.Spread) [][]string {
+	if b == nil || b.HeavyText() == "" {
+		return nil
+	}
+	text := b.HeavyText()
+	if p := b.Busiest; p != nil {
+		text += fmt.Sprintf("; %s has %.2f times its share of the load", p.Node, p.Ratio)
+	}
+	if p := b.Fullest; p != nil && b.LargePartitions > 0 {
+		text += fmt.Sprintf("; %s has %.2f times its share of the bytes", p.Node, p.Ratio)
+	}
+	return output.FoldedRows("balance", text)
+}
+
+// mostExplained is how many waits and how many concerns the table shows.
+const mostExplained = 8
+
+// explanationRows returns what partitions wait for, and the concerns, each with its remedy.
+func explanationRows(c *api.Cluster) (rows [][]string) {
+	add := func(name, reason, remedy string) {
+		rows = slices.Concat(rows, output.FoldedRows(name, reason), output.FoldedRows("  remedy", remedy))
+	}
+	for _, w := range c.Waits[:min(len(c.Waits), mostExplained)] {
+		add("waiting", fmt.Sprintf("%d of %d partitions: %s", len(w.Partitions), c.Partitions.Total, w.Reason), w.Remedy)
+	}
+	// Clashes have rows of their own.
+	concerns := slices.DeleteFunc(slices.Clone(c.Concerns), func(one api.Concern) bool { return one.Kind == string(concern.Clash) })
+	for _, one := range concerns[:min(len(concerns), mostExplained)] {
+		add(map[bool]string{true: "problem", false: "warning"}[one.Degrades], one.Reason, one.Remedy)
+	}
+	if more := max(len(c.Waits)-mostExplained, 0) + max(len(concerns)-mostExplained, 0); more > 0 {
+		rows = append(rows, []string{"", fmt.Sprintf("and %d more: kring status -o json", more)})
+	}
+	return rows
+}
+
+func nodeProblemText(n *api.NodeProblem, now time.Time) string {
+	var text string
+	switch n.Kind {
+	case "down":
+		text = "down for " + output.Since(n.StateSince, now)
+	case "suspect":
+		text = fmt.Sprintf("suspect: no heartbeat for %s", (time.Duration(n.HeartbeatMillisAgo) * time.Millisecond).Round(100*time.Millisecond))
+	default:
+		text = n.Kind
+	}
+	if n.Copies > 0 {
+		text += fmt.Sprintf(", %d copies", n.Copies)
+	}
+	if n.StandbyCopies > 0 {
+		text += fmt.Sprintf(", %d standing by", n.StandbyCopies)
+	}
+	switch behind := n.JoiningCopies - n.StandbyCopies; {
+	case behind > 0 && (n.Kind == "down" || n.Kind == "full"):
+		text += fmt.Sprintf(", %d to catch up", behind)
+	case behind > 0:
+		text += fmt.Sprintf(", %d catching up", behind)
+	}
+	return text
+}
+
+// partitionsWidth is the width of a list of partitions in a line of 80 columns.
+const partitionsWidth = 28
+
+// partitionsText returns how many partitions have a problem, how long the first has had it, and which partitions they
+// are: 3-5 stands for 3, 4 and 5.
+func partitionsText(problems []api.Problematic, kind string, now time.Time) string {
+	var ids []uint32
+	var oldest time.Time
+	for _, p := range problems {
+		if p.Kind != kind {
+			continue
+		}
+		ids = append(ids, p.Partition)
+		if oldest.IsZero() || p.Since.Before(oldest) {
+			oldest = p.Since
+		}
+	}
+	if len(ids) == 0 {
+		return ""
+	}
+	slices.Sort(ids)
+	text := fmt.Sprintf("%d, for up to %s: ", len(ids), output.Since(oldest, now))
+	list := ""
+	for from := 0; from < len(ids); {
+		to := from
+		for to+1 < len(ids) && ids[to+1] == ids[to]+1 {
+			to++
+		}
+		item := strconv.Itoa(int(ids[from]))
+		if to > from {
+			item += "-" + strconv.Itoa(int(ids[to]))
+		}
+		if list != "" && len(list)+1+len(item) > partitionsWidth {
+			return text + list + fmt.Sprintf(" and %d more", len(ids)-from)
+		}
+		if list != "" {
+			list += " "
+		}
+		list += item
+		from = to + 1
+	}
+	return text + list
+}
+
+func count(c api.Count) string {
+	if c.Expected > 0 {
+		return fmt.Sprintf("%d of %d here", c.Up, c.Expected)
+	}
+	return fmt.Sprintf("%d of %d up", c.Up, c.Total)
+}
+
+// backupRows returns the rows of kring status about backups and restores.
+func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
+	if b == nil {
+		return nil
+	}
+	if !b.Newest.IsZero() {
+		rows = append(rows, []string{"backup", output.Span(max(now.Sub(b.Newest), 0)) + " old"})
+	}
+	streams := b.Streams
+	if len(streams) == 0 && !b.Stream.IsZero() {
+		streams = []api.Stream{{Saved: b.Stream}}
+	}
+	for _, s := range streams {
+		text := "saved up to " + output.Span(max(now.Sub(s.Saved), 0)) + " ago"
+		if s.Target != "" {
+			text += " in " + output.Printable(s.Target)
+		}
+		rows = append(rows, []string{"stream", text})
+	}
+	for _, r := range b.Restores {
+		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
+			backup.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
+	}
+	return rows
+}
+
+// checkedText describes the background check for kring status.
+func checkedText(c *api.Checked, now time.Time) string {
+	text := "all data, " + output.Span(max(now.Sub(c.Oldest), 0)) + " ago"
+	switch {
+	case c.Oldest.IsZero():
+		text = "not yet"
+	case c.Never > 0:
+		text = fmt.Sprintf("not yet on %d of the nodes; on the others, %s", c.Never, text)
+	}
+	if c.Running > 0 {
+		text += fmt.Sprintf("; running on %d of the nodes", c.Running)
+	}
+	return text
+}

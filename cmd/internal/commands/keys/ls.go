@@ -1,0 +1,162 @@
+package keys
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+const lsHelp = `List keys in byte order, one on each line: those that begin with PREFIX, or all. Each key appears once, also while
+nodes join, leave or fail. Keys that change during the listing may be missing.
+
+-l adds the version, the size of the value or collection in bytes, and when the key expires. -o json prints a JSON
+object for each key, with key_base64 for a key that is not text.`
+
+// lsFlags are the flags of ls.
+type lsFlags struct {
+	cli.ClientFlags
+	start, end, format   string
+	reverse, long, count bool
+	limit                uint64
+}
+
+// lsPage is how many keys ls requests at a time.
+const lsPage = 10_000
+
+func newLs() *cobra.Command {
+	var f lsFlags
+	cmd := &cobra.Command{
+		Use: "ls [PREFIX]", Aliases: []string{"list", "keys"}, Short: "List keys", Long: lsHelp,
+		Example: "  kring ls users/\n  kring ls users/ -l --limit 20\n  kring ls --start b --end c --reverse\n  kring ls users/ --count",
+		Args:    cli.Arguments(0, 1, "at most one PREFIX"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			query := url.Values{}
+			set := func(name, value string) {
+				if value != "" {
+					query.Set(name+"_base64", rest.Base64([]byte(value)))
+				}
+			}
+			prefix := strings.Join(args, "")
+			set("prefix", prefix)
+			set("start", f.start)
+			set("end", f.end)
+			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+				if f.count {
+					return f.printCount(ctx, cmd.OutOrStdout(), c, query)
+				}
+				n, err := cli.UntilDone(ctx, func() (uint64, error) { return f.print(ctx, cmd.OutOrStdout(), c, query) })
+				if n == 0 && err == nil {
+					hintPattern(cmd.ErrOrStderr(), "ls", prefix)
+				}
+				return err
+			})
+		},
+	}
+	f.Register(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.start, "start", "", "first key")
+	flags.StringVar(&f.end, "end", "", "end, which is not listed itself")
+	flags.BoolVarP(&f.reverse, "reverse", "r", false, "begin with the last key")
+	flags.Uint64VarP(&f.limit, "limit", "n", 0, "list at most so many keys")
+	flags.BoolVarP(&f.long, "long", "l", false, "show versions, sizes and expiry times, too")
+	flags.BoolVar(&f.count, "count", false, "print only the number of keys")
+	cli.CheckedOutputFlag(cmd, &f.format)
+	return cmd
+}
+
+func (f *lsFlags) printCount(ctx context.Context, w io.Writer, c *rest.Client, query url.Values) error {
+	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
+	defer cancel()
+	query.Set("count", "true")
+	query.Set("timeout", f.Timeout.String())
+	var n api.KeyCount
+	if err := c.JSON(ctx, api.KeysPath, query, &n); err != nil {
+		return err
+	}
+	if f.format == output.JSON {
+		return output.Write(w, n)
+	}
+	_, err := fmt.Fprintln(w, n.Count)
+	return err
+}
+
+// print lists page after page, and returns the number of keys.
+func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query url.Values) (n uint64, err error) {
+	out := bufio.NewWriter(w)
+	defer func() { err = cmp.Or(err, out.Flush()) }()
+	query.Set("reverse", strconv.FormatBool(f.reverse))
+	query.Set("timeout", f.Timeout.String())
+	terminal := cli.IsTerminal(w)
+	for f.limit == 0 || n < f.limit {
+		page := uint64(lsPage)
+		if f.limit > 0 {
+			page = min(page, f.limit-n)
+		}
+		query.Set("limit", strconv.FormatUint(page, 10))
+		keys, err := f.page(ctx, c, query)
+		if err != nil {
+			return n, err
+		}
+		for i := range keys.Keys {
+			if err := f.printKey(out, &keys.Keys[i], terminal); err != nil {
+				return n, err
+			}
+		}
+		n += uint64(len(keys.Keys))
+		if keys.Next == "" {
+			break
+		}
+		query.Set("cursor", keys.Next)
+	}
+	return n, nil
+}
+
+func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*api.Keys, error) {
+	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
+	defer cancel()
+	return rest.Get[api.Keys](ctx, c, api.KeysPath, query)
+}
+
+func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
+	if f.format == output.JSON {
+		return json.NewEncoder(w).Encode(k)
+	}
+	b, _, err := rest.BytesOf(k)
+	if err != nil {
+		return err
+	}
+	key := string(b)
+	if terminal || f.long {
+		key = output.Printable(key)
+	}
+	if !f.long {
+		_, err := fmt.Fprintln(w, key)
+		return err
+	}
+	expires := "-"
+	if k.Expires != nil {
+		expires = output.LocalStamp(*k.Expires)
+	}
+	_, err = fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
+	return err
+}
+
+// hintPattern explains why no key begins with a prefix that looks like a pattern of other programs.
+func hintPattern(w io.Writer, command, prefix string) {
+	if strings.HasSuffix(prefix, "*") {
+		fmt.Fprintf(w, "no key begins with %s; %s takes the beginning of the keys, not a pattern: leave out the *\n", output.Printable(prefix), command)
+	}
+}

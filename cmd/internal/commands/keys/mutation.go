@@ -1,0 +1,127 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// mutationFlags are the flags of every command that changes a key.
+type mutationFlags struct {
+	client         cli.ClientFlags
+	keys           cli.KeyFlags
+	format         string
+	ifVersion      uint64
+	idempotencyKey string
+}
+
+// keyChange sends one change. It returns the result in both formats: as a line of text, and as a JSON object.
+type keyChange func(ctx context.Context, c *rest.Client) (text string, object map[string]any, err error)
+
+// run is the frame of a command that changes a key. prepare checks the command's own arguments. It runs before --timeout
+// begins, because it may wait for standard input.
+func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(key []byte, m rest.Mutation) (keyChange, error)) error {
+	key, err := f.keys.Key(argument)
+	if err != nil {
+		return err
+	}
+	m, err := f.mutation(cmd)
+	if err != nil {
+		return err
+	}
+	change, err := prepare(key, m)
+	if err != nil {
+		return err
+	}
+	return f.client.Call(cmd, func(ctx context.Context, c *rest.Client) error {
+		text, object, err := change(ctx, c)
+		if err != nil {
+			return err
+		}
+		return f.print(cmd, text, object)
+	})
+}
+
+func (f *mutationFlags) print(cmd *cobra.Command, text string, object map[string]any) error {
+	if f.format == output.JSON {
+		return output.Write(cmd.OutOrStdout(), object)
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), output.Escape(text))
+	return err
+}
+
+func (f *mutationFlags) register(cmd *cobra.Command, ifVersion string) {
+	f.client.Register(cmd)
+	f.keys.Register(cmd)
+	cli.CheckedOutputFlag(cmd, &f.format)
+	cmd.Flags().Uint64Var(&f.ifVersion, "if-version", 0, ifVersion)
+	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")
+}
+
+func (f *mutationFlags) mutation(cmd *cobra.Command) (rest.Mutation, error) {
+	m := rest.Mutation{IdempotencyKey: f.idempotencyKey}
+	if cmd.Flags().Changed("if-version") {
+		m.IfVersion = &f.ifVersion
+	}
+	switch {
+	case cmd.Flags().Changed("idempotency-key") && f.idempotencyKey == "":
+		return m, exit.Usagef("--idempotency-key is empty: give something that no other change has, such as a UUID")
+	case len(f.idempotencyKey) > client.MaxIdempotencyKeyBytes:
+		return m, exit.Usagef("--idempotency-key has %d bytes: at most %d", len(f.idempotencyKey), client.MaxIdempotencyKeyBytes)
+	}
+	return m, nil
+}
+
+// mutationObject returns the result of a change as a JSON object.
+func mutationObject(key []byte, a *rest.Answer) map[string]any {
+	object := map[string]any{"node": a.Node, "epoch": a.Epoch}
+	if a.Version != "" {
+		addVersion(object, a.Version)
+	}
+	if a.Replayed {
+		object["replayed"] = true
+	}
+	output.Bytes(object, "key", key)
+	return object
+}
+
+// addVersion adds a version to object: as a text, which scripts for the first release expect, and as a number.
+func addVersion(object map[string]any, version string) {
+	object["version"] = version
+	if n, err := strconv.ParseUint(version, 10, 64); err == nil {
+		object["version_number"] = n
+	}
+}
+
+// before returns a note for an answer that the gateway repeats from an earlier run.
+func before(a *rest.Answer) string {
+	if a.Replayed {
+		return " (by an earlier run with this idempotency key)"
+	}
+	return ""
+}
+
+// withVersion adds the version of an answer to the text of a result.
+func withVersion(text string, a *rest.Answer) string {
+	if a.Version != "" {
+		text += ", version " + a.Version
+	}
+	return text + before(a)
+}
+
+// checkTTL checks the value of --ttl.
+func checkTTL(cmd *cobra.Command, ttl time.Duration) error {
+	if cmd.Flags().Changed("ttl") && ttl < time.Millisecond {
+		return exit.Usagef("--ttl %s: give 1ms or more; without --ttl the value stays", ttl)
+	}
+	return nil
+}

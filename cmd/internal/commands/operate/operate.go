@@ -1,0 +1,175 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
+)
+
+const operateHelp = `
+
+The command returns once the coordinators have accepted the operation. Copies move afterwards, while requests continue.
+--wait shows the progress until the end; if you interrupt it, the operation continues. --dry-run changes nothing: it shows
+what would move, why, how long that takes, and each node before and after. It fails if the change cannot finish.`
+
+// operate is a command that starts an operation.
+type operate struct {
+	use, short, long, example string
+	least, most               int
+	what                      string // names of the arguments, for error messages
+	asks                      bool   // for confirmation, because the operation cannot be undone
+	// register adds the command's own flags; may be nil
+	register func(cmd *cobra.Command)
+	// request returns the operation to start
+	request func(args []string) (api.OperationRequest, error)
+}
+
+// operateFlags are the flags of every command that starts an operation.
+type operateFlags struct {
+	cli.ClientFlags
+	dryRun, wait, yes bool
+	format            string
+	key               string
+}
+
+func (o operate) command() *cobra.Command {
+	var flags operateFlags
+	cmd := &cobra.Command{
+		Use: o.use, Short: o.short, Long: o.long + operateHelp, Example: o.example, Args: cli.Arguments(o.least, o.most, o.what),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if flags.dryRun && flags.wait {
+				return exit.Usagef("--dry-run starts nothing that --wait could wait for: give one of them")
+			}
+			r, err := o.request(args)
+			if err != nil {
+				return err
+			}
+			return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return flags.run(ctx, cmd, c, r, o.asks) })
+		},
+	}
+	flags.Register(cmd)
+	cli.CheckedOutputFlag(cmd, &flags.format)
+	f := cmd.Flags()
+	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would happen")
+	f.BoolVar(&flags.wait, "wait", false, "show the progress until the operation ends")
+	f.StringVar(&flags.key, "idempotency-key", "", "start only one operation for all runs with this key, such as a UUID")
+	if o.asks {
+		f.BoolVarP(&flags.yes, "yes", "y", false, "do not ask for confirmation")
+	}
+	if o.register != nil {
+		o.register(cmd)
+	}
+	return cmd
+}
+
+func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, asks bool) error {
+	asks = asks && !f.yes && !f.dryRun
+	if asks {
+		if err := cli.CheckTerminal(cmd); err != nil {
+			return err
+		}
+	}
+	if f.dryRun {
+		return dryRun(ctx, cmd, c, r, f.Timeout, f.format)
+	}
+	if asks {
+		plan, _, err := try(ctx, c, r, f.Timeout)
+		if err != nil {
+			return err
+		}
+		if err := printPlan(cmd.ErrOrStderr(), r, plan); err != nil {
+			return err
+		}
+		if err := cli.Confirm(cmd, "Continue?"); err != nil {
+			return err
+		}
+	}
+	key := cmp.Or(f.key, rand.Text())
+	op, err := cli.Within(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Start(ctx, r, key) })
+	if err != nil {
+		return err
+	}
+	return f.follow(ctx, cmd, c, op)
+}
+
+// follow prints the operation that was started. With --wait, it first waits for its end.
+func (f *operateFlags) follow(ctx context.Context, cmd *cobra.Command, c *rest.Client, op *api.Operation) error {
+	if f.wait {
+		if op.Message != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), output.Printable(op.Message))
+		}
+		var err error
+		if op, err = f.waitFor(ctx, cmd, c, op); err != nil {
+			return err
+		}
+	}
+	if f.format == output.JSON {
+		return writeOperation(cmd.OutOrStdout(), op)
+	}
+	if f.wait {
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", operationText(&op.OperationRequest), stateText(op))
+		return err
+	}
+	text := copiesToMove(op.CopiesTotal, op.BytesTotal)
+	if op.Message != "" {
+		text += "\n  " + output.Printable(op.Message)
+	}
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "operation %d, %s: %s\nFollow it: kring operation wait %d\n", op.ID,
+		operationText(&op.OperationRequest), text, op.ID)
+	return err
+}
+
+// operationText describes an operation in a few words.
+func operationText(r *api.OperationRequest) string {
+	switch r.Kind {
+	case "replace":
+		return "replace " + r.Node + " by " + r.By
+	case "set_weight":
+		if r.Weight == 0 {
+			return "weight of " + r.Node + " as started with"
+		}
+		return fmt.Sprintf("weight %d of %s", r.Weight, r.Node)
+	case "set_zone":
+		switch {
+		case r.None:
+			return "no zone of " + r.Node
+		case r.Zone == "":
+			return "zone of " + r.Node + " as started with"
+		}
+		return "zone " + r.Zone + " of " + r.Node
+	case "set_replication":
+		return fmt.Sprintf("%d copies", r.Replicas)
+	case "set_groups":
+		if r.GroupSize == 0 {
+			return "no groups"
+		}
+		return fmt.Sprintf("groups of %d", r.GroupSize)
+	case "rebalance":
+		if r.Add > 0 {
+			return "add " + wording.Plural(int(r.Add), "node")
+		}
+		return r.Kind
+	}
+	return r.Kind + " " + strings.Join(r.Subjects(), " ")
+}
+
+func copiesToMove(copies int, bytes uint64) string {
+	switch {
+	case copies == 0:
+		return "no copies to move"
+	case bytes == 0:
+		return fmt.Sprintf("%d copies to move", copies)
+	}
+	return fmt.Sprintf("%d copies to move, about %s", copies, output.Size(bytes))
+}
