@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -30,11 +31,11 @@ type engine struct {
 	links linkSet          // guarded by mu
 	spare []replica.Answer // buffer to swap with core.Out.Answers
 
-	changes *changer
-	joins   *changer // for changes that can wait, so that they do not delay urgent ones
-	fetches *fetcher
-	setBack func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
-	left    chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
+	changes  *changer
+	joins    *changer // for changes that can wait, so that they do not delay urgent ones
+	receiver *receiver
+	setBack  func(*replica.SetBack) // reports a copy that lacks committed entries; called with mu held
+	left     chan struct{}          // guarded by mu; closed and set to nil when a Leave is complete
 
 	retained bool        // guarded by mu; the last argument of store.RetainMore
 	backup   backupState // guarded by mu
@@ -45,7 +46,7 @@ type engine struct {
 	expiryDelay  prometheus.Histogram
 	expired      atomic.Uint64 // see countExpired
 
-	feeds feeds
+	feeds feed.Server
 	loads loadQueue
 
 	tickAt replica.Time  // guarded by mu; when the next tick is due
@@ -178,7 +179,7 @@ func (e *engine) drain() []replica.Answer {
 	}
 	e.startLoads()
 	if len(out.Fetches) > 0 {
-		e.fetches.add(out.Fetches)
+		e.receiver.add(out.Fetches)
 	}
 	for i := range out.SetBack {
 		e.setBack(&out.SetBack[i])
@@ -288,7 +289,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 				return
 			}
 			e.step(&replica.Applied{Batch: batch})
-			e.feeds.mark(forStore)
+			e.feeds.Mark(forStore)
 			e.countExpired(forStore)
 		}
 		clear(batch)

@@ -26,14 +26,13 @@ type pulse struct {
 // heartbeats regularly tells the coordinators that this node is alive and how loaded it is. It continues if no
 // coordinator answers.
 func (n *Node) heartbeats(ctx context.Context) {
-	ticker := time.NewTicker(n.cfg.HeartbeatEvery)
-	defer ticker.Stop()
+	ticks := time.Tick(n.cfg.HeartbeatEvery)
 	last := pulse{at: time.Now()}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-ticks:
 		case <-n.beat: // a heartbeat is due at once
 		}
 		n.Ready() // notes the moment even if nothing asks at /readyz
@@ -68,11 +67,11 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		Leaving:      n.leaving.Load(),
 
 		Latency:               n.directWaits.take(next.at.Sub(last.at)),
-		Transfers:             n.transfersTold(),
-		TransferBytesSent:     n.transferSent.Load(),
-		TransferBytesReceived: n.transferReceived.Load(),
+		Transfers:             n.movesTold(),
+		TransferBytesSent:     n.pacedSent.Load(),
+		TransferBytesReceived: n.pacedReceived.Load(),
 		NewestLevel:           ring.NewestLevel,
-		BackingUp:             n.backups.active.Swap(false),
+		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
 		Standbys:              n.standbys(),
@@ -86,9 +85,9 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	}
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
-	n.checker.report(req)
+	n.checker.Report(req)
 	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
-	n.repairer.report(req, stats)
+	n.repairer.Report(req, stats)
 	*last = next
 	return req
 }
@@ -112,10 +111,10 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 		wake(n.alone)
 	}
 	if n.pacer.tell(resp.GetTransferLimits()) {
-		wake(n.fetcher.due) // there may be more places for snapshots
+		wake(n.receiver.due) // there may be more places for snapshots
 	}
 	if resp.GetEmptyStorePermitted() {
-		n.repairer.permitted()
+		n.repairer.Permitted()
 	}
 	n.surveyor.Request(resp.GetSurvey(), resp.GetSurveyIsRoutine())
 	n.handOver(resp.GetHandovers())

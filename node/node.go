@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +14,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/frozen"
+	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
+	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -38,7 +41,6 @@ type Node struct {
 	engine  *engine
 
 	coordinators *client.Coordinators
-	dialRelayed  func(ctx context.Context, address string) (net.Conn, error) // tests put their own network here
 
 	inFlight       atomic.Int64
 	inFlightBytes  atomic.Int64
@@ -67,21 +69,23 @@ type Node struct {
 
 	taking sync.Mutex // held while the node adopts decisions, and while it reports them to coordinators
 
-	changer   *changer
-	joins     *changer
-	fetcher   *fetcher
-	pacer     *pacer
-	checker   *checker
-	repairer  *repairer
-	surveyor  *survey.Surveyor
-	usage     *usageServer
-	arrivals  arrivals
-	catchUp   catchUp
-	pins      pins
-	backups   backupLoad
-	transfers sync.WaitGroup // snapshots that are being sent
+	changer      *changer
+	joins        *changer
+	receiver     *receiver
+	pacer        *pacer
+	checker      *integrity.Checker
+	repairer     *integrity.Repairer
+	frozen       *frozen.States
+	surveyor     *survey.Surveyor
+	relay        *relay.Server
+	usage        *usage.Server
+	moveProgress moveProgress
+	catchUp      catchUp
+	pins         pins
+	backups      backupServer
+	sending      sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
-	transferSent, transferReceived atomic.Uint64
+	pacedSent, pacedReceived atomic.Uint64
 
 	beat    chan struct{} // capacity 1: a heartbeat is due now
 	leaving atomic.Bool   // a clean stop is in progress
@@ -91,12 +95,10 @@ type Node struct {
 	halted  chan struct{} // closed: stop at once, like a crash
 
 	// Run shuts down in this order.
-	scans     atomic.Int64 // in progress
-	frozen    frozenStates
+	scans     atomic.Int64   // in progress
 	draining  atomic.Bool    // new requests are refused
 	closing   chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
 	sessions  atomic.Int64   // batch streams that are open
-	relays    atomic.Int64   // connections to other nodes; see Connect
 	drained   chan struct{}  // capacity 1: while draining, inFlight or sessions has reached 0
 	parting   chan struct{}  // closed: the streams of peers end too
 	receiving sync.WaitGroup // goroutines that wait for messages of streams
@@ -124,19 +126,18 @@ func New(cfg Config) (*Node, error) {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), pacer: newPacer(), refusals: rate.Sometimes{Interval: time.Second},
 		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
-		closing: make(chan struct{}), parting: make(chan struct{}), dialRelayed: dialTCP,
+		closing: make(chan struct{}), parting: make(chan struct{}),
 	}
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
-	n.changer, n.joins, n.fetcher = newChanger(n), newChanger(n), newFetcher(n)
-	n.checker, n.repairer, n.usage = newChecker(n), newRepairer(n), &usageServer{node: n}
-	n.surveyor = newSurveyor(n)
+	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
 	var err error
 	n.fullPeers.table = &n.table
 	if n.engine, err = newEngine(cfg.protocol(), n.disk(), cfg.Clock); err != nil {
 		return nil, err
 	}
-	n.engine.changes, n.engine.joins, n.engine.fetches, n.engine.setBack = n.changer, n.joins, n.fetcher, n.reportSetBack
+	n.engine.changes, n.engine.joins, n.engine.receiver, n.engine.setBack = n.changer, n.joins, n.receiver, n.reportSetBack
 	n.engine.links.node = n
+	n.createSideJobs()
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
 	})
@@ -211,10 +212,10 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterFeedServiceServer(server, n)
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)
-	kringv1.RegisterBackupServiceServer(server, backupServer{node: n})
+	kringv1.RegisterBackupServiceServer(server, n.backups)
 	kringv1.RegisterRelayServiceServer(server, n)
 	kringv1.RegisterUsageServiceServer(server, n.usage)
-	kringv1.RegisterCheckServiceServer(server, checkServer{checker: n.checker})
+	kringv1.RegisterCheckServiceServer(server, n.checker)
 
 	var tasks sync.WaitGroup
 	run := func(f func(context.Context) error) {
@@ -233,17 +234,17 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickEvery) })
 	forever(n.changer.run)
 	forever(n.joins.run)
-	forever(n.fetcher.run)
+	forever(n.receiver.run)
 	forever(n.keepAccess)
 	forever(n.delays.stalls.Run)
 	forever(n.probeDisk)
 	run(n.engine.expireLoop)
 	run(n.dropStrays)
-	run(n.thawStates)
-	forever(n.checker.run)
-	forever(n.repairer.run)
+	run(n.frozen.Run)
+	forever(n.checker.Run)
+	forever(n.repairer.Run)
 	forever(n.surveyor.Run)
-	run(n.join)
+	run(n.takePart)
 
 	var err error
 	select {
@@ -260,7 +261,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.engine.closeLinks()
 	tasks.Wait()
 	n.receiving.Wait()
-	n.transfers.Wait()
+	n.sending.Wait()
 	n.pins.end()
 	n.traffic.Audit.Flush()
 	n.metrics.unregister()
@@ -304,11 +305,9 @@ func (n *Node) sayGoodbye(server *grpc.Server) {
 		defer close(said)
 		server.GracefulStop()
 	}()
-	timer := time.NewTimer(goodbyeTimeout)
-	defer timer.Stop()
 	select {
 	case <-said:
-	case <-timer.C:
+	case <-time.After(goodbyeTimeout):
 		server.Stop() // also ends GracefulStop
 		<-said
 	case <-n.halted:

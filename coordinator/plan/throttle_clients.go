@@ -1,0 +1,144 @@
+package plan
+
+import (
+	"math"
+	"time"
+
+	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and dropped with their slot.
+const (
+	clientSlot    = 250 * time.Millisecond
+	clientSlots   = int(throttlePatience/clientSlot) + 1 // one more, because the newest is incomplete
+	clientHighest = int64(time.Minute / time.Microsecond)
+	clientDigits  = 2
+	// Limits for one heartbeat: more bars than a histogram of two digits has, and more requests than a gateway can
+	// answer.
+	maxLatencyBars  = 8192
+	maxLatencyCount = 1 << 32
+)
+
+// clientWait summarizes the latency of client requests in a period.
+type clientWait struct {
+	requests  uint64
+	perSecond float64
+	errors    float64 // a second
+	p50, p99  time.Duration
+	// late counts the requests that took longer than a threshold, and others counts all requests. Both omit the time
+	// slot with the most late requests: a single disk stall delays all requests at that moment, with or without
+	// moves.
+	late, others uint64
+}
+
+// slow reports whether more requests were late than a p99 at the threshold explains, by two standard deviations.
+func (w clientWait) slow() bool {
+	expected := float64(w.others) / 100
+	return float64(w.late) > expected+2*math.Sqrt(expected)
+}
+
+// clientWindow merges the reports of the last throttlePatience.
+type clientWindow struct {
+	begun time.Time // no reports from before this time
+	slots [clientSlots]clientHeard
+}
+
+// clientHeard holds the reports of one time slot.
+type clientHeard struct {
+	at        int64 // number of the slot: Unix time divided by clientSlot
+	histogram *hdr.Histogram
+	failed    uint64
+}
+
+func newClientHistogram() *hdr.Histogram { return hdr.New(1, clientHighest, clientDigits) }
+
+// add adds the report of one heartbeat. It ignores a report that covers more time than the window, because its requests
+// may be too old.
+func (w *clientWindow) add(counts *kringv1.LatencyCounts, now time.Time) {
+	if counts == nil || counts.GetOverMillis() > uint64(throttlePatience.Milliseconds()) ||
+		len(counts.GetUpperMicros()) != len(counts.GetCounts()) || len(counts.GetCounts()) > maxLatencyBars {
+		return
+	}
+	number := slotOf(now)
+	slot := &w.slots[number%int64(clientSlots)]
+	if slot.histogram == nil {
+		slot.histogram = newClientHistogram()
+	}
+	if slot.at != number {
+		slot.at = number
+		slot.histogram.Reset()
+		slot.failed = 0
+	}
+	slot.failed += min(counts.GetFailed(), maxLatencyCount)
+	for i, upper := range counts.GetUpperMicros() {
+		if n := counts.GetCounts()[i]; n <= maxLatencyCount {
+			// The value is always in range, so there is no error.
+			_ = slot.histogram.RecordValues(int64(min(upper, uint64(clientHighest))), int64(n))
+		}
+	}
+}
+
+func slotOf(t time.Time) int64 { return t.UnixNano() / int64(clientSlot) }
+
+// waited summarizes the reports between from and now, but none older than the window. Requests that took longer than
+// threshold are late.
+func (w *clientWindow) waited(from, now time.Time, threshold time.Duration) clientWait {
+	oldest := now.Add(-throttlePatience)
+	if from.After(oldest) {
+		oldest = from
+	}
+	first, last := slotOf(oldest)+1, slotOf(now) // slots that started after oldest
+	if w.begun.After(oldest) {
+		oldest = w.begun
+		first = slotOf(oldest) // this slot has no older reports
+	}
+	all := newClientHistogram()
+	var wait clientWait
+	var failed, late, most, there uint64 // there: all requests of the slot with the most late ones
+	for i := range w.slots {
+		if s := &w.slots[i]; s.histogram != nil && s.at >= first && s.at <= last {
+			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped
+			failed += s.failed
+			n := countAbove(s.histogram, threshold)
+			late += n
+			if n > most {
+				most, there = n, uint64(s.histogram.TotalCount())
+			}
+		}
+	}
+	span := max(now.Sub(oldest), clientSlot)
+	wait.errors = float64(failed) / span.Seconds()
+	wait.requests = uint64(all.TotalCount())
+	wait.late, wait.others = late-most, wait.requests-there
+	if wait.requests == 0 {
+		return wait
+	}
+	wait.perSecond = float64(wait.requests) / span.Seconds()
+	quantiles := all.ValueAtPercentilesSlice([]float64{50, 99})
+	wait.p50, wait.p99 = time.Duration(quantiles[0])*time.Microsecond, time.Duration(quantiles[1])*time.Microsecond
+	return wait
+}
+
+// countAbove counts the requests above the threshold. It returns 0 without a threshold.
+func countAbove(h *hdr.Histogram, threshold time.Duration) uint64 {
+	if threshold == 0 {
+		return 0
+	}
+	above := int64(0)
+	for _, bar := range h.Distribution() {
+		if bar.From > threshold.Microseconds() {
+			above += bar.Count
+		}
+	}
+	return uint64(above)
+}
+
+// forget drops all reports.
+func (w *clientWindow) forget(now time.Time) {
+	w.begun = now
+	for i := range w.slots {
+		w.slots[i].at = 0
+	}
+}

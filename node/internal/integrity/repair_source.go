@@ -1,0 +1,146 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kringdb/kring/node/internal/repair"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+const repairCallTimeout = 5 * time.Second
+
+// repairSource fetches data from other nodes during one attempt of a repair. It makes one call at a time.
+type repairSource struct {
+	node    *Config
+	checker *Checker
+	peers   peerConnections
+	silent  map[ring.NodeID]error // nodes that have not answered in time; this attempt does not wait for them again
+}
+
+var _ repair.Source = (*repairSource)(nil)
+
+// call runs f with a connection to m and a time limit.
+func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.Context, *grpc.ClientConn) error) error {
+	if err := s.silent[m.Node]; err != nil {
+		return err
+	}
+	conn, err := s.peers.to(m.Address)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, repairCallTimeout)
+	defer cancel()
+	if err = f(ctx, conn); status.Code(err) == codes.DeadlineExceeded {
+		s.silent[m.Node] = err
+	}
+	return err
+}
+
+func isOldRelease(err error) bool { return status.Code(err) == codes.Unimplemented }
+
+// Value asks the in-sync replicas first. Then it asks all other nodes, because a joiner or a stray copy may have the version.
+func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error) {
+	t, self := s.node.Table(), s.node.Self()
+	p := t.Partition(v.Partition)
+	if p == nil {
+		return nil, fmt.Errorf("the partition map lacks partition %d", v.Partition)
+	}
+	members := othersInSync(t, p, self)
+	for i := range t.Members {
+		if m := &t.Members[i]; m.Node != self.Node && m.State != ring.MemberDown && !p.IsInSync(m.Replica()) {
+			members = append(members, m)
+		}
+	}
+	open := slices.DeleteFunc(slices.Clone(p.InSync), func(r ring.Replica) bool { return r == self || !t.Holds(r) })
+	var failures []error
+	for _, m := range members {
+		switch value, err := s.valueFrom(ctx, m, v); {
+		case err == nil && v.Matches(value):
+			return value, nil
+		case err == nil || kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Corrupt:
+			open = slices.DeleteFunc(open, func(r ring.Replica) bool { return r == m.Replica() })
+		case !p.IsInSync(m.Replica()):
+		case isOldRelease(err):
+			failures = append(failures, fmt.Errorf("%s runs a release that serves no repairs: upgrade it", m.Node))
+		default:
+			failures = append(failures, fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err)))
+		}
+	}
+	switch {
+	case len(open) == 0:
+		return nil, repair.ErrLost
+	case len(failures) == 0:
+		return nil, fmt.Errorf("in-sync replica %s is down", open[0].Node)
+	}
+	return nil, failures[0]
+}
+
+func (s *repairSource) valueFrom(ctx context.Context, m *ring.Member, v repair.Value) (value []byte, err error) {
+	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
+		resp, err := kringv1.NewCheckServiceClient(conn).GetValue(ctx, &kringv1.GetValueRequest{
+			ClusterId: s.node.ClusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(v.Partition), Key: v.Key, Version: v.Version,
+		})
+		value = resp.GetValue()
+		return err
+	})
+	return value, err
+}
+
+// Range takes the page from the first in-sync replica that can read its beginning.
+func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.Page, err error) {
+	t := s.node.Table()
+	p := t.Partition(r.Partition)
+	if p == nil || s.checker.disk == nil {
+		return page, fmt.Errorf("partition %d cannot be repaired here", r.Partition)
+	}
+	others := othersInSync(t, p, s.node.Self())
+	failure, old := errors.New("no other replica is in sync"), 0
+	for _, m := range others {
+		page, err = s.rangeFrom(ctx, m, r)
+		switch {
+		case err == nil:
+			return page, nil
+		case isOldRelease(err):
+			old++
+		default:
+			failure = fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err))
+		}
+	}
+	if old > 0 && old == len(others) {
+		return page, repair.ErrOldRelease
+	}
+	return page, failure
+}
+
+func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.Range) (page repair.Page, err error) {
+	c := s.checker
+	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
+		resp, err := kringv1.NewCheckServiceClient(conn).ReadRange(ctx, &kringv1.ReadRangeRequest{
+			ClusterId: s.node.ClusterID(), Replica: ringpb.FromReplica(m.Replica()), Partition: uint32(r.Partition),
+			From: r.From, To: r.To, LeastApplied: c.disk.LastApplied(r.Partition),
+		})
+		if err != nil {
+			return err
+		}
+		page = repair.Page{Next: resp.GetNext(), Applied: resp.GetApplied()}
+		for _, item := range resp.GetItems() {
+			page.Items = append(page.Items, repair.Item{Key: item.GetKey(), Value: item.GetValue()})
+		}
+		if err := c.awaitApplied(ctx, r.Partition, page.Applied); err != nil {
+			return fmt.Errorf("the copy here has not caught up with it: %w", err)
+		}
+		return nil
+	})
+	return page, err
+}

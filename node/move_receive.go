@@ -1,0 +1,372 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+// receiver receives the snapshots that the protocol requests, a few at a time. It answers each request exactly once, with
+// Installed or InstallFailed. After a failure the protocol requests the snapshot again, and the next attempt for that
+// partition starts after a longer pause.
+type receiver struct {
+	node *Node
+	due  chan struct{} // capacity 1: a request waits, or a place is free
+
+	connections moveConnections
+
+	mu        sync.Mutex
+	waiting   []replica.Fetch // at most one for each partition, because the protocol requests one at a time
+	running   map[ring.PartitionID]*incoming
+	failures  map[ring.PartitionID]failures
+	receiving places    // of running
+	storing   int       // of running: they are complete and wait for the store, so they take no place
+	started   time.Time // of the newest snapshot
+}
+
+type failures struct {
+	count     int
+	notBefore time.Time
+}
+
+// Pauses between attempts for one partition.
+const (
+	moveRetryMin = 100 * time.Millisecond
+	moveRetryMax = 5 * time.Second
+)
+
+// storingPerPlace limits the snapshots that wait for the store. The store makes those that wait together durable in one step.
+const storingPerPlace = 8
+
+func newReceiver(n *Node) *receiver {
+	return &receiver{
+		node: n, due: make(chan struct{}, 1),
+		connections: moveConnections{dial: func(address string) (*grpc.ClientConn, error) {
+			return grpc.NewClient(address, append(n.dialOptions(), moveWindows()...)...)
+		}},
+		running: make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
+	}
+}
+
+// add queues requests. It may be called while any lock is held.
+func (r *receiver) add(requests []replica.Fetch) {
+	r.mu.Lock()
+	r.waiting = append(r.waiting, requests...)
+	r.mu.Unlock()
+	wake(r.due)
+}
+
+// run receives snapshots until ctx ends. That also cancels the running snapshots, and run waits for their end.
+func (r *receiver) run(ctx context.Context) {
+	defer func() { r.connections.closeIdle(0, time.Now()) }()
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.due:
+		case <-timer.C:
+		}
+		if r.connections.closeIdle(spareFor, time.Now()) {
+			timer.Reset(spareFor)
+		}
+		for {
+			inCtx, in, after := r.next(ctx, time.Now())
+			if in == nil {
+				if after > 0 {
+					timer.Reset(after)
+				}
+				break
+			}
+			workers.Go(func() {
+				defer in.cancel()
+				r.receive(inCtx, in)
+			})
+		}
+	}
+}
+
+// next returns a request that can start now, and reserves a place for it. The partition with the fewest copies comes first. If
+// there is none, after is the time until one can start; 0: wait for due.
+func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	limit := r.node.pacer.atOnce()
+	if len(r.waiting) == 0 || !r.receiving.free(limit, true) || r.storing >= storingPerPlace*limit {
+		return nil, nil, 0
+	}
+	if wait := r.started.Add(r.node.pacer.snapshotsApart()).Sub(now); wait > 0 {
+		return nil, nil, wait
+	}
+	if r.node.disk().ownPressure() == pressureExhausted {
+		return nil, nil, moveRetryMax
+	}
+	t, best, most := r.node.table.Load(), -1, -1
+	for i, request := range r.waiting {
+		if r.running[request.Partition] != nil {
+			continue
+		}
+		if wait := r.failures[request.Partition].notBefore.Sub(now); wait > 0 {
+			if after == 0 || wait < after {
+				after = wait
+			}
+			continue
+		}
+		if missing := missingCopies(t, request.Partition); missing > most {
+			best, most = i, missing
+		}
+	}
+	if best < 0 || !r.receiving.free(limit, most > 0) {
+		return nil, nil, after
+	}
+	in = &incoming{node: r.node, Fetch: r.waiting[best], rereplication: most > 0}
+	inCtx, in.cancel = context.WithCancel(ctx)
+	r.waiting = slices.Delete(r.waiting, best, best+1)
+	r.running[in.Partition], r.started = in, now
+	r.receiving.add(1, in.rereplication)
+	return inCtx, in, 0
+}
+
+// missingCopies returns how many in-sync copies a partition lacks in t, which may be nil.
+func missingCopies(t *ring.Table, id ring.PartitionID) int {
+	if t == nil || t.Partition(id) == nil {
+		return 0
+	}
+	return max(int(t.Settings.Replicas)-len(t.Partition(id).InSync), 0)
+}
+
+// moved cancels the snapshots of partitions that this node no longer joins.
+func (r *receiver) moved(partitions []ring.Partition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.running) == 0 {
+		return
+	}
+	self := r.node.self()
+	for i := range partitions {
+		p := &partitions[i]
+		if in := r.running[p.ID]; in != nil && p.Epoch > in.Epoch && !p.IsJoining(self) {
+			in.cancel()
+		}
+	}
+}
+
+// receive handles one request and reports the result to the protocol.
+func (r *receiver) receive(ctx context.Context, in *incoming) {
+	n, request := r.node, in.Fetch
+	n.metrics.receiving.Inc()
+	defer n.metrics.receiving.Dec()
+	start := time.Now()
+	err := in.run(ctx)
+	r.received(in)
+	if err == nil {
+		err = in.install.Finish()
+	}
+	n.metrics.snapshotEnded("in", err)
+	n.moveProgress.ends(request.Partition, err == nil)
+	log := n.log.With("partition", request.Partition, "epoch", request.Epoch, "from", request.From.Node, "bytes", in.bytes,
+		"took", time.Since(start))
+	r.mu.Lock()
+	delete(r.running, request.Partition)
+	r.storing--
+	if err == nil {
+		delete(r.failures, request.Partition)
+	} else {
+		fail := r.failures[request.Partition]
+		pause := min(moveRetryMin<<min(fail.count, 10), moveRetryMax)
+		if kverr.CodeOf(err) == kverr.Busy {
+			pause = 0 // the primary soon has a place for this snapshot; meanwhile, others can be received
+		} else {
+			fail.count++
+		}
+		fail.notBefore = time.Now().Add(max(pause, kverr.As(err).RetryAfter))
+		r.failures[request.Partition] = fail
+	}
+	r.mu.Unlock()
+	wake(r.due)
+	if err == nil {
+		log.Info("snapshot taken in", "seq", in.header.GetSeq(), "items", in.sum.count)
+		in.finish()
+		return
+	}
+	switch kverr.CodeOf(err) {
+	case kverr.Busy, kverr.StaleEpoch, kverr.Canceled, kverr.Unavailable:
+		log.Debug("snapshot not taken in", "error", err)
+	default:
+		log.Warn("snapshot not taken in; another attempt follows if it is still needed", "error", err)
+	}
+	in.abort()
+}
+
+// received frees the place of a snapshot. The next one may use it while the store makes this one durable.
+func (r *receiver) received(in *incoming) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.receiving.add(-1, in.rereplication)
+	r.storing++
+	wake(r.due)
+}
+
+// incoming is one snapshot that this node receives.
+type incoming struct {
+	replica.Fetch
+	node          *Node
+	cancel        context.CancelFunc
+	rereplication bool          // the partition lacked copies when the snapshot started
+	install       store.Install // nil until the header has arrived
+	header        *kringv1.SnapshotHeader
+	sum           *itemSum
+	bytes         int
+}
+
+// run receives the whole snapshot.
+func (in *incoming) run(ctx context.Context) (err error) {
+	n := in.node
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	address := n.addressOf(in.From)
+	if address == "" {
+		return kverr.Newf(kverr.Unavailable, "the partition map has no address of %v", in.From)
+	}
+	conn, err := n.receiver.connections.take(address)
+	if err != nil {
+		return kverr.New(kverr.Unavailable, err.Error())
+	}
+	defer func() {
+		if err == nil {
+			n.receiver.connections.keep(address, conn, time.Now())
+		} else {
+			conn.Close()
+		}
+	}()
+	stall := time.AfterFunc(moveStall, cancel)
+	defer stall.Stop()
+	stream, err := kringv1.NewPeerServiceClient(conn).Snapshot(ctx, &kringv1.SnapshotRequest{
+		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
+		Partition: uint32(in.Partition), Epoch: uint64(in.Epoch),
+	})
+	if err != nil {
+		return kverr.FromGRPC(err)
+	}
+	in.sum = newItemSum()
+	for last := false; !last; {
+		chunk, err := stream.Recv()
+		if err != nil {
+			return kverr.FromGRPC(err)
+		}
+		stall.Reset(moveStall)
+		if last, err = in.take(chunk); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// moveWindow is the most bytes that a sender may have in flight: a few chunks. The joiner reads the next chunk
+// only when it has stored the previous one. So a slow disk slows the sender down.
+const moveWindow = 4 * chunkBytes
+
+func moveWindows() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(moveWindow), grpc.WithStaticConnWindowSize(moveWindow)}
+}
+
+// take stores one chunk and reports whether it was the last.
+func (in *incoming) take(chunk *kringv1.SnapshotChunk) (last bool, err error) {
+	if in.install == nil {
+		if chunk.Header == nil {
+			return false, kverr.New(kverr.Corrupt, "a snapshot begins with its header")
+		}
+		if err := in.begin(chunk.Header); err != nil {
+			return false, err
+		}
+	}
+	items := make([]store.Item, len(chunk.Items))
+	for i, item := range chunk.Items {
+		items[i] = store.Item{Key: item.Key, Value: item.Value}
+		if err := in.sum.add(item.Key, item.Value); err != nil {
+			return false, err
+		}
+	}
+	size := chunk.SizeVT()
+	in.bytes += size
+	in.node.receivedAsJoiner(in.Partition, viaSnapshot, size)
+	in.node.moveProgress.takes(in.Partition, size)
+	if len(items) > 0 {
+		if err := in.install.Add(items); err != nil {
+			return false, fmt.Errorf("node: partition %d: what was received cannot be stored: %w", in.Partition, err)
+		}
+	}
+	if chunk.Last && (chunk.ItemsSent != in.sum.count || chunk.Digest != in.sum.digest.Sum64()) {
+		return false, kverr.Newf(kverr.Corrupt, "of partition %d %d items arrived with digest %x, %d were sent with %x", in.Partition,
+			in.sum.count, in.sum.digest.Sum64(), chunk.ItemsSent, chunk.Digest)
+	}
+	return chunk.Last, nil
+}
+
+// begin opens a new generation for the snapshot, and tells the protocol.
+func (in *incoming) begin(header *kringv1.SnapshotHeader) error {
+	install, err := in.node.cfg.Store.Install(in.Partition)
+	if err != nil {
+		return fmt.Errorf("node: partition %d: new generation: %w", in.Partition, err)
+	}
+	in.install, in.header = install, header
+	in.node.moveProgress.begins(in.Partition, header.GetBytes())
+	in.node.engine.step(&replica.Installing{Partition: in.Partition, Epoch: in.Epoch, Generation: install.Generation()})
+	return nil
+}
+
+// finish reports the complete snapshot to the protocol. The protocol switches to the new generation, or drops it in the
+// log.
+func (in *incoming) finish() {
+	installed := &replica.Installed{
+		Partition: in.Partition, Epoch: in.Epoch, Generation: in.install.Generation(),
+		Seq: in.header.Seq, SeqEpoch: ring.Epoch(in.header.SeqEpoch), HybridTime: in.header.HybridTime, Requests: in.header.Requests,
+	}
+	in.node.engine.step(installed)
+	if installed.Ignored {
+		in.discard()
+	}
+}
+
+// abort reports the failure to the protocol, which drops the generation in the log. Then abort deletes the generation.
+func (in *incoming) abort() {
+	failed := &replica.InstallFailed{Partition: in.Partition, Epoch: in.Epoch}
+	if in.install != nil {
+		failed.Generation = in.install.Generation()
+	}
+	in.node.engine.step(failed)
+	if in.install != nil {
+		in.discard()
+	}
+}
+
+// discard deletes the data that was received.
+func (in *incoming) discard() {
+	if err := in.install.Abort(); err != nil {
+		in.node.log.Warn("an unfinished snapshot could not be deleted; it is at the next start", "partition", in.Partition, "error", err)
+	}
+}
+
+// addressOf returns the address of a replica in the partition map; empty if the replica is not there.
+func (n *Node) addressOf(r ring.Replica) string {
+	if t := n.table.Load(); t != nil {
+		if m := t.Member(r.Node); m != nil && m.Store == r.Store {
+			return m.Address
+		}
+	}
+	return ""
+}

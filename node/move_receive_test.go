@@ -1,0 +1,83 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+func TestSnapshotsReuseConnections(t *testing.T) {
+	c := moveConnections{dial: func(address string) (*grpc.ClientConn, error) {
+		return grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())) // connects only for a call
+	}}
+	now := time.Now()
+	take := func(address string) *grpc.ClientConn {
+		conn, err := c.take(address)
+		require.NoError(t, err)
+		t.Cleanup(func() { conn.Close() })
+		return conn
+	}
+	first := take("127.0.0.1:1")
+	c.keep("127.0.0.1:1", first, now)
+	require.NotSame(t, first, take("127.0.0.1:2"))
+	require.Same(t, first, take("127.0.0.1:1"))
+	require.NotSame(t, first, take("127.0.0.1:1"), "it is in use")
+
+	c.keep("127.0.0.1:1", first, now)
+	require.True(t, c.closeIdle(spareFor, now.Add(spareFor-1)))
+	require.False(t, c.closeIdle(spareFor, now.Add(spareFor)))
+	require.Equal(t, connectivity.Shutdown, first.GetState())
+}
+
+func TestSnapshotsAreSpreadAndLimited(t *testing.T) {
+	n := newCluster(t, 3, one).members[0].node
+	n.pacer.tell(&kringv1.TransferLimits{Transfers: 2, FetchesApartMicros: 5000})
+	f, now := newReceiver(n), time.Now()
+	f.add([]replica.Fetch{{Partition: 1}, {Partition: 2}, {Partition: 3}})
+	starts := func(after time.Duration) bool {
+		_, in, _ := f.next(t.Context(), now.Add(after))
+		return in != nil
+	}
+	require.True(t, starts(0))
+	require.False(t, starts(4*time.Millisecond))
+	require.True(t, starts(5*time.Millisecond))
+	require.False(t, starts(time.Second), "both places are taken")
+	f.received(f.running[1])
+	require.True(t, starts(time.Second))
+}
+
+func TestMovesBeginWithTheFewestCopies(t *testing.T) {
+	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, pacer: newPacer()}
+	table := &ring.Table{Settings: ring.Settings{Replicas: 3}}
+	for id, copies := range []int{3, 3, 2, 1} {
+		table.Partitions = append(table.Partitions, ring.Partition{ID: ring.PartitionID(id), InSync: make([]ring.Replica, copies)})
+	}
+	n.table.Store(table)
+	n.pacer.tell(&kringv1.TransferLimits{Transfers: 1})
+	f := newReceiver(n)
+	next := func() *incoming {
+		_, in, _ := f.next(t.Context(), time.Now())
+		return in
+	}
+	f.add([]replica.Fetch{{Partition: 0}})
+	move := next()
+	f.add([]replica.Fetch{{Partition: 1}, {Partition: 2}, {Partition: 3}})
+	for _, id := range []ring.PartitionID{3, 2} {
+		rereplication := next()
+		require.NotNil(t, rereplication, "the move holds up no repair")
+		require.Equal(t, id, rereplication.Partition)
+		require.Nil(t, next(), "one repair at a time")
+		f.received(rereplication)
+	}
+	require.Nil(t, next(), "one move at a time")
+	f.received(move)
+	require.EqualValues(t, 1, next().Partition)
+}

@@ -1,0 +1,230 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+// takePart registers this node. Then it sends heartbeats and follows the partition map until ctx ends.
+func (n *Node) takePart(ctx context.Context) error {
+	if err := n.register(ctx); err != nil {
+		return err
+	}
+	n.askTime(ctx)
+	cachedRing, err := client.NewCachedRing(client.CachedRingConfig{
+		Coordinators: n.coordinators, ClusterID: n.clusterID(), Logger: n.log,
+	})
+	if err != nil {
+		return err
+	}
+	// The cached ring learns from the registration and from the answers to heartbeats which version exists. If its
+	// coordinator is cut off and does not send that version, it changes to another one. Otherwise this node would wait
+	// forever.
+	ctx, expel := context.WithCancelCause(ctx)
+	defer expel(nil)
+	var beside sync.WaitGroup
+	beside.Go(func() { n.heartbeats(ctx) })
+	beside.Go(func() { n.staysMember(ctx, expel) })
+	err = cachedRing.Run(ctx, n.take)
+	beside.Wait()
+	if expelled := context.Cause(ctx); err == nil && !errors.Is(expelled, context.Canceled) {
+		return expelled
+	}
+	return err
+}
+
+// staysMember registers this node again whenever a partition map does not contain it. If the node was removed, the
+// coordinators refuse the registration, and staysMember calls expel with the error: the node's data is never needed
+// again. If the coordinators were set back, the node becomes a member again.
+func (n *Node) staysMember(ctx context.Context, expel context.CancelCauseFunc) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.unnamed:
+		}
+		if err := n.register(ctx); err != nil && ctx.Err() == nil {
+			expel(err)
+			return
+		}
+	}
+}
+
+// register registers this node, and retries until a coordinator has decided. It returns an error if the cluster refuses
+// this disk, or if ctx ends.
+func (n *Node) register(ctx context.Context) error {
+	identity := n.cfg.Store.Identity()
+	n.log.Info("registering", "store", fmt.Sprintf("%x", uint64(identity.Store)), "boot", identity.Boot)
+	_, before := n.cfg.Store.Starts()
+	req := &kringv1.RegisterRequest{Member: ringpb.FromMember(n.member()), ClusterId: identity.ClusterID, StartsBefore: before,
+		NewestLevel: ring.NewestLevel}
+	resp, err := n.askRestored(ctx, req)
+	if err != nil {
+		return fmt.Errorf("node: the cluster refuses %s: %w", n.cfg.ID, err)
+	}
+	if err := n.cfg.Store.SetClusterID(resp.ClusterId); err != nil {
+		return fmt.Errorf("node: cluster %s: %w", resp.ClusterId, err)
+	}
+	n.taking.Lock()
+	n.minVersion = max(n.minVersion, resp.TableVersion)
+	n.taking.Unlock()
+	n.cluster.Store(&resp.ClusterId)
+	n.coordinators.SetCluster(resp.ClusterId)
+	if n.cfg.Joined != nil {
+		n.cfg.Joined(resp.ClusterId)
+	}
+	n.log.Info("registered", "cluster", resp.ClusterId, "table", resp.TableVersion)
+	return nil
+}
+
+const (
+	registerTells = 10 * time.Second // how often the node logs a warning while no coordinator decides
+	registerAgain = time.Second      // pause after an answer from coordinators from before a restore
+)
+
+// askRestored calls askToRegister, and repeats that if coordinators from before a restore have answered. The restored
+// coordinators do not know a start that those have accepted. They would refuse this data directory as one that was set
+// back.
+func (n *Node) askRestored(ctx context.Context, req *kringv1.RegisterRequest) (*kringv1.RegisterResponse, error) {
+	for {
+		resp, err := n.askToRegister(ctx, registerTells, req)
+		if err != nil || !n.outdated(resp.GetTableVersion()) {
+			return resp, err
+		}
+		if !backoff.Pause(ctx, registerAgain) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// askToRegister retries until a coordinator has decided. From time to time it logs why none has, so that operators see
+// why the node is not ready. If only coordinators of other clusters answer, it waits for those of its own cluster.
+func (n *Node) askToRegister(
+	ctx context.Context, every time.Duration, req *kringv1.RegisterRequest,
+) (*kringv1.RegisterResponse, error) {
+	var said time.Time
+	reached := false // its own cluster answers
+	for {
+		attempt, cancel := context.WithTimeout(ctx, every)
+		resp, err := n.coordinators.Register(attempt, req)
+		late := attempt.Err() != nil && ctx.Err() == nil && kverr.CodeOf(err) == kverr.Deadline
+		cancel()
+		strangers := kverr.CodeOf(err) == kverr.WrongCluster && req.GetClusterId() != ""
+		if err == nil || !late && (!strangers || reached) {
+			return resp, err // its own cluster may refuse it with WrongCluster too, because of the cluster level
+		}
+		if late || time.Since(said) >= every {
+			n.log.Warn("no coordinator takes this node's registration; they are asked again", "cluster", req.GetClusterId(), "error", err)
+			said = time.Now()
+		}
+		if strangers {
+			reached = n.reaches(ctx, req.GetClusterId())
+			if !backoff.Pause(ctx, registerAgain) {
+				return nil, ctx.Err()
+			}
+		}
+	}
+}
+
+// reaches reports whether a coordinator of this cluster answers.
+func (n *Node) reaches(ctx context.Context, clusterID string) bool {
+	ctx, cancel := context.WithTimeout(ctx, registerAgain)
+	defer cancel()
+	cluster, err := n.coordinators.GetCluster(ctx)
+	return err == nil && cluster.GetSettings().GetClusterId() == clusterID
+}
+
+// take adopts a newer partition map, and passes its changes to the protocol. It ignores maps from before this node's
+// registration. They may name this node as primary in an epoch from before its restart, which it must never resume
+// (rule 6).
+func (n *Node) take(t *ring.Table) {
+	n.taking.Lock()
+	defer n.taking.Unlock()
+	if t.Version < n.minVersion || n.outdated(t.Version) {
+		return
+	}
+	if t.Formed() && t.Member(n.cfg.ID) == nil {
+		wake(n.unnamed)
+	}
+	changed, retired := changedPartitions(n.table.Load(), t), retiredSince(n.table.Load(), t)
+	if old := n.table.Load(); old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
+		n.engine.step(&replica.Standings{Members: t.Members, Settings: t.Settings})
+	}
+	n.table.Store(t)
+	n.keepSettings(t)
+	n.engine.keepLinks(neighbours(t, n.self()))
+	if len(retired) > 0 {
+		n.engine.step(&replica.Configure{Retired: retired})
+	}
+	n.configure(changed)
+}
+
+// retiredSince returns the in-sync replicas of t whose data directory is no longer that of a member. It may omit those that were
+// already retired in old.
+func retiredSince(old, t *ring.Table) []ring.Replica {
+	partitions := t.Partitions
+	if old != nil && slices.Equal(old.Members, t.Members) {
+		partitions = changedPartitions(old, t)
+	}
+	current := make(map[ring.Replica]bool, len(t.Members))
+	for i := range t.Members {
+		current[t.Members[i].Replica()] = true
+	}
+	var retired []ring.Replica
+	for i := range partitions {
+		for _, r := range partitions[i].InSync {
+			if !current[r] && !slices.Contains(retired, r) {
+				retired = append(retired, r)
+			}
+		}
+	}
+	return retired
+}
+
+// configure passes decided configurations to the protocol, and to the moves that this node receives.
+func (n *Node) configure(partitions []ring.Partition) {
+	if len(partitions) == 0 {
+		return
+	}
+	n.receiver.moved(partitions)
+	n.moveProgress.moved(n.self(), partitions)
+	ev := &replica.Configure{Partitions: partitions}
+	if t := n.table.Load(); t != nil {
+		ev.MinInSync, ev.Replicas = int(t.Settings.MinInSync), int(t.Settings.Replicas)
+	}
+	n.engine.step(ev)
+}
+
+// changedPartitions returns the partitions of t whose epoch is not that in old. If the settings have changed, it
+// returns all partitions, because configure passes the settings on only with partitions.
+func changedPartitions(old, t *ring.Table) []ring.Partition {
+	if old == nil || len(old.Partitions) != len(t.Partitions) || old.Settings != t.Settings {
+		return t.Partitions
+	}
+	var changed []ring.Partition
+	for i := range t.Partitions {
+		if t.Partitions[i].Epoch != old.Partitions[i].Epoch {
+			changed = append(changed, t.Partitions[i])
+		}
+	}
+	return changed
+}
+
+func (n *Node) tableVersion() uint64 {
+	if t := n.table.Load(); t != nil {
+		return t.Version
+	}
+	return 0
+}

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/node/internal/backup"
+	"github.com/kringdb/kring/node/internal/feed"
+	"github.com/kringdb/kring/node/internal/frozen"
+	"github.com/kringdb/kring/node/internal/host"
+	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/relay"
+	"github.com/kringdb/kring/node/internal/survey"
+	"github.com/kringdb/kring/node/internal/usage"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// createSideJobs gives each package of node/internal what it needs of n.
+func (n *Node) createSideJobs() {
+	h := host.Host{
+		Store: n.cfg.Store, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
+		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount,
+	}
+	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
+	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
+	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing}
+	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
+	n.checker, n.repairer = integrity.New(&integrity.Config{
+		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
+		HasTokens: func() bool { return n.access.Load().Version() != 0 },
+	})
+	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
+	n.surveyor = newSurveyor(n)
+}
+
+// noPartition makes side jobs share the rate limit of moves, and never that of re-replications.
+const noPartition = ring.PartitionID(ring.MaxPartitions)
+
+// pace waits until the rate limit of moves allows a side job to use bytes.
+func (n *Node) pace(ctx context.Context, bytes int) error {
+	return n.pacer.wait(ctx, noPartition, bytes, time.Hour, func() error { return nil })
+}
+
+// reservePaced is pace for bytes that count as sent.
+func (n *Node) reservePaced(ctx context.Context, bytes int) error {
+	err := n.pace(ctx, bytes)
+	if err == nil {
+		n.pacedSent.Add(uint64(bytes))
+	}
+	return err
+}
+
+// chargePaced is reservePaced without the wait. It may overdraw the limit.
+func (n *Node) chargePaced(bytes int) {
+	(&linkPace{pacer: n.pacer}).Sent(noPartition, bytes)
+	n.pacedSent.Add(uint64(bytes))
+}
+
+// newSurveyor gives package survey what it needs of n.
+func newSurveyor(n *Node) *survey.Surveyor {
+	measurer, _ := n.cfg.Store.(store.Measurer)
+	return survey.New(survey.Config{
+		Store: measurer, Log: n.log, Answered: func() { wake(n.beat) },
+		Primaries: func() (ids []ring.PartitionID) {
+			t, self := n.table.Load(), n.self()
+			for i := 0; t != nil && i < len(t.Partitions); i++ {
+				if t.Partitions[i].Primary == self {
+					ids = append(ids, t.Partitions[i].ID)
+				}
+			}
+			return ids
+		},
+		BusyKeys: func() (keys []*kringv1.HeavyKey) {
+			for _, row := range n.partitionMeter.Keys(time.Now()) {
+				keys = append(keys, &kringv1.HeavyKey{Partition: uint32(ring.PartitionOf(row.GetKey(), max(n.partitionCount(), 1))), Key: row.GetKey()})
+			}
+			return keys
+		},
+		LargestKey: n.usage.LargestKey,
+	})
+}
+
+// Connect relays a connection to another node of the partition map.
+func (n *Node) Connect(stream grpc.BidiStreamingServer[kringv1.RelayRequest, kringv1.RelayResponse]) error {
+	return n.relay.Connect(stream)
+}
+
+// Echo returns the padding of the request.
+func (n *Node) Echo(_ context.Context, req *kringv1.EchoRequest) (*kringv1.EchoResponse, error) {
+	return relay.Echo(req)
+}
+
+// Feed serves the watches of a client.
+func (n *Node) Feed(stream grpc.BidiStreamingServer[kringv1.FeedRequest, kringv1.FeedResponse]) error {
+	if c := callerOf(stream.Context()); c != nil {
+		return n.engine.feeds.Serve(stream, c.holder)
+	}
+	return n.engine.feeds.Serve(stream, nil)
+}
