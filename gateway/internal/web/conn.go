@@ -47,7 +47,6 @@ type conn struct {
 	address string        // of the client; empty until it is needed
 	used    bool          // readBeginning has read from it
 	gone    func() bool   // hasLeft
-	lines   []byte        // fields of the next header; see passFields
 	ending
 }
 

@@ -1,11 +1,9 @@
 package web
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -62,8 +60,7 @@ var exchanges = sync.Pool{New: func() any {
 	return &exchange{text: make([]byte, 0, 256), fields: make([]field, 0, 8)}
 }}
 
-// field turns the text that was appended to x.text since the last call into the value of a header. The name must be
-// canonical.
+// field turns the text that was appended to x.text since the last call into the value of a header.
 func (x *exchange) field(name string) { x.fields = append(x.fields, field{name, len(x.text)}) }
 
 var (
@@ -112,11 +109,7 @@ func (x *exchange) WriteHeader(status int) {
 	}
 	x.server.core.Observe(took, status >= http.StatusInternalServerError)
 
-	if x.conn != nil {
-		x.passFields(header)
-	} else {
-		x.setFields(header)
-	}
+	x.setFields(header)
 	x.ResponseWriter.WriteHeader(status)
 }
 
@@ -128,27 +121,6 @@ func (x *exchange) setFields(header http.Header) {
 		header[f.name] = values[i : i+1 : i+1]
 		from = f.end
 	}
-}
-
-// passFields gives the fields to the connection, which sends them behind the status line. net/http would copy and sort
-// them, in a map that has to grow. It gets only the one that it must know.
-func (x *exchange) passFields(header http.Header) {
-	lines, from := x.conn.lines[:0], 0
-	for i, f := range x.fields {
-		name, value := f.name, x.text[from:f.end]
-		from = f.end
-		switch {
-		case slices.ContainsFunc(x.fields[i+1:], func(later field) bool { return later.name == name }):
-			continue
-		case name == "Content-Length" || bytes.IndexByte(value, '\n') >= 0: // net/http replaces line breaks
-			header[name] = []string{string(value)}
-			continue
-		case name == "Etag": // scripts search for the spelling of RFC 9110. Header().Get of a mounted handler finds only ours
-			name = "ETag"
-		}
-		lines = append(append(append(append(lines, name...), ": "...), value...), crlf...)
-	}
-	x.conn.lines = lines
 }
 
 // Write counts the bytes that it sends. If no header was sent, it first sends one with status 200, as net/http does.

@@ -114,7 +114,11 @@ func (x *exchange) appendETag(version uint64) {
 	x.text = append(x.text, '"')
 	x.text = strconv.AppendUint(x.text, version, 10)
 	x.text = append(x.text, '"')
-	x.field("Etag")
+	if x.conn != nil {
+		x.field("ETag") // scripts search for the spelling of RFC 9110
+	} else {
+		x.field("Etag") // Header().Get of a mounted handler finds only the canonical name
+	}
 }
 
 func (x *exchange) appendLength(n uint64) {

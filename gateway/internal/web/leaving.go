@@ -109,25 +109,7 @@ func (c *conn) writeAnswer(p []byte) (int, error) {
 	} else {
 		c.begun = true
 		c.mu.Unlock()
-		if len(c.lines) > 0 {
-			return c.writeWithLines(p, sent)
-		}
 	}
 	n, err := c.Conn.Write(p[sent:])
 	return sent + n, err
-}
-
-var headBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// writeWithLines writes the beginning of an answer, without the bytes that were sent early.
-func (c *conn) writeWithLines(p []byte, sent int) (int, error) {
-	buffer := headBuffers.Get().(*[]byte)
-	defer headBuffers.Put(buffer)
-	status := bytes.IndexByte(p, '\n') + 1
-	*buffer = append(append(append((*buffer)[:0], p[sent:status]...), c.lines...), p[status:]...)
-	c.lines = c.lines[:0]
-	if _, err := c.Conn.Write(*buffer); err != nil {
-		return 0, err
-	}
-	return len(p), nil
 }

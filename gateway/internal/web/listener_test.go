@@ -91,28 +91,6 @@ func TestTheEndOfTheDataMayPrecedeTheHandler(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
-func TestFieldsFollowTheStatusLine(t *testing.T) {
-	server, peer := net.Pipe()
-	x, header := &exchange{conn: &conn{Conn: server, ending: ending{probed: 2}}}, http.Header{}
-	x.appendETag(1)
-	x.appendETag(2)
-	x.appendLength(4)
-	x.appendOrigin(&client.Result{Node: "n1\r\nSet-Cookie: a"})
-	x.passFields(header)
-	require.Equal(t, http.Header{"Content-Length": {"4"}, "Kring-Node": {"n1\r\nSet-Cookie: a"}}, header)
-	go func() {
-		defer server.Close()
-		for _, part := range []string{"HTTP/1.1 200 OK\r\n\r\n", "a\nb\n"} {
-			n, err := x.conn.writeAnswer([]byte(part))
-			assert.NoError(t, err)
-			assert.Equal(t, len(part), n)
-		}
-	}()
-	sent, err := io.ReadAll(peer)
-	require.NoError(t, err)
-	require.Equal(t, "TP/1.1 200 OK\r\nETag: \"2\"\r\n\r\na\nb\n", string(sent))
-}
-
 // TestConnectionsAreShared has a flood, a modest client and a probe behind one proxy.
 func TestConnectionsAreShared(t *testing.T) {
 	const slots, lobby, callers = 32, 8, 50

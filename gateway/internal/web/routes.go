@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"runtime/debug"
@@ -18,13 +17,12 @@ import (
 // URL.
 func (srv *Server) routes() *chi.Mux {
 	mux := chi.NewRouter()
-	srv.forKeys = map[string]http.HandlerFunc{
-		http.MethodGet: srv.handle(srv.getKey), http.MethodHead: srv.handle(srv.headKey), http.MethodPut: srv.handle(srv.putKey),
-		http.MethodPost: srv.handle(srv.postKey), http.MethodPatch: srv.handle(srv.touchKey), http.MethodDelete: srv.handle(srv.deleteKey),
-	}
-	for method, h := range srv.forKeys {
-		mux.Method(method, keyPrefix+"*", h)
-		mux.Method(method, keyBase64Prefix+"*", h)
+	for method, h := range map[string]handler{
+		http.MethodGet: srv.getKey, http.MethodHead: srv.headKey, http.MethodPut: srv.putKey,
+		http.MethodPost: srv.postKey, http.MethodPatch: srv.touchKey, http.MethodDelete: srv.deleteKey,
+	} {
+		mux.Method(method, keyPrefix+"*", srv.handle(h))
+		mux.Method(method, keyBase64Prefix+"*", srv.handle(h))
 	}
 	get := func(path string, h http.HandlerFunc) {
 		mux.Get(path, h)
@@ -172,10 +170,6 @@ func (srv *Server) serve(x *exchange, r *http.Request) {
 			return
 		}
 		defer ticket.Leave()
-	}
-	if h := srv.forKeys[r.Method]; h != nil && strings.HasPrefix(cmp.Or(r.URL.RawPath, r.URL.Path), keyPrefix) {
-		h(x, r) // the router would copy the request, and allocate a map for the wildcard
-		return
 	}
 	srv.mux.ServeHTTP(x, r)
 }

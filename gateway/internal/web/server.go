@@ -65,7 +65,6 @@ type Server struct {
 	config      Config
 	metrics     *metrics
 	mux         *chi.Mux
-	forKeys     map[string]http.HandlerFunc // by method
 	http        *http.Server
 	connections *connections
 	hosts       *hostCheck
