@@ -3,7 +3,6 @@ package web
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"strconv"
@@ -11,12 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/socket"
-	"github.com/kringdb/kring/proto/kverr"
 )
 
 // net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
@@ -104,16 +102,9 @@ func drop(from io.Reader, size int) (err error) {
 
 // overloadedBody is the problem of core.ErrOverload, split where the request ID belongs.
 var overloadedBody = sync.OnceValue(func() []string {
-	const id = "\x7f"
-	code := kverr.Name(kverr.Busy)
-	body, err := json.Marshal(&api.Problem{
-		Type: problemTypes + code, Title: renderings[kverr.Busy].title, Status: http.StatusServiceUnavailable,
-		Detail: core.ErrOverload.Message, Code: code, Retryable: true, Outcome: kverr.OutcomeNone, RequestID: id,
-	})
-	if err != nil { // strings, numbers and booleans always encode
-		panic(err)
-	}
-	return strings.Split(string(body)+"\n", id)
+	p := problem.Of(core.ErrOverload)
+	p.RequestID = "\x7f"
+	return strings.Split(string(problem.Encode(&p)), p.RequestID)
 })
 
 // appendOverloaded appends the whole answer to a refused request, and counts it.

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -141,16 +142,16 @@ func TestOverload(t *testing.T) {
 		assert.Less(t, len(flood[0]), 3*capacity*seconds/100)
 		forms, direct := map[string]bool{}, 0
 		for _, a := range flood[503] {
-			problem := a.problem(t)
-			require.Equal(t, a.Header.Get("Request-Id"), problem.RequestID)
-			problem.RequestID = ""
-			forms[fmt.Sprint(problem, a.Close, a.Header.Get("Retry-After"))] = true
+			p := a.problem(t)
+			require.Equal(t, a.Header.Get("Request-Id"), p.RequestID)
+			p.RequestID = ""
+			forms[fmt.Sprint(p, a.Close, a.Header.Get("Retry-After"))] = true
 			if a.Header.Get("Server-Timing") == "" {
 				direct++
 			}
 		}
 		want := api.Problem{
-			Type: problemTypes + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
+			Type: problem.Types + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
 			Detail: flood[503][0].problem(t).Detail,
 		}
 		assert.Equal(t, map[string]bool{fmt.Sprint(want, false, "1"): true}, forms)

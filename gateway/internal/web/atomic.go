@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/proto/kverr"
@@ -29,15 +30,6 @@ var (
 	errLargeBody = kverr.Newf(kverr.ValueTooLarge, "a transaction has at most %d MiB of keys and values, and %d MiB as JSON: split it, "+
 		"or send binary values in value_base64; nothing was changed", client.MaxAtomicBytes>>20, maxAtomicBody>>20)
 )
-
-// unmetError is the error of a transaction whose conditions do not hold.
-type unmetError struct {
-	cause *kverr.Error
-	keys  []api.CheckedKey
-}
-
-func (e *unmetError) Error() string { return e.cause.Error() }
-func (e *unmetError) Unwrap() error { return e.cause }
 
 // postAtomic serves POST of /v1/batch?atomic=true: all lines are one transaction.
 func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
@@ -158,7 +150,7 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 	if i := slices.IndexFunc(results, func(r client.OpResult) bool { return r.Err != nil }); i >= 0 {
 		failedTag = ring.HashedPart(ops[i].Key)
 	}
-	unmet := &unmetError{cause: e}
+	unmet := &problem.Unmet{Cause: e}
 	for i := range results {
 		r := &results[i]
 		known := r.Err != nil || r.Version != 0 || bytes.Equal(ring.HashedPart(ops[i].Key), failedTag)
@@ -166,7 +158,7 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 			continue
 		}
 		key := viewKey(&client.Item{Key: ops[i].Key}, false)
-		unmet.keys = append(unmet.keys, api.CheckedKey{
+		unmet.Keys = append(unmet.Keys, api.CheckedKey{
 			Line: lines[i], Key: key.Key, KeyBase64: key.KeyBase64, Version: r.Version, Failed: r.Err != nil,
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -233,13 +234,13 @@ func (b *bodyReader) explain(err error) error {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return errSlowBody
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		return &refusal{
-			status: http.StatusBadRequest, code: "incomplete_body", title: "Incomplete request body",
-			detail: "the body ended before its announced length; nothing was written", retryable: true, close: true,
+		return &problem.Refusal{
+			Status: http.StatusBadRequest, Code: "incomplete_body", Title: "Incomplete request body",
+			Detail: "the body ended before its announced length; nothing was written", Retryable: true, Close: true,
 		}
 	}
-	return &refusal{
-		status: http.StatusBadRequest, code: "bad_request", title: "Bad request",
-		detail: "the body is malformed; nothing was written", close: true,
+	return &problem.Refusal{
+		Status: http.StatusBadRequest, Code: "bad_request", Title: "Bad request",
+		Detail: "the body is malformed; nothing was written", Close: true,
 	}
 }

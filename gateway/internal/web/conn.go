@@ -3,7 +3,6 @@ package web
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -169,12 +169,7 @@ func ownRefusal(status int, text string, maxHeader int) []byte {
 
 // closingAnswer returns the complete answer with a problem, after which the connection ends.
 func closingAnswer(p *api.Problem) []byte {
-	p.Type = problemTypes + p.Code
-	body, err := json.Marshal(p)
-	if err != nil { // strings, numbers and booleans always encode
-		panic(err)
-	}
-	body = append(body, '\n')
+	body := problem.Encode(p)
 	head := fmt.Sprintf("HTTP/1.1 %d %s\r\nContent-Type: application/problem+json\r\nContent-Length: %d\r\n"+
 		"Cache-Control: no-cache\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n",
 		p.Status, http.StatusText(p.Status), len(body))

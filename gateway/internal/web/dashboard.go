@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/go-chi/chi/v5"
+
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
 // dashboardPath is where the files of the dashboard are. The page itself is at /.
@@ -74,7 +76,7 @@ func wantsPage(h http.Header) bool {
 func (srv *Server) getDashboardFile(x *exchange, r *http.Request) error {
 	name := chi.URLParam(r, "file")
 	if name == dashboardPage {
-		return noRoute(x, r)
+		return problem.NoRoute
 	}
 	return x.sendDashboard(r, name)
 }
@@ -88,7 +90,7 @@ func (x *exchange) sendDashboard(r *http.Request, name string) error {
 	}
 	file, ok := files[name]
 	if !ok {
-		return noRoute(x, r)
+		return problem.NoRoute
 	}
 	header := x.Header()
 	header["Content-Type"] = []string{dashboardTypes[path.Ext(name)]}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -103,7 +104,7 @@ func (a *answer) problem(t testing.TB) api.Problem {
 	var p api.Problem
 	require.NoError(t, json.Unmarshal(a.body, &p))
 	require.Equal(t, a.StatusCode, p.Status)
-	require.Equal(t, problemTypes+p.Code, p.Type)
+	require.Equal(t, problem.Types+p.Code, p.Type)
 	require.NotEmpty(t, p.Title)
 	require.NotEmpty(t, p.Outcome)
 	return p

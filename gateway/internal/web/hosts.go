@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strings"
 	"sync/atomic"
+
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
 // hostCheck decides which Host headers are allowed. IP addresses always are, because DNS rebinding needs a name. So is
@@ -84,9 +86,9 @@ func errUnknownHost(host string) error {
 	if bare, _, err := net.SplitHostPort(host); err == nil {
 		name = bare
 	}
-	return &refusal{
-		status: http.StatusMisdirectedRequest, code: "misdirected", title: "Unknown host",
-		detail: fmt.Sprintf("the Host header is %q, and this gateway does not answer to that name. If clients use it, start the gateway with "+
+	return &problem.Refusal{
+		Status: http.StatusMisdirectedRequest, Code: "misdirected", Title: "Unknown host",
+		Detail: fmt.Sprintf("the Host header is %q, and this gateway does not answer to that name. If clients use it, start the gateway with "+
 			"--allow-host %s. If a proxy has set it, make the proxy pass the client's Host header on (nginx: proxy_set_header Host $http_host), "+
 			"and allow that name", host, name),
 	}

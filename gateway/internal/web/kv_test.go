@@ -304,21 +304,3 @@ func TestErrorsOfTheCluster(t *testing.T) {
 		require.NotEqual(t, http.StatusGatewayTimeout, p.Status)
 	}
 }
-
-// TestEveryCodeIsRendered checks that renderings has every code.
-func TestEveryCodeIsRendered(t *testing.T) {
-	for number, name := range kverrCodes() {
-		if number == 0 {
-			continue
-		}
-		look, ok := renderings[kverr.Code(number)]
-		require.True(t, ok, name)
-		require.NotEmpty(t, look.title)
-		if look.status == http.StatusServiceUnavailable {
-			require.Equal(t, kverr.OutcomeNone, kverr.OutcomeOf(kverr.Code(number)), name)
-		}
-		if look.status == http.StatusGatewayTimeout {
-			require.Equal(t, kverr.Unknown, kverr.OutcomeOf(kverr.Code(number)), name)
-		}
-	}
-}

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
@@ -164,12 +164,9 @@ func (l *listener) await(c net.Conn, guest *core.Guest, host string) {
 	if own == nil || len(own.ahead) == 0 || c.SetDeadline(time.Now().Add(abortTime)) != nil {
 		return
 	}
-	e := kverr.As(err)
-	problem := api.Problem{
-		Title: renderings[e.Code].title, Status: http.StatusServiceUnavailable, Detail: e.Message, Code: kverr.Name(e.Code),
-		Retryable: true, Outcome: kverr.OutcomeNone,
-	}
-	if _, err := own.writeAnswer(closingAnswer(&problem)); err == nil {
+	p := problem.Of(kverr.As(err))
+	p.Status, p.Retryable, p.Outcome = http.StatusServiceUnavailable, true, kverr.OutcomeNone
+	if _, err := own.writeAnswer(closingAnswer(&p)); err == nil {
 		linger(own.Conn)
 	}
 }

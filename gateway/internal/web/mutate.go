@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/proto/kverr"
@@ -189,8 +190,8 @@ func (x *exchange) noBody(r *http.Request) error {
 	if !x.hasBody(r) {
 		return nil
 	}
-	return &refusal{
-		status: http.StatusBadRequest, code: "bad_request", title: "Bad request", detail: r.Method + " takes no body here: leave it out", close: true,
+	return &problem.Refusal{
+		Status: http.StatusBadRequest, Code: "bad_request", Title: "Bad request", Detail: r.Method + " takes no body here: leave it out", Close: true,
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -93,7 +94,7 @@ func (srv *Server) ask(r *http.Request, parameters ...string) (context.Context, 
 // refusedControl changes the title of NotFound, because the usual title is about keys.
 func refusedControl(err error) error {
 	if kverr.CodeOf(err) == kverr.NotFound {
-		return &refusal{status: http.StatusNotFound, code: "not_found", title: "Not found", detail: kverr.As(err).Message}
+		return &problem.Refusal{Status: http.StatusNotFound, Code: "not_found", Title: "Not found", Detail: kverr.As(err).Message}
 	}
 	return err
 }
@@ -136,7 +137,7 @@ func (srv *Server) postOperation(x *exchange, r *http.Request) error {
 // sendPlan answers a dry run. If the operation cannot finish, the answer is an error that contains the plan.
 func (x *exchange) sendPlan(plan api.Plan) error {
 	if v := plan.Verdict; v != nil && !v.Finishes {
-		return &refusal{status: http.StatusConflict, code: "conflict", title: "The change cannot finish", detail: v.Obstacle, plan: &plan}
+		return &problem.Refusal{Status: http.StatusConflict, Code: "conflict", Title: "The change cannot finish", Detail: v.Obstacle, Plan: &plan}
 	}
 	return x.sendJSON(plan)
 }
@@ -253,9 +254,9 @@ func operationID(r *http.Request) (uint64, error) {
 	text := chi.URLParam(r, "id")
 	id, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || id == 0 {
-		return 0, &refusal{
-			status: http.StatusNotFound, code: "not_found", title: "Not found",
-			detail: "operations have numbers; /v1/operations lists them",
+		return 0, &problem.Refusal{
+			Status: http.StatusNotFound, Code: "not_found", Title: "Not found",
+			Detail: "operations have numbers; /v1/operations lists them",
 		}
 	}
 	return id, nil

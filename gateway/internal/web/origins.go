@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
 // Browsers let a page use a server at another origin only if that server agrees (CORS). The gateway never agrees to
@@ -96,5 +98,5 @@ func errCrossOrigin(origin string, r *http.Request) error {
 				"start the gateway with --allow-origin %[1]s", origin, r.Host, page.Hostname())
 		}
 	}
-	return &refusal{status: http.StatusForbidden, code: "cross_origin", title: "Cross-origin request refused", detail: detail}
+	return &problem.Refusal{Status: http.StatusForbidden, Code: "cross_origin", Title: "Cross-origin request refused", Detail: detail}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -107,9 +108,9 @@ func (x *exchange) sendRange(r *http.Request, v *client.Value, asked string) err
 			header.Del(metaPrefix + name)
 		}
 		header["Content-Range"] = []string{"bytes */" + strconv.FormatInt(size, 10)}
-		return &refusal{
-			status: http.StatusRequestedRangeNotSatisfiable, code: "range_not_satisfiable", title: "Range not satisfiable",
-			detail: fmt.Sprintf("the value has %d bytes", size),
+		return &problem.Refusal{
+			Status: http.StatusRequestedRangeNotSatisfiable, Code: "range_not_satisfiable", Title: "Range not satisfiable",
+			Detail: fmt.Sprintf("the value has %d bytes", size),
 		}
 	case len(spans) == 1:
 		p := spans[0]

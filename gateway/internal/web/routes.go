@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
 // routes builds the router. The wildcard in the routes of keys only selects the handler, which takes the key from the
@@ -76,12 +77,7 @@ func (srv *Server) handle(h handler) http.HandlerFunc {
 	}
 }
 
-func noRoute(*exchange, *http.Request) error {
-	return &refusal{
-		status: http.StatusNotFound, code: "no_route", title: "No such resource",
-		detail: "nothing is served at this path; / lists what is",
-	}
-}
+func noRoute(*exchange, *http.Request) error { return problem.NoRoute }
 
 // wrongMethod answers with 405 and the methods that the path supports. It also answers OPTIONS, and passes on the
 // methods that the router does not know.
@@ -101,16 +97,16 @@ func (srv *Server) wrongMethod(x *exchange, r *http.Request) error {
 		}
 	}
 	if len(allowed) == 0 {
-		return noRoute(x, r)
+		return problem.NoRoute
 	}
 	x.Header().Set("Allow", strings.Join(append(allowed, http.MethodOptions), ", "))
 	if r.Method == http.MethodOptions {
 		x.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	return &refusal{
-		status: http.StatusMethodNotAllowed, code: "method_not_allowed", title: "Method not allowed",
-		detail: fmt.Sprintf("%s is not served here; Allow lists what is", r.Method),
+	return &problem.Refusal{
+		Status: http.StatusMethodNotAllowed, Code: "method_not_allowed", Title: "Method not allowed",
+		Detail: fmt.Sprintf("%s is not served here; Allow lists what is", r.Method),
 	}
 }
 

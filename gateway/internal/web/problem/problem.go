@@ -1,0 +1,105 @@
+// Package problem has the errors of REST, and their form as problem+json (RFC 9457).
+package problem
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// Types is the address at which each code is explained. The type of a problem is this address plus its code.
+const Types = "https://github.com/kringdb/kring/blob/main/docs/api.md#error-"
+
+// Refusal is an error with an HTTP status, code and title of its own, instead of those of a kverr code. Its outcome is
+// always none.
+type Refusal struct {
+	Status        int
+	Code          string // part of the API
+	Title, Detail string
+	Retryable     bool
+	Close         bool      // the connection cannot be used again
+	Plan          *api.Plan // of a dry run
+}
+
+func (e *Refusal) Error() string { return e.Code + ": " + e.Detail }
+
+// rendering is the HTTP form of a kverr code.
+type rendering struct {
+	status int
+	title  string
+}
+
+// renderings has every kverr code. 503 always means outcome none, and 504 always means outcome unknown.
+var renderings = map[kverr.Code]rendering{
+	kverr.Internal:            {http.StatusInternalServerError, "Internal error"},
+	kverr.BadRequest:          {http.StatusBadRequest, "Bad request"},
+	kverr.NotFound:            {http.StatusNotFound, "No such key"},
+	kverr.PreconditionFailed:  {http.StatusPreconditionFailed, "Precondition failed"},
+	kverr.KeyTooLong:          {http.StatusRequestURITooLong, "Key too long"},
+	kverr.ValueTooLarge:       {http.StatusRequestEntityTooLarge, "Value too large"},
+	kverr.NotPrimary:          {http.StatusServiceUnavailable, "Partition is moving"},
+	kverr.Busy:                {http.StatusServiceUnavailable, "Busy"},
+	kverr.Unavailable:         {http.StatusServiceUnavailable, "Unavailable"},
+	kverr.OutcomeUnknown:      {http.StatusGatewayTimeout, "Outcome unknown"},
+	kverr.Deadline:            {http.StatusServiceUnavailable, "Out of time"},
+	kverr.DiskFull:            {http.StatusInsufficientStorage, "Disk full"},
+	kverr.WrongCluster:        {http.StatusServiceUnavailable, "Wrong cluster"},
+	kverr.WrongStore:          {http.StatusServiceUnavailable, "Wrong store"},
+	kverr.NotLeader:           {http.StatusServiceUnavailable, "No leader"},
+	kverr.StaleEpoch:          {http.StatusConflict, "Stale epoch"},
+	kverr.RequestTooOld:       {http.StatusServiceUnavailable, "Request too old"},
+	kverr.IdempotencyMismatch: {http.StatusUnprocessableEntity, "Idempotency key used for another request"},
+	kverr.NotANumber:          {http.StatusConflict, "Not a number"},
+	kverr.DifferentTags:       {http.StatusBadRequest, "Different hash tags"},
+	kverr.UpgradeFirst:        {http.StatusNotImplemented, "Cluster level too low"},
+	kverr.Unauthenticated:     {http.StatusUnauthorized, "Token needed"},
+	kverr.Forbidden:           {http.StatusForbidden, "Not allowed"},
+	kverr.RateLimited:         {http.StatusTooManyRequests, "Too many requests"},
+	kverr.Conflict:            {http.StatusConflict, "Conflict"},
+	kverr.Corrupt:             {http.StatusInternalServerError, "Corrupt data"},
+	kverr.Canceled:            {statusClientGone, "Client went away"},
+}
+
+// statusClientGone is the status of a request whose client has disconnected. No client receives it. It separates such
+// requests in the metrics.
+const statusClientGone = 499
+
+// Unmet is the error of a transaction whose conditions do not hold.
+type Unmet struct {
+	Cause *kverr.Error
+	Keys  []api.CheckedKey
+}
+
+func (e *Unmet) Error() string { return e.Cause.Error() }
+
+func (e *Unmet) Unwrap() error { return e.Cause }
+
+// NoRoute is the error for a path at which nothing is served.
+var NoRoute error = &Refusal{
+	Status: http.StatusNotFound, Code: "no_route", Title: "No such resource",
+	Detail: "nothing is served at this path; / lists what is",
+}
+
+// Of returns the problem of a kverr error.
+func Of(e *kverr.Error) api.Problem {
+	look, ok := renderings[e.Code]
+	if !ok {
+		look = renderings[kverr.Internal]
+	}
+	return api.Problem{
+		Title: look.title, Status: look.status, Detail: e.Message, Code: kverr.Name(e.Code),
+		Retryable: kverr.Retryable(e.Code), Outcome: kverr.OutcomeOf(e.Code),
+	}
+}
+
+// Encode sets the type of a problem, and returns it as the body of an answer.
+func Encode(p *api.Problem) []byte {
+	p.Type = Types + p.Code
+	body, err := json.Marshal(p)
+	if err != nil { // strings, numbers and booleans always encode
+		panic(err)
+	}
+	return append(body, '\n')
+}
