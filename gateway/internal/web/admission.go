@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/socket"
@@ -33,7 +34,7 @@ func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Meth
 func (x *exchange) turn(caller admission.Caller, cost int) admission.Request {
 	r := admission.Request{Caller: caller, Cost: cost, Waited: x.inLobby + x.queued}
 	if x.conn != nil {
-		r.Gone = x.conn.gone
+		r.Gone = x.conn.Gone
 	}
 	return r
 }
@@ -48,7 +49,7 @@ func (x *exchange) await(b *core.Budget, caller admission.Caller, cost int) (tic
 		r.Deadline = began.Add(timeout - x.queued)
 	}
 	if x.conn != nil && x.body != bodyDone { // the end of the client's data waits behind the body
-		r.Gone = x.conn.goneBehindBody(began)
+		r.Gone = x.conn.GoneBehindBody(began)
 	}
 	ticket, err = b.Enter(x.request.Context(), r)
 	x.queued += time.Since(began)
@@ -124,10 +125,6 @@ func (x *exchange) fetch(timeout time.Duration, cost int, values bool, call func
 	}
 }
 
-// dropBytes is the largest body that the gateway reads and drops to keep the connection of a refused request. A new
-// connection costs about as much.
-const dropBytes = 256 << 10
-
 // refuseEarly refuses a request for one key if its client is overloading the cluster. It reports whether it has answered.
 func (srv *Server) refuseEarly(x *exchange, r *http.Request) bool {
 	if !srv.core.Admission.Floods() {
@@ -143,7 +140,7 @@ func (srv *Server) refuseEarly(x *exchange, r *http.Request) bool {
 	}
 	x.dropBody(core.ErrOverload)
 	if x.conn != nil {
-		pause -= max(x.inLobby, socket.Age(socketOf(x.conn)))
+		pause -= max(x.inLobby, socket.Age(socket.Of(x.conn)))
 	}
 	backoff.Pause(r.Context(), pause)
 	x.fail(r, core.ErrOverload)
@@ -154,7 +151,7 @@ func (srv *Server) refuseEarly(x *exchange, r *http.Request) bool {
 // fails, the connection ends after the answer.
 func (x *exchange) dropBody(refusal error) {
 	r := x.request
-	if refusal != error(core.ErrOverload) || r.ContentLength <= 0 || r.ContentLength > dropBytes || r.Header["Expect"] != nil { //nolint:errorlint // Is compares only codes
+	if refusal != error(core.ErrOverload) || r.ContentLength <= 0 || r.ContentLength > httpconn.DropBytes || r.Header["Expect"] != nil { //nolint:errorlint // Is compares only codes
 		return
 	}
 	b := bodyReader{server: x.server, exchange: x, started: time.Now(), control: http.NewResponseController(x.ResponseWriter)}
@@ -164,4 +161,12 @@ func (x *exchange) dropBody(refusal error) {
 	if _, err := io.Copy(io.Discard, r.Body); err == nil && b.setDeadline(time.Time{}) == nil {
 		x.body = bodyDone
 	}
+}
+
+// clientInLobby is clientOf for a request whose token is not checked yet. An invented token names no client.
+func (srv *Server) clientInLobby(r *http.Request) string {
+	if token := tokenOf(r); token != "" && srv.core.Caller(token).Check() != nil {
+		return core.ClientName("", srv.proxies.senderOf(r))
+	}
+	return srv.clientOf(r)
 }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -209,32 +208,4 @@ func TestCallersThatRetryAtOnceCostLittle(t *testing.T) {
 			})
 		})
 	}
-}
-
-// FuzzPlainHead checks that net/http ends each plain request at the same byte, or refuses it.
-func FuzzPlainHead(f *testing.F) {
-	const line = "PUT /v1/kv/k HTTP/1.1\r\nHost: h\r\n"
-	for _, fields := range []string{
-		"", "Content-Length: 3\r\n", "content-length: 3\r\nContent-Length: 4\r\n", "Content-Length:3\r\n", "Content-Length: +3\r\n",
-		"Transfer-Encoding: chunked\r\n", "A: b\nContent-Length: 3\r\n", "A: b\r\n Content-Length: 3\r\n", "Connection: close\r\n",
-		"Content-Length:3: 4\r\n", "Authorization: Bearer t\r\n",
-	} {
-		f.Add([]byte(line + fields + "\r\nabc"))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		h, ok := parsePlainHead(b)
-		if !ok {
-			return
-		}
-		source := bytes.NewReader(b)
-		reader := bufio.NewReader(source)
-		r, err := http.ReadRequest(reader)
-		if err != nil {
-			return
-		}
-		require.Equal(t, h.length, len(b)-source.Len()-reader.Buffered())
-		require.EqualValues(t, h.body, r.ContentLength)
-		require.Equal(t, h.method, r.Method)
-		require.False(t, r.Close)
-	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -159,7 +160,7 @@ func (b *batch) serve(r *http.Request) error {
 	if err != nil {
 		b.server.metrics.unsent.Inc() // the client has disconnected, or does not read
 		unwatch()                     // it sets deadlines, too
-		b.exchange.cut()
+		httpconn.Cut(b.exchange.request)
 		panic(http.ErrAbortHandler)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -29,8 +30,8 @@ type presence struct {
 
 func newPresence(r *http.Request) presence {
 	p := presence{request: r, looked: time.Now(), moved: time.Now()}
-	if c, ok := r.Context().Value(connKey{}).(net.Conn); ok && r.ProtoMajor == 1 {
-		p.socket = socketOf(c)
+	if r.ProtoMajor == 1 {
+		p.socket = httpconn.Socket(r)
 	}
 	return p
 }
@@ -66,7 +67,7 @@ func (b *batch) checkClient() error {
 		p.lines, p.moved = b.total.Lines, p.looked
 	} else if c := b.exchange.conn; c != nil && p.looked.Sub(p.moved) >= batchSilence { // the lines wait for the cluster
 		p.moved = p.looked
-		if !c.probe() {
+		if !c.Probe() {
 			return errClientLeft
 		}
 	}

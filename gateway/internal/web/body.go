@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"time"
@@ -31,64 +30,6 @@ const (
 	bodyUnread                  // announced; no deadline is set
 	bodyTimed                   // a deadline is set
 )
-
-// leaveBody prepares an answer that is sent before the whole request body was read. It closes the connection after the
-// answer, and sets a deadline for the rest of the body if there is none.
-//
-// net/http has no deadline of its own for that rest. It reads all of it before the answer's header if the connection
-// stays open, and some of it after the answer otherwise. So a stalled sender would keep its request in flight and its
-// connection open forever.
-func (x *exchange) leaveBody(header http.Header) {
-	header["Connection"] = valuesClose
-	if x.body != bodyUnread {
-		return
-	}
-	x.body = bodyTimed
-	// An error needs no handling: there is no connection, or it has ended.
-	_ = http.NewResponseController(x.ResponseWriter).SetReadDeadline(time.Now().Add(x.server.core.Limits.BodyGrace))
-}
-
-// Bounds for what still arrives after the answer to a refused request.
-const (
-	restBytes = 64 << 20
-	restTime  = 20 * time.Second
-	abortTime = 500 * time.Millisecond // the same for an answer that is cut off
-)
-
-// dropRest reads and drops the rest of a body after the answer. Most clients read the answer only after they have sent
-// everything. If the gateway closed the connection before that, the client's system would drop the answer, and the client
-// would see a broken connection instead of the reason.
-func (x *exchange) dropRest() {
-	if x.body == bodyDone || !x.request.ProtoAtLeast(1, 0) || x.request.ProtoMajor > 1 {
-		return
-	}
-	control := http.NewResponseController(x.ResponseWriter)
-	err := control.Flush()
-	// An error ends the connection, as the end of the body does.
-	for rest, end := int64(restBytes), time.Now().Add(restTime); err == nil && rest > 0; rest -= bodyStep {
-		now := time.Now()
-		if now.After(end) || control.SetReadDeadline(now.Add(x.server.core.Limits.BodyGrace)) != nil {
-			return
-		}
-		_, err = io.CopyN(io.Discard, x.request.Body, bodyStep)
-	}
-}
-
-// cut ends the connection after an answer that is not complete.
-func (x *exchange) cut() {
-	if c, ok := x.request.Context().Value(connKey{}).(net.Conn); ok { // otherwise, it belongs to another server
-		linger(c)
-	}
-}
-
-// linger closes the sending direction, and then drops what the client still sends. Otherwise, the client's system could
-// drop the answer.
-func linger(c net.Conn) {
-	half, ok := c.(interface{ CloseWrite() error })
-	if ok && half.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(abortTime)) == nil {
-		_, _ = io.CopyN(io.Discard, c, restBytes) // the client closes the connection, or the time is up
-	}
-}
 
 // readBody reads the whole body of a request. It enforces the limits on size, on time, and on the bytes that all
 // requests hold together. The caller must call release, also after an error: it gives the held bytes back. The body is

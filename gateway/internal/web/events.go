@@ -219,7 +219,7 @@ func (s *eventStream) beginWithout(why string) error {
 // begin sends the header and starts the first block of the stream. The caller completes that block.
 func (s *eventStream) begin() {
 	s.x.streams = true
-	s.x.beginEndless()
+	s.x.conn.BeginEndless()
 	header := s.x.Header()
 	header["Content-Type"] = []string{"text/event-stream"}
 	header["Cache-Control"] = []string{"no-store"}

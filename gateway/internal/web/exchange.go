@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/traffic"
 )
@@ -32,7 +33,7 @@ type exchange struct {
 	requestID string        // from the client; empty: created from number
 	number    uint64
 	body      bodyState
-	conn      *conn // nil: another server has the connection
+	conn      *httpconn.Conn // nil: another server has the connection
 	caller    admission.Caller
 	inLobby   time.Duration    // for the slot of its connection
 	queued    time.Duration    // in the queues of budgets
@@ -81,9 +82,9 @@ func (x *exchange) WriteHeader(status int) {
 	x.ticket.Leave()
 	header := x.Header()
 	if x.body != bodyDone {
-		x.leaveBody(header)
+		httpconn.LeaveBody(x.ResponseWriter, x.body == bodyTimed, x.server.core.Limits.BodyGrace)
 	}
-	if x.conn != nil && x.conn.shouldEnd() {
+	if x.conn != nil && x.conn.ShouldEnd() {
 		header["Connection"] = valuesClose
 	}
 	x.text = append(x.text, "nosniff"...)
@@ -196,4 +197,13 @@ func (x *exchange) sendJSONAs(status int, v any) error {
 	x.WriteHeader(status)
 	x.send(body)
 	return nil
+}
+
+// appendNewID appends the ID of a request that gets no exchange.
+func (srv *Server) appendNewID(b []byte) []byte { return srv.appendRequestID(b, srv.numbers.Add(1)) }
+
+// countRefusal counts a 503 that a connection has sent without an exchange.
+func (srv *Server) countRefusal(method string, sent int64) {
+	srv.metrics.count(method, http.StatusServiceUnavailable, -1, sent)
+	srv.core.Observe(core.NoLatency, true)
 }

@@ -129,7 +129,7 @@ func TestNetHTTPRefusals(t *testing.T) {
 // TestValueLikeARefusal checks that a value that looks like a refusal of net/http arrives unchanged.
 func TestValueLikeARefusal(t *testing.T) {
 	h := start(t)
-	fake := "HTTP/1.1 400 Bad Request" + refusalHeaders + "400 Bad Request"
+	fake := "HTTP/1.1 400 Bad Request" + "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n" + "400 Bad Request"
 	value := strings.Repeat(fake, 20_000)
 	h.twin.put("fake", value, clientAttributes("text/plain"))
 	c := h.dial()

@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"strconv"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
@@ -309,7 +309,7 @@ func (s *listStream) fail(e *kverr.Error) error {
 // abort breaks the connection, so that the client does not take the keys for all.
 func (s *listStream) abort() error {
 	s.exchange.server.metrics.unsent.Inc()
-	s.exchange.breakOff()
+	httpconn.BreakOff(s.exchange.request)
 	panic(http.ErrAbortHandler)
 }
 
@@ -323,16 +323,4 @@ func (x *exchange) sendStreamHeaderAs(contentType string) {
 	header["Cache-Control"] = []string{"no-store"}
 	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
 	x.WriteHeader(http.StatusOK)
-}
-
-// breakOff makes the end of the connection an error for its reader. In HTTP/1.0, the normal end of a connection is also the
-// end of a complete answer.
-func (x *exchange) breakOff() {
-	if x.request.ProtoAtLeast(1, 1) {
-		return // the last chunk is missing
-	}
-	c, _ := x.request.Context().Value(connKey{}).(net.Conn)
-	if tcp := socketOf(c); tcp != nil {
-		_ = tcp.SetLinger(0) // without a connection, there is no reader either
-	}
 }

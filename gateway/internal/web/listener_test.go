@@ -6,11 +6,8 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"os"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -68,27 +65,6 @@ func TestAClientThatHasFinishedSendingGetsItsAnswer(t *testing.T) {
 	require.NoError(t, err)
 	release()
 	require.Equal(t, 204, h.readAnswer(in, http.MethodDelete).StatusCode)
-}
-
-// TestTheEndOfTheDataMayPrecedeTheHandler: net/http begins to read one byte before it calls the handler.
-func TestTheEndOfTheDataMayPrecedeTheHandler(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	peer, err := net.Dial("tcp", l.Addr().String())
-	require.NoError(t, err)
-	defer peer.Close()
-	server, err := l.Accept()
-	require.NoError(t, err)
-	defer server.Close()
-	require.NoError(t, peer.(*net.TCPConn).CloseWrite())
-	go func() { // it ends the read once the probe has arrived, as net/http does after the answer
-		if _, err := peer.Read(make([]byte, 1)); err == nil {
-			assert.NoError(t, server.SetReadDeadline(time.Now()))
-		}
-	}()
-	_, err = (&conn{Conn: server, place: &place{}}).Read(make([]byte, 1))
-	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
 // TestConnectionsAreShared has a flood, a modest client and a probe behind one proxy.
@@ -220,23 +196,4 @@ func FuzzForwardedFor(f *testing.F) {
 		require.Equal(t, "192.0.2.7", trusted.sender("10.0.0.1:5", []string{invented + ", 192.0.2.7"}))
 		require.NotEmpty(t, trusted.sender("10.0.0.1:5", []string{invented}))
 	})
-}
-
-// TestABrokenAnswerIsAnErrorInHTTP10: proxies such as nginx use HTTP/1.0, which has no other end of a stream than that of
-// the connection.
-func TestABrokenAnswerIsAnErrorInHTTP10(t *testing.T) {
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		(&exchange{request: r}).breakOff()
-		panic(http.ErrAbortHandler)
-	}))
-	server.Config.ConnContext = connContext
-	server.Start()
-	defer server.Close()
-	client, err := net.Dial("tcp", server.Listener.Addr().String())
-	require.NoError(t, err)
-	defer client.Close()
-	_, err = io.WriteString(client, "GET / HTTP/1.0\r\n\r\n")
-	require.NoError(t, err)
-	_, err = io.ReadAll(client)
-	require.ErrorIs(t, err, syscall.ECONNRESET)
 }

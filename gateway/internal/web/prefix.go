@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -121,6 +122,6 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange, prefix []byt
 		return err
 	}
 	e := kverr.As(err)
-	defer x.breakOff()
+	defer httpconn.BreakOff(x.request)
 	return errors.Join(err, send(api.Deleted{Deleted: deleted, Error: e.Message, Code: kverr.Name(e.Code)}))
 }

@@ -7,9 +7,9 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-)
 
-const forwardedFor = "X-Forwarded-For"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+)
 
 // proxies are the addresses whose X-Forwarded-For the gateway believes.
 type proxies []netip.Prefix
@@ -50,7 +50,7 @@ func (p proxies) sender(peer string, forwarded []string) string {
 
 // senderOf is sender for a request that net/http has parsed.
 func (p proxies) senderOf(r *http.Request) string {
-	return p.sender(r.RemoteAddr, r.Header[forwardedFor])
+	return p.sender(r.RemoteAddr, r.Header[httpconn.ForwardedFor])
 }
 
 // parseHost parses an IP address with or without brackets and a port. For any other text, the result is not valid.

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
@@ -112,10 +113,7 @@ func (srv *Server) wrongMethod(x *exchange, r *http.Request) error {
 
 // ServeHTTP serves every request.
 func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c, _ := r.Context().Value(connKey{}).(*conn)
-	if c != nil {
-		c.answering.Store(true) // until net/http reports the connection idle
-	}
+	c, waited := httpconn.Begin(r)
 	if srv.core.Stopping() { // the client opens its next connection to another gateway
 		w.Header().Set("Connection", "close")
 	}
@@ -123,10 +121,7 @@ func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
 	*x = exchange{
 		ResponseWriter: w, server: srv, request: r, started: now, waits: now, requestID: incomingRequestID(r.Header),
-		number: srv.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], conn: c,
-	}
-	if c != nil {
-		x.inLobby, c.waited = c.waited, 0
+		number: srv.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], conn: c, inLobby: waited,
 	}
 	if r.ContentLength != 0 {
 		x.body = bodyUnread
@@ -153,7 +148,7 @@ func (srv *Server) serve(x *exchange, r *http.Request) {
 	}
 	x.caller.Client = srv.clientOf(r)
 	if x.conn != nil {
-		x.conn.place.slot.Rename(x.caller.Client)
+		x.conn.Rename(x.caller.Client)
 	}
 	if srv.refuseEarly(x, r) {
 		return
@@ -194,8 +189,8 @@ func (srv *Server) finish(x *exchange) {
 	}
 	srv.metrics.count(x.request.Method, x.status, took, x.written)
 	x.observe(problem != nil)
-	if problem == nil {
-		x.dropRest()
+	if problem == nil && x.body != bodyDone {
+		httpconn.DropRest(x.ResponseWriter, x.request, srv.core.Limits.BodyGrace)
 	}
 	*x = exchange{text: x.text, fields: x.fields}
 	exchanges.Put(x)

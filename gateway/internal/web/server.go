@@ -4,9 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"sync"
@@ -19,7 +17,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
-	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 )
 
 // Config has the settings of HTTP. gateway.Config explains them.
@@ -65,8 +63,7 @@ type Server struct {
 	config      Config
 	metrics     *metrics
 	mux         *chi.Mux
-	http        *http.Server
-	connections *connections
+	connections *httpconn.Server
 	hosts       *hostCheck
 	origins     *originCheck
 	proxies     proxies
@@ -116,28 +113,20 @@ func New(c *core.Core, config Config) (*Server, error) {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}
 	srv.mux = srv.routes()
-	srv.connections = newConnections(srv)
-	srv.http = srv.newHTTPServer()
+	srv.connections = httpconn.New(c, srv, srv.forConnections())
 	return srv, nil
 }
 
-// newHTTPServer returns the http.Server that reads the requests.
-func (srv *Server) newHTTPServer() *http.Server {
+func (srv *Server) forConnections() httpconn.Config {
 	c, limits := &srv.config, &srv.core.Limits
-	return &http.Server{
-		Handler:                      srv,
-		DisableGeneralOptionsHandler: true,
-		ReadHeaderTimeout:            c.HeaderTimeout,
-		IdleTimeout:                  c.IdleTimeout,
+	return httpconn.Config{
+		MaxHeaderBytes: c.MaxHeaderBytes, HeaderTimeout: c.HeaderTimeout, IdleTimeout: c.IdleTimeout,
 		// WriteTimeout runs from the end of the request's header to the end of the answer. It covers the body, the
 		// cluster, and a client that reads the largest value at the minimum rate.
-		WriteTimeout:   limits.MaxTimeout + 2*(limits.BodyGrace+bodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
-		MaxHeaderBytes: c.MaxHeaderBytes,
-		// These are errors of single connections, such as clients that disconnect.
-		ErrorLog:    slog.NewLogLogger(srv.core.Log.Handler(), slog.LevelDebug),
-		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
-		ConnContext: connContext,
-		ConnState:   srv.connections.connState,
+		WriteTimeout: limits.MaxTimeout + 2*(limits.BodyGrace+bodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
+
+		KeyPrefix: keyPrefix, Sender: srv.proxies.sender, Client: srv.clientInLobby, Observe: srv.observeRefusal,
+		AppendID: srv.appendNewID, Count: srv.countRefusal,
 	}
 }
 
@@ -150,22 +139,12 @@ func (srv *Server) Serve(l net.Listener) error {
 	if srv.config.Control != nil {
 		recording.Go(func() { srv.history.Record(ctx, srv.config.Control, srv.core.Log) })
 	}
-	accepting := srv.connections.listen(l)
-	defer accepting.running.Wait()
-	if err := srv.http.Serve(accepting); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return srv.connections.Serve(l)
 }
 
 // Shutdown implements core.Door. Watchers send their position before they end.
 func (srv *Server) Shutdown(ctx context.Context) error {
 	srv.watchers.stop()
 	defer srv.watchers.close(ctx)
-	srv.connections.endSilent(silentGrace)
-	defer time.AfterFunc(silentGrace, func() { srv.connections.endSilent(0) }).Stop()
-	if err := srv.http.Shutdown(ctx); err != nil {
-		return errors.Join(err, srv.http.Close())
-	}
-	return nil
+	return srv.connections.Shutdown(ctx)
 }

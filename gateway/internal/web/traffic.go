@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -87,13 +88,13 @@ func (b *batch) observe(op *lineOp, answer *batchAnswer) {
 }
 
 // observeRefusal counts a request that its connection has refused.
-func (c *conn) observeRefusal(h *plainHead) {
-	writes := h.method != http.MethodGet
-	c.server.core.Traffic.Observe(writes, h.body, func() traffic.Request {
-		out := c.server.sentBy(string(h.token), c.server.proxies.sender(c.address, h.forwarded))
+func (srv *Server) observeRefusal(h httpconn.PlainHead, sender string) {
+	writes := h.Method != http.MethodGet
+	srv.core.Traffic.Observe(writes, h.Body, func() traffic.Request {
+		out := srv.sentBy(string(h.Token), sender)
 		out.Unchecked = true
-		if u, err := url.ParseRequestURI(string(h.target)); err == nil {
-			out.Uses = usesOfURL(h.method, u, writes)
+		if u, err := url.ParseRequestURI(string(h.Target)); err == nil {
+			out.Uses = usesOfURL(h.Method, u, writes)
 		}
 		return out
 	})

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,7 +32,7 @@ func (h *harness) stall(line, headers, body string) (*answer, net.Conn) {
 	c := h.dial()
 	_, err := io.WriteString(c, line+" HTTP/1.1\r\nHost: "+h.address+"\r\n"+headers+body)
 	require.NoError(h.t, err)
-	return h.readAnswer(newReader(c), firstWord(line)), c
+	return h.readAnswer(newReader(c), strings.Fields(line)[0]), c
 }
 
 // TestStalledBodiesAreCut sends requests with stalled bodies that the gateway does not read. Only one request and one

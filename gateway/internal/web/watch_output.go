@@ -10,6 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/socket"
 )
 
 // A watcher whose client does not read holds its batch, a buffer, and data in its socket. So a watcher needs one of a
@@ -85,36 +88,25 @@ type watchOutput struct {
 
 // open sends the header. If ended is not nil, the handler must wait for it.
 func (w *watcher) open(x *exchange) (out *watchOutput, ended <-chan struct{}) {
-	control := http.NewResponseController(x.ResponseWriter)
 	own := x.conn != nil && x.request.ProtoMajor == 1 && x.body == bodyDone
 	if own {
 		x.Header()["Connection"] = valuesClose
 	}
-	x.beginEndless()
+	x.conn.BeginEndless()
 	w.sendHeader(x)
-	if own && control.Flush() == nil {
-		if c, _, err := control.Hijack(); err == nil {
+	if own {
+		if c, chunked := httpconn.TakeOver(x.ResponseWriter, x.request); c != nil {
 			// Libraries pass on each chunk at once. Without chunks, some wait until their buffer is full.
-			out = &watchOutput{to: c, socket: socketOf(c), chunked: x.request.ProtoAtLeast(1, 1)}
+			out = &watchOutput{to: c, socket: socket.Of(c), chunked: chunked}
 			if out.socket != nil && errors.Join(out.socket.SetWriteBuffer(watchSocketBytes), limitUnsent(out.socket, watchUnsentBytes)) != nil {
 				out.socket = nil // the kernel's own limits apply
 			}
-			w.server.watchers.running.Go(func() { w.awaitClose(c) })
+			w.server.watchers.running.Go(func() { httpconn.AwaitClose(c); w.stop() })
 			return out, nil
 		}
 	}
-	answer := &flushedAnswer{ResponseController: control, to: x.ResponseWriter, closed: make(chan struct{})}
+	answer := &flushedAnswer{ResponseController: http.NewResponseController(x.ResponseWriter), to: x.ResponseWriter, closed: make(chan struct{})}
 	return &watchOutput{to: answer}, answer.closed
-}
-
-// awaitClose stops the watcher when its client closes the connection.
-func (w *watcher) awaitClose(c net.Conn) {
-	defer w.stop()
-	for ignored := make([]byte, 1); ; { // conn.Read waits behind a read of one byte
-		if _, err := c.Read(ignored); err != nil {
-			return
-		}
-	}
 }
 
 // write sends text in pieces. If it fails, the connection is aborted.

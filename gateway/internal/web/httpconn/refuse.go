@@ -1,4 +1,4 @@
-package web
+package httpconn
 
 import (
 	"bytes"
@@ -19,20 +19,27 @@ import (
 
 // net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
 // capacity would have little time left for anything else. So while a client floods, its connections refuse plain requests
-// for keys themselves, also in the lobby. They leave every other request to net/http, where refuseEarly gives the same answer.
+// for keys themselves, also in the lobby. They leave every other request to net/http, where the handler gives the same answer.
 
 // requestBuffer is the size of net/http's buffer. If it asks for fewer bytes, it holds the beginning of a request.
 const requestBuffer = 4 << 10
 
+// DropBytes is the largest body that the gateway reads and drops to keep the connection of a refused request. A new
+// connection costs about as much.
+const DropBytes = 256 << 10
+
+// ForwardedFor is the header in which proxies name the client.
+const ForwardedFor = "X-Forwarded-For"
+
 // readOrRefuse is Read at the beginning of a request. It returns the first bytes that are not those of a refused request.
-func (c *conn) readOrRefuse(p []byte) (int, error) {
+func (c *Conn) readOrRefuse(p []byte) (int, error) {
 	for {
 		n, err := c.readBeginning(p)
 		if err != nil {
 			return n, err
 		}
 		c.server.core.Admission.NoteRead(c.Conn)
-		if len(p) < requestBuffer || !c.server.core.Admission.Floods() || c.shouldEnd() {
+		if len(p) < requestBuffer || !c.server.core.Admission.Floods() || c.ShouldEnd() {
 			return n, nil
 		}
 		c.place.idleLooks.Store(0)
@@ -48,44 +55,45 @@ func (c *conn) readOrRefuse(p []byte) (int, error) {
 
 // refuse answers the request that begins with read, if it is plain and its client floods. If it has sent the answer, it
 // has overwritten read. If ctx ends first, it sends nothing. guest is nil if the connection has a slot.
-func (c *conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refused bool, err error) {
+func (c *Conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refused bool, err error) {
 	srv := c.server
 	if !srv.core.Admission.Floods() {
 		return false, nil
 	}
-	h, ok := parsePlainHead(read)
-	if !ok || len(read) > h.length+h.body || srv.core.Stopping() {
+	h, ok := parsePlainHead(read, srv.config.KeyPrefix)
+	if !ok || len(read) > h.length+h.Body || srv.core.Stopping() {
 		return false, nil
 	}
 	first := c.address == ""
 	if first {
 		c.address = c.RemoteAddr().String()
 	}
-	caller := admission.Caller{Client: core.ClientName(string(h.token), srv.proxies.sender(c.address, h.forwarded))}
-	pause, refused := srv.core.Admission.Refuses(h.method != http.MethodGet, caller, guest != nil)
+	sender := srv.config.Sender(c.address, h.forwarded)
+	caller := admission.Caller{Client: core.ClientName(string(h.Token), sender)}
+	pause, refused := srv.core.Admission.Refuses(h.Method != http.MethodGet, caller, guest != nil)
 	if !refused {
 		return false, nil
 	}
 	if guest != nil {
 		guest.Refused(caller.Client)
 	}
-	c.observeRefusal(&h)
+	srv.config.Observe(h, sender)
 	if err := c.SetDeadline(time.Now().Add(srv.config.IdleTimeout)); err != nil {
 		return true, err
 	}
 	if ctx.Err() != nil { // the new deadline may have replaced that of its end
 		return true, ctx.Err()
 	}
-	if err := drop(c.Conn, h.length+h.body-len(read)); err != nil {
+	if err := drop(c.Conn, h.length+h.Body-len(read)); err != nil {
 		return true, err
 	}
 	if first { // the connection may have waited to be accepted. Asking costs an eighth of a refusal
-		pause -= socket.Age(socketOf(c))
+		pause -= socket.Age(socket.Of(c))
 	}
 	if !backoff.Pause(ctx, pause) {
 		return true, ctx.Err()
 	}
-	_, err = c.Conn.Write(srv.appendOverloaded(read[:0], h.method))
+	_, err = c.Conn.Write(srv.appendOverloaded(read[:0], h.Method))
 	return true, err
 }
 
@@ -108,33 +116,33 @@ var overloadedBody = sync.OnceValue(func() []string {
 })
 
 // appendOverloaded appends the whole answer to a refused request, and counts it.
-func (srv *Server) appendOverloaded(b []byte, method string) []byte {
-	var buffer [32]byte
-	id, body := srv.appendRequestID(buffer[:0], srv.numbers.Add(1)), overloadedBody()
-	length := int64(len(body[0]) + len(id) + len(body[1]))
-	srv.metrics.count(method, http.StatusServiceUnavailable, -1, length)
-	srv.core.Observe(core.NoLatency, true)
+func (s *Server) appendOverloaded(b []byte, method string) []byte {
 	b = append(b, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\nCache-Control: no-cache\r\n"+
 		"X-Content-Type-Options: nosniff\r\nRetry-After: 1\r\nRequest-Id: "...)
-	b = strconv.AppendInt(append(append(b, id...), "\r\nContent-Length: "...), length, 10)
+	start := len(b)
+	b = s.config.AppendID(b)
+	id, body := b[start:], overloadedBody()
+	length := int64(len(body[0]) + len(id) + len(body[1]))
+	s.config.Count(method, length)
+	b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), length, 10)
 	return append(append(append(append(b, "\r\n\r\n"...), body[0]...), id...), body[1]...)
 }
 
-// plainHead is the request line and header of a plain request for a key.
-type plainHead struct {
-	method        string
-	target, token []byte
+// PlainHead is the request line and header of a plain request for a key.
+type PlainHead struct {
+	Method        string
+	Target, Token []byte
 	forwarded     []string
-	length, body  int // in bytes
+	length, Body  int // in bytes
 }
 
 // notPlain has the fields that change where a request ends, or what its answer must contain.
 var notPlain = []string{"Transfer-Encoding", "Expect", "Upgrade", "Origin", "Request-Id", "X-Request-Id"}
 
 // parsePlainHead parses the beginning of b. If net/http might understand it differently, ok is false.
-func parsePlainHead(b []byte) (h plainHead, ok bool) {
+func parsePlainHead(b []byte, keyPrefix string) (h PlainHead, ok bool) {
 	line, rest, _ := bytes.Cut(b, crlf)
-	if h.method, h.target, ok = plainMethod(line); !ok {
+	if h.Method, h.Target, ok = plainMethod(line, keyPrefix); !ok {
 		return h, false
 	}
 	sized := false
@@ -150,10 +158,10 @@ func parsePlainHead(b []byte) (h plainHead, ok bool) {
 			ok = false
 		case is("Content-Length"):
 			size, err := strconv.ParseUint(string(value), 10, 31)
-			h.body, sized, ok = int(size), true, err == nil && !sized && size <= dropBytes
+			h.Body, sized, ok = int(size), true, err == nil && !sized && size <= DropBytes
 		case is("Authorization"):
-			h.token, ok = bytes.CutPrefix(value, []byte("Bearer "))
-		case is(forwardedFor):
+			h.Token, ok = bytes.CutPrefix(value, []byte("Bearer "))
+		case is(ForwardedFor):
 			h.forwarded = append(h.forwarded, string(value))
 		case is("Connection"):
 			ok = bytes.EqualFold(value, []byte("keep-alive"))
@@ -169,7 +177,7 @@ func parsePlainHead(b []byte) (h plainHead, ok bool) {
 
 var crlf = []byte("\r\n")
 
-func plainMethod(line []byte) (method string, target []byte, ok bool) {
+func plainMethod(line []byte, keyPrefix string) (method string, target []byte, ok bool) {
 	name, target, _ := bytes.Cut(line, []byte(" "))
 	target, ok = bytes.CutSuffix(target, []byte(" HTTP/1.1"))
 	if !ok || !bytes.HasPrefix(target, []byte(keyPrefix)) || bytes.IndexByte(target, '\n') >= 0 || bytes.Contains(target, []byte("wait=")) {

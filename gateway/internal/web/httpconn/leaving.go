@@ -1,8 +1,10 @@
-package web
+package httpconn
 
 import (
 	"bytes"
 	"io"
+	"net"
+	"net/http"
 	"sync"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 // begins with the same bytes, so the connection sends one of them early.
 const answerStart = "HTTP/1."
 
-// ending is what a conn knows about the present answer.
+// ending is what a Conn knows about the present answer.
 type ending struct {
 	mu      sync.Mutex
 	begun   bool // the status line of the answer is sent
@@ -23,7 +25,7 @@ type ending struct {
 }
 
 // endAnswer follows the last write of each answer.
-func (c *conn) endAnswer() {
+func (c *Conn) endAnswer() {
 	c.answering.Store(false)
 	c.between.Store(true)
 	c.mu.Lock()
@@ -31,21 +33,21 @@ func (c *conn) endAnswer() {
 	c.begun, c.endless = false, false
 }
 
-// beginEndless precedes the header of a stream that only its client ends. Such a stream can be silent for long, so no reset
-// would show that the client has left. If the client's data ends later, it has left.
-func (x *exchange) beginEndless() {
-	if c := x.conn; c != nil {
+// BeginEndless precedes the header of a stream that only its client ends. Such a stream can be silent for long, so no reset
+// would show that the client has left. If the client's data ends later, it has left. c may be nil.
+func (c *Conn) BeginEndless() {
+	if c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.endless = !socket.Finished(socketOf(c)) && c.probed == 0
+		c.endless = !socket.Finished(socket.Of(c)) && c.probed == 0
 	}
 }
 
 // awaitLeaving follows the end of the client's data. It returns io.EOF if the client has left. Otherwise, it returns the
 // error of the read deadline, which net/http sets after the answer.
-func (c *conn) awaitLeaving() error {
-	tcp := socketOf(c)
-	if tcp == nil || !c.probe() {
+func (c *Conn) awaitLeaving() error {
+	tcp := socket.Of(c)
+	if tcp == nil || !c.Probe() {
 		return io.EOF
 	}
 	if err := socket.AwaitBroken(tcp); err != nil {
@@ -54,14 +56,14 @@ func (c *conn) awaitLeaving() error {
 	return io.EOF
 }
 
-// goneBehindBody returns an admission.Request.Gone for a request whose body is unread. A client's close waits behind that
+// GoneBehindBody returns an admission.Request.Gone for a request whose body is unread. A client's close waits behind that
 // body, so only a probe shows it. The pauses between the probes grow, because there are few bytes for them.
-func (c *conn) goneBehindBody(began time.Time) func() bool {
-	tcp, next := socketOf(c), 500*time.Millisecond
+func (c *Conn) GoneBehindBody(began time.Time) func() bool {
+	tcp, next := socket.Of(c), 500*time.Millisecond
 	return func() bool {
 		if waited := time.Since(began); waited >= next {
 			next = waited * 3 / 2
-			go c.probe() // it can block
+			go c.Probe() // it can block
 		}
 		return socket.Broken(tcp)
 	}
@@ -69,8 +71,8 @@ func (c *conn) goneBehindBody(began time.Time) func() bool {
 
 // hasLeft is the admission.Request.Gone of a request that has arrived. The request's context shows the same, but a gateway
 // without spare CPU time ends it up to half a second later. By then, the callers behind it have left too.
-func (c *conn) hasLeft() bool {
-	tcp := socketOf(c)
+func (c *Conn) hasLeft() bool {
+	tcp := socket.Of(c)
 	if !socket.Finished(tcp) {
 		return false
 	}
@@ -83,14 +85,14 @@ func (c *conn) hasLeft() bool {
 	return socket.Broken(tcp)
 }
 
-// probe makes sure that data reaches the client. It reports whether the client may still be there.
-func (c *conn) probe() bool {
+// Probe makes sure that data reaches the client. It reports whether the client may still be there.
+func (c *Conn) Probe() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.probeLocked()
 }
 
-func (c *conn) probeLocked() bool {
+func (c *Conn) probeLocked() bool {
 	if c.begun || c.endless || c.place != nil && !c.answering.Load() || c.probed == len(answerStart) {
 		return !c.endless
 	}
@@ -100,7 +102,7 @@ func (c *conn) probeLocked() bool {
 }
 
 // writeAnswer writes a part of a handler's answer.
-func (c *conn) writeAnswer(p []byte) (int, error) {
+func (c *Conn) writeAnswer(p []byte) (int, error) {
 	c.mu.Lock()
 	sent := min(c.probed, len(p))
 	c.probed -= sent
@@ -112,4 +114,22 @@ func (c *conn) writeAnswer(p []byte) (int, error) {
 	}
 	n, err := c.Conn.Write(p[sent:])
 	return sent + n, err
+}
+
+// TakeOver takes the connection from net/http after the header of a stream. It returns nil if that fails. chunked means that
+// the header has announced chunks, which the caller must write itself.
+func TakeOver(w http.ResponseWriter, r *http.Request) (c net.Conn, chunked bool) {
+	if control := http.NewResponseController(w); control.Flush() == nil {
+		c, _, _ = control.Hijack() // after an error, c is nil
+	}
+	return c, r.ProtoAtLeast(1, 1)
+}
+
+// AwaitClose returns when the client has closed a connection from TakeOver.
+func AwaitClose(c net.Conn) {
+	for ignored := make([]byte, 1); ; { // Conn.Read waits behind a read of one byte
+		if _, err := c.Read(ignored); err != nil {
+			return
+		}
+	}
 }

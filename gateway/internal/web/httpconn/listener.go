@@ -1,4 +1,4 @@
-package web
+package httpconn
 
 import (
 	"bufio"
@@ -21,15 +21,6 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// connections follows the connections of HTTP that have a slot.
-type connections struct {
-	server *Server
-	ended  atomic.Uint64 // connections whose slots were wanted
-
-	mu   sync.Mutex
-	open map[net.Conn]*place
-}
-
 // place is the state of a connection that has a slot.
 type place struct {
 	slot      *core.Slot
@@ -38,14 +29,10 @@ type place struct {
 	idleLooks atomic.Int32 // of endIdle, since the connection last received something
 }
 
-func newConnections(srv *Server) *connections {
-	return &connections{server: srv, open: map[net.Conn]*place{}}
-}
-
 // listener passes connections to net/http once they have a slot.
 type listener struct {
 	net.Listener
-	*connections
+	*Server
 	ctx     context.Context // ends with Close
 	stop    context.CancelCauseFunc
 	ready   chan accepted
@@ -60,8 +47,8 @@ type accepted struct {
 var errStopping = kverr.New(kverr.Unavailable, "this gateway is stopping: use another one")
 
 // listen begins to accept connections. The caller must call Close, and then wait for running.
-func (cs *connections) listen(inner net.Listener) *listener {
-	l := &listener{Listener: inner, connections: cs, ready: make(chan accepted)}
+func (s *Server) listen(inner net.Listener) *listener {
+	l := &listener{Listener: inner, Server: s, ready: make(chan accepted)}
 	l.ctx, l.stop = context.WithCancelCause(context.Background())
 	l.running.Go(l.acceptAll)
 	l.running.Go(l.endIdle)
@@ -95,7 +82,7 @@ func (l *listener) acceptAll() {
 			continue
 		}
 		host := core.ClientName("", c.RemoteAddr().String())
-		if slot := l.server.core.Connections.Try(host); slot != nil {
+		if slot := l.core.Connections.Try(host); slot != nil {
 			l.pass(l.wrap(c), slot)
 		} else {
 			l.join(l.wrap(socket.Count(c)), host)
@@ -108,8 +95,8 @@ func (l *listener) wrap(inner net.Conn) net.Conn {
 	if _, ok := inner.(*tls.Conn); ok {
 		return inner
 	}
-	own := &conn{Conn: inner, server: l.server}
-	own.gone = own.hasLeft
+	own := &Conn{Conn: inner, server: l.Server}
+	own.Gone = own.hasLeft
 	own.between.Store(true)
 	own.renewable, _ = inner.(core.Renewable)
 	return own
@@ -118,7 +105,7 @@ func (l *listener) wrap(inner net.Conn) net.Conn {
 // pass gives a connection to net/http.
 func (l *listener) pass(c net.Conn, slot *core.Slot) {
 	p := &place{slot: slot, opened: time.Now()}
-	if own, ok := c.(*conn); ok {
+	if own, ok := c.(*Conn); ok {
 		own.place = p
 	}
 	l.mu.Lock()
@@ -135,10 +122,10 @@ func (l *listener) pass(c net.Conn, slot *core.Slot) {
 // join puts a connection into the lobby. While it waits for room there, further connections wait in the kernel.
 func (l *listener) join(c net.Conn, host string) {
 	var quiet func() time.Duration
-	if own, ok := c.(*conn); ok {
+	if own, ok := c.(*Conn); ok {
 		quiet = func() time.Duration { return socket.Quiet(own.Conn) }
 	}
-	guest, err := l.server.core.Connections.Join(l.ctx, host, quiet)
+	guest, err := l.core.Connections.Join(l.ctx, host, quiet)
 	if err != nil {
 		_ = c.Close() // the gateway stops, and no request has begun
 		return
@@ -150,7 +137,7 @@ func (l *listener) join(c net.Conn, host string) {
 func (l *listener) await(c net.Conn, guest *core.Guest, host string) {
 	var slot *core.Slot
 	var err error
-	own, _ := c.(*conn)
+	own, _ := c.(*Conn)
 	if own == nil { // net/http must get any other connection unread
 		slot, err = guest.Await(host, nil)
 	} else {
@@ -172,21 +159,21 @@ func (l *listener) await(c net.Conn, guest *core.Guest, host string) {
 }
 
 // awaitSlot waits for a slot of the connection's client.
-func (c *conn) awaitSlot(guest *core.Guest, host string) (slot *core.Slot, err error) {
+func (c *Conn) awaitSlot(guest *core.Guest, host string) (slot *core.Slot, err error) {
 	var client string
 	if client, c.ahead, err = c.identify(guest, host); err != nil {
 		guest.Leave()
 		return nil, err
 	}
 	identified := time.Now()
-	slot, err = guest.Await(client, c.gone)
+	slot, err = guest.Await(client, c.Gone)
 	c.waited = time.Since(identified)
 	return slot, err
 }
 
 // identify reads the header of a connection's first request that is not refused. It returns the request's client, and all
 // that it has read of it. If the header is long, malformed or has an invalid token, the client is the host.
-func (c *conn) identify(guest *core.Guest, host string) (client string, ahead []byte, err error) {
+func (c *Conn) identify(guest *core.Guest, host string) (client string, ahead []byte, err error) {
 	const step = 512 // most headers need one or two
 	srv, ctx := c.server, guest.Context()
 	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
@@ -214,16 +201,13 @@ func (c *conn) identify(guest *core.Guest, host string) (client string, ahead []
 	client = host
 	if err == nil {
 		r.RemoteAddr = c.RemoteAddr().String()
-		client = core.ClientName("", srv.proxies.senderOf(r)) // an invented token names no client
-		if tokenOf(r) == "" || srv.core.Caller(tokenOf(r)).Check() == nil {
-			client = srv.clientOf(r)
-		}
+		client = srv.config.Client(r)
 	}
 	return client, read.Bytes(), c.SetDeadline(time.Time{})
 }
 
-// shouldEnd reports whether the next answer should end the connection.
-func (c *conn) shouldEnd() bool {
+// ShouldEnd reports whether the next answer should end the connection.
+func (c *Conn) ShouldEnd() bool {
 	return c.renewable != nil && c.renewable.Outdated() || c.place.slot.Wanted()
 }
 
@@ -236,13 +220,13 @@ func (l *listener) endIdle() {
 		if now := l.ended.Load(); now != ended {
 			ended, most = now, 5*looks
 		}
-		if l.server.core.Connections.Stats().Waiting == 0 {
+		if l.core.Connections.Stats().Waiting == 0 {
 			continue
 		}
 		l.end(func(c net.Conn, p *place) bool {
 			state := http.ConnState(p.state.Load())
-			idle := state == http.StateIdle || state == http.StateNew && time.Since(p.opened) > l.server.config.HeaderTimeout
-			return idle && p.idleLooks.Add(1) > most && p.slot.Wanted() && !socket.Readable(socketOf(c))
+			idle := state == http.StateIdle || state == http.StateNew && time.Since(p.opened) > l.config.HeaderTimeout
+			return idle && p.idleLooks.Add(1) > most && p.slot.Wanted() && !socket.Readable(socket.Of(c))
 		})
 	}
 }
@@ -252,17 +236,17 @@ const silentGrace = 500 * time.Millisecond
 
 // endSilent closes the connections that opened at least silent ago and have sent nothing. http.Server.Shutdown would wait
 // 5 s for each.
-func (cs *connections) endSilent(silent time.Duration) {
-	cs.end(func(_ net.Conn, p *place) bool {
+func (s *Server) endSilent(silent time.Duration) {
+	s.end(func(_ net.Conn, p *place) bool {
 		return p.state.Load() == int32(http.StateNew) && time.Since(p.opened) >= silent
 	})
 }
 
 // end closes the connections that which selects. It does not wait for that, because closing TLS writes to the socket.
-func (cs *connections) end(which func(net.Conn, *place) bool) {
-	cs.mu.Lock()
-	open := maps.Clone(cs.open)
-	cs.mu.Unlock()
+func (s *Server) end(which func(net.Conn, *place) bool) {
+	s.mu.Lock()
+	open := maps.Clone(s.open)
+	s.mu.Unlock()
 	for c, p := range open {
 		if which(c, p) {
 			go c.Close() // no request waits on it
@@ -271,25 +255,25 @@ func (cs *connections) end(which func(net.Conn, *place) bool) {
 }
 
 // connState makes room for another connection when one ends. net/http reports the end of each connection exactly once.
-func (cs *connections) connState(c net.Conn, state http.ConnState) {
-	own, _ := c.(*conn)
+func (s *Server) connState(c net.Conn, state http.ConnState) {
+	own, _ := c.(*Conn)
 	ended := state == http.StateClosed || state == http.StateHijacked
 	var p *place
 	if own != nil && !ended { // the lock is not for every request
 		p = own.place
 	} else {
-		cs.mu.Lock()
-		p = cs.open[c]
+		s.mu.Lock()
+		p = s.open[c]
 		if ended {
-			delete(cs.open, c)
+			delete(s.open, c)
 		}
-		cs.mu.Unlock()
+		s.mu.Unlock()
 	}
 	p.state.Store(int32(state)) //nolint:gosec // there are five states
 	p.idleLooks.Store(0)
 	if ended {
 		if p.slot.Wanted() { // the connections of probes make no room for a flood
-			cs.ended.Add(1)
+			s.ended.Add(1)
 		}
 		p.slot.Release()
 	}

@@ -1,4 +1,4 @@
-package web
+package httpconn
 
 import (
 	"bytes"
@@ -28,13 +28,15 @@ func connContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// conn replaces the refusals of net/http itself with problem+json. Their causes are bad escapes in the path, a
+// Conn replaces the refusals of net/http itself with problem+json. Their causes are bad escapes in the path, a
 // malformed or too large header, and an unknown transfer coding.
 //
 // net/http writes each refusal in one Write, directly to the connection, and only while no handler is answering.
 // answering is set before a handler runs, and cleared when its answer has been flushed.
-type conn struct {
+type Conn struct {
 	net.Conn
+	Gone func() bool // hasLeft
+
 	answering atomic.Bool
 	slow      atomic.Bool    // a deadline passed while net/http read a header
 	renewable core.Renewable // the connection below, if it can become outdated
@@ -46,21 +48,34 @@ type conn struct {
 	between atomic.Bool   // nothing has been read since the last answer
 	address string        // of the client; empty until it is needed
 	used    bool          // readBeginning has read from it
-	gone    func() bool   // hasLeft
 	ending
 }
 
-// socketOf returns the socket below a connection and its layers, or nil.
-func socketOf(c net.Conn) *net.TCPConn {
-	if own, ok := c.(*conn); ok {
-		c = own.Conn
+// Begin precedes the answer to a request. It returns the request's connection, and how long the request has waited in the
+// lobby. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
+func Begin(r *http.Request) (c *Conn, waited time.Duration) {
+	if c, _ = r.Context().Value(connKey{}).(*Conn); c != nil {
+		c.answering.Store(true) // until net/http reports the connection idle
+		waited, c.waited = c.waited, 0
 	}
+	return c, waited
+}
+
+// Socket returns the socket of a request. It is nil if the request belongs to another server, or does not use TCP.
+func Socket(r *http.Request) *net.TCPConn {
+	c, _ := r.Context().Value(connKey{}).(net.Conn)
 	return socket.Of(c)
 }
 
+// NetConn returns the connection below c, for socket.Of.
+func (c *Conn) NetConn() net.Conn { return c.Conn }
+
+// Rename counts the connection's slot for a client.
+func (c *Conn) Rename(client string) { c.place.slot.Rename(client) }
+
 // Read records whether a deadline has passed. If only half a header arrives in time, net/http calls the header
 // malformed, and Write corrects that.
-func (c *conn) Read(p []byte) (int, error) {
+func (c *Conn) Read(p []byte) (int, error) {
 	if len(c.ahead) > 0 {
 		n := copy(p, c.ahead)
 		c.ahead = slices.Clone(c.ahead[n:])
@@ -90,7 +105,7 @@ func (c *conn) Read(p []byte) (int, error) {
 
 // readBeginning reads the first bytes of a request. Pools open spare connections, so one without a request is idle, also before
 // its first request. net/http would end it after the time for a header, just when the next burst may want to use it.
-func (c *conn) readBeginning(p []byte) (int, error) {
+func (c *Conn) readBeginning(p []byte) (int, error) {
 	if c.used || c.place.state.Load() != int32(http.StateNew) {
 		return c.Conn.Read(p)
 	}
@@ -111,7 +126,7 @@ const (
 )
 
 // Write replaces a refusal of net/http, and passes everything else on.
-func (c *conn) Write(p []byte) (int, error) {
+func (c *Conn) Write(p []byte) (int, error) {
 	if c.answering.Load() {
 		return c.writeAnswer(p)
 	}
@@ -134,7 +149,7 @@ func (c *conn) Write(p []byte) (int, error) {
 
 // CloseWrite closes only the sending direction. net/http uses it so that a client that is still sending can read the
 // refusal.
-func (c *conn) CloseWrite() error {
+func (c *Conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

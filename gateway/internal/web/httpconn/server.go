@@ -1,0 +1,78 @@
+package httpconn
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
+)
+
+// Config has the limits of a Server, and what it needs to answer a request without a handler.
+type Config struct {
+	MaxHeaderBytes                           int
+	HeaderTimeout, IdleTimeout, WriteTimeout time.Duration
+
+	KeyPrefix string                                       // begins the paths that a connection may refuse itself
+	Sender    func(peer string, forwarded []string) string // returns the address of a client behind trusted proxies
+	Client    func(*http.Request) string                   // returns the name under which a request waits in the lobby
+	Observe   func(h PlainHead, sender string)             // notes a request before its connection refuses it
+	AppendID  func([]byte) []byte                          // appends a new request ID
+	Count     func(method string, sent int64)              // counts a 503 of a connection
+}
+
+// Server is an http.Server whose connections each have a slot.
+type Server struct {
+	core   *core.Core
+	config Config
+	http   *http.Server
+	ended  atomic.Uint64 // connections whose slots were wanted
+
+	mu   sync.Mutex
+	open map[net.Conn]*place
+}
+
+// New returns a Server. The handler must call Begin before it answers.
+func New(c *core.Core, handler http.Handler, config Config) *Server {
+	s := &Server{core: c, config: config, open: map[net.Conn]*place{}}
+	s.http = &http.Server{
+		Handler:                      handler,
+		DisableGeneralOptionsHandler: true,
+		ReadHeaderTimeout:            config.HeaderTimeout,
+		IdleTimeout:                  config.IdleTimeout,
+		WriteTimeout:                 config.WriteTimeout,
+		MaxHeaderBytes:               config.MaxHeaderBytes,
+		// These are errors of single connections, such as clients that disconnect.
+		ErrorLog:    slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
+		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
+		ConnContext: connContext,
+		ConnState:   s.connState,
+	}
+	return s
+}
+
+// Serve implements core.Door.
+func (s *Server) Serve(l net.Listener) error {
+	accepting := s.listen(l)
+	defer accepting.running.Wait()
+	if err := s.http.Serve(accepting); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}
+
+// Shutdown implements core.Door.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.endSilent(silentGrace)
+	defer time.AfterFunc(silentGrace, func() { s.endSilent(0) }).Stop()
+	if err := s.http.Shutdown(ctx); err != nil {
+		return errors.Join(err, s.http.Close())
+	}
+	return nil
+}
