@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -40,20 +41,9 @@ func needOf(method, path string) need {
 	return needsToken
 }
 
-// tokenOf returns the token in a request's header; empty: none.
-func tokenOf(r *http.Request) string {
-	if lines := r.Header["Authorization"]; len(lines) == 1 {
-		if kind, token, ok := strings.Cut(lines[0], " "); ok && strings.EqualFold(kind, "Bearer") {
-			return strings.TrimSpace(token)
-		}
-		return basicToken(r)
-	}
-	return ""
-}
-
 // authorize judges every request before its handler runs. It logs administrative requests, and at most one refused
 // request a second.
-func (srv *Server) authorize(x *exchange, r *http.Request) error {
+func (srv *Server) authorize(x *exchange.Exchange, r *http.Request) error {
 	needed := needOf(r.Method, r.URL.Path)
 	if needed == needsNothing {
 		return nil
@@ -61,7 +51,8 @@ func (srv *Server) authorize(x *exchange, r *http.Request) error {
 	if r.Header["Authorization"] == nil {
 		srv.core.Anonymous.Inc()
 	}
-	h, err := srv.holder(r)
+	x.Use = accessUse(needed, r.URL.Path)
+	h, err := x.Rights()
 	if err == nil && h == nil {
 		return nil // there are no tokens
 	}
@@ -70,16 +61,16 @@ func (srv *Server) authorize(x *exchange, r *http.Request) error {
 	}
 	switch {
 	case err != nil:
-		srv.core.Caller(tokenOf(r)).LogRefusal(err, "method", r.Method, "from", srv.proxies.senderOf(r), "request_id", x.id())
+		srv.core.Caller(exchange.TokenOf(r)).LogRefusal(err, "method", r.Method, "from", srv.proxies.senderOf(r), "request_id", x.ID())
 	case needed == needsAdmin && r.Method != http.MethodGet && r.Method != http.MethodHead:
 		srv.core.Log.Info("an administrator calls", "audit", true, "method", r.Method, "path", r.URL.Path, "by", h.Name(),
-			"from", srv.proxies.senderOf(r), "request_id", x.id())
+			"from", srv.proxies.senderOf(r), "request_id", x.ID())
 	}
 	return err
 }
 
 // allow returns an error unless h may make the request. Listings and batches name their keys in the query or in the body,
-// so their handlers ask holder as well.
+// so their handlers ask Rights as well.
 func allow(h *access.Holder, needed need, r *http.Request) error {
 	if err := h.Take(); err != nil {
 		return err
@@ -101,17 +92,16 @@ func allow(h *access.Holder, needed need, r *http.Request) error {
 	return h.Write(key)
 }
 
-// holder returns the present rights of the sender of a request. They end when the token is revoked or expires.
-func (srv *Server) holder(r *http.Request) (*access.Holder, error) {
+// accessUse returns what a request wants from the list of tokens.
+func accessUse(needed need, path string) core.Use {
 	use := core.ForKeys
-	needed := needOf(r.Method, r.URL.Path)
 	if needed == needsToken {
 		use |= core.ForState
 	}
-	if needed != needsKeys && !strings.HasPrefix(r.URL.Path, debugPath) {
+	if needed != needsKeys && !strings.HasPrefix(path, debugPath) {
 		use |= core.ForCoordinators
 	}
-	return srv.core.Rights(tokenOf(r), use)
+	return use
 }
 
 // mayRun returns an error unless the sender of a batch may run one of its operations.
@@ -136,5 +126,5 @@ func (srv *Server) forwarding(r *http.Request) context.Context {
 	if !srv.config.Secure {
 		return r.Context() // a plain connection would reveal the token
 	}
-	return guard.WithToken(r.Context(), tokenOf(r))
+	return guard.WithToken(r.Context(), exchange.TokenOf(r))
 }

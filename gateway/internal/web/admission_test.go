@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -155,7 +155,9 @@ func TestOverload(t *testing.T) {
 		}
 		assert.Equal(t, map[string]bool{fmt.Sprint(want, false, "1"): true}, forms)
 		assert.Greater(t, direct, len(flood[503])/5, "refusals without net/http")
-		assert.EqualValues(t, len(flood[503]), testutil.ToFloat64(h.server.metrics.requests.WithLabelValues("PUT", "503")))
+		metrics := httptest.NewRecorder()
+		h.server.ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil))
+		assert.Contains(t, metrics.Body.String(), fmt.Sprintf("kring_gateway_http_requests_total{code=\"503\",method=\"PUT\"} %d\n", len(flood[503])))
 		assert.Equal(t, "overload", <-concerns)
 
 		assert.Len(t, p.offer(capacity/2, 1, "")[204], capacity/2, "it has recovered")

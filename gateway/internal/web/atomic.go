@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/traffic"
@@ -32,25 +33,25 @@ var (
 )
 
 // postAtomic serves POST of /v1/batch?atomic=true: all lines are one transaction.
-func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
-	timeout, err := srv.timeoutOf(r, q)
+func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.Query) error {
+	timeout, err := x.Timeout(q)
 	if err != nil {
 		return err
 	}
-	if err := checkIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
+	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
 	limit, tooLarge := srv.atomicBodyLimit()
-	body, release, err := srv.readBodyUpTo(x, r, limit, tooLarge)
+	body, release, err := x.ReadBodyUpTo(limit, tooLarge)
 	defer release()
 	if err != nil {
 		return err
 	}
-	lines, ops, err := srv.parseTransaction(srv.core.Caller(tokenOf(r)), body)
+	lines, ops, err := srv.parseTransaction(srv.core.Caller(exchange.TokenOf(r)), body)
 	if err != nil {
 		return err
 	}
-	x.writes, x.uses = ops[0].Kind != client.OpGet, func() []traffic.Use {
+	x.Writes, x.Uses = ops[0].Kind != client.OpGet, func() []traffic.Use {
 		uses := make([]traffic.Use, len(ops))
 		for i := range ops {
 			uses[i] = useOf(ops[i].Kind, ops[i].Key)
@@ -61,9 +62,9 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 	if id := r.Header.Get("Idempotency-Key"); id != "" {
 		options = append(options, client.Once(id))
 	}
-	x.waits = time.Now()
+	x.Waits = time.Now()
 	var results []client.OpResult
-	err = x.fetch(timeout, admission.Cost(len(ops), len(body)), ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
+	err = x.Fetch(timeout, admission.Cost(len(ops), len(body)), ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
 		results, err = srv.transact(ctx, ops, options)
 		for i := range results {
 			if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
@@ -72,7 +73,7 @@ func (srv *Server) postAtomic(x *exchange, r *http.Request, q *query) error {
 		}
 		return size, err
 	}, func() { results = nil })
-	x.node = time.Since(x.waits)
+	x.Node = time.Since(x.Waits)
 	if err != nil {
 		return explainAtomic(err, lines, ops, results)
 	}
@@ -167,15 +168,15 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 
 // sendAtomic sends one line for each operation of a transaction that has succeeded. It encodes a few lines at a time, because
 // JSON can be six times as long as the values.
-func (srv *Server) sendAtomic(x *exchange, lines []uint64, ops []client.Op, results []client.OpResult) error {
+func (srv *Server) sendAtomic(x *exchange.Exchange, lines []uint64, ops []client.Op, results []client.OpResult) error {
 	header := x.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
 	var text []byte
 	for i := range results {
-		if len(text) >= bodyStep {
+		if len(text) >= 2*streamWrites {
 			if _, err := x.Write(text); err != nil {
-				srv.metrics.unsent.Inc()
+				srv.exchanges.Unsent.Inc()
 				return nil //nolint:nilerr // the client is gone, and the header is sent
 			}
 			text = text[:0]
@@ -196,6 +197,6 @@ func (srv *Server) sendAtomic(x *exchange, lines []uint64, ops []client.Op, resu
 		}
 		text = append(text, encodeLine(&answer)...)
 	}
-	x.send(text)
+	x.Send(text)
 	return nil
 }

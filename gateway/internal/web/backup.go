@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"strconv"
 	"time"
 
-	"github.com/go-chi/chi/v5"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/wire"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -30,16 +29,16 @@ const (
 	messageSlack = 2 << 20
 )
 
-func (srv *Server) backupRoutes(mux *chi.Mux) {
+func (srv *Server) backupRoutes(routes exchange.Routes) {
 	notes := new(noteLimit)
-	mux.Post(api.BackupPositionsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.Positions)))
-	mux.Post(api.BackupPagePath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadPage)))
-	mux.Post(api.BackupLogsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadLogs)))
-	mux.Post(api.BackupNotesPath, backupRoute(srv, mayNote, notes.guard(onBackups(srv, client.Backups.Note))))
-	mux.Post(api.BackupTokensPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.ListTokens)))
-	mux.Post(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, srv.restoreKeys))
-	mux.Post(api.RestoreVersionsPath, backupRoute(srv, mayAdminister, onBackups(srv, client.Backups.RaiseVersions)))
-	mux.Post(api.RestoreTokenPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.PutToken)))
+	routes.Add(api.BackupPositionsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.Positions)), http.MethodPost)
+	routes.Add(api.BackupPagePath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadPage)), http.MethodPost)
+	routes.Add(api.BackupLogsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadLogs)), http.MethodPost)
+	routes.Add(api.BackupNotesPath, backupRoute(srv, mayNote, notes.guard(onBackups(srv, client.Backups.Note))), http.MethodPost)
+	routes.Add(api.BackupTokensPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.ListTokens)), http.MethodPost)
+	routes.Add(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, srv.restoreKeys), http.MethodPost)
+	routes.Add(api.RestoreVersionsPath, backupRoute(srv, mayAdminister, onBackups(srv, client.Backups.RaiseVersions)), http.MethodPost)
+	routes.Add(api.RestoreTokenPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.PutToken)), http.MethodPost)
 }
 
 // judgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
@@ -128,9 +127,9 @@ func onTokens[Request, Response any](
 func backupRoute[T any, Request interface {
 	*T
 	message
-}, Response message](srv *Server, may func(*access.Holder, Request) error, call backupCall[Request, Response]) http.HandlerFunc {
-	return srv.handle(func(x *exchange, r *http.Request) error {
-		x.streams = true // waits for the limit for transfers are no client latency
+}, Response message](srv *Server, may func(*access.Holder, Request) error, call backupCall[Request, Response]) exchange.Handler {
+	return func(x *exchange.Exchange, r *http.Request) error {
+		x.Streams = true // waits for the limit for transfers are no client latency
 		defer srv.backupCalls.Add(-1)
 		if srv.backupCalls.Add(1) > maxBackupCalls {
 			return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of calls for backups and restores")
@@ -144,7 +143,7 @@ func backupRoute[T any, Request interface {
 		if err := decodeMessage(body, req); err != nil {
 			return err
 		}
-		h, err := srv.holder(r)
+		h, err := x.Rights()
 		if err != nil {
 			return err
 		}
@@ -152,9 +151,9 @@ func backupRoute[T any, Request interface {
 			return err
 		}
 		if restore, ok := any(req).(*kringv1.RestoreKeysRequest); ok {
-			x.noteRestore(restore)
+			noteRestore(x, restore)
 		}
-		ctx, cancel, err := srv.backupContext(r)
+		ctx, cancel, err := srv.backupContext(x, r)
 		if err != nil {
 			return err
 		}
@@ -163,24 +162,20 @@ func backupRoute[T any, Request interface {
 		if err != nil {
 			return err
 		}
-		return x.sendMessage(resp)
-	})
+		return sendMessage(x, resp)
+	}
 }
 
 // readMessage is readBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
 // messageSlack, if the gateway holds no other body.
-func (srv *Server) readMessage(x *exchange, r *http.Request) (body []byte, release func(), err error) {
+func (srv *Server) readMessage(x *exchange.Exchange, r *http.Request) (body []byte, release func(), err error) {
 	limit := min(srv.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
 	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
-	return srv.readBodyUpTo(x, r, limit, tooLarge)
+	return x.ReadBodyUpTo(limit, tooLarge)
 }
 
-func (srv *Server) backupContext(r *http.Request) (context.Context, context.CancelFunc, error) {
-	q, err := parseQuery(r.URL.RawQuery, "timeout")
-	if err != nil {
-		return nil, nil, err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) backupContext(x *exchange.Exchange, r *http.Request) (context.Context, context.CancelFunc, error) {
+	_, timeout, err := x.TimedQuery("timeout")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -202,13 +197,12 @@ func decodeMessage(body []byte, into message) error {
 	return nil
 }
 
-func (x *exchange) sendMessage(m message) error {
+func sendMessage(x *exchange.Exchange, m message) error {
 	body, err := wire.Marshal(m)
 	if err != nil {
 		return err
 	}
 	x.Header().Set("Content-Type", api.ProtobufType)
-	x.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	x.send(body)
+	x.Answer(http.StatusOK, body)
 	return nil
 }

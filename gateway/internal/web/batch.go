@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
@@ -41,7 +42,7 @@ const (
 // has begun.
 type batch struct {
 	server      *Server
-	exchange    *exchange
+	exchange    *exchange.Exchange
 	caller      *core.Caller
 	turns       admission.Caller
 	control     *http.ResponseController
@@ -71,29 +72,29 @@ type batchAnswer struct {
 }
 
 // postBatch serves POST of /v1/batch.
-func (srv *Server) postBatch(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "atomic", "quiet", "summary", "timeout")
+func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
+	q, err := exchange.ParseQuery(r.URL.RawQuery, "atomic", "quiet", "summary", "timeout")
 	if err != nil {
 		return err
 	}
-	atomic, err := boolOf(&q, "atomic")
+	atomic, err := q.Bool("atomic")
 	switch {
 	case err != nil:
 		return err
 	case atomic:
-		return srv.postAtomic(x, r, &q)
+		return srv.postAtomic(x, r, q)
 	}
-	b := &batch{server: srv, exchange: x, caller: srv.core.Caller(tokenOf(r)), control: http.NewResponseController(x.ResponseWriter)}
-	if b.quiet, err = boolOf(&q, "quiet"); err != nil {
+	b := &batch{server: srv, exchange: x, caller: srv.core.Caller(exchange.TokenOf(r)), control: http.NewResponseController(x.ResponseWriter)}
+	if b.quiet, err = q.Bool("quiet"); err != nil {
 		return err
 	}
-	if b.summary, err = boolOf(&q, "summary"); err != nil {
+	if b.summary, err = q.Bool("summary"); err != nil {
 		return err
 	}
-	if b.timeout, err = srv.timeoutOf(r, &q); err != nil {
+	if b.timeout, err = x.Timeout(q); err != nil {
 		return err
 	}
-	if err := checkIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
+	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
 	b.idempotency = r.Header.Get("Idempotency-Key")
@@ -105,13 +106,13 @@ func (srv *Server) postBatch(x *exchange, r *http.Request) error {
 		return kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
 	}
 	b.window = min(batchBytes, max(srv.core.Limits.MaxBodyBytes/4, 1))
-	b.turns = admission.Caller{Client: x.caller.Client, Patient: true}
-	held, err := x.await(srv.core.Bodies, b.turns, int(b.window))
+	b.turns = admission.Caller{Client: x.Caller.Client, Patient: true}
+	held, err := x.Await(srv.core.Bodies, b.turns, int(b.window))
 	if err != nil {
 		return err
 	}
 	defer held.Leave()
-	x.inLines = true
+	x.InLines = true
 	return b.serve(r)
 }
 
@@ -120,7 +121,8 @@ func (b *batch) serve(r *http.Request) error {
 	if err := b.control.EnableFullDuplex(); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
-	b.exchange.body, b.exchange.streams = bodyDone, true // this request sets the deadlines of its body
+	b.exchange.TakeBody()
+	b.exchange.Streams = true
 	source := &patientBody{body: r.Body, control: b.control}
 	b.body, b.client = source, newPresence(r)
 	b.lines = newLineReader(source, longestLine(b.server.core.Limits.MaxValueBytes))
@@ -158,9 +160,9 @@ func (b *batch) serve(r *http.Request) error {
 		err = b.finish()
 	}
 	if err != nil {
-		b.server.metrics.unsent.Inc() // the client has disconnected, or does not read
-		unwatch()                     // it sets deadlines, too
-		httpconn.Cut(b.exchange.request)
+		b.server.exchanges.Unsent.Inc() // the client has disconnected, or does not read
+		unwatch()                       // it sets deadlines, too
+		httpconn.Cut(b.exchange.Request)
 		panic(http.ErrAbortHandler)
 	}
 	return nil
@@ -266,7 +268,7 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 		result, err = kv.Touch(ctx, op.key, op.ttl, op.options...)
 	case client.OpDeletePrefix:
 		var deleted uint64
-		deleted, err = b.server.deleteFor(ctx, b.exchange.request, op.key, nil)
+		deleted, err = b.server.deleteFor(ctx, b.exchange.Request, op.key, nil)
 		answer.Deleted = &deleted
 	default:
 		result, err = b.server.keys.Put(ctx, op.key, op.value, op.options...)
@@ -341,11 +343,7 @@ func (b *batch) flush() error {
 
 // write writes the collected answers. The last of them leave with the end of the answer.
 func (b *batch) write() error {
-	err := b.control.SetWriteDeadline(time.Now().Add(streamPatient))
-	if err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return err
-	}
-	if _, err := b.exchange.Write(b.text); err != nil {
+	if err := b.exchange.WriteWithin(streamPatient, b.text); err != nil {
 		return err
 	}
 	b.server.core.Answers.Release(b.held)
@@ -370,7 +368,7 @@ func (b *batch) finish() error {
 	if b.ended != nil {
 		return errors.Join(b.flush(), b.ended)
 	}
-	if b.exchange.status == 0 {
+	if b.exchange.Status == 0 {
 		b.exchange.WriteHeader(http.StatusOK)
 		if err := b.control.Flush(); err != nil { // so that all answers are streams, also short ones
 			return err

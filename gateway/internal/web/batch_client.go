@@ -65,7 +65,7 @@ func (b *batch) checkClient() error {
 	}
 	if b.total.Lines != p.lines || b.body.silent(0) {
 		p.lines, p.moved = b.total.Lines, p.looked
-	} else if c := b.exchange.conn; c != nil && p.looked.Sub(p.moved) >= batchSilence { // the lines wait for the cluster
+	} else if c := b.exchange.Conn; c != nil && p.looked.Sub(p.moved) >= batchSilence { // the lines wait for the cluster
 		p.moved = p.looked
 		if !c.Probe() {
 			return errClientLeft

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
@@ -104,7 +105,7 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&line); err != nil {
-		return nil, kverr.Newf(kverr.BadRequest, "%s", lineTerms.Replace(explainJSON(err, text, &line, exampleLine)))
+		return nil, kverr.Newf(kverr.BadRequest, "%s", lineTerms.Replace(exchange.ExplainJSON(err, text, &line, exampleLine)))
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
@@ -173,7 +174,7 @@ func lineKey(field, plain, encoded string) ([]byte, error) {
 	if plain != "" {
 		return nil, kverr.Newf(kverr.BadRequest, "give %s or %[1]s_base64, not both", field)
 	}
-	key, err := decodeBase64(encoded)
+	key, err := exchange.DecodeBase64(encoded)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +196,7 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 	case line.ValueBase64 != nil && given(line.Value):
 		return kverr.New(kverr.BadRequest, "give value or value_base64, not both")
 	case line.ValueBase64 != nil:
-		value, err := decodeBase64(*line.ValueBase64)
+		value, err := exchange.DecodeBase64(*line.ValueBase64)
 		if err != nil {
 			return kverr.New(kverr.BadRequest, "value_base64 is not base64url (RFC 4648)")
 		}
@@ -219,7 +220,7 @@ func (op *lineOp) setAttributes(line *api.BatchLine) error {
 		a.Metadata = make(map[string]string, len(line.Meta)+len(line.MetaBase64))
 	}
 	for name, encoded := range line.MetaBase64 {
-		value, err := decodeBase64(encoded)
+		value, err := exchange.DecodeBase64(encoded)
 		if err != nil {
 			return kverr.Newf(kverr.BadRequest, "meta_base64 of %s is not base64url (RFC 4648)", name)
 		}
@@ -247,7 +248,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	text := strings.Trim(string(line.TTL), `"`)
 	switch {
 	case op.kind == client.OpTouch:
-		op.ttl, err = parseNewTTL(text)
+		op.ttl, err = exchange.ParseNewTTL(text)
 		return err
 	case !given(line.TTL):
 		return nil
@@ -257,7 +258,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 		op.options = append(op.options, client.NoDefaultTTL())
 		return nil
 	}
-	ttl, ok := parseTTL(text)
+	ttl, ok := exchange.ParseTTL(text)
 	if !ok {
 		return kverr.New(kverr.BadRequest, `ttl must be a duration such as "30s", or seconds such as 30, from 1ms to 100 years`)
 	}

@@ -7,17 +7,14 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 )
 
 const busyTimeout = 2 * time.Second
 
 // getBusy lists what causes the most load. Keys may be confidential, so only administrators may call it.
-func (srv *Server) getBusy(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "timeout")
-	if err != nil {
-		return err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) getBusy(x *exchange.Exchange, r *http.Request) error {
+	_, timeout, err := x.TimedQuery("timeout")
 	if err != nil {
 		return err
 	}
@@ -34,5 +31,5 @@ func (srv *Server) getBusy(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Busy(table, answers, core.BusyRows))
+	return x.SendJSON(view.Busy(table, answers, core.BusyRows))
 }

@@ -7,17 +7,14 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 )
 
 const checkTimeout = 3 * time.Second
 
 // serveCheck returns the state of the background check. A POST starts a check first.
-func (srv *Server) serveCheck(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "timeout")
-	if err != nil {
-		return err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) serveCheck(x *exchange.Exchange, r *http.Request) error {
+	_, timeout, err := x.TimedQuery("timeout")
 	if err != nil {
 		return err
 	}
@@ -31,5 +28,5 @@ func (srv *Server) serveCheck(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Check(table, answers))
+	return x.SendJSON(view.Check(table, answers))
 }

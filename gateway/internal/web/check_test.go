@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -20,16 +21,16 @@ func TestCopiesInPages(t *testing.T) {
 	table := newTwin().table
 	last := len(table.Partitions) - 1
 	for query, want := range map[string][]ring.PartitionID{"": nil, "limit=2": {0, 1}, "from=1&limit=1": {1}} {
-		q, err := parseQuery(query, "from", "limit")
+		q, err := exchange.ParseQuery(query, "from", "limit")
 		require.NoError(t, err)
-		page, err := copiesPage(&q, len(table.Partitions))
+		page, err := copiesPage(q, len(table.Partitions))
 		require.NoError(t, err)
 		require.Equal(t, want, page, query)
 	}
 	for _, query := range []string{"from=-1", "from=100000", "from=x", "limit=0"} {
-		q, err := parseQuery(query, "from", "limit")
+		q, err := exchange.ParseQuery(query, "from", "limit")
 		require.NoError(t, err)
-		_, err = copiesPage(&q, len(table.Partitions))
+		_, err = copiesPage(q, len(table.Partitions))
 		require.Error(t, err, query)
 	}
 	answers := []client.NodeCopies{{Node: "without-copies", Copies: []*kringv1.CountCopiesResponse_Copy{{Partition: 1}}}}

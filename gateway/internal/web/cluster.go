@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -17,12 +18,8 @@ import (
 // askCluster asks a coordinator for the state of the cluster. The first error means that no coordinator answered. The
 // caller then answers from the partition map, because the cluster also serves without coordinators. The second error
 // ends the request.
-func (srv *Server) askCluster(r *http.Request) (*kringv1.GetClusterResponse, error, error) {
-	q, err := parseQuery(r.URL.RawQuery, "timeout")
-	if err != nil {
-		return nil, nil, err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) askCluster(x *exchange.Exchange, r *http.Request) (*kringv1.GetClusterResponse, error, error) {
+	_, timeout, err := x.TimedQuery("timeout")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -35,19 +32,19 @@ func (srv *Server) askCluster(r *http.Request) (*kringv1.GetClusterResponse, err
 	return response, unreachable, nil
 }
 
-func (srv *Server) getCluster(x *exchange, r *http.Request) error {
-	response, unreachable, err := srv.askCluster(r)
+func (srv *Server) getCluster(x *exchange.Exchange, r *http.Request) error {
+	response, unreachable, err := srv.askCluster(x, r)
 	if err != nil {
 		return err
 	}
 	if unreachable == nil {
-		return x.sendJSON(srv.describe(view.Cluster(response)))
+		return x.SendJSON(srv.describe(view.Cluster(response)))
 	}
 	table := srv.core.Client.Table()
 	if table == nil {
 		return srv.core.Client.NoTable()
 	}
-	return x.sendJSON(srv.describe(view.ClusterOfTable(table, unreachable)))
+	return x.SendJSON(srv.describe(view.ClusterOfTable(table, unreachable)))
 }
 
 // describe adds the fields that come from this gateway's configuration.
@@ -72,19 +69,19 @@ func (srv *Server) describe(v api.Cluster) api.Cluster {
 	return v
 }
 
-func (srv *Server) getMembers(x *exchange, r *http.Request) error {
-	response, unreachable, err := srv.askCluster(r)
+func (srv *Server) getMembers(x *exchange.Exchange, r *http.Request) error {
+	response, unreachable, err := srv.askCluster(x, r)
 	if err != nil {
 		return err
 	}
 	if unreachable == nil {
-		return x.sendJSON(view.Members(response))
+		return x.SendJSON(view.Members(response))
 	}
 	table := srv.core.Client.Table()
 	if table == nil {
 		return srv.core.Client.NoTable()
 	}
-	return x.sendJSON(view.MembersOfTable(table, unreachable))
+	return x.SendJSON(view.MembersOfTable(table, unreachable))
 }
 
 // ringCache keeps the JSON of the newest partition map. It is large, is requested often and changes seldom.
@@ -107,11 +104,11 @@ func (c *ringCache) render(table *ring.Table) ([]byte, error) {
 	return body, nil
 }
 
-func (srv *Server) getRing(x *exchange, r *http.Request) error {
-	if _, err := parseQuery(r.URL.RawQuery, "timeout"); err != nil {
+func (srv *Server) getRing(x *exchange.Exchange, r *http.Request) error {
+	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
 	}
-	conditions, err := parseConditions(r.Header)
+	conditions, err := exchange.ParseConditions(r.Header)
 	if err != nil {
 		return err
 	}
@@ -120,13 +117,12 @@ func (srv *Server) getRing(x *exchange, r *http.Request) error {
 	if table == nil {
 		return srv.core.Client.NoTable()
 	}
-	header := x.Header()
-	header["Cache-Control"] = valuesNoCache
-	switch conditions.forRead(table.Version) {
+	x.NoCache()
+	switch conditions.ForRead(table.Version) {
 	case http.StatusPreconditionFailed:
 		return &kverr.Error{Code: kverr.PreconditionFailed, Version: table.Version}
 	case http.StatusNotModified:
-		x.appendETag(table.Version)
+		x.SetETag(table.Version)
 		x.WriteHeader(http.StatusNotModified)
 		return nil
 	}
@@ -134,36 +130,33 @@ func (srv *Server) getRing(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	x.appendETag(table.Version)
-	header["Content-Type"] = valuesJSON
-	x.appendLength(uint64(len(body)))
-	x.WriteHeader(http.StatusOK)
-	x.send(body)
+	x.SetETag(table.Version)
+	x.AnswerAs(http.StatusOK, "application/json", body)
 	return nil
 }
 
 // keyFromQuery returns the key from key= or key_base64=. In key=, a + is a space, as in HTML forms.
 func keyFromQuery(r *http.Request) ([]byte, error) {
-	q, err := parseQuery(r.URL.RawQuery, "key", "key_base64", "timeout")
+	q, err := exchange.ParseQuery(r.URL.RawQuery, "key", "key_base64", "timeout")
 	if err != nil {
 		return nil, err
 	}
-	plain, isPlain := q.get("key")
-	encoded, isEncoded := q.get("key_base64")
+	plain, isPlain := q.Lookup("key")
+	encoded, isEncoded := q.Lookup("key_base64")
 	switch {
 	case isPlain == isEncoded:
 		return nil, kverr.New(kverr.BadRequest, "give either key= or key_base64=")
 	case isPlain:
 		return core.CheckKey([]byte(plain))
 	}
-	key, err := decodeBase64(encoded)
+	key, err := exchange.DecodeBase64(encoded)
 	if err != nil {
 		return nil, err
 	}
 	return core.CheckKey(key)
 }
 
-func (srv *Server) getLocate(x *exchange, r *http.Request) error {
+func (srv *Server) getLocate(x *exchange.Exchange, r *http.Request) error {
 	key, err := keyFromQuery(r)
 	if err != nil {
 		return err
@@ -180,12 +173,11 @@ func (srv *Server) getLocate(x *exchange, r *http.Request) error {
 	if utf8.Valid(key) {
 		v.Key = string(key)
 	} else {
-		v.KeyBase64 = encodeBase64(key)
+		v.KeyBase64 = exchange.EncodeBase64(key)
 	}
 	for i := range location.Members {
 		v.Members = append(v.Members, view.Member(&location.Members[i]))
 	}
-	x.text = appendEpoch(x.text, location.Partition.Epoch)
-	x.field("Kring-Epoch")
-	return x.sendJSON(v)
+	x.SetEpoch(location.Partition.Epoch)
+	return x.SendJSON(v)
 }

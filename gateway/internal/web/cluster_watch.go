@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -16,7 +17,7 @@ import (
 //
 // A slow client costs no memory. The stream remembers what it has sent. When the client is ready for more, the stream
 // sends the difference to the newest state.
-func (srv *Server) watchCluster(x *exchange, r *http.Request) error {
+func (srv *Server) watchCluster(x *exchange.Exchange, r *http.Request) error {
 	req, err := eventsAsked(r)
 	if err != nil {
 		return err
@@ -40,7 +41,7 @@ type watchStream struct {
 
 // run sends changes until one side ends the stream.
 func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
-	srv := s.x.server
+	srv := s.server
 	keepAlive := time.NewTicker(min(srv.keepAlive, view.RefreshEvery)) // clients take a silent gateway for dead after some seconds
 	defer keepAlive.Stop()
 	s.begin()
@@ -71,7 +72,7 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 			return nil
 		}
 	}
-	srv.metrics.unsent.Inc() // the client has disconnected, or does not read
+	srv.exchanges.Unsent.Inc() // the client has disconnected, or does not read
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -14,12 +15,8 @@ import (
 // copiesTimeout bounds an audit of copies if the request sets no timeout. Every node reads all data that it holds.
 const copiesTimeout = time.Minute
 
-func (srv *Server) getCopies(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "timeout", "from", "limit")
-	if err != nil {
-		return err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) getCopies(x *exchange.Exchange, r *http.Request) error {
+	q, timeout, err := x.TimedQuery("timeout", "from", "limit")
 	if err != nil {
 		return err
 	}
@@ -32,7 +29,7 @@ func (srv *Server) getCopies(x *exchange, r *http.Request) error {
 	if table == nil || !table.Formed() {
 		return srv.core.Client.NoTable()
 	}
-	page, err := copiesPage(&q, len(table.Partitions))
+	page, err := copiesPage(q, len(table.Partitions))
 	if err != nil {
 		return err
 	}
@@ -40,18 +37,18 @@ func (srv *Server) getCopies(x *exchange, r *http.Request) error {
 		return kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
 	}
 	defer srv.counting.Unlock()
-	return x.sendJSON(view.Copies(table, srv.core.Client.CountCopies(ctx, page...), page...))
+	return x.SendJSON(view.Copies(table, srv.core.Client.CountCopies(ctx, page...), page...))
 }
 
 // copiesPage returns the partitions that the query selects; nil: all.
-func copiesPage(q *query, partitions int) (page []ring.PartitionID, err error) {
+func copiesPage(q exchange.Query, partitions int) (page []ring.PartitionID, err error) {
 	from, limit := 0, partitions
-	if text, ok := q.get("from"); ok {
+	if text, ok := q.Lookup("from"); ok {
 		if from, err = strconv.Atoi(text); err != nil || from < 0 || from >= partitions {
 			return nil, kverr.Newf(kverr.BadRequest, "from=%s: give a partition, 0 to %d", text, partitions-1)
 		}
 	}
-	if text, ok := q.get("limit"); ok {
+	if text, ok := q.Lookup("limit"); ok {
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 {
 			return nil, kverr.Newf(kverr.BadRequest, "limit=%s: give a number of partitions, 1 or more", text)
 		}

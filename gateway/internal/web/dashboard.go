@@ -14,6 +14,7 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
@@ -68,22 +69,22 @@ var dashboard = sync.OnceValues(func() (map[string]dashboardFile, error) {
 
 // wantsPage reports whether the client accepts HTML, as a browser does.
 func wantsPage(h http.Header) bool {
-	return accepts(h, "text/html")
+	return exchange.Accepts(h, "text/html")
 }
 
 // getDashboardFile serves all files except the page itself. The page works only at /, because its links are relative to
 // /.
-func (srv *Server) getDashboardFile(x *exchange, r *http.Request) error {
+func (srv *Server) getDashboardFile(x *exchange.Exchange, r *http.Request) error {
 	name := chi.URLParam(r, "file")
 	if name == dashboardPage {
 		return problem.NoRoute
 	}
-	return x.sendDashboard(r, name)
+	return sendDashboard(x, r, name)
 }
 
 // sendDashboard sends one file. Browsers cache it, but ask each time whether it has changed, because an upgrade of the
 // gateway also changes the page.
-func (x *exchange) sendDashboard(r *http.Request, name string) error {
+func sendDashboard(x *exchange.Exchange, r *http.Request, name string) error {
 	files, err := dashboard()
 	if err != nil {
 		return fmt.Errorf("the dashboard's files cannot be read: %w", err)
@@ -94,7 +95,7 @@ func (x *exchange) sendDashboard(r *http.Request, name string) error {
 	}
 	header := x.Header()
 	header["Content-Type"] = []string{dashboardTypes[path.Ext(name)]}
-	header["Cache-Control"] = valuesNoCache
+	x.NoCache()
 	header["Content-Security-Policy"] = []string{dashboardPolicy}
 	header["Referrer-Policy"] = []string{"no-referrer"}
 	header["Etag"] = []string{file.etag}

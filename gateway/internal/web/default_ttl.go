@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -23,7 +24,7 @@ func viewDefaultTTLs(rules ring.DefaultTTLs) api.DefaultTTLs {
 	for r := range rules.All() {
 		v := api.DefaultTTL{Prefix: r.Prefix, TTL: api.NoTTL}
 		if !utf8.ValidString(r.Prefix) {
-			v.Prefix, v.PrefixBase64 = "", encodeBase64([]byte(r.Prefix))
+			v.Prefix, v.PrefixBase64 = "", exchange.EncodeBase64([]byte(r.Prefix))
 		}
 		if r.Millis != 0 {
 			v.TTL = (time.Duration(r.Millis) * time.Millisecond).String()
@@ -33,37 +34,37 @@ func viewDefaultTTLs(rules ring.DefaultTTLs) api.DefaultTTLs {
 	return all
 }
 
-func (srv *Server) listDefaultTTLs(x *exchange, r *http.Request) error {
-	if _, err := parseQuery(r.URL.RawQuery, "timeout"); err != nil {
+func (srv *Server) listDefaultTTLs(x *exchange.Exchange, r *http.Request) error {
+	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
 	}
 	table := srv.core.Client.Table()
 	if table == nil {
 		return srv.core.Client.NoTable()
 	}
-	return x.sendJSON(viewDefaultTTLs(table.Settings.DefaultTTLs))
+	return x.SendJSON(viewDefaultTTLs(table.Settings.DefaultTTLs))
 }
 
 // changeDefaultTTL serves PUT and DELETE. Both may be repeated.
-func (srv *Server) changeDefaultTTL(x *exchange, r *http.Request) error {
+func (srv *Server) changeDefaultTTL(x *exchange.Exchange, r *http.Request) error {
 	req := &kringv1.SetDefaultTTLRequest{Rule: &kringv1.DefaultTTL{}, Remove: r.Method == http.MethodDelete}
 	parameters := []string{"prefix", "prefix_base64"}
 	if !req.Remove {
 		parameters = append(parameters, "ttl")
 	}
-	ctx, cancel, q, err := srv.ask(r, parameters...)
+	ctx, cancel, q, err := srv.ask(x, r, parameters...)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	if req.Rule.Prefix, _, err = keyParameter(q, "prefix"); err != nil {
+	if req.Rule.Prefix, _, err = q.Key("prefix"); err != nil {
 		return err
 	}
 	if len(req.Rule.Prefix) == 0 {
 		return kverr.New(kverr.BadRequest, "give prefix= with the first part of the keys, such as cache/")
 	}
 	if !req.Remove {
-		ttl, err := parseNewTTL(q.values.Get("ttl"))
+		ttl, err := exchange.ParseNewTTL(q.Get("ttl"))
 		if err != nil {
 			return err
 		}
@@ -80,5 +81,5 @@ func (srv *Server) changeDefaultTTL(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(viewDefaultTTLs(ringpb.ToDefaultTTLs(resp.GetRules())))
+	return x.SendJSON(viewDefaultTTLs(ringpb.ToDefaultTTLs(resp.GetRules())))
 }

@@ -6,17 +6,17 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
 // getElements serves one page of a Redis collection.
-func (srv *Server) getElements(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "key", "key_base64", "from", "limit", "timeout")
+func (srv *Server) getElements(x *exchange.Exchange, r *http.Request) error {
+	q, err := exchange.ParseQuery(r.URL.RawQuery, "key", "key_base64", "from", "limit", "timeout")
 	if err != nil {
 		return err
 	}
-	key, _, err := keyParameter(&q, "key")
+	key, _, err := q.Key("key")
 	if err != nil {
 		return err
 	}
@@ -26,22 +26,22 @@ func (srv *Server) getElements(x *exchange, r *http.Request) error {
 	if key, err = core.CheckKey(key); err != nil {
 		return err
 	}
-	if err := srv.core.Caller(tokenOf(r)).Read(key); err != nil {
+	if err := srv.core.Caller(exchange.TokenOf(r)).Read(key); err != nil {
 		return err
 	}
-	from, err := numberWithin(&q, "from", 0, math.MaxInt32, 0)
+	from, err := q.Number("from", 0, math.MaxInt32, 0)
 	if err != nil {
 		return err
 	}
-	limit, err := numberWithin(&q, "limit", 1, collections.MaxElements, collections.MaxElements)
+	limit, err := q.Number("limit", 1, collections.MaxElements, collections.MaxElements)
 	if err != nil {
 		return err
 	}
-	timeout, err := srv.timeoutOf(r, &q)
+	timeout, err := x.Timeout(q)
 	if err != nil {
 		return err
 	}
-	ctx, cancel, err := srv.enter(x, r, timeout, 1)
+	ctx, cancel, err := x.Enter(timeout, 1)
 	if err != nil {
 		return err
 	}
@@ -50,18 +50,5 @@ func (srv *Server) getElements(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(page)
-}
-
-// numberWithin returns the whole number in a parameter, or usual if the query lacks it.
-func numberWithin(q *query, name string, least, most, usual int) (int, error) {
-	text, given := q.get(name)
-	if !given {
-		return usual, nil
-	}
-	n, err := parse.Int(text, 64)
-	if err != nil || n < int64(least) || n > int64(most) {
-		return 0, kverr.Newf(kverr.BadRequest, "%s= must be a whole number from %d to %d", name, least, most)
-	}
-	return int(n), nil
+	return x.SendJSON(page)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -18,13 +19,12 @@ import (
 const (
 	eventsKeepAlive  = 15 * time.Second // between two comments that keep the connection open
 	eventsWriteLimit = 10 * time.Second // for the client to receive one write
-	eventsRetry      = time.Second      // before a browser reconnects
 )
 
 // getEvents sends server-sent events until the client disconnects or the gateway stops. The stream continues when a
 // coordinator fails. A client that reconnects sends the last ID that it received. It then gets all later events that
 // the coordinators still remember.
-func (srv *Server) getEvents(x *exchange, r *http.Request) error {
+func (srv *Server) getEvents(x *exchange.Exchange, r *http.Request) error {
 	req, err := eventsAsked(r)
 	if err != nil {
 		return err
@@ -40,22 +40,22 @@ func (srv *Server) getEvents(x *exchange, r *http.Request) error {
 // streamEvents takes one of the gateway's limited streams, and follows the coordinators' events while run sends the
 // answer. run receives the events from s.answers, and the reason for their end from ended.
 func (srv *Server) streamEvents(
-	x *exchange, r *http.Request, req *kringv1.WatchEventsRequest, run func(ctx context.Context, s *eventStream, ended <-chan error) error,
+	x *exchange.Exchange, r *http.Request, req *kringv1.WatchEventsRequest, run func(ctx context.Context, s *eventStream, ended <-chan error) error,
 ) error {
 	if srv.config.Control == nil {
 		return kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
 	}
 	if r.Method == http.MethodHead {
-		newEventStream(x).begin()
+		x.BeginEvents()
 		return nil
 	}
 	if srv.eventStreams.Add(1) > int64(srv.config.MaxEventStreams) {
 		srv.eventStreams.Add(-1)
-		return x.laterEvents(r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
+		return laterEvents(x, r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
 	}
 	defer srv.eventStreams.Add(-1)
 	ctx, cancel := context.WithCancel(srv.forwarding(r))
-	s := newEventStream(x)
+	s := srv.newEventStream(x)
 	ended := make(chan error, 1)
 	go func() {
 		defer close(ended)
@@ -79,14 +79,14 @@ func (srv *Server) streamEvents(
 // wantsJSON reports whether the client gets a list instead of a stream. Its Accept header must name JSON, and must not
 // name event streams.
 func wantsJSON(h http.Header) bool {
-	return accepts(h, "application/json") && !accepts(h, "text/event-stream")
+	return exchange.Accepts(h, "application/json") && !exchange.Accepts(h, "text/event-stream")
 }
 
 var errAllTold = errors.New("all that is remembered has been told")
 
 // listEvents answers with the events that the coordinators remember. It does not wait for new ones.
-func (srv *Server) listEvents(x *exchange, r *http.Request, req *kringv1.WatchEventsRequest) error {
-	ctx, cancel, _, err := srv.ask(r, "after")
+func (srv *Server) listEvents(x *exchange.Exchange, r *http.Request, req *kringv1.WatchEventsRequest) error {
+	ctx, cancel, _, err := srv.ask(x, r, "after")
 	if err != nil {
 		return err
 	}
@@ -105,18 +105,18 @@ func (srv *Server) listEvents(x *exchange, r *http.Request, req *kringv1.WatchEv
 	if !errors.Is(err, errAllTold) {
 		return err
 	}
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
 // eventsAsked returns the request for the coordinators. Events start after the ID in Last-Event-ID, or else in ?after=.
 // An ID of 0 requests all events that the coordinators remember. Without an ID, only new events are sent.
 func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
-	q, err := parseQuery(r.URL.RawQuery, "after", "timeout", lastEventID)
+	q, err := exchange.ParseQuery(r.URL.RawQuery, "after", "timeout", exchange.LastEventID)
 	if err != nil {
 		return nil, err
 	}
-	text, given := q.get("after")
-	if last := lastEventOf(r, &q); last != "" {
+	text, given := q.Lookup("after")
+	if last := exchange.LastEventOf(r, q); last != "" {
 		text, given = last, true // a browser that reconnects repeats the first URL
 	}
 	if !given {
@@ -132,37 +132,29 @@ func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
 // eventStream is the answer to one request for events. getEvents sends the header with the first answer of a
 // coordinator, so that it can still return an error before that.
 type eventStream struct {
-	x       *exchange
-	control *http.ResponseController
+	server  *Server
+	x       *exchange.Exchange
 	answers chan *kringv1.WatchEventsResponse
 	placed  bool // the client has received an ID from which it can resume
 	text    []byte
 }
 
-func newEventStream(x *exchange) *eventStream {
-	return &eventStream{
-		x: x, control: http.NewResponseController(x.ResponseWriter), answers: make(chan *kringv1.WatchEventsResponse),
-	}
-}
-
-// isEventSource reports whether the client is a browser's EventSource. An EventSource never reconnects after an answer
-// other than 200. So a temporary problem must not return an error to it.
-func isEventSource(h http.Header) bool {
-	return accepts(h, "text/event-stream")
+func (srv *Server) newEventStream(x *exchange.Exchange) *eventStream {
+	return &eventStream{server: srv, x: x, answers: make(chan *kringv1.WatchEventsResponse)}
 }
 
 // laterEvents refuses a stream because of a temporary problem. An EventSource gets a stream that ends at once, and then
 // reconnects.
-func (x *exchange) laterEvents(r *http.Request, code kverr.Code, why string) error {
-	if !isEventSource(r.Header) {
+func laterEvents(x *exchange.Exchange, r *http.Request, code kverr.Code, why string) error {
+	if !exchange.IsEventSource(r.Header) {
 		return kverr.Retry(code, time.Second, why)
 	}
-	return newEventStream(x).beginWithout(why)
+	return (&eventStream{x: x}).beginWithout(why)
 }
 
 // run sends events until one side ends the stream.
 func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan error) error {
-	srv := s.x.server
+	srv := s.server
 	first := time.NewTimer(view.CoordinatorTimeout)
 	defer first.Stop()
 	keepAlive := time.NewTicker(srv.keepAlive)
@@ -175,7 +167,7 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 			first.Stop()
 			err = s.send(resp)
 		case <-keepAlive.C:
-			if s.x.status == 0 {
+			if s.x.Status == 0 {
 				continue
 			}
 			follows := srv.core.Client.Stats().WatchConnected
@@ -185,25 +177,25 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 			followed, err = follows, s.write([]byte(":\n\n"))
 		case <-first.C:
 			const why = "no coordinator tells what happens: none answered in time"
-			if !isEventSource(r.Header) {
+			if !exchange.IsEventSource(r.Header) {
 				return kverr.Retry(kverr.Unavailable, time.Second, why)
 			}
 			err = s.beginWithout(why)
 		case err := <-ended:
-			if s.x.status != 0 || ctx.Err() != nil {
+			if s.x.Status != 0 || ctx.Err() != nil {
 				return nil // the client can reconnect
 			}
 			return err
 		case <-srv.core.Ending():
-			if s.x.status == 0 {
-				return s.x.laterEvents(r, kverr.Unavailable, "this gateway is stopping")
+			if s.x.Status == 0 {
+				return laterEvents(s.x, r, kverr.Unavailable, "this gateway is stopping")
 			}
 			return nil
 		case <-ctx.Done():
 			return nil
 		}
 		if err != nil {
-			s.x.server.metrics.unsent.Inc() // the client has disconnected, or does not read
+			s.x.CountUnsent() // the client has disconnected, or does not read
 			return nil
 		}
 	}
@@ -218,15 +210,9 @@ func (s *eventStream) beginWithout(why string) error {
 
 // begin sends the header and starts the first block of the stream. The caller completes that block.
 func (s *eventStream) begin() {
-	s.x.streams = true
-	s.x.conn.BeginEndless()
-	header := s.x.Header()
-	header["Content-Type"] = []string{"text/event-stream"}
-	header["Cache-Control"] = []string{"no-store"}
-	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
-	s.x.WriteHeader(http.StatusOK)
+	s.x.BeginEvents()
 	s.text = append(s.text[:0], "retry: "...)
-	s.text = strconv.AppendInt(s.text, eventsRetry.Milliseconds(), 10)
+	s.text = strconv.AppendInt(s.text, exchange.EventsRetry.Milliseconds(), 10)
 	s.text = append(s.text, '\n')
 }
 
@@ -240,7 +226,7 @@ func (s *eventStream) place(position uint64) {
 
 func (s *eventStream) send(resp *kringv1.WatchEventsResponse) error {
 	s.text = s.text[:0]
-	if s.x.status == 0 {
+	if s.x.Status == 0 {
 		s.begin()
 	}
 	if !s.placed {
@@ -283,14 +269,8 @@ func (s *eventStream) append(e *kringv1.Event, name string) error {
 // write sends text under a deadline. Without it, a client that does not read would keep one of the limited streams
 // open.
 func (s *eventStream) write(text []byte) error {
-	if _, err := s.x.server.holder(s.x.request); err != nil {
+	if _, err := s.x.Rights(); err != nil {
 		return err // the token was revoked
 	}
-	if err := s.control.SetWriteDeadline(time.Now().Add(eventsWriteLimit)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return err
-	}
-	if _, err := s.x.Write(text); err != nil {
-		return err
-	}
-	return s.control.Flush()
+	return s.x.FlushWithin(eventsWriteLimit, text)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 )
 
 // healthView is the answer of /livez and /readyz.
@@ -14,16 +15,16 @@ type healthView struct {
 	Detours      []api.Detour `json:"detours,omitempty"`
 }
 
-func (srv *Server) getLive(x *exchange, _ *http.Request) error {
-	return x.sendJSON(healthView{Status: "live"})
+func (srv *Server) getLive(x *exchange.Exchange, _ *http.Request) error {
+	return x.SendJSON(healthView{Status: "live"})
 }
 
 // getReady reports whether the gateway can serve keys.
-func (srv *Server) getReady(x *exchange, _ *http.Request) error {
+func (srv *Server) getReady(x *exchange.Exchange, _ *http.Request) error {
 	if err := srv.core.Ready(); err != nil {
 		return err
 	}
-	return x.sendJSON(healthView{Status: "ready", TableVersion: srv.core.Client.Table().Version, Detours: view.Detours(srv.core.Client.Detours())})
+	return x.SendJSON(healthView{Status: "ready", TableVersion: srv.core.Client.Table().Version, Detours: view.Detours(srv.core.Client.Detours())})
 }
 
 // indexView is the answer of / in JSON.
@@ -35,12 +36,12 @@ type indexView struct {
 }
 
 // getIndex answers browsers with the dashboard, and other clients with the list of calls.
-func (srv *Server) getIndex(x *exchange, r *http.Request) error {
+func (srv *Server) getIndex(x *exchange.Exchange, r *http.Request) error {
 	x.Header().Add("Vary", "Accept")
 	if wantsPage(r.Header) {
-		return x.sendDashboard(r, dashboardPage)
+		return sendDashboard(x, r, dashboardPage)
 	}
-	return x.sendJSON(indexView{
+	return x.SendJSON(indexView{
 		Name: "kring", Version: srv.core.Version, Gateway: srv.core.ID,
 		Calls: []string{
 			"GET, HEAD, PUT, POST, PATCH, DELETE /v1/kv/{key}",

@@ -7,22 +7,8 @@ import (
 	"net/http"
 	"sort"
 
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
-
-// checkIdempotencyKey refuses an Idempotency-Key that the cluster would refuse, before the gateway reads the body.
-func checkIdempotencyKey(lines []string) error {
-	switch {
-	case len(lines) == 0:
-		return nil
-	case len(lines) > 1:
-		return kverr.New(kverr.BadRequest, "Idempotency-Key is given twice")
-	case lines[0] == "" || len(lines[0]) > client.MaxIdempotencyKeyBytes:
-		return kverr.Newf(kverr.BadRequest, "Idempotency-Key must have 1 to %d bytes; a UUID will do", client.MaxIdempotencyKeyBytes)
-	}
-	return nil
-}
 
 // identify adds the request's Idempotency-Key, if there is one, and a hash of the request. The cluster remembers the
 // mutation under both. The hash covers the method, the conditions and what rest adds. It leaves out the key in the

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -24,7 +25,7 @@ func TestKeysAreBytes(t *testing.T) {
 	h := start(t)
 	for i, key := range awkwardKeys {
 		value := []byte{byte(i), 0, '\n', 0xff}
-		escaped, encoded := keyPrefix+escape(key), keyBase64Prefix+encodeBase64([]byte(key))
+		escaped, encoded := keyPrefix+escape(key), keyBase64Prefix+exchange.EncodeBase64([]byte(key))
 		a := h.do(http.MethodPut, escaped, value)
 		require.Equal(t, 201, a.StatusCode, "%q: %s", key, a.body)
 		_, stored := h.twin.values[key]
@@ -75,7 +76,7 @@ func TestKeyErrors(t *testing.T) {
 		{keyBase64Prefix, 400, "bad_request"},
 		{keyPrefix + long, 414, "key_too_long"},
 		{keyPrefix + escape(long), 414, "key_too_long"},
-		{keyBase64Prefix + encodeBase64([]byte(long)), 414, "key_too_long"},
+		{keyBase64Prefix + exchange.EncodeBase64([]byte(long)), 414, "key_too_long"},
 		{keyBase64Prefix + "a", 400, "bad_request"},
 		{keyBase64Prefix + "YQ=", 400, "bad_request"},
 		{keyBase64Prefix + "YR", 400, "bad_request"},
@@ -145,7 +146,7 @@ func TestValueLikeARefusal(t *testing.T) {
 func FuzzKeyFromPath(f *testing.F) {
 	for _, key := range awkwardKeys {
 		f.Add(keyPrefix+url.PathEscape(key), []byte(key))
-		f.Add(keyBase64Prefix+encodeBase64([]byte(key)), []byte(key))
+		f.Add(keyBase64Prefix+exchange.EncodeBase64([]byte(key)), []byte(key))
 	}
 	f.Add("//v1/kv/x", []byte("x"))
 	f.Fuzz(func(t *testing.T, target string, key []byte) {
@@ -168,7 +169,7 @@ func FuzzKeyFromPath(f *testing.F) {
 		if len(key) == 0 || len(key) > core.MaxKeyBytes {
 			return
 		}
-		for _, path := range []string{keyPrefix + escape(string(key)), keyBase64Prefix + encodeBase64(key)} {
+		for _, path := range []string{keyPrefix + escape(string(key)), keyBase64Prefix + exchange.EncodeBase64(key)} {
 			u, err := url.ParseRequestURI(path)
 			require.NoError(t, err)
 			got, err := keyFromPath(u)

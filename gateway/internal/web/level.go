@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -16,8 +17,8 @@ type Levels interface {
 }
 
 // putLevel raises the cluster level. Level 0 stands for the newest level that the coordinators support.
-func (srv *Server) putLevel(x *exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) putLevel(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
@@ -28,7 +29,7 @@ func (srv *Server) putLevel(x *exchange, r *http.Request) error {
 	var body struct {
 		Level uint32 `json:"level"`
 	}
-	if err := srv.readControl(x, r, &body, exampleLevel); err != nil {
+	if err := readControl(x, &body, exampleLevel); err != nil {
 		return err
 	}
 	if body.Level > ring.NewestLevel {
@@ -38,5 +39,5 @@ func (srv *Server) putLevel(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Level(resp.GetLevel()))
+	return x.SendJSON(view.Level(resp.GetLevel()))
 }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
@@ -42,34 +42,30 @@ type listing struct {
 }
 
 // listKeys serves GET of /v1/kv.
-func (srv *Server) listKeys(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
+func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
+	q, timeout, err := x.TimedQuery("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
 		"reverse", "limit", "cursor", "values", "count", "summary", "timeout")
 	if err != nil {
 		return err
 	}
-	timeout, err := srv.timeoutOf(r, &q)
+	l, err := parseListing(q, exchange.Accepts(r.Header, ndjson))
 	if err != nil {
 		return err
 	}
-	l, err := parseListing(&q, accepts(r.Header, ndjson))
-	if err != nil {
-		return err
-	}
-	h, err := srv.holder(r)
+	h, err := x.Rights()
 	if err == nil {
 		err = h.List(l.Prefix, l.Start, l.End)
 	}
 	if err != nil {
 		return err
 	}
-	counts, err := boolOf(&q, "count")
+	counts, err := q.Bool("count")
 	if err != nil {
 		return err
 	}
 	if l.stream && !counts {
 		if r.Method == http.MethodHead {
-			x.sendStreamHeader()
+			x.BeginStream(ndjson)
 			return nil
 		}
 		return srv.streamKeys(x, r, l)
@@ -77,18 +73,18 @@ func (srv *Server) listKeys(x *exchange, r *http.Request) error {
 	if timeout == 0 {
 		timeout = listTimeout
 	}
-	ctx, cancel, err := srv.enter(x, r, timeout, listCost)
+	ctx, cancel, err := x.Enter(timeout, listCost)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 	if counts {
-		return x.sendCount(ctx, l)
+		return srv.sendCount(ctx, x, l)
 	}
-	return x.sendPage(ctx, l)
+	return srv.sendPage(ctx, x, l)
 }
 
-func parseListing(q *query, stream bool) (*listing, error) {
+func parseListing(q exchange.Query, stream bool) (*listing, error) {
 	l := &listing{page: pageKeys, stream: stream}
 	hash := xxhash.New()
 	for _, bound := range []struct {
@@ -96,7 +92,7 @@ func parseListing(q *query, stream bool) (*listing, error) {
 		into *[]byte
 	}{{"prefix", &l.Prefix}, {"start", &l.Start}, {"end", &l.End}} {
 		var err error
-		if *bound.into, _, err = keyParameter(q, bound.name); err != nil {
+		if *bound.into, _, err = q.Key(bound.name); err != nil {
 			return nil, err
 		}
 		// The length keeps "a", "b" apart from "ab", "".
@@ -105,16 +101,16 @@ func parseListing(q *query, stream bool) (*listing, error) {
 	}
 	l.scope = hash.Sum64()
 	var err error
-	if l.Reverse, err = boolOf(q, "reverse"); err != nil {
+	if l.Reverse, err = q.Bool("reverse"); err != nil {
 		return nil, err
 	}
-	if l.Values, err = boolOf(q, "values"); err != nil {
+	if l.Values, err = q.Bool("values"); err != nil {
 		return nil, err
 	}
-	if l.summary, err = boolOf(q, "summary"); err != nil {
+	if l.summary, err = q.Bool("summary"); err != nil {
 		return nil, err
 	}
-	if text, ok := q.get("limit"); ok {
+	if text, ok := q.Lookup("limit"); ok {
 		n, err := parse.Uint(text, 31)
 		if err != nil || n == 0 || !stream && n > maxPageKeys {
 			return nil, kverr.Newf(kverr.BadRequest,
@@ -125,27 +121,10 @@ func parseListing(q *query, stream bool) (*listing, error) {
 			l.Limit = int(n)
 		}
 	}
-	if text, ok := q.get("cursor"); ok && text != "" {
+	if text, ok := q.Lookup("cursor"); ok && text != "" {
 		return l, l.resume(text)
 	}
 	return l, nil
-}
-
-// keyParameter returns the bytes of name= or of name_base64=.
-func keyParameter(q *query, name string) (key []byte, given bool, err error) {
-	text, plain := q.get(name)
-	encoded, other := q.get(name + "_base64")
-	if plain && other {
-		return nil, false, kverr.Newf(kverr.BadRequest, "give %s= or %[1]s_base64=, not both", name)
-	}
-	key = []byte(text)
-	if other {
-		key, err = decodeBase64(encoded)
-	}
-	if len(key) > core.MaxKeyBytes {
-		err = kverr.Newf(kverr.KeyTooLong, "%s= is longer than a key can be: %d bytes", name, core.MaxKeyBytes)
-	}
-	return key, plain || other, err
 }
 
 // A cursor holds the last key of a page, and what it was a page of. It names no node and no partition, so it stays valid
@@ -162,17 +141,17 @@ func (l *listing) cursor(last []byte) string {
 	for shift := 0; shift < 64; shift += 8 {
 		b = append(b, byte(l.scope>>shift))
 	}
-	return encodeBase64(append(b, last...))
+	return exchange.EncodeBase64(append(b, last...))
 }
 
 // resume continues after the last key of the page before.
 func (l *listing) resume(text string) error {
-	b, err := decodeBase64(text)
+	b, err := exchange.DecodeBase64(text)
 	if err != nil || len(b) < 11 || len(b) > 10+core.MaxKeyBytes || b[0] != cursorFormat || b[1] > 1 {
 		return kverr.New(kverr.BadRequest, "cursor= is none: copy it from next in the page before")
 	}
 	last := b[10:]
-	if l.cursor(last) != encodeBase64(b) {
+	if l.cursor(last) != exchange.EncodeBase64(b) {
 		return kverr.New(kverr.BadRequest,
 			"cursor= belongs to another listing: repeat prefix=, start=, end= and reverse= of the page before")
 	}
@@ -184,9 +163,9 @@ func (l *listing) resume(text string) error {
 	return nil
 }
 
-func (x *exchange) sendPage(ctx context.Context, l *listing) error {
+func (srv *Server) sendPage(ctx context.Context, x *exchange.Exchange, l *listing) error {
 	if l.Values {
-		if err := x.awaitAnswer(x.server.pages.expect(l.page)); err != nil {
+		if err := x.AwaitAnswer(srv.pages.expect(l.page)); err != nil {
 			return err
 		}
 	}
@@ -194,7 +173,7 @@ func (x *exchange) sendPage(ctx context.Context, l *listing) error {
 	l.Limit = l.page + 1 // the one more says whether there is a next page
 	var last []byte
 	size := 0
-	for item, err := range x.server.keys.Scan(ctx, l.Range) {
+	for item, err := range srv.keys.Scan(ctx, l.Range) {
 		if err != nil {
 			return err
 		}
@@ -207,33 +186,32 @@ func (x *exchange) sendPage(ctx context.Context, l *listing) error {
 		last = item.Key
 	}
 	if l.Values {
-		x.server.pages.learn(len(page.Keys), size)
+		srv.pages.learn(len(page.Keys), size)
 	}
 	if page.Next != "" {
-		next := x.request.URL.Query()
+		next := x.Request.URL.Query()
 		next.Set("cursor", page.Next)
 		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
 	}
-	return x.sendJSON(&page)
+	return x.SendJSON(&page)
 }
 
-func (x *exchange) sendCount(ctx context.Context, l *listing) error {
-	n, err := x.server.keys.CountKeys(ctx, l.Range)
+func (srv *Server) sendCount(ctx context.Context, x *exchange.Exchange, l *listing) error {
+	n, err := srv.keys.CountKeys(ctx, l.Range)
 	if err != nil {
 		return err
 	}
 	if !l.stream {
-		return x.sendJSON(api.KeyCount{Count: n})
+		return x.SendJSON(api.KeyCount{Count: n})
 	}
-	x.sendStreamHeader()
-	x.send(encodeLine(api.KeyCount{Count: n}))
+	x.BeginStream(ndjson)
+	x.Send(encodeLine(api.KeyCount{Count: n}))
 	return nil
 }
 
 // listStream sends all keys of a listing, one on each line.
 type listStream struct {
-	exchange *exchange
-	control  *http.ResponseController
+	exchange *exchange.Exchange
 	listing  *listing
 	text     []byte // lines that are not yet sent
 	keys     uint64
@@ -241,11 +219,11 @@ type listStream struct {
 }
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
-func (srv *Server) streamKeys(x *exchange, r *http.Request, l *listing) error {
-	if err := x.awaitAnswer(streamHolds); err != nil {
+func (srv *Server) streamKeys(x *exchange.Exchange, r *http.Request, l *listing) error {
+	if err := x.AwaitAnswer(streamHolds); err != nil {
 		return err
 	}
-	s := &listStream{exchange: x, control: http.NewResponseController(x.ResponseWriter), listing: l}
+	s := &listStream{exchange: x, listing: l}
 	s.text = make([]byte, 0, streamWrites+4<<10)
 	longest := int(2 * srv.core.Limits.MaxValueBytes)
 	for item, err := range srv.keys.Export(r.Context(), l.Range) {
@@ -260,7 +238,7 @@ func (srv *Server) streamKeys(x *exchange, r *http.Request, l *listing) error {
 		if len(s.text) < streamWrites {
 			continue
 		}
-		if _, err := srv.holder(r); err != nil {
+		if _, err := x.Rights(); err != nil {
 			return s.fail(kverr.As(err)) // the token was revoked
 		}
 		if err := s.flush(); err != nil {
@@ -279,24 +257,17 @@ func (srv *Server) streamKeys(x *exchange, r *http.Request, l *listing) error {
 // flush sends the collected lines. The first call sends the header, also if there are no lines.
 func (s *listStream) flush() error {
 	x := s.exchange
-	if x.status == 0 {
-		x.sendStreamHeader()
+	if x.Status == 0 {
+		x.BeginStream(ndjson)
 	}
-	err := s.control.SetWriteDeadline(time.Now().Add(listPatience))
-	if err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return err
-	}
-	if len(s.text) == 0 {
-		return nil
-	}
-	_, err = x.Write(s.text)
+	err := x.WriteWithin(listPatience, s.text)
 	s.text = s.text[:0]
 	return err
 }
 
 // fail ends a stream that cannot be completed. If nothing was sent, the answer is the error.
 func (s *listStream) fail(e *kverr.Error) error {
-	if s.exchange.status == 0 && len(s.text) == 0 {
+	if s.exchange.Status == 0 && len(s.text) == 0 {
 		return e
 	}
 	s.text = append(s.text, encodeLine(map[string]any{
@@ -308,19 +279,7 @@ func (s *listStream) fail(e *kverr.Error) error {
 
 // abort breaks the connection, so that the client does not take the keys for all.
 func (s *listStream) abort() error {
-	s.exchange.server.metrics.unsent.Inc()
-	httpconn.BreakOff(s.exchange.request)
+	s.exchange.CountUnsent()
+	httpconn.BreakOff(s.exchange.Request)
 	panic(http.ErrAbortHandler)
-}
-
-// sendStreamHeader starts an answer of lines.
-func (x *exchange) sendStreamHeader() { x.sendStreamHeaderAs(ndjson) }
-
-func (x *exchange) sendStreamHeaderAs(contentType string) {
-	x.streams = true
-	header := x.Header()
-	header["Content-Type"] = []string{contentType}
-	header["Cache-Control"] = []string{"no-store"}
-	header["X-Accel-Buffering"] = []string{"no"} // proxies must not buffer the stream
-	x.WriteHeader(http.StatusOK)
 }

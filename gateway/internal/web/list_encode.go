@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -19,7 +20,7 @@ func viewKey(item *client.Item, values bool) api.Key {
 	if utf8.Valid(item.Key) {
 		k.Key = string(item.Key)
 	} else {
-		k.KeyBase64 = encodeBase64(item.Key)
+		k.KeyBase64 = exchange.EncodeBase64(item.Key)
 	}
 	a := &item.Attributes
 	if !a.Expires.IsZero() {
@@ -35,7 +36,7 @@ func viewKey(item *client.Item, values bool) api.Key {
 		text := string(item.Value)
 		k.Value = &text
 	} else {
-		k.ValueBase64 = encodeBase64(item.Value)
+		k.ValueBase64 = exchange.EncodeBase64(item.Value)
 	}
 	return k
 }
@@ -101,7 +102,7 @@ func splitMeta(meta map[string]string) (plain, encoded map[string]string) {
 			plain, encoded = maps.Clone(meta), map[string]string{}
 		}
 		delete(plain, name)
-		encoded[name] = encodeBase64([]byte(value))
+		encoded[name] = exchange.EncodeBase64([]byte(value))
 	}
 	return plain, encoded
 }

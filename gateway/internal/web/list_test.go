@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -41,7 +42,7 @@ func keyOf(t testing.TB, k *api.Key) string {
 	if k.KeyBase64 == "" {
 		return k.Key
 	}
-	b, err := decodeBase64(k.KeyBase64)
+	b, err := exchange.DecodeBase64(k.KeyBase64)
 	require.NoError(t, err)
 	return string(b)
 }

@@ -1,8 +1,10 @@
 package web
 
 import (
-	_ "embed" // for openAPI
+	_ "embed"
 	"net/http"
+
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 )
 
 const openAPIPath = "/openapi.json"
@@ -12,11 +14,7 @@ const openAPIPath = "/openapi.json"
 //go:embed openapi.json
 var openAPI []byte
 
-func getOpenAPI(x *exchange, _ *http.Request) error {
-	header := x.Header()
-	header["Content-Type"], header["Cache-Control"] = valuesJSON, valuesNoCache
-	x.appendLength(uint64(len(openAPI)))
-	x.WriteHeader(http.StatusOK)
-	x.send(openAPI)
+func getOpenAPI(x *exchange.Exchange, _ *http.Request) error {
+	x.AnswerAs(http.StatusOK, "application/json", openAPI)
 	return nil
 }

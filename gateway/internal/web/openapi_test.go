@@ -117,7 +117,7 @@ func TestOpenAPICalls(t *testing.T) {
 func (c *describedCall) checkAnswer(t *testing.T, h *harness) {
 	r, err := http.NewRequestWithContext(t.Context(), c.method, "http://"+h.address+c.path+"?"+c.query.Encode(), bytes.NewReader(c.body))
 	require.NoError(t, err)
-	r.Header = http.Header{"Accept": valuesJSON, "Content-Type": valuesJSON}
+	r.Header = http.Header{"Accept": {"application/json"}, "Content-Type": {"application/json"}}
 	a, err := http.DefaultClient.Do(r)
 	require.NoError(t, err)
 	defer a.Body.Close()

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -26,6 +27,14 @@ import (
 
 // maxControlBytes bounds the body of a request about operations, transfer limits or the cluster level.
 const maxControlBytes = 64 << 10
+
+// Example bodies for the error messages of each call.
+const (
+	exampleOperation = `{"kind":"drain","node":"n3"}`
+	exampleRebalance = `{"paused":true}`
+	exampleLevel     = `{"level":0}`
+	exampleRecover   = `{"partitions":[{"partition":7,"epoch":"2","node":"n1","store":"00000000000000a1"}]}`
+)
 
 // controlTimeout is how long the gateway waits for a decision of the coordinators if the request sets no timeout.
 const controlTimeout = 5 * time.Second
@@ -43,52 +52,47 @@ type Control interface {
 }
 
 // operationRoutes adds the routes for operations, busy keys, transfers, the cluster level and events.
-func (srv *Server) operationRoutes(mux *chi.Mux, get func(string, http.HandlerFunc)) {
-	get("/v1/operations", srv.handle(srv.listOperations))
-	mux.Post("/v1/operations", srv.handle(srv.postOperation))
-	get("/v1/operations/{id}", srv.handle(srv.getOperation))
+func (srv *Server) operationRoutes(routes exchange.Routes) {
+	routes.Get("/v1/operations", srv.listOperations)
+	routes.Add("/v1/operations", srv.postOperation, http.MethodPost)
+	routes.Get("/v1/operations/{id}", srv.getOperation)
 	for verb, state := range map[string]kringv1.OperationState{
 		"pause":  kringv1.OperationState_OPERATION_STATE_PAUSED,
 		"resume": kringv1.OperationState_OPERATION_STATE_RUNNING,
 		"cancel": kringv1.OperationState_OPERATION_STATE_CANCELED,
 	} {
-		mux.Post("/v1/operations/{id}/"+verb, srv.handle(func(x *exchange, r *http.Request) error {
+		routes.Add("/v1/operations/{id}/"+verb, func(x *exchange.Exchange, r *http.Request) error {
 			return srv.changeOperation(x, r, state)
-		}))
+		}, http.MethodPost)
 	}
-	get(api.BusyPath, srv.handle(srv.getBusy))
-	get(api.CheckPath, srv.handle(srv.serveCheck))
-	mux.Post(api.CheckPath, srv.handle(srv.serveCheck))
-	get("/v1/cluster/rebalance", srv.handle(srv.getRebalance))
-	mux.Put("/v1/cluster/rebalance", srv.handle(srv.putRebalance))
-	mux.Put("/v1/cluster/level", srv.handle(srv.putLevel))
-	get(api.DefaultTTLsPath, srv.handle(srv.listDefaultTTLs))
-	mux.Put(api.DefaultTTLsPath, srv.handle(srv.changeDefaultTTL))
-	mux.Delete(api.DefaultTTLsPath, srv.handle(srv.changeDefaultTTL))
-	get(api.PrimariesPath, srv.handle(srv.getPrimaries))
-	mux.Put(api.PrimariesPath, srv.handle(srv.putPrimaries))
-	srv.sidelineRoutes(mux, get)
-	get("/v1/cluster/events", srv.handle(srv.getEvents))
-	get("/v1/cluster/watch", srv.handle(srv.watchCluster))
+	routes.Get(api.BusyPath, srv.getBusy)
+	routes.Get(api.CheckPath, srv.serveCheck)
+	routes.Add(api.CheckPath, srv.serveCheck, http.MethodPost)
+	routes.Get("/v1/cluster/rebalance", srv.getRebalance)
+	routes.Add("/v1/cluster/rebalance", srv.putRebalance, http.MethodPut)
+	routes.Add("/v1/cluster/level", srv.putLevel, http.MethodPut)
+	routes.Get(api.DefaultTTLsPath, srv.listDefaultTTLs)
+	routes.Add(api.DefaultTTLsPath, srv.changeDefaultTTL, http.MethodPut, http.MethodDelete)
+	routes.Get(api.PrimariesPath, srv.getPrimaries)
+	routes.Add(api.PrimariesPath, srv.putPrimaries, http.MethodPut)
+	srv.sidelineRoutes(routes)
+	routes.Get("/v1/cluster/events", srv.getEvents)
+	routes.Get("/v1/cluster/watch", srv.watchCluster)
 }
 
 // ask parses the query, and returns it with a context for one call to the coordinators.
-func (srv *Server) ask(r *http.Request, parameters ...string) (context.Context, context.CancelFunc, *query, error) {
-	q, err := parseQuery(r.URL.RawQuery, append(parameters, "timeout")...)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) ask(x *exchange.Exchange, r *http.Request, parameters ...string) (context.Context, context.CancelFunc, exchange.Query, error) {
+	q, timeout, err := x.TimedQuery(append(parameters, "timeout")...)
 	switch {
 	case err != nil:
-		return nil, nil, nil, err
+		return nil, nil, q, err
 	case srv.config.Control == nil:
-		return nil, nil, nil, kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
+		return nil, nil, q, kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
 	case timeout == 0:
 		timeout = controlTimeout
 	}
 	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
-	return ctx, cancel, &q, nil
+	return ctx, cancel, q, nil
 }
 
 // refusedControl changes the title of NotFound, because the usual title is about keys.
@@ -99,21 +103,21 @@ func refusedControl(err error) error {
 	return err
 }
 
-func (srv *Server) postOperation(x *exchange, r *http.Request) error {
-	ctx, cancel, q, err := srv.ask(r, "dry_run")
+func (srv *Server) postOperation(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, q, err := srv.ask(x, r, "dry_run")
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	dryRun, err := boolOf(q, "dry_run")
+	dryRun, err := q.Bool("dry_run")
 	if err != nil {
 		return err
 	}
-	if err := checkIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
+	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
 	var body operationBody
-	if err := srv.readControl(x, r, &body, exampleOperation); err != nil {
+	if err := readControl(x, &body, exampleOperation); err != nil {
 		return err
 	}
 	op, err := operationOf(&body.OperationRequest)
@@ -123,23 +127,23 @@ func (srv *Server) postOperation(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	resp, err := srv.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: x.token(r)})
+	resp, err := srv.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: repeatToken(x, r)})
 	if err != nil {
 		return refusedControl(err)
 	}
 	if dryRun {
-		return x.sendPlan(view.Plan(resp.GetOperation(), resp.GetPlan()))
+		return sendPlan(x, view.Plan(resp.GetOperation(), resp.GetPlan()))
 	}
 	x.Header()["Location"] = []string{"/v1/operations/" + strconv.FormatUint(resp.GetOperation().GetId(), 10)}
-	return x.sendJSONAs(http.StatusAccepted, view.Operation(resp.GetOperation()))
+	return x.SendJSONAs(http.StatusAccepted, view.Operation(resp.GetOperation()))
 }
 
 // sendPlan answers a dry run. If the operation cannot finish, the answer is an error that contains the plan.
-func (x *exchange) sendPlan(plan api.Plan) error {
+func sendPlan(x *exchange.Exchange, plan api.Plan) error {
 	if v := plan.Verdict; v != nil && !v.Finishes {
 		return &problem.Refusal{Status: http.StatusConflict, Code: "conflict", Title: "The change cannot finish", Detail: v.Obstacle, Plan: &plan}
 	}
-	return x.sendJSON(plan)
+	return x.SendJSON(plan)
 }
 
 // operationBody is a request of which the fields are known that were left out: a missing number must not count as 0.
@@ -166,10 +170,10 @@ func (b *operationBody) checkGiven() error {
 	return nil
 }
 
-// token returns the ID by which the coordinators recognize repeats of a request, so that they start one operation. With
+// repeatToken returns the ID by which the coordinators recognize repeats of a request, so that they start one operation. With
 // an Idempotency-Key, this covers repeats by the client. Without one, it covers only the retries of this gateway.
-func (x *exchange) token(r *http.Request) string {
-	key := "id " + string(x.server.appendRequestID(nil, x.number))
+func repeatToken(x *exchange.Exchange, r *http.Request) string {
+	key := "id " + x.OwnID()
 	if lines := r.Header["Idempotency-Key"]; len(lines) > 0 {
 		key = "key " + lines[0]
 	}
@@ -237,8 +241,8 @@ func checkFields(o *api.OperationRequest) error {
 	return nil
 }
 
-func (srv *Server) listOperations(x *exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) listOperations(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
@@ -247,7 +251,7 @@ func (srv *Server) listOperations(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Operations(resp))
+	return x.SendJSON(view.Operations(resp))
 }
 
 func operationID(r *http.Request) (uint64, error) {
@@ -262,12 +266,12 @@ func operationID(r *http.Request) (uint64, error) {
 	return id, nil
 }
 
-func (srv *Server) getOperation(x *exchange, r *http.Request) error {
+func (srv *Server) getOperation(x *exchange.Exchange, r *http.Request) error {
 	id, err := operationID(r)
 	if err != nil {
 		return err
 	}
-	ctx, cancel, _, err := srv.ask(r)
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
@@ -279,15 +283,15 @@ func (srv *Server) getOperation(x *exchange, r *http.Request) error {
 	if len(resp.GetOperations()) != 1 {
 		return kverr.Newf(kverr.Internal, "asked for operation %d, got %d", id, len(resp.GetOperations()))
 	}
-	return x.sendJSON(view.Progress(resp.GetOperations()[0]))
+	return x.SendJSON(view.Progress(resp.GetOperations()[0]))
 }
 
-func (srv *Server) changeOperation(x *exchange, r *http.Request, to kringv1.OperationState) error {
+func (srv *Server) changeOperation(x *exchange.Exchange, r *http.Request, to kringv1.OperationState) error {
 	id, err := operationID(r)
 	if err != nil {
 		return err
 	}
-	ctx, cancel, _, err := srv.ask(r)
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
@@ -296,11 +300,11 @@ func (srv *Server) changeOperation(x *exchange, r *http.Request, to kringv1.Oper
 	if err != nil {
 		return refusedControl(err)
 	}
-	return x.sendJSON(view.Operation(resp.GetOperation()))
+	return x.SendJSON(view.Operation(resp.GetOperation()))
 }
 
-func (srv *Server) getRebalance(x *exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) getRebalance(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
@@ -309,22 +313,33 @@ func (srv *Server) getRebalance(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Rebalance(resp))
+	return x.SendJSON(view.Rebalance(resp))
 }
 
-func (srv *Server) putRebalance(x *exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) putRebalance(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 	var settings api.Limits
-	if err := srv.readControl(x, r, &settings, exampleRebalance); err != nil {
+	if err := readControl(x, &settings, exampleRebalance); err != nil {
 		return err
 	}
 	resp, err := srv.config.Control.SetRebalance(ctx, &kringv1.SetRebalanceRequest{Rebalance: view.RebalanceOf(&settings)})
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(view.Limits(resp.GetRebalance()))
+	return x.SendJSON(view.Limits(resp.GetRebalance()))
+}
+
+// readControl decodes a JSON body of at most maxControlBytes.
+func readControl(x *exchange.Exchange, into any, example string) error {
+	body, release, err := x.ReadBodyUpTo(maxControlBytes,
+		kverr.Newf(kverr.BadRequest, "this call takes a body of at most %d bytes", maxControlBytes))
+	defer release()
+	if err != nil {
+		return err
+	}
+	return exchange.DecodeJSON(body, into, example)
 }

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
@@ -61,7 +62,7 @@ func (c *originCheck) allows(origin string, r *http.Request) bool {
 
 // admit returns an error if a page of another origin may not send the request. It answers a preflight itself, before
 // any check of tokens, because browsers send none with it.
-func (c *originCheck) admit(x *exchange, r *http.Request) (answered bool, err error) {
+func (c *originCheck) admit(x *exchange.Exchange, r *http.Request) (answered bool, err error) {
 	origin, header := r.Header.Get("Origin"), x.Header()
 	preflight := r.Method == http.MethodOptions && origin != "" && r.Header["Access-Control-Request-Method"] != nil
 	if len(c.allowed) > 0 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -23,16 +24,12 @@ var (
 const deletedEvery = 250 * time.Millisecond
 
 // deleteKeys serves DELETE of /v1/kv.
-func (srv *Server) deleteKeys(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "timeout")
+func (srv *Server) deleteKeys(x *exchange.Exchange, r *http.Request) error {
+	q, timeout, err := x.TimedQuery("prefix", "prefix_base64", "timeout")
 	if err != nil {
 		return err
 	}
-	timeout, err := srv.timeoutOf(r, &q)
-	if err != nil {
-		return err
-	}
-	l, err := parseListing(&q, accepts(r.Header, ndjson))
+	l, err := parseListing(q, exchange.Accepts(r.Header, ndjson))
 	if err == nil {
 		err = srv.mayDelete(r, l.Prefix)
 	}
@@ -44,11 +41,11 @@ func (srv *Server) deleteKeys(x *exchange, r *http.Request) error {
 	case r.Header["If-Match"] != nil, r.Header["If-None-Match"] != nil, r.Header["Idempotency-Key"] != nil:
 		return errPrefixOptions
 	}
-	if err := x.noBody(r); err != nil {
+	if err := x.NoBody(); err != nil {
 		return err
 	}
-	x.writes = true
-	x.streams = true // its duration depends on the number of keys, and is no latency
+	x.Writes = true
+	x.Streams = true // its duration depends on the number of keys, and is no latency
 	ctx := r.Context()
 	if timeout > 0 || !l.stream {
 		var cancel context.CancelFunc
@@ -62,13 +59,13 @@ func (srv *Server) deleteKeys(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(api.Deleted{Deleted: deleted, Complete: true})
+	return x.SendJSON(api.Deleted{Deleted: deleted, Complete: true})
 }
 
 // mayDelete returns an error unless the sender of r may write every key of a prefix. Rights are prefixes too, so the right
 // to the prefix as a key is enough.
 func (srv *Server) mayDelete(r *http.Request, prefix []byte) error {
-	return srv.core.Caller(tokenOf(r)).Write(prefix)
+	return srv.core.Caller(exchange.TokenOf(r)).Write(prefix)
 }
 
 // deleteFor deletes a prefix for the sender of r, whose right the caller has checked. It stops when the sender loses the
@@ -93,23 +90,16 @@ func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte
 }
 
 // streamDeletion deletes a prefix and sends the progress. After an error, the last line has it and the connection breaks.
-func (srv *Server) streamDeletion(ctx context.Context, x *exchange, prefix []byte) error {
-	control := http.NewResponseController(x.ResponseWriter)
+func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, prefix []byte) error {
 	var sent time.Time
 	send := func(line api.Deleted) error {
 		sent = time.Now()
-		if err := control.SetWriteDeadline(sent.Add(listPatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-			return err
+		if x.Status == 0 {
+			x.BeginStream(ndjson)
 		}
-		if x.status == 0 {
-			x.sendStreamHeader()
-		}
-		if _, err := x.Write(encodeLine(line)); err != nil {
-			return err
-		}
-		return control.Flush()
+		return x.FlushWithin(listPatience, encodeLine(line))
 	}
-	deleted, err := srv.deleteFor(ctx, x.request, prefix, func(deleted uint64) error {
+	deleted, err := srv.deleteFor(ctx, x.Request, prefix, func(deleted uint64) error {
 		if time.Since(sent) < deletedEvery {
 			return nil
 		}
@@ -118,10 +108,10 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange, prefix []byt
 	if err == nil {
 		return send(api.Deleted{Deleted: deleted, Complete: true})
 	}
-	if x.status == 0 {
+	if x.Status == 0 {
 		return err
 	}
 	e := kverr.As(err)
-	defer httpconn.BreakOff(x.request)
+	defer httpconn.BreakOff(x.Request)
 	return errors.Join(err, send(api.Deleted{Deleted: deleted, Error: e.Message, Code: kverr.Name(e.Code)}))
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -16,26 +17,26 @@ type zonePreferrer interface {
 	SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error)
 }
 
-func (srv *Server) getPrimaries(x *exchange, r *http.Request) error {
-	if _, err := parseQuery(r.URL.RawQuery, "timeout"); err != nil {
+func (srv *Server) getPrimaries(x *exchange.Exchange, r *http.Request) error {
+	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
 	}
 	t := srv.core.Client.Table()
 	if t == nil {
 		return srv.core.Client.NoTable()
 	}
-	return x.sendJSON(view.Primaries(t))
+	return x.SendJSON(view.Primaries(t))
 }
 
 // putPrimaries replaces the preferred zones. It may be repeated.
-func (srv *Server) putPrimaries(x *exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) putPrimaries(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 	var body api.PrimariesRequest
-	if err := srv.readControl(x, r, &body, `{"zones": ["eu-west", "eu-north"]}`); err != nil {
+	if err := readControl(x, &body, `{"zones": ["eu-west", "eu-north"]}`); err != nil {
 		return err
 	}
 	zones, err := ring.NewPrimaryZones(body.Zones)
@@ -59,5 +60,5 @@ func (srv *Server) putPrimaries(x *exchange, r *http.Request) error {
 	}
 	decided := *t // this gateway may not have the new partition map yet
 	decided.Settings.PrimaryZones = zones
-	return x.sendJSON(view.Primaries(&decided))
+	return x.SendJSON(view.Primaries(&decided))
 }

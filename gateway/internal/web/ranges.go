@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -93,14 +94,12 @@ func rangeApplies(h http.Header, version uint64) bool {
 
 // sendRange answers a GET with a Range header. The status is 206, 416, or 200 with the whole value if RFC 9110 says to
 // ignore the range. An empty value is sent whole, because some clients request a range of everything that they fetch.
-func (x *exchange) sendRange(r *http.Request, v *client.Value, asked string) error {
+func sendRange(x *exchange.Exchange, r *http.Request, v *client.Value, asked string) error {
 	size := int64(len(v.Value))
 	spans, ok := parseRange(asked, size)
 	switch {
 	case !ok || size == 0 || !rangeApplies(r.Header, v.Version):
-		x.appendLength(uint64(size))
-		x.WriteHeader(http.StatusOK)
-		x.send(v.Value)
+		x.Answer(http.StatusOK, v.Value)
 	case len(spans) == 0:
 		header := x.Header()
 		delete(header, "Content-Encoding") // the error in the body is not encoded
@@ -114,25 +113,20 @@ func (x *exchange) sendRange(r *http.Request, v *client.Value, asked string) err
 		}
 	case len(spans) == 1:
 		p := spans[0]
-		x.text = fmt.Appendf(x.text, "bytes %d-%d/%d", p.start, p.start+p.n-1, size)
-		x.field("Content-Range")
-		x.appendLength(uint64(p.n))
-		x.WriteHeader(http.StatusPartialContent)
-		x.send(v.Value[p.start : p.start+p.n])
+		x.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", p.start, p.start+p.n-1, size))
+		x.Answer(http.StatusPartialContent, v.Value[p.start:p.start+p.n])
 	case v.Attributes.ContentEncoding != "":
 		// A client decodes the whole body, which several encoded parts with headers between them are not.
-		x.appendLength(uint64(size))
-		x.WriteHeader(http.StatusOK)
-		x.send(v.Value)
+		x.Answer(http.StatusOK, v.Value)
 	default:
-		x.sendSpans(r, v)
+		sendSpans(x, r, v)
 	}
 	return nil
 }
 
 // sendSpans sends several ranges with net/http, which supports multipart/byteranges. net/http answers 200 if the ranges
 // together are larger than the value. It reads the entity tag from the header.
-func (x *exchange) sendSpans(r *http.Request, v *client.Value) {
+func sendSpans(x *exchange.Exchange, r *http.Request, v *client.Value) {
 	x.Header()["Etag"] = []string{`"` + strconv.FormatUint(v.Version, 10) + `"`}
 	http.ServeContent(x, r, "", time.Time{}, bytes.NewReader(v.Value))
 }

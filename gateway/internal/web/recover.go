@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -19,8 +20,8 @@ import (
 )
 
 // getRecover lists the offline partitions and the copies that are left. It changes nothing.
-func (srv *Server) getRecover(x *exchange, r *http.Request) error {
-	ctx, cancel, err := srv.recoverContext(r)
+func (srv *Server) getRecover(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, err := srv.recoverContext(x, r)
 	if err != nil {
 		return err
 	}
@@ -29,15 +30,11 @@ func (srv *Server) getRecover(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
-func (srv *Server) recoverContext(r *http.Request) (context.Context, context.CancelFunc, error) {
-	q, err := parseQuery(r.URL.RawQuery, "timeout")
-	if err != nil {
-		return nil, nil, err
-	}
-	timeout, err := srv.timeoutOf(r, &q)
+func (srv *Server) recoverContext(x *exchange.Exchange, r *http.Request) (context.Context, context.CancelFunc, error) {
+	_, timeout, err := x.TimedQuery("timeout")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -134,13 +131,13 @@ func sortCopies(copies []api.LeftCopy, epochs map[string]ring.Epoch) {
 
 // postRecover asks the coordinators for overrides. Each override makes one copy the only copy of a partition, and is
 // decided separately.
-func (srv *Server) postRecover(x *exchange, r *http.Request) error {
-	ctx, cancel, err := srv.recoverContext(r)
+func (srv *Server) postRecover(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, err := srv.recoverContext(x, r)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	body, release, err := srv.readBody(x, r)
+	body, release, err := x.ReadBody()
 	defer release()
 	if err != nil {
 		return err
@@ -153,7 +150,7 @@ func (srv *Server) postRecover(x *exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
 // override requests all overrides except those whose chosen node does not answer. It first counts the copies again,
@@ -231,7 +228,7 @@ func (srv *Server) countFor(ctx context.Context, items []*kringv1.RecoverPartiti
 
 func parseOverrides(body []byte) ([]*kringv1.RecoverPartitionsRequest_Item, error) {
 	var in api.Overrides
-	if err := decodeJSON(body, &in, exampleRecover); err != nil {
+	if err := exchange.DecodeJSON(body, &in, exampleRecover); err != nil {
 		return nil, err
 	}
 	if len(in.Partitions) == 0 {

@@ -1,24 +1,17 @@
 package web
 
 import (
-	"context"
-	"encoding/base64"
 	"net/http"
 	"net/textproto"
 	"net/url"
 	"slices"
-	"sort"
 	"strings"
-	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
-
-// This file parses the parts of a request in the order in which handlers need them: the key, the query, the time limit
-// and the attributes.
 
 const (
 	keyPrefix       = "/v1/kv/"
@@ -28,11 +21,7 @@ const (
 // MaxAttributeBytes is explained at gateway.MaxAttributeBytes.
 const MaxAttributeBytes = 8 << 10
 
-var (
-	errBadBase64 = kverr.New(kverr.BadRequest,
-		"the key is not base64url (RFC 4648: A-Z a-z 0-9 - _, with or without padding)")
-	errPrefix = kverr.New(kverr.BadRequest, "the part of the path before the key must not be percent-encoded")
-)
+var errPrefix = kverr.New(kverr.BadRequest, "the part of the path before the key must not be percent-encoded")
 
 // keyFromPath returns the key in a request's URL: the rest of the path after the prefix, unescaped once.
 //
@@ -48,126 +37,13 @@ func keyFromPath(u *url.URL) ([]byte, error) {
 	case strings.HasPrefix(sent, keyPrefix):
 		return core.CheckKey([]byte(u.Path[len(keyPrefix):]))
 	case strings.HasPrefix(sent, keyBase64Prefix):
-		key, err := decodeBase64(u.Path[len(keyBase64Prefix):])
+		key, err := exchange.DecodeBase64(u.Path[len(keyBase64Prefix):])
 		if err != nil {
 			return nil, err
 		}
 		return core.CheckKey(key)
 	}
 	return nil, errPrefix
-}
-
-// decodeBase64 decodes base64url with or without padding. It refuses line breaks and stray bits after the last byte,
-// which the standard decoder ignores. So each key has one spelling with padding and one without.
-func decodeBase64(s string) ([]byte, error) {
-	if strings.ContainsAny(s, "\r\n") {
-		return nil, errBadBase64
-	}
-	encoding := base64.RawURLEncoding
-	if strings.HasSuffix(s, "=") {
-		encoding = base64.URLEncoding
-	}
-	key, err := encoding.Strict().DecodeString(s)
-	if err != nil {
-		return nil, errBadBase64
-	}
-	return key, nil
-}
-
-// encodeBase64 encodes b in base64url, without padding.
-func encodeBase64(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
-
-// query is a request's parsed query; the zero value is an empty one.
-type query struct{ values url.Values }
-
-// later lists reserved parameters that are not supported yet. The gateway refuses them, so that clients notice.
-var later = map[string]bool{
-	"max_staleness": true,
-}
-
-// parseQuery refuses a malformed query, a repeated parameter, and a parameter that is not in allowed. If the gateway
-// ignored a misspelled parameter, the client would expect it to work.
-func parseQuery(raw string, allowed ...string) (query, error) {
-	if raw == "" {
-		return query{}, nil
-	}
-	values, err := url.ParseQuery(raw)
-	if err != nil {
-		return query{}, kverr.Newf(kverr.BadRequest, "the query is malformed: %v", err)
-	}
-	names := make([]string, 0, len(values))
-	for name := range values {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	for _, name := range names {
-		switch {
-		case later[name]:
-			return query{}, kverr.Newf(kverr.BadRequest, "%s= is not yet supported", name)
-		case !slices.Contains(allowed, name):
-			return query{}, kverr.Newf(kverr.BadRequest, "unknown query parameter %q: here are known %s",
-				name, strings.Join(allowed, ", "))
-		case len(values[name]) > 1:
-			return query{}, kverr.Newf(kverr.BadRequest, "%s= is given twice", name)
-		}
-	}
-	return query{values}, nil
-}
-
-func (q *query) get(name string) (string, bool) {
-	v, ok := q.values[name]
-	if !ok {
-		return "", false
-	}
-	return v[0], true
-}
-
-func boolOf(q *query, name string) (bool, error) {
-	text, given := q.get(name)
-	if !given || text == "" {
-		return given, nil
-	}
-	b, err := parse.Bool(text)
-	if err != nil {
-		return false, kverr.Newf(kverr.BadRequest, "%s must be true or false", name)
-	}
-	return b, nil
-}
-
-// parseTimeout parses a positive duration. It reduces longer ones to most.
-func parseTimeout(name, s string, most time.Duration) (time.Duration, error) {
-	d, err := parse.Duration(s)
-	if err != nil || d <= 0 {
-		return 0, kverr.Newf(kverr.BadRequest, `%s must be a positive duration such as "2s", "250ms", or seconds such as "2"`, name)
-	}
-	return min(d, most), nil
-}
-
-// timeoutOf returns the timeout that the request sets with timeout= or else with Request-Timeout. 0 means that it sets
-// none.
-func (srv *Server) timeoutOf(r *http.Request, q *query) (time.Duration, error) {
-	if s, ok := q.get("timeout"); ok {
-		return parseTimeout("timeout=", s, srv.core.Limits.MaxTimeout)
-	}
-	if lines := r.Header["Request-Timeout"]; len(lines) > 0 {
-		return parseTimeout("Request-Timeout", lines[0], srv.core.Limits.MaxTimeout)
-	}
-	return 0, nil
-}
-
-func nothing() {}
-
-// limit returns the context for the request's calls to the cluster. The timeout starts now. If neither the request nor
-// the configuration sets one, the Go client applies its own. limit then returns the context of the request, which needs
-// no timer and no goroutine.
-func (srv *Server) limit(r *http.Request, timeout time.Duration) (context.Context, context.CancelFunc) {
-	if timeout == 0 {
-		timeout = srv.core.Limits.DefaultTimeout
-	}
-	if timeout == 0 {
-		return r.Context(), nothing
-	}
-	return context.WithTimeout(r.Context(), timeout)
 }
 
 const metaPrefix = "Kring-Meta-" // in the canonical form of http.Header

@@ -3,7 +3,6 @@ package web
 import (
 	"fmt"
 	"net/http"
-	"runtime/debug"
 	"strings"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
@@ -19,70 +18,57 @@ import (
 // URL.
 func (srv *Server) routes() *chi.Mux {
 	mux := chi.NewRouter()
-	for method, h := range map[string]handler{
+	routes := exchange.Routes{Mux: mux}
+	for method, h := range map[string]exchange.Handler{
 		http.MethodGet: srv.getKey, http.MethodHead: srv.headKey, http.MethodPut: srv.putKey,
 		http.MethodPost: srv.postKey, http.MethodPatch: srv.touchKey, http.MethodDelete: srv.deleteKey,
 	} {
-		mux.Method(method, keyPrefix+"*", srv.handle(h))
-		mux.Method(method, keyBase64Prefix+"*", srv.handle(h))
+		routes.Add(keyPrefix+"*", h, method)
+		routes.Add(keyBase64Prefix+"*", h, method)
 	}
-	get := func(path string, h http.HandlerFunc) {
-		mux.Get(path, h)
-		mux.Head(path, h)
-	}
-	get(api.KeysPath, srv.handle(srv.listKeys))
-	mux.Delete(api.KeysPath, srv.handle(srv.deleteKeys))
-	get(api.ElementsPath, srv.handle(srv.getElements))
-	get(api.UsagePath, srv.handle(srv.getUsage))
-	get(api.WatchKeysPath, srv.handle(srv.watchKeys))
-	mux.Post(api.WatchKeysPath, srv.handle(srv.watchKeys))
-	mux.Post(api.BatchPath, srv.handle(srv.postBatch))
-	get(tokensPath, srv.handle(srv.listTokens))
-	mux.Put(tokensPath+"/{name}", srv.handle(srv.putToken))
-	mux.Delete(tokensPath+"/{name}", srv.handle(srv.deleteToken))
-	get("/v1/cluster", srv.handle(srv.getCluster))
-	get("/v1/cluster/members", srv.handle(srv.getMembers))
-	get("/v1/cluster/ring", srv.handle(srv.getRing))
-	get("/v1/cluster/locate", srv.handle(srv.getLocate))
-	get("/v1/cluster/copies", srv.handle(srv.getCopies))
-	get("/v1/cluster/recover", srv.handle(srv.getRecover))
-	mux.Post("/v1/cluster/recover", srv.handle(srv.postRecover))
-	srv.operationRoutes(mux, get)
-	srv.backupRoutes(mux)
-	srv.devRoutes(mux)
-	get("/livez", srv.handle(srv.getLive))
-	get("/readyz", srv.handle(srv.getReady))
-	get("/metrics", promhttp.HandlerFor(srv.core.Registry, promhttp.HandlerOpts{
+	routes.Get(api.KeysPath, srv.listKeys)
+	routes.Add(api.KeysPath, srv.deleteKeys, http.MethodDelete)
+	routes.Get(api.ElementsPath, srv.getElements)
+	routes.Get(api.UsagePath, srv.getUsage)
+	routes.Get(api.WatchKeysPath, srv.watchKeys)
+	routes.Add(api.WatchKeysPath, srv.watchKeys, http.MethodPost)
+	routes.Add(api.BatchPath, srv.postBatch, http.MethodPost)
+	routes.Get(tokensPath, srv.listTokens)
+	routes.Add(tokensPath+"/{name}", srv.putToken, http.MethodPut)
+	routes.Add(tokensPath+"/{name}", srv.deleteToken, http.MethodDelete)
+	routes.Get("/v1/cluster", srv.getCluster)
+	routes.Get("/v1/cluster/members", srv.getMembers)
+	routes.Get("/v1/cluster/ring", srv.getRing)
+	routes.Get("/v1/cluster/locate", srv.getLocate)
+	routes.Get("/v1/cluster/copies", srv.getCopies)
+	routes.Get("/v1/cluster/recover", srv.getRecover)
+	routes.Add("/v1/cluster/recover", srv.postRecover, http.MethodPost)
+	srv.operationRoutes(routes)
+	srv.backupRoutes(routes)
+	srv.devRoutes(routes)
+	routes.Get("/livez", srv.getLive)
+	routes.Get("/readyz", srv.getReady)
+	metrics := promhttp.HandlerFor(srv.core.Registry, promhttp.HandlerOpts{
 		Registry: srv.core.Registry, MaxRequestsInFlight: 4, Timeout: 10 * time.Second,
-	}).ServeHTTP)
-	get(openAPIPath, srv.handle(getOpenAPI))
-	get("/", srv.handle(srv.getIndex))
-	get(dashboardPath+"{file}", srv.handle(srv.getDashboardFile))
+	})
+	mux.Method(http.MethodGet, "/metrics", metrics)
+	mux.Method(http.MethodHead, "/metrics", metrics)
+	routes.Get(openAPIPath, getOpenAPI)
+	routes.Get("/", srv.getIndex)
+	routes.Get(dashboardPath+"{file}", srv.getDashboardFile)
 	if srv.config.Debug != nil {
-		mux.Get(debugPath+"*", srv.handle(srv.getDebug))
+		routes.Add(debugPath+"*", srv.getDebug, http.MethodGet)
 	}
-	mux.NotFound(srv.handle(noRoute))
-	mux.MethodNotAllowed(srv.handle(srv.wrongMethod))
+	mux.NotFound(exchange.Handler(noRoute).ServeHTTP)
+	mux.MethodNotAllowed(exchange.Handler(srv.wrongMethod).ServeHTTP)
 	return mux
 }
 
-// handler answers one request. If it returns an error, fail renders it.
-type handler func(x *exchange, r *http.Request) error
-
-func (srv *Server) handle(h handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		x := w.(*exchange) // ServeHTTP always passes an exchange
-		if err := h(x, r); err != nil {
-			x.fail(r, err)
-		}
-	}
-}
-
-func noRoute(*exchange, *http.Request) error { return problem.NoRoute }
+func noRoute(*exchange.Exchange, *http.Request) error { return problem.NoRoute }
 
 // wrongMethod answers with 405 and the methods that the path supports. It also answers OPTIONS, and passes on the
 // methods that the router does not know.
-func (srv *Server) wrongMethod(x *exchange, r *http.Request) error {
+func (srv *Server) wrongMethod(x *exchange.Exchange, r *http.Request) error {
 	forKey := strings.HasPrefix(r.URL.Path, keyPrefix) || strings.HasPrefix(r.URL.Path, keyBase64Prefix)
 	if forKey && (r.Method == methodLock || r.Method == methodUnlock) {
 		return srv.changeLock(x, r)
@@ -113,89 +99,42 @@ func (srv *Server) wrongMethod(x *exchange, r *http.Request) error {
 
 // ServeHTTP serves every request.
 func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c, waited := httpconn.Begin(r)
-	if srv.core.Stopping() { // the client opens its next connection to another gateway
-		w.Header().Set("Connection", "close")
-	}
-	x := exchanges.Get().(*exchange)
-	now := time.Now()
-	*x = exchange{
-		ResponseWriter: w, server: srv, request: r, started: now, waits: now, requestID: incomingRequestID(r.Header),
-		number: srv.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], conn: c, inLobby: waited,
-	}
-	if r.ContentLength != 0 {
-		x.body = bodyUnread
-	}
-	defer srv.finish(x)
+	x := srv.exchanges.Begin(w, r)
+	defer x.Finish()
 	srv.serve(x, r)
 }
 
-func (srv *Server) serve(x *exchange, r *http.Request) {
+func (srv *Server) serve(x *exchange.Exchange, r *http.Request) {
 	if !srv.hosts.ok(r.Host) {
-		x.fail(r, errUnknownHost(r.Host))
+		x.Fail(errUnknownHost(r.Host))
 		return
 	}
 	answered, err := srv.origins.admit(x, r)
 	if err != nil {
-		x.fail(r, err)
+		x.Fail(err)
 	}
 	if answered || err != nil {
 		return
 	}
 	if err := srv.authorize(x, r); err != nil {
-		x.fail(r, err)
+		x.Fail(err)
 		return
 	}
-	x.caller.Client = srv.clientOf(r)
-	if x.conn != nil {
-		x.conn.Rename(x.caller.Client)
+	x.Caller.Client = srv.clientOf(r)
+	if x.Conn != nil {
+		x.Conn.Rename(x.Caller.Client)
 	}
 	if srv.refuseEarly(x, r) {
 		return
 	}
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
-		ticket, err := x.await(srv.core.Requests, x.caller, 1)
+		ticket, err := x.Await(srv.core.Requests, x.Caller, 1)
 		if err != nil {
-			x.dropBody(err)
-			x.fail(r, err)
+			x.DropBody(err)
+			x.Fail(err)
 			return
 		}
 		defer ticket.Leave()
 	}
 	srv.mux.ServeHTTP(x, r)
-}
-
-// finish recovers from a panic, updates the metrics, and returns x to the pool.
-func (srv *Server) finish(x *exchange) {
-	problem := recover()
-	if problem != nil {
-		aborted := problem == http.ErrAbortHandler //nolint:errorlint // a panic value, compared as net/http compares it
-		if !aborted {
-			srv.core.Panics.Inc()
-			srv.core.Log.Error("panic while answering", "request_id", x.id(), "method", x.request.Method,
-				"panic", fmt.Sprint(problem), "stack", string(debug.Stack()))
-		}
-		if !aborted && x.status == 0 {
-			x.text, x.fields = x.text[:0], x.fields[:0]
-			x.fail(x.request, errPanic)
-			problem = nil
-		}
-	}
-	x.ticket.Skip()
-	x.answer.Leave()
-	took := time.Since(x.started)
-	if x.streams {
-		took = -1
-	}
-	srv.metrics.count(x.request.Method, x.status, took, x.written)
-	x.observe(problem != nil)
-	if problem == nil && x.body != bodyDone {
-		httpconn.DropRest(x.ResponseWriter, x.request, srv.core.Limits.BodyGrace)
-	}
-	*x = exchange{text: x.text, fields: x.fields}
-	exchanges.Put(x)
-	if problem != nil {
-		// Part of the answer may have been sent. Only a closed connection tells the client about the error.
-		panic(http.ErrAbortHandler)
-	}
 }

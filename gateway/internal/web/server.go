@@ -2,8 +2,6 @@ package web
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"net"
 	"net/http"
@@ -17,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 )
 
@@ -61,21 +60,19 @@ type Server struct {
 	core        *core.Core
 	keys        collections.Store // the client, as users see its keys
 	config      Config
-	metrics     *metrics
+	exchanges   *exchange.Pool
 	mux         *chi.Mux
 	connections *httpconn.Server
 	hosts       *hostCheck
 	origins     *originCheck
 	proxies     proxies
-	idPrefix    string // of the request IDs that the gateway creates
 
 	// The optional interfaces of Config.Control; nil: it lacks that one.
 	tokens      Tokens
 	levels      Levels
 	defaultTTLs DefaultTTLs
 
-	numbers     atomic.Uint64 // number of the last request
-	backupCalls atomic.Int64  // in progress
+	backupCalls atomic.Int64 // in progress
 	pages       pageBytes
 
 	eventStreams atomic.Int64  // at most config.MaxEventStreams
@@ -96,11 +93,6 @@ func New(c *core.Core, config Config) (*Server, error) {
 	srv.defaultTTLs, _ = config.Control.(DefaultTTLs)
 	srv.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: srv.describe}
 	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
-	var random [6]byte
-	if _, err := rand.Read(random[:]); err != nil {
-		return nil, fmt.Errorf("gateway: cannot draw random bytes: %w", err)
-	}
-	srv.idPrefix = hex.EncodeToString(random[:]) + "-"
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
 	var err error
 	if srv.origins, err = newOriginCheck(config.AllowedOrigins); err != nil {
@@ -109,7 +101,10 @@ func New(c *core.Core, config Config) (*Server, error) {
 	if srv.proxies, err = parseProxies(config.TrustedProxies); err != nil {
 		return nil, err
 	}
-	if srv.metrics, err = newMetrics(srv); err != nil {
+	if srv.exchanges, err = exchange.NewPool(c, srv.observe); err != nil {
+		return nil, err
+	}
+	if err := c.Registry.Register(watchCollector{srv}); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}
 	srv.mux = srv.routes()
@@ -123,10 +118,10 @@ func (srv *Server) forConnections() httpconn.Config {
 		MaxHeaderBytes: c.MaxHeaderBytes, HeaderTimeout: c.HeaderTimeout, IdleTimeout: c.IdleTimeout,
 		// WriteTimeout runs from the end of the request's header to the end of the answer. It covers the body, the
 		// cluster, and a client that reads the largest value at the minimum rate.
-		WriteTimeout: limits.MaxTimeout + 2*(limits.BodyGrace+bodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
+		WriteTimeout: limits.MaxTimeout + 2*(limits.BodyGrace+exchange.BodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
 
 		KeyPrefix: keyPrefix, Sender: srv.proxies.sender, Client: srv.clientInLobby, Observe: srv.observeRefusal,
-		AppendID: srv.appendNewID, Count: srv.countRefusal,
+		AppendID: srv.exchanges.AppendNewID, Count: srv.exchanges.CountRefusal,
 	}
 }
 

@@ -6,9 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-chi/chi/v5"
-
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -19,11 +18,10 @@ type sideliner interface {
 	SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error)
 }
 
-func (srv *Server) sidelineRoutes(mux *chi.Mux, get func(string, http.HandlerFunc)) {
-	get(api.SidelinedPath, srv.handle(srv.listSidelined))
-	mux.Put(api.SidelinedPath, srv.handle(srv.switchSidelining))
-	mux.Put(api.SidelinedPath+"/{node}", srv.handle(srv.changeSideline))
-	mux.Delete(api.SidelinedPath+"/{node}", srv.handle(srv.changeSideline))
+func (srv *Server) sidelineRoutes(routes exchange.Routes) {
+	routes.Get(api.SidelinedPath, srv.listSidelined)
+	routes.Add(api.SidelinedPath, srv.switchSidelining, http.MethodPut)
+	routes.Add(api.SidelinedPath+"/{node}", srv.changeSideline, http.MethodPut, http.MethodDelete)
 }
 
 func viewSidelined(all *kringv1.Sidelining) api.Sidelined {
@@ -37,8 +35,8 @@ func viewSidelined(all *kringv1.Sidelining) api.Sidelined {
 	return v
 }
 
-func (srv *Server) listSidelined(x *exchange, r *http.Request) error {
-	cluster, unreachable, err := srv.askCluster(r)
+func (srv *Server) listSidelined(x *exchange.Exchange, r *http.Request) error {
+	cluster, unreachable, err := srv.askCluster(x, r)
 	switch {
 	case err != nil:
 		return err
@@ -47,16 +45,16 @@ func (srv *Server) listSidelined(x *exchange, r *http.Request) error {
 	}
 	v := viewSidelined(cluster.GetSidelining())
 	v.Automatic = v.Automatic && cluster.GetSettings().GetLevel() >= ring.SidelineLevel
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
-func (srv *Server) switchSidelining(x *exchange, r *http.Request) error {
-	ctx, cancel, q, err := srv.ask(r, "automatic")
+func (srv *Server) switchSidelining(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, q, err := srv.ask(x, r, "automatic")
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	automatic := q.values.Get("automatic")
+	automatic := q.Get("automatic")
 	if automatic != "true" && automatic != "false" {
 		return kverr.New(kverr.BadRequest, "give automatic=true or automatic=false")
 	}
@@ -64,8 +62,8 @@ func (srv *Server) switchSidelining(x *exchange, r *http.Request) error {
 }
 
 // changeSideline serves PUT and DELETE of a node. Both may be repeated.
-func (srv *Server) changeSideline(x *exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) changeSideline(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return err
 	}
@@ -78,7 +76,7 @@ func (srv *Server) changeSideline(x *exchange, r *http.Request) error {
 	return srv.setSideline(ctx, x, req)
 }
 
-func (srv *Server) setSideline(ctx context.Context, x *exchange, req *kringv1.SetSidelineRequest) error {
+func (srv *Server) setSideline(ctx context.Context, x *exchange.Exchange, req *kringv1.SetSidelineRequest) error {
 	control, ok := srv.config.Control.(sideliner)
 	if !ok {
 		return kverr.New(kverr.Unavailable, "this gateway cannot sideline nodes")
@@ -91,5 +89,5 @@ func (srv *Server) setSideline(ctx context.Context, x *exchange, req *kringv1.Se
 	if err != nil {
 		return refusedControl(err)
 	}
-	return x.sendJSON(viewSidelined(resp.GetSidelining()))
+	return x.SendJSON(viewSidelined(resp.GetSidelining()))
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -51,23 +52,19 @@ func (srv *Server) readLock(ctx context.Context, key []byte) (stateLock, error) 
 }
 
 // sendHolder answers 423. The body is the description of the holder, which Terraform shows to its user.
-func (x *exchange) sendHolder(l *stateLock) {
-	header := x.Header()
-	header["Content-Type"], header["Cache-Control"] = valuesJSON, valuesNoCache
-	x.appendLength(uint64(len(l.Value.Value)))
-	x.outcome = "locked"
-	x.WriteHeader(http.StatusLocked)
-	x.send(l.Value.Value)
+func sendHolder(x *exchange.Exchange, l *stateLock) {
+	x.Outcome = "locked"
+	x.AnswerAs(http.StatusLocked, "application/json", l.Value.Value)
 }
 
 // changeLock serves LOCK and UNLOCK. Both may be repeated. An UNLOCK without an ID removes any lock: Terraform's
 // force-unlock sends that.
-func (srv *Server) changeLock(x *exchange, r *http.Request) error {
-	m, err := srv.parseMutation(r)
+func (srv *Server) changeLock(x *exchange.Exchange, r *http.Request) error {
+	m, err := parseMutation(x, r)
 	if err != nil {
 		return err
 	}
-	body, release, err := srv.readBodyUpTo(x, r, maxLockBytes, kverr.Newf(kverr.BadRequest, "a lock takes at most %d bytes", maxLockBytes))
+	body, release, err := x.ReadBodyUpTo(maxLockBytes, kverr.Newf(kverr.BadRequest, "a lock takes at most %d bytes", maxLockBytes))
 	defer release()
 	if err != nil {
 		return err
@@ -77,7 +74,7 @@ func (srv *Server) changeLock(x *exchange, r *http.Request) error {
 	if locks && id == "" || len(body) > 0 && err != nil {
 		return kverr.Newf(kverr.BadRequest, `%s takes a JSON object with the ID of the holder, such as {"ID":"7f9c24e5","Who":"ann"}`, r.Method)
 	}
-	ctx, cancel, err := srv.enter(x, r, m.timeout, 1)
+	ctx, cancel, err := x.Enter(m.timeout, 1)
 	if err != nil {
 		return err
 	}
@@ -88,7 +85,7 @@ func (srv *Server) changeLock(x *exchange, r *http.Request) error {
 		case err != nil:
 			return err
 		case held && id != "" && l.id != id:
-			x.sendHolder(&l)
+			sendHolder(x, &l)
 			return nil
 		case locks && !held:
 			_, err = srv.core.Client.Put(ctx, lockKeyOf(m.key), body, client.If(client.Condition{IfAbsent: true}),
@@ -109,8 +106,8 @@ func (srv *Server) changeLock(x *exchange, r *http.Request) error {
 
 // unlessLocked calls write, but answers 423 if a write with ID= meets the lock of another holder. Without a lock, the write
 // is allowed: Terraform may keep its lock at another address. The body must have arrived, or a slow one would outlast the check.
-func (srv *Server) unlessLocked(ctx context.Context, x *exchange, m *mutation, write func() error) error {
-	id, given := m.query.get(lockParameter)
+func (srv *Server) unlessLocked(ctx context.Context, x *exchange.Exchange, m *mutation, write func() error) error {
+	id, given := m.query.Lookup(lockParameter)
 	if !given {
 		return write()
 	}
@@ -121,6 +118,6 @@ func (srv *Server) unlessLocked(ctx context.Context, x *exchange, m *mutation, w
 	case l.Version == 0 || l.id == id:
 		return write()
 	}
-	x.sendHolder(&l)
+	sendHolder(x, &l)
 	return nil
 }

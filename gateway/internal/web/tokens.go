@@ -10,6 +10,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -29,8 +30,8 @@ type Tokens interface {
 }
 
 // askTokens is ask for calls about tokens.
-func (srv *Server) askTokens(r *http.Request) (context.Context, context.CancelFunc, Tokens, error) {
-	ctx, cancel, _, err := srv.ask(r)
+func (srv *Server) askTokens(x *exchange.Exchange, r *http.Request) (context.Context, context.CancelFunc, Tokens, error) {
+	ctx, cancel, _, err := srv.ask(x, r)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -41,8 +42,8 @@ func (srv *Server) askTokens(r *http.Request) (context.Context, context.CancelFu
 	return ctx, cancel, srv.tokens, nil
 }
 
-func (srv *Server) listTokens(x *exchange, r *http.Request) error {
-	ctx, cancel, tokens, err := srv.askTokens(r)
+func (srv *Server) listTokens(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, tokens, err := srv.askTokens(x, r)
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func (srv *Server) listTokens(x *exchange, r *http.Request) error {
 	for _, t := range resp.GetList().GetTokens() {
 		v.Tokens = append(v.Tokens, viewToken(t))
 	}
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
 func viewToken(t *kringv1.Token) api.Token {
@@ -87,8 +88,8 @@ func tokenName(r *http.Request) (string, error) {
 }
 
 // putToken creates a token and returns its secret, which is stored nowhere.
-func (srv *Server) putToken(x *exchange, r *http.Request) error {
-	ctx, cancel, tokens, err := srv.askTokens(r)
+func (srv *Server) putToken(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, tokens, err := srv.askTokens(x, r)
 	if err != nil {
 		return err
 	}
@@ -98,7 +99,7 @@ func (srv *Server) putToken(x *exchange, r *http.Request) error {
 		return err
 	}
 	var body api.TokenRequest
-	if err := srv.readControl(x, r, &body, exampleToken); err != nil {
+	if err := readControl(x, &body, exampleToken); err != nil {
 		return err
 	}
 	t := &kringv1.Token{
@@ -125,11 +126,11 @@ func (srv *Server) putToken(x *exchange, r *http.Request) error {
 	awaitKnown(ctx, tokens)
 	v := viewToken(t)
 	v.Secret = secret
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
-func (srv *Server) deleteToken(x *exchange, r *http.Request) error {
-	ctx, cancel, tokens, err := srv.askTokens(r)
+func (srv *Server) deleteToken(x *exchange.Exchange, r *http.Request) error {
+	ctx, cancel, tokens, err := srv.askTokens(x, r)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -18,21 +19,21 @@ func (srv *Server) sentBy(secret, sender string) traffic.Request {
 	return traffic.Request{Token: srv.core.TokenName(secret), Address: sender}
 }
 
-// observe counts an answered request for keys, and audits it. broken says that the answer has not ended properly.
-func (x *exchange) observe(broken bool) {
-	r := x.request
-	if x.inLines || needOf(r.Method, r.URL.Path) != needsKeys {
+// observe counts an answered request for keys, and audits it.
+func (srv *Server) observe(x *exchange.Exchange, broken bool) {
+	r := x.Request
+	if x.InLines || needOf(r.Method, r.URL.Path) != needsKeys {
 		return
 	}
-	writes := x.writes || x.uses == nil && isWrite(r) && r.Method != http.MethodOptions && r.URL.Path != api.WatchKeysPath && !judgedByBody(r.URL.Path)
-	x.server.core.Traffic.Observe(writes, int(max(r.ContentLength, x.received)+x.written), func() traffic.Request {
-		out := x.server.sentBy(tokenOf(r), x.server.proxies.senderOf(r))
-		out.Outcome, out.Unchecked = cmp.Or(x.outcome, "ok"), x.caller.Client == "" || x.status == http.StatusForbidden && !x.writes
-		if broken && x.outcome == "" {
+	writes := x.Writes || x.Uses == nil && exchange.IsWrite(r) && r.Method != http.MethodOptions && r.URL.Path != api.WatchKeysPath && !judgedByBody(r.URL.Path)
+	srv.core.Traffic.Observe(writes, int(max(r.ContentLength, x.Received)+x.Written), func() traffic.Request {
+		out := srv.sentBy(exchange.TokenOf(r), srv.proxies.senderOf(r))
+		out.Outcome, out.Unchecked = cmp.Or(x.Outcome, "ok"), x.Caller.Client == "" || x.Status == http.StatusForbidden && !x.Writes
+		if broken && x.Outcome == "" {
 			out.Outcome = kverr.Name(kverr.OutcomeUnknown)
 		}
-		if x.uses != nil {
-			out.Uses = x.uses()
+		if x.Uses != nil {
+			out.Uses = x.Uses()
 		} else {
 			out.Uses = usesOfURL(r.Method, r.URL, writes)
 		}
@@ -45,9 +46,9 @@ func usesOfURL(method string, u *url.URL, writes bool) []traffic.Use {
 	if key, err := keyFromPath(u); err == nil {
 		return []traffic.Use{{Key: key, Writes: writes, Operation: method}}
 	}
-	q := query{u.Query()}
+	q := exchange.Query{Values: u.Query()}
 	for _, name := range []string{"prefix", "key"} {
-		if key, _, err := keyParameter(&q, name); err == nil && len(key) > 0 {
+		if key, _, err := q.Key(name); err == nil && len(key) > 0 {
 			return []traffic.Use{{Key: key, Prefix: name == "prefix", Writes: writes, Operation: method}}
 		}
 	}
@@ -65,8 +66,8 @@ func useOf(kind client.OpKind, key []byte) traffic.Use {
 }
 
 // noteRestore makes observe see the keys of a restore or an import.
-func (x *exchange) noteRestore(req *kringv1.RestoreKeysRequest) {
-	x.writes, x.uses = true, func() (uses []traffic.Use) {
+func noteRestore(x *exchange.Exchange, req *kringv1.RestoreKeysRequest) {
+	x.Writes, x.Uses = true, func() (uses []traffic.Use) {
 		for _, r := range req.GetRecords() {
 			uses = append(uses, traffic.Use{Key: r.GetKey(), Writes: true, Operation: "restore"})
 		}
@@ -77,8 +78,8 @@ func (x *exchange) noteRestore(req *kringv1.RestoreKeysRequest) {
 // observe counts an answered line, and audits it.
 func (b *batch) observe(op *lineOp, answer *batchAnswer) {
 	b.server.core.Traffic.Observe(op.kind != client.OpGet, len(op.key)+len(op.value)+len(answer.text), func() traffic.Request {
-		r := b.exchange.request
-		out := b.server.sentBy(tokenOf(r), b.server.proxies.senderOf(r))
+		r := b.exchange.Request
+		out := b.server.sentBy(exchange.TokenOf(r), b.server.proxies.senderOf(r))
 		out.Uses, out.Outcome = []traffic.Use{useOf(op.kind, op.key)}, "ok"
 		if answer.failed {
 			out.Outcome, out.Unchecked = kverr.Name(answer.code), !op.allowed

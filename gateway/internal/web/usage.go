@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -22,24 +22,24 @@ const (
 
 // getUsage shows which keys take the space. It takes no turn of the admission, because the nodes limit this work themselves,
 // and its seconds would look like overload.
-func (srv *Server) getUsage(x *exchange, r *http.Request) error {
-	q, err := parseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "limit", "timeout")
+func (srv *Server) getUsage(x *exchange.Exchange, r *http.Request) error {
+	q, err := exchange.ParseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "limit", "timeout")
 	if err != nil {
 		return err
 	}
-	prefix, _, err := keyParameter(&q, "prefix")
+	prefix, _, err := q.Key("prefix")
 	if err != nil {
 		return err
 	}
-	limit, err := numberWithin(&q, "limit", 1, maxUsageParts, usageParts)
+	limit, err := q.Number("limit", 1, maxUsageParts, usageParts)
 	if err != nil {
 		return err
 	}
-	timeout, err := srv.timeoutOf(r, &q)
+	timeout, err := x.Timeout(q)
 	if err != nil {
 		return err
 	}
-	h, err := srv.holder(r)
+	h, err := x.Rights()
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (srv *Server) getUsage(x *exchange, r *http.Request) error {
 	if table := srv.core.Client.Table(); table == nil || !table.Formed() {
 		return srv.core.Client.NoTable()
 	}
-	if err := x.awaitAnswer(usageHolds); err != nil {
+	if err := x.AwaitAnswer(usageHolds); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(timeout, usageTimeout))
@@ -61,7 +61,7 @@ func (srv *Server) getUsage(x *exchange, r *http.Request) error {
 	}
 	v := viewUsage(prefix, found, gaps, limit)
 	v.Limited = h.Read(prefix) != nil
-	return x.sendJSON(v)
+	return x.SendJSON(v)
 }
 
 func viewUsage(prefix []byte, found *kringv1.GetUsageResponse, gaps []client.UsageGap, limit int) *api.Usage {
@@ -79,7 +79,7 @@ func viewUsage(prefix []byte, found *kringv1.GetUsageResponse, gaps []client.Usa
 			Direct: len(row.GetName()) == 0,
 			Amount: api.Amount{Keys: row.GetKeys(), Bytes: row.GetBytes(), Estimate: row.GetEstimate() || found.GetRough()},
 		}
-		p.Prefix, p.PrefixBase64 = textOrBase64(slices.Concat(prefix, row.GetName()))
+		p.Prefix, p.PrefixBase64 = exchange.TextOrBase64(slices.Concat(prefix, row.GetName()))
 		v.Parts = append(v.Parts, p)
 		v.Other.Keys -= min(v.Other.Keys, p.Keys) // estimates are rounded
 		v.Other.Bytes -= min(v.Other.Bytes, p.Bytes)
@@ -89,18 +89,11 @@ func viewUsage(prefix []byte, found *kringv1.GetUsageResponse, gaps []client.Usa
 	}
 	for _, row := range found.GetLargest() {
 		k := api.LargeKey{Bytes: row.GetBytes()}
-		k.Key, k.KeyBase64 = textOrBase64(row.GetName())
+		k.Key, k.KeyBase64 = exchange.TextOrBase64(row.GetName())
 		v.Largest = append(v.Largest, k)
 	}
 	for _, gap := range gaps {
 		v.Missing = append(v.Missing, api.UsageGap{Node: string(gap.Node), Partitions: gap.Partitions, Error: kverr.As(gap.Err).Message})
 	}
 	return v
-}
-
-func textOrBase64(name []byte) (text, encoded string) {
-	if utf8.Valid(name) {
-		return string(name), ""
-	}
-	return "", encodeBase64(name)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -23,8 +24,8 @@ const (
 
 // awaitChange holds a read with wait= while the answer would tell the client nothing new. With If-None-Match, that is
 // 304. Without it, that is 404.
-func (srv *Server) awaitChange(x *exchange, r *http.Request, key []byte, c *conditions, text string) error {
-	wait, err := parseTimeout("wait=", text, min(srv.core.Limits.MaxTimeout, longestWait))
+func (srv *Server) awaitChange(x *exchange.Exchange, r *http.Request, key []byte, c *exchange.Conditions, text string) error {
+	wait, err := exchange.ParseTimeout("wait=", text, min(srv.core.Limits.MaxTimeout, longestWait))
 	if err != nil {
 		return err
 	}
@@ -41,13 +42,13 @@ func (srv *Server) awaitChange(x *exchange, r *http.Request, key []byte, c *cond
 		case <-ctx.Done():
 		}
 	}()
-	knowsAbsent := !c.ifNoneMatch.present || strings.Contains(r.Header.Get("If-None-Match"), `"0"`) // no list of versions has it
+	knowsAbsent := !c.IfNoneMatch.Present || strings.Contains(r.Header.Get("If-None-Match"), `"0"`) // no list of versions has it
 	if err := srv.watchKey(ctx, key, c, knowsAbsent); err != nil && ctx.Err() == nil {
 		return err
 	}
-	x.started = time.Now() // the wait is no latency
-	x.waits = x.started
-	h, err := srv.holder(r) // the token may have ended meanwhile
+	x.Started = time.Now() // the wait is no latency
+	x.Waits = x.Started
+	h, err := x.Rights() // the token may have ended meanwhile
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func (srv *Server) awaitChange(x *exchange, r *http.Request, key []byte, c *cond
 }
 
 // watchKey returns when the key differs from what the client has, ctx ends, or the gateway cannot get the key's changes.
-func (srv *Server) watchKey(ctx context.Context, key []byte, c *conditions, knowsAbsent bool) error {
+func (srv *Server) watchKey(ctx context.Context, key []byte, c *exchange.Conditions, knowsAbsent bool) error {
 	existed := false
 	for batch, err := range srv.core.Client.WatchBatches(ctx, client.OneKey(key), client.WatchOptions{}) {
 		if err == nil {
@@ -71,10 +72,10 @@ func (srv *Server) watchKey(ctx context.Context, key []byte, c *conditions, know
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case err == nil && c.forRead(v.Version) == http.StatusNotModified:
+		case err == nil && c.ForRead(v.Version) == http.StatusNotModified:
 			existed = true
 		case absent && knowsAbsent, err != nil && kverr.Retryable(kverr.CodeOf(err)):
-		case absent && !existed && !c.ifNoneMatch.any:
+		case absent && !existed && !c.IfNoneMatch.Any:
 			backoff.Pause(ctx, goneWait)
 			return nil
 		default:

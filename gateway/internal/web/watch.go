@@ -6,14 +6,13 @@ import (
 	"errors"
 	"iter"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -49,12 +48,12 @@ type watcher struct {
 }
 
 // watchKeys serves /v1/watch. It sends the header with the first batch, so that every change after the header arrives.
-func (srv *Server) watchKeys(x *exchange, r *http.Request) error {
-	keys, options, err := x.parseWatch(r)
+func (srv *Server) watchKeys(x *exchange.Exchange, r *http.Request) error {
+	keys, options, err := parseWatch(x, r)
 	if err != nil {
 		return err
 	}
-	w := &watcher{server: srv, keys: keys, lines: accepts(r.Header, ndjson), caller: srv.core.Caller(tokenOf(r))}
+	w := &watcher{server: srv, keys: keys, lines: exchange.Accepts(r.Header, ndjson), caller: srv.core.Caller(exchange.TokenOf(r))}
 	if err := w.allowed(); err != nil {
 		return err
 	}
@@ -66,7 +65,7 @@ func (srv *Server) watchKeys(x *exchange, r *http.Request) error {
 	ctx, w.stop = context.WithCancel(context.Background()) // it outlives the request, and must not keep it in memory
 	if err := srv.watchers.add(w, cmp.Or(srv.config.MaxWatchers, defaultMaxWatchers)); err != nil {
 		w.stop()
-		x.Header()["Connection"] = valuesClose // refused watchers must not use up the connections of other clients
+		x.CloseAfter() // refused watchers must not use up the connections of other clients
 		return err
 	}
 	defer context.AfterFunc(r.Context(), w.stop)()
@@ -87,10 +86,10 @@ func (srv *Server) watchKeys(x *exchange, r *http.Request) error {
 }
 
 // parseWatch reads the parameters. A POST may have them in its body, as a form.
-func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.WatchOptions, err error) {
+func parseWatch(x *exchange.Exchange, r *http.Request) (keys client.Range, o client.WatchOptions, err error) {
 	raw := r.URL.RawQuery
 	if r.Method == http.MethodPost {
-		form, release, err := x.server.readBodyUpTo(x, r, maxWatchBody,
+		form, release, err := x.ReadBodyUpTo(maxWatchBody,
 			kverr.Newf(kverr.BadRequest, "this call takes a form of at most %d bytes", maxWatchBody))
 		defer release()
 		if err != nil {
@@ -98,16 +97,16 @@ func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.Watc
 		}
 		raw += "&" + strings.TrimSpace(string(form))
 	}
-	q, err := parseQuery(raw, "key", "key_base64", "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
-		"initial", "values", "since", lastEventID)
+	q, err := exchange.ParseQuery(raw, "key", "key_base64", "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
+		"initial", "values", "since", exchange.LastEventID)
 	if err != nil {
 		return keys, o, err
 	}
-	l, err := parseListing(&q, true)
+	l, err := parseListing(q, true)
 	if err != nil {
 		return keys, o, err
 	}
-	key, oneKey, err := keyParameter(&q, "key")
+	key, oneKey, err := q.Key("key")
 	switch keys = l.Range; {
 	case err != nil:
 		return keys, o, err
@@ -117,19 +116,10 @@ func (x *exchange) parseWatch(r *http.Request) (keys client.Range, o client.Watc
 		keys = client.OneKey(key)
 		keys.Values = l.Values
 	}
-	since, _ := q.get("since")
-	o.Since = client.Position(cmp.Or(lastEventOf(r, &q), since)) // a client that reconnects repeats the first URL
-	o.Initial, err = boolOf(&q, "initial")
+	since, _ := q.Lookup("since")
+	o.Since = client.Position(cmp.Or(exchange.LastEventOf(r, q), since)) // a client that reconnects repeats the first URL
+	o.Initial, err = q.Bool("initial")
 	return keys, o, err
-}
-
-// lastEventID is the parameter in which some libraries send Last-Event-ID, because they cannot set headers.
-const lastEventID = "lastEventId"
-
-// lastEventOf returns the ID after which a client of server-sent events resumes; empty: none.
-func lastEventOf(r *http.Request, q *query) string {
-	id, _ := q.get(lastEventID)
-	return cmp.Or(r.Header.Get("Last-Event-Id"), id)
 }
 
 // allowed returns an error unless the watcher's token may read its keys now.
@@ -137,23 +127,12 @@ func (w *watcher) allowed() error {
 	return w.caller.List(w.keys.Prefix, w.keys.Start, w.keys.End)
 }
 
-func (w *watcher) sendHeader(x *exchange) {
+func (w *watcher) sendHeader(x *exchange.Exchange) {
 	if w.lines {
-		x.sendStreamHeader()
+		x.BeginStream(ndjson)
 	} else {
-		x.sendStreamHeaderAs("text/event-stream; charset=utf-8") // without it, Python's requests assumes ISO 8859-1
+		x.BeginStream("text/event-stream; charset=utf-8") // without it, Python's requests assumes ISO 8859-1
 	}
-}
-
-// watchLater answers a browser whose watch has met a temporary problem, and reports whether it did. An EventSource never
-// reconnects after a status other than 200, so it gets a stream that ends at once.
-func (x *exchange) watchLater(r *http.Request, p *api.Problem) bool {
-	if !p.Retryable || r.URL.Path != api.WatchKeysPath || !isEventSource(r.Header) {
-		return false
-	}
-	newEventStream(x).begin()
-	x.send(appendRetry([]byte(": " + strconv.Quote(p.Detail) + "\n")))
-	return true
 }
 
 // run sends the batches. It reports to began whether there is a first one, and then waits until the header is sent. It
@@ -180,7 +159,7 @@ func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- e
 			batch, err = nil, refusal
 		}
 		if w.send(first, batch, err) != nil {
-			w.server.metrics.unsent.Inc()
+			w.server.exchanges.Unsent.Inc()
 			break
 		}
 		first = false
@@ -216,7 +195,7 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 		}
 	}()
 	if first && !w.lines {
-		text = appendRetry(text)
+		text = exchange.AppendRetry(text)
 	}
 	if len(batch) == 0 && failure == nil {
 		text = append(text, '\n') // keeps proxies from closing the connection

@@ -2,7 +2,6 @@ package web
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -101,12 +100,6 @@ func escapeLineEnds(text []byte, begin int) []byte {
 		return text
 	}
 	return append(text[:begin], lineEnds.Replace(string(line))...)
-}
-
-// appendRetry tells a browser when to reconnect. The time is random, so that the watchers of a gateway spread out.
-func appendRetry(text []byte) []byte {
-	after := eventsRetry/2 + rand.N(2*eventsRetry)
-	return append(strconv.AppendInt(append(text, "retry: "...), after.Milliseconds(), 10), "\n\n"...)
 }
 
 func appendWatchError(text []byte, e *kverr.Error, lines bool) []byte {

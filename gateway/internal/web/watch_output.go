@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/socket"
 )
@@ -87,15 +88,15 @@ type watchOutput struct {
 }
 
 // open sends the header. If ended is not nil, the handler must wait for it.
-func (w *watcher) open(x *exchange) (out *watchOutput, ended <-chan struct{}) {
-	own := x.conn != nil && x.request.ProtoMajor == 1 && x.body == bodyDone
+func (w *watcher) open(x *exchange.Exchange) (out *watchOutput, ended <-chan struct{}) {
+	own := x.Conn != nil && x.Request.ProtoMajor == 1 && x.BodyDone()
 	if own {
-		x.Header()["Connection"] = valuesClose
+		x.CloseAfter()
 	}
-	x.conn.BeginEndless()
+	x.Conn.BeginEndless()
 	w.sendHeader(x)
 	if own {
-		if c, chunked := httpconn.TakeOver(x.ResponseWriter, x.request); c != nil {
+		if c, chunked := httpconn.TakeOver(x.ResponseWriter, x.Request); c != nil {
 			// Libraries pass on each chunk at once. Without chunks, some wait until their buffer is full.
 			out = &watchOutput{to: c, socket: socket.Of(c), chunked: chunked}
 			if out.socket != nil && errors.Join(out.socket.SetWriteBuffer(watchSocketBytes), limitUnsent(out.socket, watchUnsentBytes)) != nil {
@@ -117,7 +118,7 @@ func (w *watcher) write(text []byte) error {
 			w.out.abort()
 			return err
 		}
-		w.server.metrics.sent.Add(float64(len(piece)))
+		w.server.exchanges.Sent.Add(float64(len(piece)))
 		text = text[len(piece):]
 	}
 	return nil

@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"net/http"
@@ -7,6 +7,17 @@ import (
 
 	"github.com/kringdb/kring/ring/access"
 )
+
+// TokenOf returns the token in a request's header; empty: none.
+func TokenOf(r *http.Request) string {
+	if lines := r.Header["Authorization"]; len(lines) == 1 {
+		if kind, token, ok := strings.Cut(lines[0], " "); ok && strings.EqualFold(kind, "Bearer") {
+			return strings.TrimSpace(token)
+		}
+		return basicToken(r)
+	}
+	return ""
+}
 
 // Tools that know only a user and a password send the token as the password. A browser that has learned a password adds
 // it to the requests of any page. So the gateway never asks a browser for one, and ignores it in requests of other pages.
@@ -41,4 +52,9 @@ func challenges(r *http.Request) []string {
 		return []string{"Bearer"}
 	}
 	return []string{"Bearer", `Basic realm="Kring"`}
+}
+
+// Rights returns the present rights of the request's sender. They end when the token is revoked or expires.
+func (x *Exchange) Rights() (*access.Holder, error) {
+	return x.pool.core.Rights(TokenOf(x.Request), x.Use)
 }

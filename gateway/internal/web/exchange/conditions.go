@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"fmt"
@@ -16,8 +16,8 @@ const maxTags = 256
 
 // tagList is a parsed If-Match or If-None-Match.
 type tagList struct {
-	present bool
-	any     bool     // "*"
+	Present bool
+	Any     bool     // "*"
 	strong  []uint64 // versions that strong tags name
 	weak    []uint64 // versions that strong and weak tags name
 }
@@ -26,13 +26,13 @@ type tagList struct {
 // `"abc"` and `"05"`, because they match nothing. Malformed text is an error: if the gateway ignored a condition, the
 // write would be unconditional.
 func parseTags(name string, lines []string) (tagList, error) {
-	list := tagList{present: len(lines) > 0}
-	if !list.present {
+	list := tagList{Present: len(lines) > 0}
+	if !list.Present {
 		return list, nil
 	}
 	rest := strings.Join(lines, ",")
 	if strings.Trim(rest, " \t") == "*" {
-		list.any = true
+		list.Any = true
 		return list, nil
 	}
 	for count := 0; ; {
@@ -91,26 +91,27 @@ func versionOfTag(opaque string) (uint64, bool) {
 	return version, err == nil && version != 0 && opaque[0] != '0' && opaque[0] != '+'
 }
 
-// conditions are the preconditions of one request.
-type conditions struct {
-	ifMatch, ifNoneMatch tagList
+// Conditions are the preconditions of one request.
+type Conditions struct {
+	ifMatch, IfNoneMatch tagList
 }
 
-func parseConditions(h http.Header) (c conditions, err error) {
+// ParseConditions parses If-Match and If-None-Match.
+func ParseConditions(h http.Header) (c Conditions, err error) {
 	if c.ifMatch, err = parseTags("If-Match", h["If-Match"]); err != nil {
 		return c, err
 	}
-	c.ifNoneMatch, err = parseTags("If-None-Match", h["If-None-Match"])
+	c.IfNoneMatch, err = parseTags("If-None-Match", h["If-None-Match"])
 	return c, err
 }
 
-// forMutation returns the condition that the node checks. The second result is false if the request has none.
-func (c *conditions) forMutation() (client.Condition, bool) {
+// ForMutation returns the condition that the node checks. The second result is false if the request has none.
+func (c *Conditions) ForMutation() (client.Condition, bool) {
 	var out client.Condition
 	switch {
-	case c.ifMatch.any:
+	case c.ifMatch.Any:
 		out.IfExists = true
-	case c.ifMatch.present:
+	case c.ifMatch.Present:
 		out.IfVersions = c.ifMatch.strong
 		if len(out.IfVersions) == 0 {
 			// No key has version 0. So the condition fails, and the error contains the current version.
@@ -118,20 +119,20 @@ func (c *conditions) forMutation() (client.Condition, bool) {
 		}
 	}
 	switch {
-	case c.ifNoneMatch.any:
+	case c.IfNoneMatch.Any:
 		out.IfAbsent = true
-	case c.ifNoneMatch.present:
-		out.IfNotVersions = c.ifNoneMatch.weak
+	case c.IfNoneMatch.Present:
+		out.IfNotVersions = c.IfNoneMatch.weak
 	}
-	return out, c.ifMatch.present || c.ifNoneMatch.present
+	return out, c.ifMatch.Present || c.IfNoneMatch.Present
 }
 
-// forRead checks the conditions for an existing key at version. It returns 0 to continue, or the status 304 or 412.
-func (c *conditions) forRead(version uint64) int {
-	if c.ifMatch.present && !c.ifMatch.any && !slices.Contains(c.ifMatch.strong, version) {
+// ForRead checks the conditions for an existing key at version. It returns 0 to continue, or the status 304 or 412.
+func (c *Conditions) ForRead(version uint64) int {
+	if c.ifMatch.Present && !c.ifMatch.Any && !slices.Contains(c.ifMatch.strong, version) {
 		return http.StatusPreconditionFailed
 	}
-	if c.ifNoneMatch.present && (c.ifNoneMatch.any || slices.Contains(c.ifNoneMatch.weak, version)) {
+	if c.IfNoneMatch.Present && (c.IfNoneMatch.Any || slices.Contains(c.IfNoneMatch.weak, version)) {
 		return http.StatusNotModified
 	}
 	return 0
@@ -142,7 +143,7 @@ func (c *conditions) forRead(version uint64) int {
 func unmatchable(h http.Header, version uint64) string {
 	list, err := parseTags("If-Match", h["If-Match"])
 	switch {
-	case err != nil || !list.present || list.any || slices.Contains(list.strong, version):
+	case err != nil || !list.Present || list.Any || slices.Contains(list.strong, version):
 		return ""
 	case slices.Contains(list.weak, version):
 		return fmt.Sprintf(`; If-Match never matches a weak tag such as W/"%d": send it without W/, as "%d"`, version, version)

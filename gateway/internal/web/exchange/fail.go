@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"errors"
@@ -20,10 +20,10 @@ var (
 	}
 )
 
-// fail answers with err. It renders the errors of all handlers.
-func (x *exchange) fail(r *http.Request, err error) {
+// Fail answers with err. It renders the errors of all handlers.
+func (x *Exchange) Fail(err error) {
 	// The answer has begun. Only a closed connection tells the client that it is incomplete.
-	if x.status != 0 {
+	if x.Status != 0 {
 		panic(http.ErrAbortHandler)
 	}
 	var p api.Problem
@@ -34,23 +34,24 @@ func (x *exchange) fail(r *http.Request, err error) {
 			Retryable: refused.Retryable, Outcome: kverr.OutcomeNone, Plan: refused.Plan,
 		}
 		if refused.Close {
-			x.Header()["Connection"] = valuesClose
+			x.CloseAfter()
 		}
 	} else {
-		p = x.problemOf(r, kverr.As(err))
+		p = x.problemOf(kverr.As(err))
 	}
 	if unmet := (*problem.Unmet)(nil); errors.As(err, &unmet) {
 		p.Keys = unmet.Keys
 	}
-	if x.watchLater(r, &p) {
+	if x.watchLater(&p) {
 		return
 	}
-	p.RequestID, x.outcome = x.id(), p.Code
-	x.writeProblem(&p)
+	p.RequestID, x.Outcome = x.ID(), p.Code
+	delete(x.Header(), "Content-Security-Policy")
+	x.AnswerAs(p.Status, "application/problem+json", problem.Encode(&p))
 }
 
-func (x *exchange) problemOf(r *http.Request, e *kverr.Error) api.Problem {
-	p := problem.Of(e)
+func (x *Exchange) problemOf(e *kverr.Error) api.Problem {
+	p, r := problem.Of(e), x.Request
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		p.Outcome = kverr.OutcomeNone
 		if e.Code == kverr.OutcomeUnknown { // a read has no effect that could be unknown
@@ -66,16 +67,15 @@ func (x *exchange) problemOf(r *http.Request, e *kverr.Error) api.Problem {
 	case e.Code == kverr.PreconditionFailed && e.Version == 0:
 		p.Detail = "the key does not exist"
 	case e.Code == kverr.PreconditionFailed:
-		x.appendETag(e.Version)
+		x.SetETag(e.Version)
 		p.Detail = "the current version is " + strconv.FormatUint(e.Version, 10) + unmatchable(r.Header, e.Version)
 	case e.Code == kverr.ValueTooLarge:
-		x.Header()["Connection"] = valuesClose // the gateway does not read the rest of the body
+		x.CloseAfter() // the gateway does not read the rest of the body
 	case p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests || e.RetryAfter > 0:
 		p.Retryable = p.Retryable || e.RetryAfter > 0
-		x.text = strconv.AppendInt(x.text, retryAfterSeconds(e.RetryAfter), 10)
-		x.field("Retry-After")
+		x.SetNumber("Retry-After", retryAfterSeconds(e.RetryAfter))
 	case p.Status == http.StatusInternalServerError:
-		x.server.core.Log.Error("answered with an error", "request_id", x.id(), "method", r.Method, "error", e)
+		x.pool.core.Log.Error("answered with an error", "request_id", x.ID(), "method", r.Method, "error", e)
 	}
 	return p
 }
@@ -83,26 +83,4 @@ func (x *exchange) problemOf(r *http.Request, e *kverr.Error) api.Problem {
 // retryAfterSeconds rounds up to whole seconds, at least one.
 func retryAfterSeconds(d time.Duration) int64 {
 	return max(1, int64((d+time.Second-1)/time.Second))
-}
-
-var valuesProblem = []string{"application/problem+json"}
-
-func (x *exchange) writeProblem(p *api.Problem) {
-	body := problem.Encode(p)
-	header := x.Header()
-	delete(header, "Content-Security-Policy")
-	header["Content-Type"] = valuesProblem
-	header["Cache-Control"] = valuesNoCache
-	x.text = strconv.AppendInt(x.text, int64(len(body)), 10)
-	x.field("Content-Length")
-	x.WriteHeader(p.Status)
-	x.send(body)
-}
-
-// send writes a body after its header was sent. If that fails, the client has disconnected. net/http then closes the
-// connection, so send only counts the failure.
-func (x *exchange) send(body []byte) {
-	if _, err := x.Write(body); err != nil {
-		x.server.metrics.unsent.Inc()
-	}
 }

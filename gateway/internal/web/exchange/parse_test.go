@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"fmt"
@@ -20,14 +20,14 @@ func FuzzParseTags(f *testing.F) {
 		if err != nil {
 			return
 		}
-		require.True(t, list.present)
+		require.True(t, list.Present)
 		require.Subset(t, list.weak, list.strong)
 		require.LessOrEqual(t, len(list.weak), maxTags)
 		for _, v := range list.weak { // the header contains each version
 			require.Contains(t, s, fmt.Sprintf(`"%d"`, v))
 			require.NotZero(t, v)
 		}
-		if !list.any {
+		if !list.Any {
 			require.Contains(t, s, `"`)
 		}
 	})
@@ -47,30 +47,10 @@ func FuzzParseTimeout(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		d, err := parseTimeout("timeout=", s, time.Minute)
+		d, err := ParseTimeout("timeout=", s, time.Minute)
 		if err == nil {
 			require.Positive(t, d)
 			require.LessOrEqual(t, d, time.Minute)
-		}
-	})
-}
-
-func FuzzParseRange(f *testing.F) {
-	for _, s := range []string{"bytes=0-1", "bytes=-5", "bytes=5-", "bytes=1-0", "bytes=,", "bytes=0-1,3-", "bytes=--1"} {
-		f.Add(s, int64(10))
-	}
-	f.Fuzz(func(t *testing.T, s string, size int64) {
-		if size < 0 {
-			return
-		}
-		spans, ok := parseRange(s, size)
-		if !ok {
-			require.Empty(t, spans)
-		}
-		for _, p := range spans {
-			require.GreaterOrEqual(t, p.start, int64(0))
-			require.Positive(t, p.n)
-			require.LessOrEqual(t, p.n, size-p.start)
 		}
 	})
 }

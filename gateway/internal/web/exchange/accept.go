@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"mime"
@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// accepts reports whether the Accept header names a media type, with a quality above 0. Wildcards do not count: the gateway
+// Accepts reports whether the Accept header names a media type, with a quality above 0. Wildcards do not count: the gateway
 // sends special types only to clients that know them.
-func accepts(h http.Header, mediaType string) bool {
+func Accepts(h http.Header, mediaType string) bool {
 	for part := range strings.SplitSeq(strings.Join(h["Accept"], ","), ",") {
 		named, parameters, err := mime.ParseMediaType(part) // in lower case
 		if err != nil || named != mediaType {

@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"errors"
@@ -20,14 +20,14 @@ const statuses = 512 // HTTP statuses 100 to 511; 0 is an answer that was cut of
 type metrics struct {
 	requests  *prometheus.CounterVec
 	durations [len(countedMethods)]prometheus.Observer
-	sent      prometheus.Counter
-	unsent    prometheus.Counter
+	Sent      prometheus.Counter
+	Unsent    prometheus.Counter
 
 	// handles caches the counters of requests. A lookup by label costs more than the count itself.
 	handles [len(countedMethods)][statuses]atomic.Pointer[prometheus.Counter]
 }
 
-func newMetrics(srv *Server) (*metrics, error) {
+func newMetrics(registry *prometheus.Registry) (*metrics, error) {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "kring_gateway_" + name, Help: help})
 	}
@@ -35,8 +35,8 @@ func newMetrics(srv *Server) (*metrics, error) {
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "kring_gateway_http_requests_total", Help: "Requests answered, by method and HTTP status; status 0 was cut.",
 		}, []string{"method", "code"}),
-		sent:   counter("http_response_bytes_total", "Bytes of bodies sent."),
-		unsent: counter("http_unsent_total", "Answers whose client went away before it had all of them."),
+		Sent:   counter("http_response_bytes_total", "Bytes of bodies sent."),
+		Unsent: counter("http_unsent_total", "Answers whose client went away before it had all of them."),
 	}
 	durations := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "kring_gateway_http_request_duration_seconds",
@@ -50,8 +50,8 @@ func newMetrics(srv *Server) (*metrics, error) {
 	}
 
 	var errs []error
-	for _, c := range []prometheus.Collector{m.requests, durations, m.sent, m.unsent, watchCollector{srv}} {
-		errs = append(errs, srv.core.Registry.Register(c))
+	for _, c := range []prometheus.Collector{m.requests, durations, m.Sent, m.Unsent} {
+		errs = append(errs, registry.Register(c))
 	}
 	return m, errors.Join(errs...)
 }
@@ -91,33 +91,6 @@ func (m *metrics) count(method string, status int, took time.Duration, sent int6
 		m.durations[i].Observe(took.Seconds())
 	}
 	if sent > 0 {
-		m.sent.Add(float64(sent))
-	}
-}
-
-// watchCollector reports on the watches of keys.
-type watchCollector struct{ server *Server }
-
-var (
-	watchersDesc = prometheus.NewDesc("kring_gateway_watchers", "Open watches of keys.", nil, nil)
-	queuedDesc   = prometheus.NewDesc("kring_gateway_watch_queued_bytes", "Changes that wait to be sent to watchers.", nil, nil)
-	resetsDesc   = prometheus.NewDesc("kring_gateway_watch_resets_total", "Watches whose position was no longer in the history.", nil, nil)
-	stalledDesc  = prometheus.NewDesc("kring_gateway_watch_stalled",
-		"1 for each watched partition whose primary does not answer; the first 32.", []string{"partition"}, nil)
-)
-
-func (watchCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{watchersDesc, queuedDesc, resetsDesc, stalledDesc} {
-		to <- desc
-	}
-}
-
-func (c watchCollector) Collect(to chan<- prometheus.Metric) {
-	s := c.server.core.Client.WatchStats()
-	to <- prometheus.MustNewConstMetric(watchersDesc, prometheus.GaugeValue, float64(c.server.watchers.count()))
-	to <- prometheus.MustNewConstMetric(queuedDesc, prometheus.GaugeValue, float64(s.QueuedBytes))
-	to <- prometheus.MustNewConstMetric(resetsDesc, prometheus.CounterValue, float64(s.Resets))
-	for _, id := range s.Stalled[:min(len(s.Stalled), 32)] {
-		to <- prometheus.MustNewConstMetric(stalledDesc, prometheus.GaugeValue, 1, strconv.Itoa(int(id)))
+		m.Sent.Add(float64(sent))
 	}
 }

@@ -1,4 +1,4 @@
-package web
+package exchange
 
 import (
 	"bytes"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"reflect"
 	"strings"
 	"unicode/utf8"
@@ -15,31 +14,12 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Example bodies for the error messages of each call.
-const (
-	exampleOperation = `{"kind":"drain","node":"n3"}`
-	exampleRebalance = `{"paused":true}`
-	exampleLevel     = `{"level":0}`
-	exampleRecover   = `{"partitions":[{"partition":7,"epoch":"2","node":"n1","store":"00000000000000a1"}]}`
-)
-
 // maxJSONDepth is the limit of encoding/json.
 const maxJSONDepth = 10000
 
-// readControl decodes a JSON body of at most maxControlBytes.
-func (srv *Server) readControl(x *exchange, r *http.Request, into any, example string) error {
-	body, release, err := srv.readBodyUpTo(x, r, maxControlBytes,
-		kverr.Newf(kverr.BadRequest, "this call takes a body of at most %d bytes", maxControlBytes))
-	defer release()
-	if err != nil {
-		return err
-	}
-	return decodeJSON(body, into, example)
-}
-
-// decodeJSON decodes one JSON object. It refuses unknown fields, because the client expects every field to have an
+// DecodeJSON decodes one JSON object. It refuses unknown fields, because the client expects every field to have an
 // effect.
-func decodeJSON(body []byte, into any, example string) error {
+func DecodeJSON(body []byte, into any, example string) error {
 	text, err := parse.Text(body)
 	if err != nil {
 		return kverr.Newf(kverr.BadRequest, "the body is no text: %v", err)
@@ -51,7 +31,7 @@ func decodeJSON(body []byte, into any, example string) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		return kverr.Newf(kverr.BadRequest, "%s", explainJSON(err, text, into, example))
+		return kverr.Newf(kverr.BadRequest, "%s", ExplainJSON(err, text, into, example))
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object")
@@ -59,8 +39,8 @@ func decodeJSON(body []byte, into any, example string) error {
 	return nil
 }
 
-// explainJSON says what to change in the body, without the terms of package json.
-func explainJSON(err error, text []byte, into any, example string) string {
+// ExplainJSON says what to change in the body, without the terms of package json.
+func ExplainJSON(err error, text []byte, into any, example string) string {
 	var syntax *json.SyntaxError
 	var wrong *json.UnmarshalTypeError
 	switch {

@@ -1,6 +1,7 @@
-package web
+package exchange
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -17,8 +18,8 @@ import (
 // bodyStep is how many bytes of a body are read under one deadline.
 const bodyStep = 64 << 10
 
-// bodyTime returns how long size bytes take at rate bytes per second.
-func bodyTime(size, rate int64) time.Duration {
+// BodyTime returns how long size bytes take at rate bytes per second.
+func BodyTime(size, rate int64) time.Duration {
 	return time.Duration(float64(size) / float64(rate) * float64(time.Second))
 }
 
@@ -31,17 +32,16 @@ const (
 	bodyTimed                   // a deadline is set
 )
 
-// readBody reads the whole body of a request. It enforces the limits on size, on time, and on the bytes that all
+// ReadBody reads the whole body of a request. It enforces the limits on size, on time, and on the bytes that all
 // requests hold together. The caller must call release, also after an error: it gives the held bytes back. The body is
 // a new slice.
-func (srv *Server) readBody(x *exchange, r *http.Request) (body []byte, release func(), err error) {
-	return srv.readBodyUpTo(x, r, srv.core.Limits.MaxValueBytes, core.TooLarge(srv.core.Limits.MaxValueBytes))
+func (x *Exchange) ReadBody() (body []byte, release func(), err error) {
+	return x.ReadBodyUpTo(x.pool.core.Limits.MaxValueBytes, core.TooLarge(x.pool.core.Limits.MaxValueBytes))
 }
 
-// readBodyUpTo is readBody for a body of at most limit bytes. For a larger one, it returns tooLarge.
-func (srv *Server) readBodyUpTo(
-	x *exchange, r *http.Request, limit int64, tooLarge error,
-) (body []byte, release func(), err error) {
+// ReadBodyUpTo is ReadBody for a body of at most limit bytes. For a larger one, it returns tooLarge.
+func (x *Exchange) ReadBodyUpTo(limit int64, tooLarge error) (body []byte, release func(), err error) {
+	r := x.Request
 	if r.ContentLength > limit {
 		return nil, nothing, tooLarge
 	}
@@ -49,7 +49,7 @@ func (srv *Server) readBodyUpTo(
 		return nil, nothing, nil
 	}
 	b := bodyReader{
-		server: srv, exchange: x, started: time.Now(), control: http.NewResponseController(x.ResponseWriter),
+		exchange: x, started: time.Now(), control: http.NewResponseController(x.ResponseWriter),
 		limit: limit, tooLarge: tooLarge,
 	}
 	// MaxBytesReader needs the writer of net/http. At the limit, it tells that writer to stop reading the body.
@@ -67,13 +67,12 @@ func (srv *Server) readBodyUpTo(
 	if err := b.setDeadline(time.Time{}); err != nil {
 		return nil, release, err
 	}
-	x.body, x.received = bodyDone, int64(len(body))
+	x.body, x.Received = bodyDone, int64(len(body))
 	return body, release, nil
 }
 
 type bodyReader struct {
-	server   *Server
-	exchange *exchange
+	exchange *Exchange
 	source   io.Reader
 	control  *http.ResponseController
 	started  time.Time
@@ -85,14 +84,14 @@ type bodyReader struct {
 // hold counts a body of up to size bytes against the limit that all requests share. Only a body that holds nothing yet may
 // wait. The time of the body begins after that wait.
 func (b *bodyReader) hold(size int) (err error) {
-	x, bodies := b.exchange, b.server.core.Bodies
+	x, bodies := b.exchange, b.exchange.pool.core.Bodies
 	switch {
 	case size <= core.SmallValue:
 	case b.held.Cost() == 0:
 		before := x.queued
-		b.held, err = x.await(bodies, x.caller, size)
+		b.held, err = x.Await(bodies, x.Caller, size)
 		b.started = b.started.Add(x.queued - before)
-	case size > b.held.Cost() && !bodies.Resize(&b.held, x.caller, size, false):
+	case size > b.held.Cost() && !bodies.Resize(&b.held, x.Caller, size, false):
 		err = bodies.Full
 	}
 	return err
@@ -100,7 +99,7 @@ func (b *bodyReader) hold(size int) (err error) {
 
 func (b *bodyReader) readSized(size int64) ([]byte, error) {
 	if err := b.hold(int(size)); err != nil {
-		b.exchange.dropBody(err)
+		b.exchange.DropBody(err)
 		return nil, err
 	}
 	body := make([]byte, size)
@@ -126,7 +125,7 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 			grown := min(max(2*cap(body), core.SmallValue), limit)
 			need := min(grown, int(b.limit))
 			if need > core.SmallValue { // it can wait only once, so it waits for the memory of a whole value
-				need = max(need, int(min(b.limit, b.server.core.Limits.MaxValueBytes)))
+				need = max(need, int(min(b.limit, b.exchange.pool.core.Limits.MaxValueBytes)))
 			}
 			if err := b.hold(need); err != nil {
 				return nil, err
@@ -140,7 +139,7 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 		n, err := b.source.Read(body[len(body) : len(body)+step])
 		body = body[:len(body)+n]
 		if errors.Is(err, io.EOF) {
-			b.server.core.Bodies.Resize(&b.held, b.exchange.caller, min(cap(body), b.held.Cost()), false)
+			b.exchange.pool.core.Bodies.Resize(&b.held, b.exchange.Caller, min(cap(body), b.held.Cost()), false)
 			return body, nil
 		}
 		if err != nil {
@@ -151,9 +150,9 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 
 // allow sets the deadline for the first size bytes of the body.
 func (b *bodyReader) allow(size int) error {
-	c := &b.server.core.Limits
+	c := &b.exchange.pool.core.Limits
 	b.exchange.body = bodyTimed
-	return b.setDeadline(b.started.Add(c.BodyGrace + bodyTime(int64(size), c.BodyBytesPerSec)))
+	return b.setDeadline(b.started.Add(c.BodyGrace + BodyTime(int64(size), c.BodyBytesPerSec)))
 }
 
 func (b *bodyReader) setDeadline(t time.Time) error {
@@ -185,3 +184,45 @@ func (b *bodyReader) explain(err error) error {
 		Detail: "the body is malformed; nothing was written", Close: true,
 	}
 }
+
+// HasBody reports whether the request has a body with at least one byte. Some clients announce a chunked body and send none.
+func (x *Exchange) HasBody() bool {
+	r := x.Request
+	if r.ContentLength >= 0 {
+		return r.ContentLength > 0
+	}
+	control, c := http.NewResponseController(x.ResponseWriter), &x.pool.core.Limits
+	x.body = bodyTimed
+	// Without a connection, no client is slow. The next read returns any other error.
+	_ = control.SetReadDeadline(time.Now().Add(c.BodyGrace))
+	first := bufio.NewReaderSize(r.Body, 16)
+	if _, err := first.Peek(1); errors.Is(err, io.EOF) {
+		_ = control.SetReadDeadline(time.Time{})
+		r.ContentLength, r.Body, x.body = 0, http.NoBody, bodyDone
+		return false
+	}
+	r.Body = peeked{first, r.Body}
+	return true
+}
+
+// peeked is a body of which the first bytes have been read ahead.
+type peeked struct {
+	io.Reader
+	io.Closer
+}
+
+// NoBody refuses a body if the method takes none. The client probably meant another method.
+func (x *Exchange) NoBody() error {
+	if !x.HasBody() {
+		return nil
+	}
+	return &problem.Refusal{
+		Status: http.StatusBadRequest, Code: "bad_request", Title: "Bad request", Detail: x.Request.Method + " takes no body here: leave it out", Close: true,
+	}
+}
+
+// BodyDone reports whether the request has no body that is still unread.
+func (x *Exchange) BodyDone() bool { return x.body == bodyDone }
+
+// TakeBody leaves the body and its deadlines to the handler.
+func (x *Exchange) TakeBody() { x.body = bodyDone }

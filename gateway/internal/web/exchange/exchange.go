@@ -1,0 +1,157 @@
+// Package exchange has what every handler of REST needs for one request. An Exchange parses the query, reads the body,
+// waits for the request's turn, and sends the answer or the error. The package knows no handler.
+package exchange
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/traffic"
+)
+
+// Exchange is one request and its answer. Handlers get it as their http.ResponseWriter. Exchanges are pooled, so
+// nothing may keep one after ServeHTTP returns.
+//
+// Header values that differ between answers are appended to text, one after the other. field marks the end of each. So
+// they cost almost no allocation.
+type Exchange struct {
+	http.ResponseWriter
+	Request *http.Request
+	Conn    *httpconn.Conn // nil: another server has the connection
+	Caller  admission.Caller
+	Use     core.Use // for Rights
+
+	Started time.Time
+	Waits   time.Time     // start of the client latency: the request, with the body of a PUT, has arrived
+	Node    time.Duration // time until the cluster answered; 0: it was not asked
+	Streams bool          // the duration of the answer is no latency, and is not measured
+
+	// For the observer of the Pool.
+	Status   int                  // 0: the header is not sent
+	Written  int64                // bytes of the answer's body
+	Received int64                // bytes of the request's body
+	Outcome  string               // the code of the problem
+	Uses     func() []traffic.Use // nil: the URL names the key
+	Writes   bool                 // the handler has checked the right to write, and begins
+	InLines  bool                 // each line of the body is a request
+
+	pool      *Pool
+	requestID string // from the client; empty: created from number
+	number    uint64
+	body      bodyState
+	inLobby   time.Duration    // for the slot of its connection
+	queued    time.Duration    // in the queues of budgets
+	ticket    admission.Ticket // of a gate
+	answer    admission.Ticket // of Core.Answers
+
+	text   []byte
+	fields []field
+}
+
+// WriteHeader sends the header, with the fields that every answer has.
+func (x *Exchange) WriteHeader(status int) {
+	if x.Status != 0 {
+		return
+	}
+	if status < 200 {
+		x.ResponseWriter.WriteHeader(status)
+		return
+	}
+	x.Status = status
+	x.ticket.Leave()
+	if x.body != bodyDone {
+		httpconn.LeaveBody(x.ResponseWriter, x.body == bodyTimed, x.pool.core.Limits.BodyGrace)
+	}
+	if x.Conn != nil && x.Conn.ShouldEnd() {
+		x.CloseAfter()
+	}
+	x.text = append(x.text, "nosniff"...)
+	x.field("X-Content-Type-Options")
+	if x.requestID != "" {
+		x.text = append(x.text, x.requestID...)
+	} else {
+		x.text = x.pool.appendRequestID(x.text, x.number)
+	}
+	x.field("Request-Id")
+	if x.Node > 0 {
+		x.text = append(x.text, "node;dur="...)
+		x.text = appendMillis(x.text, x.Node)
+		x.text = append(x.text, ", "...)
+	}
+	x.text = append(x.text, "total;dur="...)
+	now := time.Now()
+	x.text = appendMillis(x.text, now.Sub(x.Started))
+	x.field("Server-Timing")
+	took := core.NoLatency
+	if x.Node > 0 {
+		took = now.Sub(x.Waits)
+	}
+	x.pool.core.Observe(took, status >= http.StatusInternalServerError)
+
+	x.setFields(x.Header())
+	x.ResponseWriter.WriteHeader(status)
+}
+
+// Write counts the bytes that it sends. If no header was sent, it first sends one with status 200, as net/http does.
+func (x *Exchange) Write(p []byte) (int, error) {
+	if x.Status == 0 {
+		x.WriteHeader(http.StatusOK)
+	}
+	n, err := x.ResponseWriter.Write(p)
+	x.Written += int64(n)
+	return n, err
+}
+
+// Unwrap is for http.ResponseController.
+func (x *Exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
+
+// ID returns the ID that the client has sent, or else OwnID.
+func (x *Exchange) ID() string {
+	if x.requestID == "" {
+		x.requestID = x.OwnID()
+	}
+	return x.requestID
+}
+
+// OwnID returns an ID that no other request has.
+func (x *Exchange) OwnID() string { return string(x.pool.appendRequestID(nil, x.number)) }
+
+// SendJSON answers 200 with v as indented JSON.
+func (x *Exchange) SendJSON(v any) error { return x.SendJSONAs(http.StatusOK, v) }
+
+// SendJSONAs is SendJSON with another status.
+func (x *Exchange) SendJSONAs(status int, v any) error {
+	body, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return fmt.Errorf("encoding the answer: %w", err)
+	}
+	x.AnswerAs(status, "application/json", append(body, '\n'))
+	return nil
+}
+
+// Answer sends the header and the whole body.
+func (x *Exchange) Answer(status int, body []byte) {
+	x.SetNumber("Content-Length", int64(len(body)))
+	x.WriteHeader(status)
+	x.Send(body)
+}
+
+// AnswerAs is Answer with a content type and NoCache.
+func (x *Exchange) AnswerAs(status int, contentType string, body []byte) {
+	x.Header()["Content-Type"] = []string{contentType}
+	x.NoCache()
+	x.Answer(status, body)
+}
+
+// Send writes a body after its header was sent. If that fails, the client has disconnected. net/http then closes the
+// connection, so send only counts the failure.
+func (x *Exchange) Send(body []byte) {
+	if _, err := x.Write(body); err != nil {
+		x.CountUnsent()
+	}
+}
