@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/ring/access"
@@ -28,7 +29,7 @@ const (
 func needOf(method, path string) need {
 	reads := method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 	switch {
-	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboardPath)):
+	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
 		return needsNothing
 	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, judgedByBody(path),
 		strings.HasPrefix(path, keyPrefix), strings.HasPrefix(path, keyBase64Prefix):

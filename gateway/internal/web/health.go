@@ -5,6 +5,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 )
 
@@ -38,8 +39,8 @@ type indexView struct {
 // getIndex answers browsers with the dashboard, and other clients with the list of calls.
 func (srv *Server) getIndex(x *exchange.Exchange, r *http.Request) error {
 	x.Header().Add("Vary", "Accept")
-	if wantsPage(r.Header) {
-		return sendDashboard(x, r, dashboardPage)
+	if exchange.Accepts(r.Header, "text/html") {
+		return dashboard.SendPage(x, r)
 	}
 	return x.SendJSON(indexView{
 		Name: "kring", Version: srv.core.Version, Gateway: srv.core.ID,

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
@@ -55,7 +56,7 @@ func (srv *Server) routes() *chi.Mux {
 	mux.Method(http.MethodHead, "/metrics", metrics)
 	routes.Get(openAPIPath, getOpenAPI)
 	routes.Get("/", srv.getIndex)
-	routes.Get(dashboardPath+"{file}", srv.getDashboardFile)
+	routes.Get(dashboard.Path+"{file}", dashboard.SendFile)
 	if srv.config.Debug != nil {
 		routes.Add(debugPath+"*", srv.getDebug, http.MethodGet)
 	}

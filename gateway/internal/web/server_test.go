@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -355,6 +356,6 @@ func TestIndex(t *testing.T) {
 		return nil
 	}))
 	delete(served, "/") // the index itself
-	delete(served, dashboardPath+"*")
+	delete(served, dashboard.Path+"*")
 	require.Equal(t, served, listed)
 }

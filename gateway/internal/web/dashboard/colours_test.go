@@ -1,4 +1,4 @@
-package web
+package dashboard
 
 import (
 	"encoding/hex"
@@ -77,7 +77,7 @@ func TestNodeColoursDiffer(t *testing.T) {
 		leastContrast = 3     // for graphics, by the same guidelines
 		leastDistance = 0.065 // three times the smallest visible difference
 	)
-	files, err := dashboard()
+	files, err := readFiles()
 	require.NoError(t, err)
 	colours := map[string][2]vector{}
 	for _, rule := range regexp.MustCompile(`--([a-z0-9-]+): light-dark\(#([0-9a-f]{6}), #([0-9a-f]{6})\)`).FindAllStringSubmatch(string(files["theme.css"].body), -1) {
