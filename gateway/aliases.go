@@ -3,6 +3,7 @@ package gateway
 import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 )
 
 // What a gateway needs from its Config.Client. *client.Client implements all of these.
@@ -41,13 +42,13 @@ type (
 // What a gateway needs from its Config.Control. *client.Coordinators implements all of these.
 type (
 	// Control has the calls to the coordinators for operations and events.
-	Control = web.Control
+	Control = admin.Control
 	// Tokens is optional. It changes the list of tokens.
-	Tokens = web.Tokens
+	Tokens = admin.Tokens
 	// Levels is optional. It raises the cluster level.
-	Levels = web.Levels
+	Levels = admin.Levels
 	// DefaultTTLs is optional. It changes default TTLs.
-	DefaultTTLs = web.DefaultTTLs
+	DefaultTTLs = admin.DefaultTTLs
 )
 
 // Opening is the Backend of a gateway that listens before its cluster has formed. Until its Run has opened the real

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -188,9 +189,12 @@ func (c *Config) forWeb() web.Config {
 	return web.Config{
 		Address: c.Listener.Addr(), AdvertiseAddress: c.AdvertiseAddress,
 		AllowedHosts: c.AllowedHosts, AllowedOrigins: c.AllowedOrigins, TrustedProxies: c.TrustedProxies,
-		Control: c.Control, Secure: c.Secure, Debug: c.Debug, Dev: c.Dev,
-		ClusterName: c.ClusterName, JoinAddresses: c.JoinAddresses, Program: c.Program, Identity: c.Identity,
-		MaxEventStreams: c.MaxEventStreams, MaxWatchers: c.MaxWatchers, MaxWatchBytes: c.MaxWatchBytes,
+		Config: admin.Config{
+			Control: c.Control, Secure: c.Secure, Debug: c.Debug, Dev: c.Dev,
+			ClusterName: c.ClusterName, JoinAddresses: c.JoinAddresses, Program: c.Program, Identity: c.Identity,
+			MaxEventStreams: c.MaxEventStreams, KeepAlive: admin.DefaultConfig().KeepAlive,
+		},
+		MaxWatchers: c.MaxWatchers, MaxWatchBytes: c.MaxWatchBytes,
 		MaxHeaderBytes: c.MaxHeaderBytes, HeaderTimeout: c.HeaderTimeout, IdleTimeout: c.IdleTimeout,
 	}
 }

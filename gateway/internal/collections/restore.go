@@ -50,3 +50,11 @@ func (s Store) restorePart(ctx context.Context, b client.Backups, req *kringv1.R
 	}
 	return new(kringv1.RestoreKeysResponse), err
 }
+
+// MaxValueOf returns the limit for a value with a content type. A part of a collection can hold the largest element.
+func MaxValueOf(contentType string, maxValue int64) int64 {
+	if tree.IsPart(contentType) {
+		return tree.PartFactor * maxValue
+	}
+	return maxValue
+}

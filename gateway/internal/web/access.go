@@ -1,15 +1,14 @@
 package web
 
 import (
-	"context"
 	"net/http"
 	"strings"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
-	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -31,12 +30,12 @@ func needOf(method, path string) need {
 	switch {
 	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
 		return needsNothing
-	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, judgedByBody(path),
+	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, admin.JudgedByBody(path),
 		strings.HasPrefix(path, keyPrefix), strings.HasPrefix(path, keyBase64Prefix):
 		return needsKeys
-	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, tokensPath), !reads:
+	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, api.TokensPath), !reads:
 		return needsAdmin
-	case path == api.CheckPath, strings.HasPrefix(path, debugPath):
+	case path == api.CheckPath, strings.HasPrefix(path, admin.DebugPath):
 		return needsAdmin
 	}
 	return needsToken
@@ -80,7 +79,7 @@ func allow(h *access.Holder, needed need, r *http.Request) error {
 	case needed == needsAdmin:
 		return h.Admin()
 	case needed != needsKeys || r.URL.Path == api.KeysPath || r.URL.Path == api.BatchPath || r.URL.Path == api.WatchKeysPath,
-		r.URL.Path == api.ElementsPath, r.URL.Path == api.UsagePath, judgedByBody(r.URL.Path):
+		r.URL.Path == api.ElementsPath, r.URL.Path == api.UsagePath, admin.JudgedByBody(r.URL.Path):
 		return nil
 	}
 	key, err := keyFromPath(r.URL)
@@ -99,7 +98,7 @@ func accessUse(needed need, path string) core.Use {
 	if needed == needsToken {
 		use |= core.ForState
 	}
-	if needed != needsKeys && !strings.HasPrefix(path, debugPath) {
+	if needed != needsKeys && !strings.HasPrefix(path, admin.DebugPath) {
 		use |= core.ForCoordinators
 	}
 	return use
@@ -119,13 +118,4 @@ func mayRunNext(caller *core.Caller, op *lineOp) error {
 		return err
 	}
 	return mayRun(caller, op)
-}
-
-// forwarding returns the context for calls to the coordinators. It has the token of the request, because the gateway's
-// own certificate allows no administrative calls.
-func (srv *Server) forwarding(r *http.Request) context.Context {
-	if !srv.config.Secure {
-		return r.Context() // a plain connection would reveal the token
-	}
-	return guard.WithToken(r.Context(), exchange.TokenOf(r))
 }

@@ -178,10 +178,9 @@ func TestAuditNamesTheForwardedClient(t *testing.T) {
 func TestRevokedTokenEndsStreams(t *testing.T) {
 	h, tokens := start(t), newHolders(t)
 	tokens.use(h.server)
-	e := h.events("/v1/cluster/watch", "Authorization: Bearer "+tokens.secrets["admin"])
-	require.Equal(t, "retry: 1000", e.block())
+	stream := h.watchCluster("Authorization: Bearer " + tokens.secrets["admin"])
 	h.server.core.LearnAccess(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 8}})
-	_, err := io.Copy(io.Discard, e.body)
+	_, err := io.Copy(io.Discard, stream)
 	require.NoError(t, err, "the stream ends")
 }
 

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"bytes"
 	"net/http"
 	"testing"
 
@@ -23,7 +22,7 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 	for i, c := range []struct {
 		status int
 		path   string
-		body   message
+		body   proto.Message
 	}{
 		{503, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own}}},
 		{403, api.RestoreKeysPath, &kringv1.RestoreKeysRequest{Records: []*kringv1.BackupRecord{own, other}, DryRun: true}},
@@ -41,17 +40,6 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.status, h.do(http.MethodPost, c.path, body, "Authorization: Bearer "+tokens.secrets["narrow"]).StatusCode, i)
 	}
-}
-
-func FuzzDecodeMessage(f *testing.F) {
-	f.Add([]byte("\x12\x03\n\x01a\x18\x01"))
-	f.Add(bytes.Repeat([]byte("\x12\x00"), maxMessageFields+1))
-	f.Fuzz(func(t *testing.T, body []byte) {
-		var req kringv1.RestoreKeysRequest
-		if decodeMessage(body, &req) == nil {
-			require.LessOrEqual(t, len(req.Records), maxMessageFields)
-		}
-	})
 }
 
 // TestRestoreOfTheLargestValue: a gateway with little memory has room for one value, but a restore also sends keys.

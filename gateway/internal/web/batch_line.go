@@ -11,11 +11,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/internal/parse"
-	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -128,7 +128,7 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	if err := op.setTTL(&line); err != nil {
 		return nil, err
 	}
-	if int64(len(op.value)) > maxValueOf(line.ContentType, maxValue) {
+	if int64(len(op.value)) > collections.MaxValueOf(line.ContentType, maxValue) {
 		return nil, core.TooLarge(maxValue)
 	}
 	if line.By != nil {
@@ -138,14 +138,6 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 		op.delta = *line.By
 	}
 	return op, op.setCondition(&line)
-}
-
-// maxValueOf returns the limit for a value with a content type. A part of a collection can hold the largest element.
-func maxValueOf(contentType string, maxValue int64) int64 {
-	if tree.IsPart(contentType) {
-		return tree.PartFactor * maxValue
-	}
-	return maxValue
 }
 
 // given reports whether a field is there. null stands for a field that is not, as many libraries write it.

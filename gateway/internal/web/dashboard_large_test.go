@@ -55,7 +55,7 @@ func startLarge(t *testing.T) *harness {
 		big.cluster.Gateways[16].LastHeartbeatMillisAgo = 9000
 		drain := drainOfN3()
 		drain.NodeId = "n003"
-		c.Control.(*twinControl).operations = []*kringv1.Operation{drain}
+		c.Control.(*fixedControl).operations = []*kringv1.Operation{drain}
 	})
 }
 
@@ -64,7 +64,7 @@ func startLarge(t *testing.T) *harness {
 func TestPageShowsALargeCluster(t *testing.T) {
 	h, p := startLarge(t), browser.Open(t)
 	for i := range view.HistoryKept {
-		h.server.history.Add(&kringv1.GetRebalanceResponse{BytesPerSecond: uint64(i/300) << 26, Clients: &kringv1.ClientLatency{
+		h.server.admin.History.Add(&kringv1.GetRebalanceResponse{BytesPerSecond: uint64(i/300) << 26, Clients: &kringv1.ClientLatency{
 			RequestsPerSecond: float64(98765 - i%60*500), ErrorsPerSecond: float64(i / 340 * 12), P99Micros: 4100,
 		}}, time.Now().Add(time.Duration(i-view.HistoryKept)*view.HistoryEvery))
 	}

@@ -152,8 +152,8 @@ func TestPageAsksForTheTokenFirst(t *testing.T) {
 // TestOnlyKringDevTakesOrders checks that other clusters have neither the routes nor the buttons.
 func TestOnlyKringDevTakesOrders(t *testing.T) {
 	h, p := start(t), browser.Open(t)
-	require.Equal(t, 404, h.do("POST", devPath+"/nodes", nil).StatusCode)
-	require.Equal(t, 404, h.do("GET", devPath, nil).StatusCode)
+	require.Equal(t, 404, h.do("POST", "/v1/dev/nodes", nil).StatusCode)
+	require.Equal(t, 404, h.do("GET", "/v1/dev", nil).StatusCode)
 	p.Go("http://" + h.address)
 	p.UntilText("#plot", "Latency, p99")
 	p.UntilText("#panel", "n3")

@@ -32,19 +32,6 @@ func TestPageNoticesADeadGateway(t *testing.T) {
 	require.LessOrEqual(t, silence, 2500.0)
 }
 
-// TestWatchSendsSomethingEverySecond: the page takes a silent gateway for dead, also while the coordinators are slow.
-func TestWatchSendsSomethingEverySecond(t *testing.T) {
-	h := start(t)
-	h.server.keepAlive = time.Hour
-	e := h.events(watchPath)
-	e.next("now")
-	h.control.mu.Lock()
-	defer h.control.mu.Unlock()
-	for e.block() != ":" {
-		continue
-	}
-}
-
 // TestPageShowsProgressBesideForms checks that the form for a new node does not hide what is in progress.
 func TestPageShowsProgressBesideForms(t *testing.T) {
 	h, p := start(t), browser.Open(t)

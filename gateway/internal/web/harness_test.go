@@ -59,7 +59,7 @@ func (s *settings) run(ctx context.Context, srv *Server) error {
 type harness struct {
 	t       testing.TB
 	twin    *twin
-	control *twinControl
+	control *fixedControl
 	server  *Server
 	address string
 	stop    context.CancelFunc // stops the gateway before the test ends
@@ -70,7 +70,7 @@ func start(t testing.TB, change ...func(*settings)) *harness {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	h := &harness{t: t, twin: newTwin(), control: newTwinControl(), address: listener.Addr().String()}
+	h := &harness{t: t, twin: newTwin(), control: newFixedControl(), address: listener.Addr().String()}
 	config := defaultSettings()
 	config.ID, config.Listener, config.Client = "g1", listener, h.twin
 	config.Control = h.control
@@ -168,4 +168,30 @@ func newReader(c net.Conn) *bufio.Reader { return bufio.NewReader(c) }
 
 func clientAttributes(contentType string) client.Attributes {
 	return client.Attributes{ContentType: contentType}
+}
+
+func (h *harness) json(target string, into any) *answer {
+	h.t.Helper()
+	a := h.do(http.MethodGet, target, nil)
+	require.Equal(h.t, 200, a.StatusCode, "%s: %s", target, a.body)
+	require.Equal(h.t, "application/json", a.Header.Get("Content-Type"))
+	require.NoError(h.t, json.Unmarshal(a.body, into))
+	return a
+}
+
+func (h *harness) post(target, body string, headers ...string) *answer {
+	h.t.Helper()
+	return h.do(http.MethodPost, target, []byte(body), headers...)
+}
+
+// watchCluster opens the stream that the dashboard reads, and returns it behind its first block.
+func (h *harness) watchCluster(headers ...string) *bufio.Reader {
+	h.t.Helper()
+	response, err := http.ReadResponse(newReader(h.send("GET /v1/cluster/watch", headers...)), nil)
+	require.NoError(h.t, err)
+	const first = "retry: 1000\n\n"
+	text, err := io.ReadAll(io.LimitReader(response.Body, int64(len(first))))
+	require.NoError(h.t, err)
+	require.Equal(h.t, first, string(text))
+	return bufio.NewReader(response.Body)
 }

@@ -16,19 +16,20 @@ import (
 func TestWatchBeginsWithTheHistory(t *testing.T) {
 	h := start(t)
 	await.Until(t, "the gateway has asked for figures", func() bool {
-		text, err := h.server.history.JSON()
+		text, err := h.server.admin.History.JSON()
 		require.NoError(t, err)
 		return text != nil
 	})
-	e := h.events(watchPath)
-	require.Equal(t, "retry: 1000", e.block())
-	require.Contains(t, e.block(), "event: history\ndata: {\"points\":[[")
+	const want = "event: history\ndata: {\"points\":[["
+	got, err := h.watchCluster().Peek(len(want))
+	require.NoError(t, err)
+	require.Equal(t, want, string(got))
 }
 
 func TestPageShowsTheLastHour(t *testing.T) {
 	h, p := start(t), browser.Open(t)
 	for i := range 300 {
-		h.server.history.Add(&kringv1.GetRebalanceResponse{Clients: &kringv1.ClientLatency{RequestsPerSecond: 98765, P99Micros: 4100}},
+		h.server.admin.History.Add(&kringv1.GetRebalanceResponse{Clients: &kringv1.ClientLatency{RequestsPerSecond: 98765, P99Micros: 4100}},
 			time.Now().Add(time.Duration(i-300)*view.HistoryEvery))
 	}
 	p.Go("http://" + h.address + "/#/activity")

@@ -17,11 +17,7 @@ import (
 // viewKey returns the JSON of a key. values adds its value and attributes.
 func viewKey(item *client.Item, values bool) api.Key {
 	k := api.Key{Version: item.Version, Bytes: item.Size}
-	if utf8.Valid(item.Key) {
-		k.Key = string(item.Key)
-	} else {
-		k.KeyBase64 = exchange.EncodeBase64(item.Key)
-	}
+	k.Key, k.KeyBase64 = exchange.TextOrBase64(item.Key)
 	a := &item.Attributes
 	if !a.Expires.IsZero() {
 		expires := a.Expires.UTC()

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -99,7 +100,7 @@ func TestOpenAPICalls(t *testing.T) {
 				h := start(t, func(c *settings) { c.Control = fullControl{c.Control} })
 				h.twin.put("a", "1", client.Attributes{})
 				if strings.HasPrefix(path, api.OperationsPath) && c.body == nil {
-					require.Equal(t, 202, h.post(api.OperationsPath, `{"kind":"drain","node":"n3"}`).StatusCode)
+					h.control.operations = []*kringv1.Operation{drainOfN3()}
 				}
 				require.Equal(t, needOf(method, c.path) == needsNothing, c.Security != nil, "needs no token")
 				if strings.HasPrefix(path, "/v1/") && method != http.MethodHead {
@@ -138,7 +139,7 @@ func (c *describedCall) checkAnswer(t *testing.T, h *harness) {
 }
 
 // fullControl also accepts every call about levels and tokens.
-type fullControl struct{ Control }
+type fullControl struct{ admin.Control }
 
 func (fullControl) RaiseLevel(context.Context, *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
 	return &kringv1.RaiseLevelResponse{Level: &kringv1.Level{}}, nil

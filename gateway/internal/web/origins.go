@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
@@ -56,7 +57,7 @@ func ParseOrigin(text string) (string, error) {
 // allows reports whether the page that has sent a request is on the list. The star stands for pages of strangers, so it
 // opens only the routes of keys.
 func (c *originCheck) allows(origin string, r *http.Request) bool {
-	forKeys := needOf(r.Method, r.URL.Path) == needsKeys && !judgedByBody(r.URL.Path)
+	forKeys := needOf(r.Method, r.URL.Path) == needsKeys && !admin.JudgedByBody(r.URL.Path)
 	return origin != "" && origin != anyOrigin && (c.allowed[origin] || c.allowed[anyOrigin] && forKeys)
 }
 

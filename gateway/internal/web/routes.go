@@ -15,11 +15,10 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
-// routes builds the router. The wildcard in the routes of keys only selects the handler, which takes the key from the
+// addRoutes adds all routes but those of package admin. The wildcard in the routes of keys only selects the handler, which takes the key from the
 // URL.
-func (srv *Server) routes() *chi.Mux {
-	mux := chi.NewRouter()
-	routes := exchange.Routes{Mux: mux}
+func (srv *Server) addRoutes(routes exchange.Routes) {
+	mux := routes.Mux
 	for method, h := range map[string]exchange.Handler{
 		http.MethodGet: srv.getKey, http.MethodHead: srv.headKey, http.MethodPut: srv.putKey,
 		http.MethodPost: srv.postKey, http.MethodPatch: srv.touchKey, http.MethodDelete: srv.deleteKey,
@@ -30,23 +29,9 @@ func (srv *Server) routes() *chi.Mux {
 	routes.Get(api.KeysPath, srv.listKeys)
 	routes.Add(api.KeysPath, srv.deleteKeys, http.MethodDelete)
 	routes.Get(api.ElementsPath, srv.getElements)
-	routes.Get(api.UsagePath, srv.getUsage)
 	routes.Get(api.WatchKeysPath, srv.watchKeys)
 	routes.Add(api.WatchKeysPath, srv.watchKeys, http.MethodPost)
 	routes.Add(api.BatchPath, srv.postBatch, http.MethodPost)
-	routes.Get(tokensPath, srv.listTokens)
-	routes.Add(tokensPath+"/{name}", srv.putToken, http.MethodPut)
-	routes.Add(tokensPath+"/{name}", srv.deleteToken, http.MethodDelete)
-	routes.Get("/v1/cluster", srv.getCluster)
-	routes.Get("/v1/cluster/members", srv.getMembers)
-	routes.Get("/v1/cluster/ring", srv.getRing)
-	routes.Get("/v1/cluster/locate", srv.getLocate)
-	routes.Get("/v1/cluster/copies", srv.getCopies)
-	routes.Get("/v1/cluster/recover", srv.getRecover)
-	routes.Add("/v1/cluster/recover", srv.postRecover, http.MethodPost)
-	srv.operationRoutes(routes)
-	srv.backupRoutes(routes)
-	srv.devRoutes(routes)
 	routes.Get("/livez", srv.getLive)
 	routes.Get("/readyz", srv.getReady)
 	metrics := promhttp.HandlerFor(srv.core.Registry, promhttp.HandlerOpts{
@@ -57,12 +42,8 @@ func (srv *Server) routes() *chi.Mux {
 	routes.Get(openAPIPath, getOpenAPI)
 	routes.Get("/", srv.getIndex)
 	routes.Get(dashboard.Path+"{file}", dashboard.SendFile)
-	if srv.config.Debug != nil {
-		routes.Add(debugPath+"*", srv.getDebug, http.MethodGet)
-	}
 	mux.NotFound(exchange.Handler(noRoute).ServeHTTP)
 	mux.MethodNotAllowed(exchange.Handler(srv.wrongMethod).ServeHTTP)
-	return mux
 }
 
 func noRoute(*exchange.Exchange, *http.Request) error { return problem.NoRoute }

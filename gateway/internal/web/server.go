@@ -4,17 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/go-chi/chi/v5"
 
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/gateway/internal/view"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 )
@@ -27,31 +24,24 @@ type Config struct {
 	AllowedOrigins   []string
 	TrustedProxies   []string
 
-	Control       Control
-	Secure        bool
-	ClusterName   string
-	JoinAddresses func() []string
-	Program       string
-	Identity      func() *api.Identity
-	Debug, Dev    http.Handler
+	admin.Config
 
-	MaxEventStreams int
-	MaxWatchers     int
-	MaxWatchBytes   int64
-	MaxHeaderBytes  int
-	HeaderTimeout   time.Duration
-	IdleTimeout     time.Duration
+	MaxWatchers    int
+	MaxWatchBytes  int64
+	MaxHeaderBytes int
+	HeaderTimeout  time.Duration
+	IdleTimeout    time.Duration
 }
 
 // DefaultConfig returns a Config with every limit set.
 func DefaultConfig() Config {
 	return Config{
-		MaxEventStreams: 256,
-		MaxWatchers:     defaultMaxWatchers,
-		MaxWatchBytes:   defaultMaxWatchBytes,
-		MaxHeaderBytes:  32 << 10,
-		HeaderTimeout:   10 * time.Second,
-		IdleTimeout:     2 * time.Minute,
+		Config:         admin.DefaultConfig(),
+		MaxWatchers:    defaultMaxWatchers,
+		MaxWatchBytes:  defaultMaxWatchBytes,
+		MaxHeaderBytes: 32 << 10,
+		HeaderTimeout:  10 * time.Second,
+		IdleTimeout:    2 * time.Minute,
 	}
 }
 
@@ -66,32 +56,14 @@ type Server struct {
 	hosts       *hostCheck
 	origins     *originCheck
 	proxies     proxies
-
-	// The optional interfaces of Config.Control; nil: it lacks that one.
-	tokens      Tokens
-	levels      Levels
-	defaultTTLs DefaultTTLs
-
-	backupCalls atomic.Int64 // in progress
+	admin       *admin.Admin
 	pages       pageBytes
-
-	eventStreams atomic.Int64  // at most config.MaxEventStreams
-	keepAlive    time.Duration // between two comments in an event stream
-	feed         view.ClusterFeed
-	history      view.History
-	watchers     watchers
-
-	ring     ringCache
-	counting sync.Mutex // held by an audit of copies: only one may run
+	watchers    watchers
 }
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
-	srv := &Server{core: c, keys: collections.New(c), config: config, keepAlive: eventsKeepAlive}
-	srv.tokens, _ = config.Control.(Tokens)
-	srv.levels, _ = config.Control.(Levels)
-	srv.defaultTTLs, _ = config.Control.(DefaultTTLs)
-	srv.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: srv.describe}
+	srv := &Server{core: c, keys: collections.New(c), config: config, mux: chi.NewRouter()}
 	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
 	var err error
@@ -107,7 +79,12 @@ func New(c *core.Core, config Config) (*Server, error) {
 	if err := c.Registry.Register(watchCollector{srv}); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}
-	srv.mux = srv.routes()
+	if !srv.hosts.loopback { // only a client on this machine can run the program
+		config.Program = ""
+	}
+	routes := exchange.Routes{Mux: srv.mux}
+	srv.addRoutes(routes)
+	srv.admin = admin.New(c, config.Config, routes)
 	srv.connections = httpconn.New(c, srv, srv.forConnections())
 	return srv, nil
 }
@@ -132,7 +109,7 @@ func (srv *Server) Serve(l net.Listener) error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	if srv.config.Control != nil {
-		recording.Go(func() { srv.history.Record(ctx, srv.config.Control, srv.core.Log) })
+		recording.Go(func() { srv.admin.History.Record(ctx, srv.config.Control, srv.core.Log) })
 	}
 	return srv.connections.Serve(l)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/internal/testkit/await"
@@ -54,6 +55,18 @@ func TestWrongMethods(t *testing.T) {
 	require.Equal(t, "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS", a.Header.Get("Allow"))
 	require.Equal(t, 404, h.do("BREW", "/x", nil).StatusCode)
 	require.Equal(t, 404, h.do(http.MethodOptions, "*", nil).StatusCode)
+}
+
+// TestTheDoorGuardsAdminRoutes: package admin relies on these refusals.
+func TestTheDoorGuardsAdminRoutes(t *testing.T) {
+	h := start(t)
+	for _, path := range []string{api.OperationsPath, "/v1/cluster/recover"} {
+		require.Equal(t, "cross_origin", h.post(path, "{}", "Origin: http://elsewhere.example", "Sec-Fetch-Site: cross-site").problem(t).Code)
+	}
+	require.Equal(t, "no_route", h.post("/v1/operations/5/explode", "").problem(t).Code)
+	p := h.do(http.MethodDelete, "/v1/operations/5", nil).problem(t)
+	require.Equal(t, "method_not_allowed", p.Code)
+	require.Contains(t, p.Detail, "DELETE")
 }
 
 func TestOriginsAndHosts(t *testing.T) {

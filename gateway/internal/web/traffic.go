@@ -6,10 +6,10 @@ import (
 	"net/url"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/traffic"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -25,7 +25,7 @@ func (srv *Server) observe(x *exchange.Exchange, broken bool) {
 	if x.InLines || needOf(r.Method, r.URL.Path) != needsKeys {
 		return
 	}
-	writes := x.Writes || x.Uses == nil && exchange.IsWrite(r) && r.Method != http.MethodOptions && r.URL.Path != api.WatchKeysPath && !judgedByBody(r.URL.Path)
+	writes := x.Writes || x.Uses == nil && exchange.IsWrite(r) && r.Method != http.MethodOptions && r.URL.Path != api.WatchKeysPath && !admin.JudgedByBody(r.URL.Path)
 	srv.core.Traffic.Observe(writes, int(max(r.ContentLength, x.Received)+x.Written), func() traffic.Request {
 		out := srv.sentBy(exchange.TokenOf(r), srv.proxies.senderOf(r))
 		out.Outcome, out.Unchecked = cmp.Or(x.Outcome, "ok"), x.Caller.Client == "" || x.Status == http.StatusForbidden && !x.Writes
@@ -63,16 +63,6 @@ func useOf(kind client.OpKind, key []byte) traffic.Use {
 		}
 	}
 	return u
-}
-
-// noteRestore makes observe see the keys of a restore or an import.
-func noteRestore(x *exchange.Exchange, req *kringv1.RestoreKeysRequest) {
-	x.Writes, x.Uses = true, func() (uses []traffic.Use) {
-		for _, r := range req.GetRecords() {
-			uses = append(uses, traffic.Use{Key: r.GetKey(), Writes: true, Operation: "restore"})
-		}
-		return uses
-	}
 }
 
 // observe counts an answered line, and audits it.

@@ -12,8 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -28,12 +26,8 @@ type twin struct {
 	answers map[string]twinAnswer // by key and idempotency key
 	version uint64
 	table   *ring.Table
-	newer   []ring.Partition // newer configurations from nodes
 	stats   client.Stats
-	cluster *kringv1.GetClusterResponse                       // nil: no coordinator answers
-	silent  ring.NodeID                                       // a node that does not count its copies
-	left    map[ring.NodeID]*kringv1.CountCopiesResponse_Copy // what each node reports for every partition, if not nil
-	recover *kringv1.RecoverPartitionsRequest                 // the last request
+	cluster *kringv1.GetClusterResponse // nil: no coordinator answers
 
 	// before runs before every call for a key. If it fails, the call returns its error.
 	before func(ctx context.Context, op string, key []byte) error
@@ -246,13 +240,20 @@ func (t *twin) DeletePrefix(ctx context.Context, prefix []byte, progress func(ui
 	return deleted, nil
 }
 
-func (t *twin) Table() *ring.Table {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.newer) > 0 {
-		return t.table.WithNewer(t.newer...)
+func (t *twin) Table() *ring.Table { return t.CoordinatorsTable() }
+
+func (t *twin) CountCopies(context.Context, ...ring.PartitionID) []client.NodeCopies {
+	return []client.NodeCopies{
+		{Node: "n1", Copies: []*kringv1.CountCopiesResponse_Copy{{Keys: 1, Applied: 1, Last: 1}}}, {Node: "n2", Err: errors.New("connection refused")},
 	}
-	return t.table
+}
+
+func (t *twin) RecoverPartitions(context.Context, *kringv1.RecoverPartitionsRequest) (*kringv1.RecoverPartitionsResponse, error) {
+	return &kringv1.RecoverPartitionsResponse{Results: []*kringv1.RecoverPartitionsResponse_Result{{Message: "an in-sync copy is not lost"}}}, nil
+}
+
+func (t *twin) Check(context.Context, bool) []client.NodeCheck {
+	return []client.NodeCheck{{Node: "n1", State: &kringv1.CheckState{Differences: []*kringv1.CheckState_Difference{{From: []*kringv1.Replica{{NodeId: "n2"}}}}}}}
 }
 
 func (t *twin) CoordinatorsTable() *ring.Table {
@@ -280,37 +281,6 @@ func (t *twin) Cluster(context.Context) (*kringv1.GetClusterResponse, error) {
 	return t.cluster, nil
 }
 
-func (t *twin) CountCopies(context.Context, ...ring.PartitionID) []client.NodeCopies {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	keys := make(map[ring.PartitionID]uint64)
-	for key := range t.values {
-		keys[t.partition([]byte(key)).ID]++
-	}
-	var out []client.NodeCopies
-	for _, m := range t.table.Members {
-		if m.Node == t.silent {
-			out = append(out, client.NodeCopies{Node: m.Node, Err: errors.New("connection refused")})
-			continue
-		}
-		answer := client.NodeCopies{Node: m.Node}
-		for i := range t.table.Partitions {
-			if t.left != nil {
-				c := proto.CloneOf(t.left[m.Node])
-				c.Partition = uint32(i)
-				answer.Copies = append(answer.Copies, c)
-				continue
-			}
-			n := keys[ring.PartitionID(i)]
-			answer.Copies = append(answer.Copies, &kringv1.CountCopiesResponse_Copy{
-				Partition: uint32(i), Keys: n, Applied: n, Digest: n * 77, Last: n, LastEpoch: 1, StoreId: uint64(m.Store),
-			})
-		}
-		out = append(out, answer)
-	}
-	return out
-}
-
 // Busy reports a hot key on n1, two gateways of which g1 has changed its node, and that n3 is of an older release.
 func (t *twin) Busy(context.Context, int) []client.NodeBusy {
 	gateway := func(id string, age uint32, rate float64) *kringv1.GetBusyResponse_Gateway {
@@ -336,31 +306,6 @@ func (t *twin) Busy(context.Context, int) []client.NodeBusy {
 		{Node: "n5", Busy: &kringv1.GetBusyResponse{Gateways: []*kringv1.GetBusyResponse_Gateway{gateway("g1", 500, 400)}}},
 		{Node: "n3", Err: kverr.New(kverr.UpgradeFirst, "the release of node n3 does not report busy partitions and keys")},
 	}
-}
-
-// RecoverPartitions overrides only offline partitions.
-func (t *twin) RecoverPartitions(
-	_ context.Context, req *kringv1.RecoverPartitionsRequest,
-) (*kringv1.RecoverPartitionsResponse, error) {
-	t.recover = req
-	offline := make(map[uint32]bool)
-	for _, p := range t.cluster.GetProblems() {
-		offline[p.GetPartition()] = p.GetKind() == kringv1.PartitionProblem_KIND_OFFLINE
-	}
-	resp := &kringv1.RecoverPartitionsResponse{TableVersion: 43}
-	for _, item := range req.GetItems() {
-		result := &kringv1.RecoverPartitionsResponse_Result{
-			Code: kverr.Conflict, Message: fmt.Sprintf("partition %d: an in-sync copy is not lost: n2/2000000000000000", item.GetPartition()),
-		}
-		if offline[item.GetPartition()] {
-			result = &kringv1.RecoverPartitionsResponse_Result{Decided: &kringv1.Partition{
-				Id: item.GetPartition(), Epoch: item.GetExpectedEpoch() + 1, Primary: item.GetChosen(),
-				InSync: []*kringv1.Replica{item.GetChosen()}, SeqFloor: item.GetHighestKnownSeq() + ring.OverrideGap,
-			}}
-		}
-		resp.Results = append(resp.Results, result)
-	}
-	return resp, nil
 }
 
 func (t *twin) Stats() client.Stats {

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ const (
 
 // getUsage shows which keys take the space. It takes no turn of the admission, because the nodes limit this work themselves,
 // and its seconds would look like overload.
-func (srv *Server) getUsage(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) getUsage(x *exchange.Exchange, r *http.Request) error {
 	q, err := exchange.ParseQuery(r.URL.RawQuery, "prefix", "prefix_base64", "limit", "timeout")
 	if err != nil {
 		return err
@@ -47,15 +47,15 @@ func (srv *Server) getUsage(x *exchange.Exchange, r *http.Request) error {
 	if len(within) == 0 {
 		return kverr.Newf(kverr.Forbidden, "the token %s may read no key with this prefix", h.Name())
 	}
-	if table := srv.core.Client.Table(); table == nil || !table.Formed() {
-		return srv.core.Client.NoTable()
+	if table := a.core.Client.Table(); table == nil || !table.Formed() {
+		return a.core.Client.NoTable()
 	}
 	if err := x.AwaitAnswer(usageHolds); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(timeout, usageTimeout))
 	defer cancel()
-	found, gaps, err := srv.keys.Usage(ctx, prefix, within)
+	found, gaps, err := a.keys.Usage(ctx, prefix, within)
 	if err != nil {
 		return err
 	}

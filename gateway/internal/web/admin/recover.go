@@ -1,9 +1,8 @@
-package web
+package admin
 
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,40 +19,23 @@ import (
 )
 
 // getRecover lists the offline partitions and the copies that are left. It changes nothing.
-func (srv *Server) getRecover(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, err := srv.recoverContext(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	v, _, err := srv.offline(ctx)
+func (a *Admin) getRecover(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	v, _, err := a.offline(ctx)
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(v)
 }
 
-func (srv *Server) recoverContext(x *exchange.Exchange, r *http.Request) (context.Context, context.CancelFunc, error) {
-	_, timeout, err := x.TimedQuery("timeout")
-	if err != nil {
-		return nil, nil, err
-	}
-	if timeout == 0 {
-		timeout = min(copiesTimeout, srv.core.Limits.MaxTimeout)
-	}
-	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
-	return ctx, cancel, nil
-}
-
 // offline asks the coordinators which partitions are offline, and the nodes which copies of them they have.
-func (srv *Server) offline(ctx context.Context) (*api.Offline, *ring.Table, error) {
-	response, err := srv.core.Client.Cluster(ctx)
+func (a *Admin) offline(ctx context.Context) (*api.Offline, *ring.Table, error) {
+	response, err := a.core.Client.Cluster(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	table := srv.core.Client.CoordinatorsTable()
+	table := a.core.Client.CoordinatorsTable()
 	if table == nil || !table.Formed() {
-		return nil, nil, srv.core.Client.NoTable()
+		return nil, nil, a.core.Client.NoTable()
 	}
 	v := &api.Offline{TableVersion: table.Version, Partitions: []api.OfflinePartition{}, Silent: []api.Silent{}}
 	var ids []ring.PartitionID
@@ -71,7 +53,7 @@ func (srv *Server) offline(ctx context.Context) (*api.Offline, *ring.Table, erro
 	if len(ids) == 0 {
 		return v, table, nil
 	}
-	answers, err := srv.count(ctx, ids)
+	answers, err := a.count(ctx, ids)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -90,15 +72,6 @@ func (srv *Server) offline(ctx context.Context) (*api.Offline, *ring.Table, erro
 		sortCopies(v.Partitions[i].Copies, epochs[i])
 	}
 	return v, table, nil
-}
-
-// count asks all nodes to count their copies. Only one audit runs at a time.
-func (srv *Server) count(ctx context.Context, ids []ring.PartitionID) ([]client.NodeCopies, error) {
-	if !srv.counting.TryLock() {
-		return nil, kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
-	}
-	defer srv.counting.Unlock()
-	return srv.core.Client.CountCopies(ctx, ids...), nil
 }
 
 // addCopies adds the copies of one node. It leaves out copies without any entry.
@@ -131,12 +104,7 @@ func sortCopies(copies []api.LeftCopy, epochs map[string]ring.Epoch) {
 
 // postRecover asks the coordinators for overrides. Each override makes one copy the only copy of a partition, and is
 // decided separately.
-func (srv *Server) postRecover(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, err := srv.recoverContext(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func (a *Admin) postRecover(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	body, release, err := x.ReadBody()
 	defer release()
 	if err != nil {
@@ -146,7 +114,7 @@ func (srv *Server) postRecover(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	v, err := srv.override(ctx, items)
+	v, err := a.override(ctx, items)
 	if err != nil {
 		return err
 	}
@@ -156,12 +124,12 @@ func (srv *Server) postRecover(x *exchange.Exchange, r *http.Request) error {
 // override requests all overrides except those whose chosen node does not answer. It first counts the copies again,
 // because the operator's listing may be old or missing. New versions begin above the highest sequence number that it
 // finds.
-func (srv *Server) override(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (*api.Overridden, error) {
-	table := srv.core.Client.CoordinatorsTable()
+func (a *Admin) override(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (*api.Overridden, error) {
+	table := a.core.Client.CoordinatorsTable()
 	if table == nil || !table.Formed() {
-		return nil, srv.core.Client.NoTable()
+		return nil, a.core.Client.NoTable()
 	}
-	refused, err := srv.countFor(ctx, items)
+	refused, err := a.countFor(ctx, items)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +145,7 @@ func (srv *Server) override(ctx context.Context, items []*kringv1.RecoverPartiti
 	if len(places) == 0 {
 		return v, nil
 	}
-	response, err := srv.core.Client.RecoverPartitions(ctx, request)
+	response, err := a.core.Client.RecoverPartitions(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -195,12 +163,12 @@ func (srv *Server) override(ctx context.Context, items []*kringv1.RecoverPartiti
 
 // countFor sets HighestKnownSeq of each item to the highest sequence number that any node reports. refused says why an
 // item cannot be requested, and is "" for the others.
-func (srv *Server) countFor(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (refused []string, err error) {
+func (a *Admin) countFor(ctx context.Context, items []*kringv1.RecoverPartitionsRequest_Item) (refused []string, err error) {
 	ids := make([]ring.PartitionID, len(items))
 	for i, item := range items {
 		ids[i] = ring.PartitionID(item.GetPartition())
 	}
-	answers, err := srv.count(ctx, ids)
+	answers, err := a.count(ctx, ids)
 	if err != nil {
 		return nil, err
 	}

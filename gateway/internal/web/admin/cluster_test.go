@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"encoding/json"
@@ -186,9 +186,7 @@ func TestLocate(t *testing.T) {
 
 func TestCopies(t *testing.T) {
 	h := start(t)
-	for _, key := range []string{"a", "b", "c", "d", "e"} {
-		h.twin.put(key, key, client.Attributes{})
-	}
+	h.twin.keys = []string{"a", "b", "c", "d", "e"}
 	var v api.Copies
 	h.json("/v1/cluster/copies", &v)
 	require.True(t, v.Complete)

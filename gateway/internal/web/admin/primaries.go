@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"context"
@@ -17,24 +17,19 @@ type zonePreferrer interface {
 	SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error)
 }
 
-func (srv *Server) getPrimaries(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) getPrimaries(x *exchange.Exchange, r *http.Request) error {
 	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
 	}
-	t := srv.core.Client.Table()
+	t := a.core.Client.Table()
 	if t == nil {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
 	return x.SendJSON(view.Primaries(t))
 }
 
 // putPrimaries replaces the preferred zones. It may be repeated.
-func (srv *Server) putPrimaries(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func (a *Admin) putPrimaries(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	var body api.PrimariesRequest
 	if err := readControl(x, &body, `{"zones": ["eu-west", "eu-north"]}`); err != nil {
 		return err
@@ -43,20 +38,16 @@ func (srv *Server) putPrimaries(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return kverr.New(kverr.BadRequest, err.Error())
 	}
-	t := srv.core.Client.Table()
-	control, ok := srv.config.Control.(zonePreferrer)
+	t := a.core.Client.Table()
+	control, ok := a.config.Control.(zonePreferrer)
 	switch {
 	case t == nil:
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	case !ok:
 		return kverr.New(kverr.Unavailable, "this gateway cannot prefer zones")
 	}
 	if _, err := control.SetPrimaryZones(ctx, &kringv1.SetPrimaryZonesRequest{Zones: body.Zones}); err != nil {
-		if t.Settings.Level < ring.StandingLevel { // older coordinators lack the call
-			return kverr.Newf(kverr.UpgradeFirst, "preferred zones need cluster level %d, and the level is %d: once all members run this release, "+
-				"run 'kring level raise'", ring.StandingLevel, t.Settings.Level)
-		}
-		return refusedControl(err)
+		return a.explainLevel(refusedControl(err), "preferred zones need", ring.StandingLevel)
 	}
 	decided := *t // this gateway may not have the new partition map yet
 	decided.Settings.PrimaryZones = zones

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"net/http"
@@ -9,13 +9,13 @@ import (
 // devPath is where clients reach Config.Dev.
 const devPath = "/v1/dev"
 
-func (srv *Server) devRoutes(routes exchange.Routes) {
-	if srv.config.Dev == nil {
+func (a *Admin) devRoutes(routes exchange.Routes) {
+	if a.config.Dev == nil {
 		return
 	}
 	pass := func(x *exchange.Exchange, r *http.Request) error {
 		x.Streams = true // the start of a node is no latency
-		srv.config.Dev.ServeHTTP(x, r)
+		a.config.Dev.ServeHTTP(x, r)
 		return nil
 	}
 	routes.Add(devPath, pass, http.MethodGet)
@@ -26,4 +26,13 @@ func (srv *Server) devRoutes(routes exchange.Routes) {
 	routes.Add(devPath+"/members/{id}/heal", pass, http.MethodPost)
 	routes.Add(devPath+"/traffic", pass, http.MethodPut, http.MethodDelete)
 	routes.Add(devPath+"/traffic/hot", pass, http.MethodPut, http.MethodDelete)
+}
+
+// DebugPath is where administrators reach Config.Debug.
+const DebugPath = "/debug/"
+
+func (a *Admin) getDebug(x *exchange.Exchange, r *http.Request) error {
+	x.Streams = true // the duration of a profile is no latency
+	a.config.Debug.ServeHTTP(x, r.WithContext(a.forwarding(r)))
+	return nil
 }

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"encoding/json"
@@ -120,8 +120,6 @@ func TestRecoverRefusesOtherBodies(t *testing.T) {
 		require.Equal(t, 400, a.StatusCode, body)
 		require.Contains(t, a.problem(t).Detail, detail, body)
 	}
-	a := h.do(http.MethodPost, recoverPath, []byte(`{"partitions": [`+item+`]}`), "Origin: http://elsewhere.example", "Sec-Fetch-Site: cross-site")
-	require.Equal(t, 403, a.StatusCode)
 	require.Nil(t, h.twin.recover, "nothing was asked for")
 	require.Equal(t, 405, h.do(http.MethodDelete, recoverPath, nil).StatusCode)
 	require.Equal(t, 400, h.do(http.MethodGet, recoverPath+"?x=1", nil).StatusCode)

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"context"
@@ -17,10 +17,7 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-const (
-	tokensPath   = api.TokensPath
-	exampleToken = `{"write":["shop/"],"read":["prices/"]}`
-)
+const exampleToken = `{"write":["shop/"],"read":["prices/"]}`
 
 // Tokens is implemented by a Control that can also change the list of tokens, such as *client.Coordinators.
 type Tokens interface {
@@ -29,25 +26,18 @@ type Tokens interface {
 	ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
 }
 
-// askTokens is ask for calls about tokens.
-func (srv *Server) askTokens(x *exchange.Exchange, r *http.Request) (context.Context, context.CancelFunc, Tokens, error) {
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	if srv.tokens == nil {
-		cancel()
-		return nil, nil, nil, kverr.New(kverr.Unavailable, "this gateway cannot change tokens")
-	}
-	return ctx, cancel, srv.tokens, nil
+// onTokens is ask for calls about tokens.
+func (a *Admin) onTokens(do func(context.Context, *exchange.Exchange, Tokens) error) exchange.Handler {
+	return a.ask(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+		tokens, ok := a.config.Control.(Tokens)
+		if !ok {
+			return kverr.New(kverr.Unavailable, "this gateway cannot change tokens")
+		}
+		return do(ctx, x, tokens)
+	})
 }
 
-func (srv *Server) listTokens(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, tokens, err := srv.askTokens(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func listTokens(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
 	resp, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
 	if err != nil {
 		return err
@@ -88,13 +78,8 @@ func tokenName(r *http.Request) (string, error) {
 }
 
 // putToken creates a token and returns its secret, which is stored nowhere.
-func (srv *Server) putToken(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, tokens, err := srv.askTokens(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	name, err := tokenName(r)
+func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+	name, err := tokenName(x.Request)
 	if err != nil {
 		return err
 	}
@@ -129,13 +114,8 @@ func (srv *Server) putToken(x *exchange.Exchange, r *http.Request) error {
 	return x.SendJSON(v)
 }
 
-func (srv *Server) deleteToken(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, tokens, err := srv.askTokens(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	name, err := url.PathUnescape(chi.URLParam(r, "name"))
+func deleteToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+	name, err := url.PathUnescape(chi.URLParam(x.Request, "name"))
 	if err != nil || !utf8.ValidString(name) {
 		return kverr.New(kverr.BadRequest, "the name is not UTF-8")
 	}

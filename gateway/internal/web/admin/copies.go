@@ -1,8 +1,7 @@
-package web
+package admin
 
 import (
 	"context"
-	"net/http"
 	"strconv"
 	"time"
 
@@ -10,34 +9,35 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // copiesTimeout bounds an audit of copies if the request sets no timeout. Every node reads all data that it holds.
 const copiesTimeout = time.Minute
 
-func (srv *Server) getCopies(x *exchange.Exchange, r *http.Request) error {
-	q, timeout, err := x.TimedQuery("timeout", "from", "limit")
-	if err != nil {
-		return err
-	}
-	if timeout == 0 {
-		timeout = min(copiesTimeout, srv.core.Limits.MaxTimeout)
-	}
-	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
-	defer cancel()
-	table := srv.core.Client.Table()
+func (a *Admin) getCopies(ctx context.Context, x *exchange.Exchange, q exchange.Query) error {
+	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
 	page, err := copiesPage(q, len(table.Partitions))
 	if err != nil {
 		return err
 	}
-	if !srv.counting.TryLock() {
-		return kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
+	answers, err := a.count(ctx, page)
+	if err != nil {
+		return err
 	}
-	defer srv.counting.Unlock()
-	return x.SendJSON(view.Copies(table, srv.core.Client.CountCopies(ctx, page...), page...))
+	return x.SendJSON(view.Copies(table, answers, page...))
+}
+
+// count asks all nodes to count their copies. Only one audit runs at a time.
+func (a *Admin) count(ctx context.Context, ids []ring.PartitionID) ([]client.NodeCopies, error) {
+	if !a.counting.TryLock() {
+		return nil, kverr.Retry(kverr.Busy, time.Second, "copies are being counted for somebody else; one audit at a time")
+	}
+	defer a.counting.Unlock()
+	return a.core.Client.CountCopies(ctx, ids...), nil
 }
 
 // copiesPage returns the partitions that the query selects; nil: all.

@@ -1,8 +1,7 @@
-package web
+package admin
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
@@ -17,13 +16,9 @@ type Levels interface {
 }
 
 // putLevel raises the cluster level. Level 0 stands for the newest level that the coordinators support.
-func (srv *Server) putLevel(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	if srv.levels == nil {
+func (a *Admin) putLevel(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	levels, ok := a.config.Control.(Levels)
+	if !ok {
 		return kverr.New(kverr.Unavailable, "this gateway cannot raise the cluster level")
 	}
 	var body struct {
@@ -35,7 +30,7 @@ func (srv *Server) putLevel(x *exchange.Exchange, r *http.Request) error {
 	if body.Level > ring.NewestLevel {
 		return kverr.Newf(kverr.BadRequest, "level %d is not known to this release, the newest is %d", body.Level, ring.NewestLevel)
 	}
-	resp, err := srv.levels.RaiseLevel(ctx, &kringv1.RaiseLevelRequest{Level: body.Level})
+	resp, err := levels.RaiseLevel(ctx, &kringv1.RaiseLevelRequest{Level: body.Level})
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"encoding/json"
@@ -121,8 +121,6 @@ func TestOperationsRefused(t *testing.T) {
 		"no such":             {"GET", "/v1/operations/5", "", 404, "not_found", "no operation 5"},
 		"no number":           {"GET", "/v1/operations/x", "", 404, "not_found", "have numbers"},
 		"change of none":      {"POST", "/v1/operations/5/pause", "", 404, "not_found", "no operation 5"},
-		"change to what":      {"POST", "/v1/operations/5/explode", "", 404, "no_route", ""},
-		"wrong method":        {"DELETE", "/v1/operations/5", "", 405, "method_not_allowed", "DELETE"},
 		"bad settings":        {"PUT", "/v1/cluster/rebalance", `{"transfers_per_node":1000}`, 400, "bad_request", "1 to 256"},
 		"unknown setting":     {"PUT", "/v1/cluster/rebalance", `{"speed":1}`, 400, "bad_request", "speed"},
 	} {
@@ -136,8 +134,6 @@ func TestOperationsRefused(t *testing.T) {
 		})
 	}
 	h.t = t
-	a := h.post("/v1/operations", `{"kind":"drain","node":"n3"}`, "Origin: http://evil.example", "Sec-Fetch-Site: cross-site")
-	require.Equal(t, 403, a.StatusCode)
 	h.control.fail = kverr.New(kverr.OutcomeUnknown, "lost the lead")
 	require.Equal(t, 504, h.post("/v1/operations", `{"kind":"drain","node":"n3"}`).StatusCode)
 	none := start(t, func(c *settings) { c.Control = nil })

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"context"
@@ -15,51 +15,51 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Times of an event stream.
-const (
-	eventsKeepAlive  = 15 * time.Second // between two comments that keep the connection open
-	eventsWriteLimit = 10 * time.Second // for the client to receive one write
-)
+// eventsWriteLimit is the time for the client to receive one write.
+const eventsWriteLimit = 10 * time.Second
 
 // getEvents sends server-sent events until the client disconnects or the gateway stops. The stream continues when a
 // coordinator fails. A client that reconnects sends the last ID that it received. It then gets all later events that
 // the coordinators still remember.
-func (srv *Server) getEvents(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) getEvents(x *exchange.Exchange, r *http.Request) error {
 	req, err := eventsAsked(r)
 	if err != nil {
 		return err
 	}
 	if wantsJSON(r.Header) {
-		return srv.listEvents(x, r, req)
+		list := func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+			return a.listEvents(ctx, x, req)
+		}
+		return a.ask(list, "after")(x, r)
 	}
-	return srv.streamEvents(x, r, req, func(ctx context.Context, s *eventStream, ended <-chan error) error {
+	return a.streamEvents(x, r, req, func(ctx context.Context, s *eventStream, ended <-chan error) error {
 		return s.run(ctx, r, ended)
 	})
 }
 
 // streamEvents takes one of the gateway's limited streams, and follows the coordinators' events while run sends the
 // answer. run receives the events from s.answers, and the reason for their end from ended.
-func (srv *Server) streamEvents(
+func (a *Admin) streamEvents(
 	x *exchange.Exchange, r *http.Request, req *kringv1.WatchEventsRequest, run func(ctx context.Context, s *eventStream, ended <-chan error) error,
 ) error {
-	if srv.config.Control == nil {
-		return kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
+	if a.config.Control == nil {
+		return errNoControl
 	}
 	if r.Method == http.MethodHead {
 		x.BeginEvents()
 		return nil
 	}
-	if srv.eventStreams.Add(1) > int64(srv.config.MaxEventStreams) {
-		srv.eventStreams.Add(-1)
+	if a.eventStreams.Add(1) > int64(a.config.MaxEventStreams) {
+		a.eventStreams.Add(-1)
 		return laterEvents(x, r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
 	}
-	defer srv.eventStreams.Add(-1)
-	ctx, cancel := context.WithCancel(srv.forwarding(r))
-	s := srv.newEventStream(x)
+	defer a.eventStreams.Add(-1)
+	ctx, cancel := context.WithCancel(a.forwarding(r))
+	s := &eventStream{admin: a, x: x, answers: make(chan *kringv1.WatchEventsResponse)}
 	ended := make(chan error, 1)
 	go func() {
 		defer close(ended)
-		ended <- srv.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
+		ended <- a.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
 			select {
 			case s.answers <- resp:
 				return nil
@@ -85,14 +85,9 @@ func wantsJSON(h http.Header) bool {
 var errAllTold = errors.New("all that is remembered has been told")
 
 // listEvents answers with the events that the coordinators remember. It does not wait for new ones.
-func (srv *Server) listEvents(x *exchange.Exchange, r *http.Request, req *kringv1.WatchEventsRequest) error {
-	ctx, cancel, _, err := srv.ask(x, r, "after")
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func (a *Admin) listEvents(ctx context.Context, x *exchange.Exchange, req *kringv1.WatchEventsRequest) error {
 	v := api.Events{Events: []api.Event{}}
-	err = srv.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
+	err := a.config.Control.WatchEvents(ctx, req, func(resp *kringv1.WatchEventsResponse) error {
 		v.NewestID, v.Lost = resp.GetNewestId(), v.Lost || resp.GetLost()
 		for _, e := range resp.GetEvents() {
 			v.Events = append(v.Events, view.Event(e))
@@ -132,15 +127,11 @@ func eventsAsked(r *http.Request) (*kringv1.WatchEventsRequest, error) {
 // eventStream is the answer to one request for events. getEvents sends the header with the first answer of a
 // coordinator, so that it can still return an error before that.
 type eventStream struct {
-	server  *Server
+	admin   *Admin
 	x       *exchange.Exchange
 	answers chan *kringv1.WatchEventsResponse
 	placed  bool // the client has received an ID from which it can resume
 	text    []byte
-}
-
-func (srv *Server) newEventStream(x *exchange.Exchange) *eventStream {
-	return &eventStream{server: srv, x: x, answers: make(chan *kringv1.WatchEventsResponse)}
 }
 
 // laterEvents refuses a stream because of a temporary problem. An EventSource gets a stream that ends at once, and then
@@ -154,12 +145,12 @@ func laterEvents(x *exchange.Exchange, r *http.Request, code kverr.Code, why str
 
 // run sends events until one side ends the stream.
 func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan error) error {
-	srv := s.server
+	a := s.admin
 	first := time.NewTimer(view.CoordinatorTimeout)
 	defer first.Stop()
-	keepAlive := time.NewTicker(srv.keepAlive)
+	keepAlive := time.NewTicker(a.config.KeepAlive)
 	defer keepAlive.Stop()
-	followed := srv.core.Client.Stats().WatchConnected
+	followed := a.core.Client.Stats().WatchConnected
 	for {
 		var err error
 		select {
@@ -170,7 +161,7 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 			if s.x.Status == 0 {
 				continue
 			}
-			follows := srv.core.Client.Stats().WatchConnected
+			follows := a.core.Client.Stats().WatchConnected
 			if !follows && (followed || !s.placed) { // the stream must not look alive: the client tries another gateway
 				return nil
 			}
@@ -186,7 +177,7 @@ func (s *eventStream) run(ctx context.Context, r *http.Request, ended <-chan err
 				return nil // the client can reconnect
 			}
 			return err
-		case <-srv.core.Ending():
+		case <-a.core.Ending():
 			if s.x.Status == 0 {
 				return laterEvents(s.x, r, kverr.Unavailable, "this gateway is stopping")
 			}
@@ -236,13 +227,8 @@ func (s *eventStream) send(resp *kringv1.WatchEventsResponse) error {
 		}
 		s.place(position)
 	}
-	if resp.GetLost() {
-		s.text = append(s.text, "event: lost\ndata: {\"text\":\"some events before the next one are no longer remembered\"}\n\n"...)
-	}
-	for _, e := range resp.GetEvents() {
-		if err := s.append(e, view.EventTypes[e.GetType()]); err != nil {
-			return err
-		}
+	if err := s.appendEvents(resp, func(e *kringv1.Event) string { return view.EventTypes[e.GetType()] }); err != nil {
+		return err
 	}
 	if len(s.text) == 0 {
 		return nil
@@ -250,20 +236,30 @@ func (s *eventStream) send(resp *kringv1.WatchEventsResponse) error {
 	return s.write(s.text)
 }
 
-// append adds an event to s.text, under the name that the client listens for.
-func (s *eventStream) append(e *kringv1.Event, name string) error {
-	data, err := json.Marshal(view.Event(e))
-	if err != nil {
-		return err
+// appendEvents adds events to s.text, under the names that the client listens for.
+func (s *eventStream) appendEvents(resp *kringv1.WatchEventsResponse, nameOf func(*kringv1.Event) string) error {
+	if resp.GetLost() {
+		s.appendBlock("lost", []byte(`{"text":"some events before the next one are no longer remembered"}`))
 	}
-	s.text = append(s.text, "id: "...)
-	s.text = strconv.AppendUint(s.text, e.GetId(), 10)
-	s.text = append(s.text, "\nevent: "...)
+	for _, e := range resp.GetEvents() {
+		data, err := json.Marshal(view.Event(e))
+		if err != nil {
+			return err
+		}
+		s.text = append(s.text, "id: "...)
+		s.text = strconv.AppendUint(s.text, e.GetId(), 10)
+		s.text = append(s.text, '\n')
+		s.appendBlock(nameOf(e), data)
+	}
+	return nil
+}
+
+func (s *eventStream) appendBlock(name string, data []byte) {
+	s.text = append(s.text, "event: "...)
 	s.text = append(s.text, name...)
 	s.text = append(s.text, "\ndata: "...)
 	s.text = append(s.text, data...)
 	s.text = append(s.text, "\n\n"...)
-	return nil
 }
 
 // write sends text under a deadline. Without it, a client that does not read would keep one of the limited streams

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"sort"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/go-chi/chi/v5"
 
@@ -25,9 +24,6 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// maxControlBytes bounds the body of a request about operations, transfer limits or the cluster level.
-const maxControlBytes = 64 << 10
-
 // Example bodies for the error messages of each call.
 const (
 	exampleOperation = `{"kind":"drain","node":"n3"}`
@@ -35,9 +31,6 @@ const (
 	exampleLevel     = `{"level":0}`
 	exampleRecover   = `{"partitions":[{"partition":7,"epoch":"2","node":"n1","store":"00000000000000a1"}]}`
 )
-
-// controlTimeout is how long the gateway waits for a decision of the coordinators if the request sets no timeout.
-const controlTimeout = 5 * time.Second
 
 // Control has the calls to the coordinators that the gateway needs for operations and events. *client.Coordinators
 // implements it. Errors are *kverr.Error or errors of a context.
@@ -51,69 +44,12 @@ type Control interface {
 	WatchEvents(ctx context.Context, req *kringv1.WatchEventsRequest, take func(*kringv1.WatchEventsResponse) error) error
 }
 
-// operationRoutes adds the routes for operations, busy keys, transfers, the cluster level and events.
-func (srv *Server) operationRoutes(routes exchange.Routes) {
-	routes.Get("/v1/operations", srv.listOperations)
-	routes.Add("/v1/operations", srv.postOperation, http.MethodPost)
-	routes.Get("/v1/operations/{id}", srv.getOperation)
-	for verb, state := range map[string]kringv1.OperationState{
-		"pause":  kringv1.OperationState_OPERATION_STATE_PAUSED,
-		"resume": kringv1.OperationState_OPERATION_STATE_RUNNING,
-		"cancel": kringv1.OperationState_OPERATION_STATE_CANCELED,
-	} {
-		routes.Add("/v1/operations/{id}/"+verb, func(x *exchange.Exchange, r *http.Request) error {
-			return srv.changeOperation(x, r, state)
-		}, http.MethodPost)
-	}
-	routes.Get(api.BusyPath, srv.getBusy)
-	routes.Get(api.CheckPath, srv.serveCheck)
-	routes.Add(api.CheckPath, srv.serveCheck, http.MethodPost)
-	routes.Get("/v1/cluster/rebalance", srv.getRebalance)
-	routes.Add("/v1/cluster/rebalance", srv.putRebalance, http.MethodPut)
-	routes.Add("/v1/cluster/level", srv.putLevel, http.MethodPut)
-	routes.Get(api.DefaultTTLsPath, srv.listDefaultTTLs)
-	routes.Add(api.DefaultTTLsPath, srv.changeDefaultTTL, http.MethodPut, http.MethodDelete)
-	routes.Get(api.PrimariesPath, srv.getPrimaries)
-	routes.Add(api.PrimariesPath, srv.putPrimaries, http.MethodPut)
-	srv.sidelineRoutes(routes)
-	routes.Get("/v1/cluster/events", srv.getEvents)
-	routes.Get("/v1/cluster/watch", srv.watchCluster)
-}
-
-// ask parses the query, and returns it with a context for one call to the coordinators.
-func (srv *Server) ask(x *exchange.Exchange, r *http.Request, parameters ...string) (context.Context, context.CancelFunc, exchange.Query, error) {
-	q, timeout, err := x.TimedQuery(append(parameters, "timeout")...)
-	switch {
-	case err != nil:
-		return nil, nil, q, err
-	case srv.config.Control == nil:
-		return nil, nil, q, kverr.New(kverr.Unavailable, "this gateway has no way to the coordinators")
-	case timeout == 0:
-		timeout = controlTimeout
-	}
-	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
-	return ctx, cancel, q, nil
-}
-
-// refusedControl changes the title of NotFound, because the usual title is about keys.
-func refusedControl(err error) error {
-	if kverr.CodeOf(err) == kverr.NotFound {
-		return &problem.Refusal{Status: http.StatusNotFound, Code: "not_found", Title: "Not found", Detail: kverr.As(err).Message}
-	}
-	return err
-}
-
-func (srv *Server) postOperation(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, q, err := srv.ask(x, r, "dry_run")
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func (a *Admin) postOperation(ctx context.Context, x *exchange.Exchange, q exchange.Query) error {
 	dryRun, err := q.Bool("dry_run")
 	if err != nil {
 		return err
 	}
-	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
+	if err := exchange.CheckIdempotencyKey(x.Request.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
 	var body operationBody
@@ -127,7 +63,7 @@ func (srv *Server) postOperation(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	resp, err := srv.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: repeatToken(x, r)})
+	resp, err := a.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: repeatToken(x)})
 	if err != nil {
 		return refusedControl(err)
 	}
@@ -172,9 +108,9 @@ func (b *operationBody) checkGiven() error {
 
 // repeatToken returns the ID by which the coordinators recognize repeats of a request, so that they start one operation. With
 // an Idempotency-Key, this covers repeats by the client. Without one, it covers only the retries of this gateway.
-func repeatToken(x *exchange.Exchange, r *http.Request) string {
+func repeatToken(x *exchange.Exchange) string {
 	key := "id " + x.OwnID()
-	if lines := r.Header["Idempotency-Key"]; len(lines) > 0 {
+	if lines := x.Request.Header["Idempotency-Key"]; len(lines) > 0 {
 		key = "key " + lines[0]
 	}
 	sum := sha256.Sum256([]byte(key))
@@ -241,42 +177,30 @@ func checkFields(o *api.OperationRequest) error {
 	return nil
 }
 
-func (srv *Server) listOperations(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	resp, err := srv.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{})
+func (a *Admin) listOperations(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	resp, err := a.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{})
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(view.Operations(resp))
 }
 
-func operationID(r *http.Request) (uint64, error) {
-	text := chi.URLParam(r, "id")
-	id, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || id == 0 {
-		return 0, &problem.Refusal{
-			Status: http.StatusNotFound, Code: "not_found", Title: "Not found",
-			Detail: "operations have numbers; /v1/operations lists them",
+// onOperation is ask for a call about the operation in the path.
+func (a *Admin) onOperation(do func(context.Context, *exchange.Exchange, uint64) error) exchange.Handler {
+	return func(x *exchange.Exchange, r *http.Request) error {
+		id, err := strconv.ParseUint(chi.URLParam(r, "id"), 10, 64)
+		if err != nil || id == 0 {
+			return &problem.Refusal{
+				Status: http.StatusNotFound, Code: "not_found", Title: "Not found",
+				Detail: "operations have numbers; /v1/operations lists them",
+			}
 		}
+		return a.ask(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error { return do(ctx, x, id) })(x, r)
 	}
-	return id, nil
 }
 
-func (srv *Server) getOperation(x *exchange.Exchange, r *http.Request) error {
-	id, err := operationID(r)
-	if err != nil {
-		return err
-	}
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	resp, err := srv.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{Id: id})
+func (a *Admin) getOperation(ctx context.Context, x *exchange.Exchange, id uint64) error {
+	resp, err := a.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{Id: id})
 	if err != nil {
 		return refusedControl(err)
 	}
@@ -286,60 +210,32 @@ func (srv *Server) getOperation(x *exchange.Exchange, r *http.Request) error {
 	return x.SendJSON(view.Progress(resp.GetOperations()[0]))
 }
 
-func (srv *Server) changeOperation(x *exchange.Exchange, r *http.Request, to kringv1.OperationState) error {
-	id, err := operationID(r)
-	if err != nil {
-		return err
-	}
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	resp, err := srv.config.Control.ChangeOperation(ctx, &kringv1.ChangeOperationRequest{Id: id, State: to})
-	if err != nil {
-		return refusedControl(err)
-	}
-	return x.SendJSON(view.Operation(resp.GetOperation()))
+func (a *Admin) changeOperation(to kringv1.OperationState) exchange.Handler {
+	return a.onOperation(func(ctx context.Context, x *exchange.Exchange, id uint64) error {
+		resp, err := a.config.Control.ChangeOperation(ctx, &kringv1.ChangeOperationRequest{Id: id, State: to})
+		if err != nil {
+			return refusedControl(err)
+		}
+		return x.SendJSON(view.Operation(resp.GetOperation()))
+	})
 }
 
-func (srv *Server) getRebalance(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	resp, err := srv.config.Control.GetRebalance(ctx)
+func (a *Admin) getRebalance(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	resp, err := a.config.Control.GetRebalance(ctx)
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(view.Rebalance(resp))
 }
 
-func (srv *Server) putRebalance(x *exchange.Exchange, r *http.Request) error {
-	ctx, cancel, _, err := srv.ask(x, r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func (a *Admin) putRebalance(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	var settings api.Limits
 	if err := readControl(x, &settings, exampleRebalance); err != nil {
 		return err
 	}
-	resp, err := srv.config.Control.SetRebalance(ctx, &kringv1.SetRebalanceRequest{Rebalance: view.RebalanceOf(&settings)})
+	resp, err := a.config.Control.SetRebalance(ctx, &kringv1.SetRebalanceRequest{Rebalance: view.RebalanceOf(&settings)})
 	if err != nil {
 		return err
 	}
 	return x.SendJSON(view.Limits(resp.GetRebalance()))
-}
-
-// readControl decodes a JSON body of at most maxControlBytes.
-func readControl(x *exchange.Exchange, into any, example string) error {
-	body, release, err := x.ReadBodyUpTo(maxControlBytes,
-		kverr.Newf(kverr.BadRequest, "this call takes a body of at most %d bytes", maxControlBytes))
-	defer release()
-	if err != nil {
-		return err
-	}
-	return exchange.DecodeJSON(body, into, example)
 }

@@ -1,4 +1,4 @@
-package web
+package admin
 
 import (
 	"encoding/json"
@@ -139,4 +139,16 @@ func TestWatchEndsWithTheGateway(outer *testing.T) {
 	})
 	_, err := io.Copy(io.Discard, e.body)
 	require.NoError(outer, err)
+}
+
+// TestWatchSendsSomethingEverySecond: the page takes a silent gateway for dead, also while the coordinators are slow.
+func TestWatchSendsSomethingEverySecond(t *testing.T) {
+	h := start(t, func(c *settings) { c.KeepAlive = time.Hour })
+	e := h.events(watchPath)
+	e.next("now")
+	h.control.mu.Lock()
+	defer h.control.mu.Unlock()
+	for e.block() != ":" {
+		continue
+	}
 }

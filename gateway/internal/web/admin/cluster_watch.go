@@ -1,9 +1,8 @@
-package web
+package admin
 
 import (
 	"context"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/view"
@@ -17,15 +16,15 @@ import (
 //
 // A slow client costs no memory. The stream remembers what it has sent. When the client is ready for more, the stream
 // sends the difference to the newest state.
-func (srv *Server) watchCluster(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) watchCluster(x *exchange.Exchange, r *http.Request) error {
 	req, err := eventsAsked(r)
 	if err != nil {
 		return err
 	}
-	return srv.streamEvents(x, r, req, func(ctx context.Context, events *eventStream, ended <-chan error) error {
-		srv.feed.Enter()
-		defer srv.feed.Leave()
-		s := &watchStream{eventStream: events, feed: &srv.feed}
+	return a.streamEvents(x, r, req, func(ctx context.Context, events *eventStream, ended <-chan error) error {
+		a.feed.Enter()
+		defer a.feed.Leave()
+		s := &watchStream{eventStream: events, feed: &a.feed}
 		return s.run(ctx, ended)
 	})
 }
@@ -41,12 +40,12 @@ type watchStream struct {
 
 // run sends changes until one side ends the stream.
 func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
-	srv := s.server
-	keepAlive := time.NewTicker(min(srv.keepAlive, view.RefreshEvery)) // clients take a silent gateway for dead after some seconds
+	a := s.admin
+	keepAlive := time.NewTicker(min(a.config.KeepAlive, view.RefreshEvery)) // clients take a silent gateway for dead after some seconds
 	defer keepAlive.Stop()
 	s.begin()
 	s.text = append(s.text, '\n')
-	if past, problem := srv.history.JSON(); problem != nil {
+	if past, problem := a.History.JSON(); problem != nil {
 		return problem
 	} else if past != nil {
 		s.appendBlock("history", past)
@@ -64,15 +63,15 @@ func (s *watchStream) run(ctx context.Context, ended <-chan error) error {
 		case <-keepAlive.C:
 			err = s.write([]byte(":\n\n"))
 		case err := <-ended: // the client reconnects
-			srv.core.Log.Debug("the coordinators' events ended, and with them a stream", "error", err)
+			a.core.Log.Debug("the coordinators' events ended, and with them a stream", "error", err)
 			return nil
-		case <-srv.core.Ending():
+		case <-a.core.Ending():
 			return nil
 		case <-ctx.Done():
 			return nil
 		}
 	}
-	srv.exchanges.Unsent.Inc() // the client has disconnected, or does not read
+	s.x.CountUnsent() // the client has disconnected, or does not read
 	return nil
 }
 
@@ -109,31 +108,15 @@ func (s *watchStream) sendState(state view.ClusterState) error {
 	return s.write(s.text)
 }
 
-func (s *watchStream) appendBlock(name string, data []byte) {
-	s.text = append(s.text, "event: "...)
-	s.text = append(s.text, name...)
-	s.text = append(s.text, "\ndata: "...)
-	s.text = append(s.text, data...)
-	s.text = append(s.text, "\n\n"...)
-}
-
 // sendEvents sends events under one name, so that a page needs no list of their types.
 func (s *watchStream) sendEvents(resp *kringv1.WatchEventsResponse) error {
 	s.text = s.text[:0]
-	if resp.GetLost() {
-		s.appendBlock("lost", []byte(`{"text":"some events before the next one are no longer remembered"}`))
-	}
-	for _, e := range resp.GetEvents() {
-		if err := s.append(e, "happened"); err != nil {
-			return err
-		}
+	if err := s.appendEvents(resp, func(*kringv1.Event) string { return "happened" }); err != nil {
+		return err
 	}
 	if !s.placed && !resp.GetMore() {
 		// A client that reconnects can resume from this ID, even if nothing has happened yet.
-		s.placed = true
-		s.text = append(s.text, "id: "...)
-		s.text = strconv.AppendUint(s.text, resp.GetNewestId(), 10)
-		s.text = append(s.text, "\n\n"...)
+		s.place(resp.GetNewestId())
 	}
 	if len(s.text) == 0 {
 		return nil

@@ -1,7 +1,6 @@
-package web
+package admin
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -10,8 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/internal/wire"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -29,21 +30,21 @@ const (
 	messageSlack = 2 << 20
 )
 
-func (srv *Server) backupRoutes(routes exchange.Routes) {
+func (a *Admin) backupRoutes(routes exchange.Routes) {
 	notes := new(noteLimit)
-	routes.Add(api.BackupPositionsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.Positions)), http.MethodPost)
-	routes.Add(api.BackupPagePath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadPage)), http.MethodPost)
-	routes.Add(api.BackupLogsPath, backupRoute(srv, mayBackUp, onBackups(srv, client.Backups.ReadLogs)), http.MethodPost)
-	routes.Add(api.BackupNotesPath, backupRoute(srv, mayNote, notes.guard(onBackups(srv, client.Backups.Note))), http.MethodPost)
-	routes.Add(api.BackupTokensPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.ListTokens)), http.MethodPost)
-	routes.Add(api.RestoreKeysPath, backupRoute(srv, srv.mayRestore, srv.restoreKeys), http.MethodPost)
-	routes.Add(api.RestoreVersionsPath, backupRoute(srv, mayAdminister, onBackups(srv, client.Backups.RaiseVersions)), http.MethodPost)
-	routes.Add(api.RestoreTokenPath, backupRoute(srv, mayAdminister, onTokens(srv, Tokens.PutToken)), http.MethodPost)
+	routes.Add(api.BackupPositionsPath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.Positions)), http.MethodPost)
+	routes.Add(api.BackupPagePath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.ReadPage)), http.MethodPost)
+	routes.Add(api.BackupLogsPath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.ReadLogs)), http.MethodPost)
+	routes.Add(api.BackupNotesPath, backupRoute(a, mayNote, notes.guard(onBackups(a, client.Backups.Note))), http.MethodPost)
+	routes.Add(api.BackupTokensPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.ListTokens)), http.MethodPost)
+	routes.Add(api.RestoreKeysPath, backupRoute(a, a.mayRestore, a.restoreKeys), http.MethodPost)
+	routes.Add(api.RestoreVersionsPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.RaiseVersions)), http.MethodPost)
+	routes.Add(api.RestoreTokenPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.PutToken)), http.MethodPost)
 }
 
-// judgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
+// JudgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
 // tokens, so a refusal of that call does not belong in the audit log.
-func judgedByBody(path string) bool {
+func JudgedByBody(path string) bool {
 	switch path {
 	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
 		return true
@@ -71,25 +72,25 @@ func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
 
 // mayRestore requires the right to write each key. Only an administrator may exceed MaxValueBytes: other tokens could
 // otherwise store values here that a PUT refuses.
-func (srv *Server) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
+func (a *Admin) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
 	for _, r := range req.GetRecords() {
 		if err := h.Write(r.GetKey()); err != nil {
 			return err
 		}
-		if int64(len(r.GetValue())) > maxValueOf(r.GetAttributes().GetContentType(), srv.core.Limits.MaxValueBytes) && h.Admin() != nil {
+		if int64(len(r.GetValue())) > collections.MaxValueOf(r.GetAttributes().GetContentType(), a.core.Limits.MaxValueBytes) && h.Admin() != nil {
 			return kverr.Newf(kverr.ValueTooLarge, "the value of %.100q has more than %d bytes: restore as an administrator, or raise "+
-				"the gateway's --max-value-bytes", r.GetKey(), srv.core.Limits.MaxValueBytes)
+				"the gateway's --max-value-bytes", r.GetKey(), a.core.Limits.MaxValueBytes)
 		}
 	}
 	return nil
 }
 
-func (srv *Server) restoreKeys(ctx context.Context, _ *access.Holder, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
-	b, err := srv.core.Client.Backups()
+func (a *Admin) restoreKeys(ctx context.Context, _ *access.Holder, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	b, err := a.core.Client.Backups()
 	if err != nil {
 		return nil, err
 	}
-	return srv.keys.RestoreKeys(ctx, b, req)
+	return a.keys.RestoreKeys(ctx, b, req)
 }
 
 func mayAdminister[Request any](h *access.Holder, _ Request) error { return h.Admin() }
@@ -101,10 +102,10 @@ type message = proto.Message
 type backupCall[Request, Response any] func(ctx context.Context, h *access.Holder, req Request) (Response, error)
 
 func onBackups[Request, Response any](
-	srv *Server, method func(client.Backups, context.Context, Request) (Response, error),
+	a *Admin, method func(client.Backups, context.Context, Request) (Response, error),
 ) backupCall[Request, Response] {
 	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
-		b, err := srv.core.Client.Backups()
+		b, err := a.core.Client.Backups()
 		if err != nil {
 			return none, err
 		}
@@ -112,14 +113,15 @@ func onBackups[Request, Response any](
 	}
 }
 
-func onTokens[Request, Response any](
-	srv *Server, method func(Tokens, context.Context, Request) (Response, error),
+func onTokenList[Request, Response any](
+	a *Admin, method func(Tokens, context.Context, Request) (Response, error),
 ) backupCall[Request, Response] {
 	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
-		if srv.tokens == nil {
+		tokens, ok := a.config.Control.(Tokens)
+		if !ok {
 			return none, core.ErrNoBackups
 		}
-		return method(srv.tokens, ctx, req)
+		return method(tokens, ctx, req)
 	}
 }
 
@@ -127,14 +129,14 @@ func onTokens[Request, Response any](
 func backupRoute[T any, Request interface {
 	*T
 	message
-}, Response message](srv *Server, may func(*access.Holder, Request) error, call backupCall[Request, Response]) exchange.Handler {
+}, Response message](a *Admin, may func(*access.Holder, Request) error, call backupCall[Request, Response]) exchange.Handler {
 	return func(x *exchange.Exchange, r *http.Request) error {
 		x.Streams = true // waits for the limit for transfers are no client latency
-		defer srv.backupCalls.Add(-1)
-		if srv.backupCalls.Add(1) > maxBackupCalls {
+		defer a.backupCalls.Add(-1)
+		if a.backupCalls.Add(1) > maxBackupCalls {
 			return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of calls for backups and restores")
 		}
-		body, release, err := srv.readMessage(x, r)
+		body, release, err := a.readMessage(x)
 		defer release()
 		if err != nil {
 			return err
@@ -153,34 +155,22 @@ func backupRoute[T any, Request interface {
 		if restore, ok := any(req).(*kringv1.RestoreKeysRequest); ok {
 			noteRestore(x, restore)
 		}
-		ctx, cancel, err := srv.backupContext(x, r)
-		if err != nil {
-			return err
-		}
-		defer cancel()
-		resp, err := call(ctx, h, req)
-		if err != nil {
-			return err
-		}
-		return sendMessage(x, resp)
+		return a.within(backupTimeout, func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+			resp, err := call(ctx, h, req)
+			if err != nil {
+				return err
+			}
+			return sendMessage(x, resp)
+		})(x, r)
 	}
 }
 
-// readMessage is readBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
+// readMessage is ReadBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
 // messageSlack, if the gateway holds no other body.
-func (srv *Server) readMessage(x *exchange.Exchange, r *http.Request) (body []byte, release func(), err error) {
-	limit := min(srv.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
+func (a *Admin) readMessage(x *exchange.Exchange) (body []byte, release func(), err error) {
+	limit := min(a.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
 	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
 	return x.ReadBodyUpTo(limit, tooLarge)
-}
-
-func (srv *Server) backupContext(x *exchange.Exchange, r *http.Request) (context.Context, context.CancelFunc, error) {
-	_, timeout, err := x.TimedQuery("timeout")
-	if err != nil {
-		return nil, nil, err
-	}
-	ctx, cancel := context.WithTimeout(srv.forwarding(r), cmp.Or(timeout, backupTimeout))
-	return ctx, cancel, nil
 }
 
 func decodeMessage(body []byte, into message) error {
@@ -205,4 +195,14 @@ func sendMessage(x *exchange.Exchange, m message) error {
 	x.Header().Set("Content-Type", api.ProtobufType)
 	x.Answer(http.StatusOK, body)
 	return nil
+}
+
+// noteRestore makes the audit see the keys of a restore or an import.
+func noteRestore(x *exchange.Exchange, req *kringv1.RestoreKeysRequest) {
+	x.Writes, x.Uses = true, func() (uses []traffic.Use) {
+		for _, r := range req.GetRecords() {
+			uses = append(uses, traffic.Use{Key: r.GetKey(), Writes: true, Operation: "restore"})
+		}
+		return uses
+	}
 }

@@ -1,9 +1,8 @@
-package web
+package admin
 
 import (
 	"bufio"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -30,12 +29,8 @@ type eventReader struct {
 
 func (h *harness) events(target string, headers ...string) *eventReader {
 	h.t.Helper()
-	c := h.dial()
+	head, c := h.send(http.MethodGet, target, nil, headers...)
 	h.t.Cleanup(func() { _ = c.Close() }) // the test may have closed it already
-	_, err := fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: %s\r\n%s\r\n", target, h.address, strings.Join(append(headers, ""), "\r\n"))
-	require.NoError(h.t, err)
-	head, err := http.ReadResponse(bufio.NewReader(c), nil)
-	require.NoError(h.t, err)
 	return &eventReader{h: h, close: func() { require.NoError(h.t, c.Close()) }, body: bufio.NewReader(head.Body), head: head}
 }
 
@@ -123,11 +118,7 @@ func TestEventsAsAList(t *testing.T) {
 }
 
 func TestEventsStayOpen(t *testing.T) {
-	h := start(t, func(c *settings) {
-		c.MaxTimeout, c.BodyGrace = 100*time.Millisecond, 10*time.Millisecond
-		c.MaxValueBytes = 1
-	})
-	h.server.keepAlive = 20 * time.Millisecond
+	h := start(t, func(c *settings) { c.MaxTimeout, c.KeepAlive = 100*time.Millisecond, 20*time.Millisecond })
 	e := h.events("/v1/cluster/events")
 	e.block()
 	for range 20 { // longer than the time limit of other answers
@@ -204,8 +195,7 @@ func (c cutOff) Stats() client.Stats { return client.Stats{WatchConnected: !c.lo
 
 func TestEventsEndWithoutCoordinators(t *testing.T) {
 	var lost atomic.Bool
-	h := start(t, func(c *settings) { c.Client = cutOff{c.Client.(*twin), &lost} })
-	h.server.keepAlive = time.Millisecond
+	h := start(t, func(c *settings) { c.Client, c.KeepAlive = cutOff{c.Client.(*twin), &lost}, time.Millisecond })
 	e := h.events("/v1/cluster/events?lastEventId=10496")
 	require.Equal(t, "retry: 1000\nid: 10751", e.block())
 	lost.Store(true)

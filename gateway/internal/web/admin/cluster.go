@@ -1,85 +1,59 @@
-package web
+package admin
 
 import (
 	"context"
 	"net/http"
 	"sync/atomic"
-	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
-// askCluster asks a coordinator for the state of the cluster. The first error means that no coordinator answered. The
-// caller then answers from the partition map, because the cluster also serves without coordinators. The second error
-// ends the request.
-func (srv *Server) askCluster(x *exchange.Exchange, r *http.Request) (*kringv1.GetClusterResponse, error, error) {
-	_, timeout, err := x.TimedQuery("timeout")
-	if err != nil {
-		return nil, nil, err
-	}
-	if timeout == 0 {
-		timeout = view.CoordinatorTimeout
-	}
-	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
-	defer cancel()
-	response, unreachable := srv.core.Client.Cluster(ctx)
-	return response, unreachable, nil
-}
-
-func (srv *Server) getCluster(x *exchange.Exchange, r *http.Request) error {
-	response, unreachable, err := srv.askCluster(x, r)
-	if err != nil {
-		return err
-	}
+// getCluster answers from the partition map if no coordinator answers, because the cluster also serves without coordinators.
+func (a *Admin) getCluster(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	response, unreachable := a.core.Client.Cluster(ctx)
 	if unreachable == nil {
-		return x.SendJSON(srv.describe(view.Cluster(response)))
+		return x.SendJSON(a.describe(view.Cluster(response)))
 	}
-	table := srv.core.Client.Table()
+	table := a.core.Client.Table()
 	if table == nil {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
-	return x.SendJSON(srv.describe(view.ClusterOfTable(table, unreachable)))
+	return x.SendJSON(a.describe(view.ClusterOfTable(table, unreachable)))
 }
 
 // describe adds the fields that come from this gateway's configuration.
-func (srv *Server) describe(v api.Cluster) api.Cluster {
-	v.ClusterName, v.Dev = srv.config.ClusterName, srv.config.Dev != nil
-	v.MaxValueBytes = srv.core.Limits.MaxValueBytes
-	v.Detours = view.Detours(srv.core.Client.Detours())
-	view.LocateHeavy(v.Balance, srv.core.Client.Table())
-	if t := srv.core.Client.Table(); t != nil && t.Settings.PrimaryZones != "" {
+func (a *Admin) describe(v api.Cluster) api.Cluster {
+	v.ClusterName, v.Dev = a.config.ClusterName, a.config.Dev != nil
+	v.MaxValueBytes = a.core.Limits.MaxValueBytes
+	v.Detours = view.Detours(a.core.Client.Detours())
+	view.LocateHeavy(v.Balance, a.core.Client.Table())
+	if t := a.core.Client.Table(); t != nil && t.Settings.PrimaryZones != "" {
 		primaries := view.Primaries(t)
 		v.Primaries = &primaries
 	}
-	if srv.config.JoinAddresses != nil {
-		v.Join = srv.config.JoinAddresses()
+	if a.config.JoinAddresses != nil {
+		v.Join = a.config.JoinAddresses()
 	}
-	if srv.config.Identity != nil {
-		v.Identity = srv.config.Identity()
+	if a.config.Identity != nil {
+		v.Identity = a.config.Identity()
 	}
-	if srv.hosts.loopback {
-		v.Program = srv.config.Program
-	}
+	v.Program = a.config.Program
 	return v
 }
 
-func (srv *Server) getMembers(x *exchange.Exchange, r *http.Request) error {
-	response, unreachable, err := srv.askCluster(x, r)
-	if err != nil {
-		return err
-	}
+func (a *Admin) getMembers(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	response, unreachable := a.core.Client.Cluster(ctx)
 	if unreachable == nil {
 		return x.SendJSON(view.Members(response))
 	}
-	table := srv.core.Client.Table()
+	table := a.core.Client.Table()
 	if table == nil {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
 	return x.SendJSON(view.MembersOfTable(table, unreachable))
 }
@@ -104,7 +78,7 @@ func (c *ringCache) render(table *ring.Table) ([]byte, error) {
 	return body, nil
 }
 
-func (srv *Server) getRing(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) getRing(x *exchange.Exchange, r *http.Request) error {
 	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
 	}
@@ -113,9 +87,9 @@ func (srv *Server) getRing(x *exchange.Exchange, r *http.Request) error {
 		return err
 	}
 	// Client.Table may include newer configurations that nodes reported. One version would then have several bodies.
-	table := srv.core.Client.CoordinatorsTable()
+	table := a.core.Client.CoordinatorsTable()
 	if table == nil {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
 	x.NoCache()
 	switch conditions.ForRead(table.Version) {
@@ -126,7 +100,7 @@ func (srv *Server) getRing(x *exchange.Exchange, r *http.Request) error {
 		x.WriteHeader(http.StatusNotModified)
 		return nil
 	}
-	body, err := srv.ring.render(table)
+	body, err := a.ring.render(table)
 	if err != nil {
 		return err
 	}
@@ -156,25 +130,21 @@ func keyFromQuery(r *http.Request) ([]byte, error) {
 	return core.CheckKey(key)
 }
 
-func (srv *Server) getLocate(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) getLocate(x *exchange.Exchange, r *http.Request) error {
 	key, err := keyFromQuery(r)
 	if err != nil {
 		return err
 	}
-	table := srv.core.Client.Table()
+	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
-	location := srv.core.Client.Locate(key)
+	location := a.core.Client.Locate(key)
 	v := api.Location{
 		Partition: view.Partition(&location.Partition), PreferredNode: string(location.Preferred), TableVersion: location.TableVersion,
 		Members: []api.Member{},
 	}
-	if utf8.Valid(key) {
-		v.Key = string(key)
-	} else {
-		v.KeyBase64 = exchange.EncodeBase64(key)
-	}
+	v.Key, v.KeyBase64 = exchange.TextOrBase64(key)
 	for i := range location.Members {
 		v.Members = append(v.Members, view.Member(&location.Members[i]))
 	}

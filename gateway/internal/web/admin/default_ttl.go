@@ -1,10 +1,9 @@
-package web
+package admin
 
 import (
 	"context"
 	"net/http"
 	"time"
-	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
@@ -22,10 +21,8 @@ type DefaultTTLs interface {
 func viewDefaultTTLs(rules ring.DefaultTTLs) api.DefaultTTLs {
 	all := api.DefaultTTLs{Rules: []api.DefaultTTL{}}
 	for r := range rules.All() {
-		v := api.DefaultTTL{Prefix: r.Prefix, TTL: api.NoTTL}
-		if !utf8.ValidString(r.Prefix) {
-			v.Prefix, v.PrefixBase64 = "", exchange.EncodeBase64([]byte(r.Prefix))
-		}
+		v := api.DefaultTTL{TTL: api.NoTTL}
+		v.Prefix, v.PrefixBase64 = exchange.TextOrBase64([]byte(r.Prefix))
 		if r.Millis != 0 {
 			v.TTL = (time.Duration(r.Millis) * time.Millisecond).String()
 		}
@@ -34,29 +31,21 @@ func viewDefaultTTLs(rules ring.DefaultTTLs) api.DefaultTTLs {
 	return all
 }
 
-func (srv *Server) listDefaultTTLs(x *exchange.Exchange, r *http.Request) error {
+func (a *Admin) listDefaultTTLs(x *exchange.Exchange, r *http.Request) error {
 	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
 		return err
 	}
-	table := srv.core.Client.Table()
+	table := a.core.Client.Table()
 	if table == nil {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
 	return x.SendJSON(viewDefaultTTLs(table.Settings.DefaultTTLs))
 }
 
 // changeDefaultTTL serves PUT and DELETE. Both may be repeated.
-func (srv *Server) changeDefaultTTL(x *exchange.Exchange, r *http.Request) error {
-	req := &kringv1.SetDefaultTTLRequest{Rule: &kringv1.DefaultTTL{}, Remove: r.Method == http.MethodDelete}
-	parameters := []string{"prefix", "prefix_base64"}
-	if !req.Remove {
-		parameters = append(parameters, "ttl")
-	}
-	ctx, cancel, q, err := srv.ask(x, r, parameters...)
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func (a *Admin) changeDefaultTTL(ctx context.Context, x *exchange.Exchange, q exchange.Query) error {
+	req := &kringv1.SetDefaultTTLRequest{Rule: &kringv1.DefaultTTL{}, Remove: x.Request.Method == http.MethodDelete}
+	var err error
 	if req.Rule.Prefix, _, err = q.Key("prefix"); err != nil {
 		return err
 	}
@@ -70,16 +59,13 @@ func (srv *Server) changeDefaultTTL(x *exchange.Exchange, r *http.Request) error
 		}
 		req.Rule.Millis = uint64(ttl.Milliseconds())
 	}
-	if srv.defaultTTLs == nil {
+	control, ok := a.config.Control.(DefaultTTLs)
+	if !ok {
 		return kverr.New(kverr.Unavailable, "this gateway cannot change default TTLs")
 	}
-	resp, err := srv.defaultTTLs.SetDefaultTTL(ctx, req)
-	if t := srv.core.Client.Table(); err != nil && t != nil && t.Settings.Level < ring.DefaultTTLLevel { // older coordinators lack the call
-		return kverr.Newf(kverr.UpgradeFirst, "default TTLs need cluster level %d, and the level is %d: once all members run this release, "+
-			"run 'kring level raise'", ring.DefaultTTLLevel, t.Settings.Level)
-	}
+	resp, err := control.SetDefaultTTL(ctx, req)
 	if err != nil {
-		return err
+		return a.explainLevel(err, "default TTLs need", ring.DefaultTTLLevel)
 	}
 	return x.SendJSON(viewDefaultTTLs(ringpb.ToDefaultTTLs(resp.GetRules())))
 }

@@ -1,8 +1,7 @@
-package web
+package admin
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
@@ -13,21 +12,12 @@ import (
 const busyTimeout = 2 * time.Second
 
 // getBusy lists what causes the most load. Keys may be confidential, so only administrators may call it.
-func (srv *Server) getBusy(x *exchange.Exchange, r *http.Request) error {
-	_, timeout, err := x.TimedQuery("timeout")
-	if err != nil {
-		return err
-	}
-	if timeout == 0 {
-		timeout = busyTimeout
-	}
-	table := srv.core.Client.Table()
+func (a *Admin) getBusy(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+	table := a.core.Client.Table()
 	if table == nil || !table.Formed() {
-		return srv.core.Client.NoTable()
+		return a.core.Client.NoTable()
 	}
-	ctx, cancel := context.WithTimeout(srv.forwarding(r), timeout)
-	defer cancel()
-	answers, err := srv.core.Client.Busy(ctx, core.BusyRows)
+	answers, err := a.core.Client.Busy(ctx, core.BusyRows)
 	if err != nil {
 		return err
 	}
