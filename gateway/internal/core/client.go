@@ -3,16 +3,14 @@ package core
 import (
 	"cmp"
 	"context"
-	"iter"
 	"time"
 
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
-// Client is a Backend together with its optional interfaces. If the Backend lacks one, the calls of that interface return
-// an error.
+// Client is a Backend together with the optional interfaces that are released. If the Backend lacks one, the calls of that
+// interface return an error. Add none: a new call reaches the Backend through As.
 type Client struct {
 	Backend
 	Lister
@@ -21,32 +19,47 @@ type Client struct {
 	PrefixDeleter
 	KeyWatcher
 	BackupCalls
-	Measurer
-
-	// Each of these is nil if the Backend lacks it.
-	busy    BusyNodes
-	checked CheckedNodes
-	detours Detours
-	reasons interface{ NotReady() string }
-	opening interface{ found() <-chan struct{} }
 }
 
 func newClient(b Backend) *Client {
+	refusing := new(Opening) // it has every optional call, and says which one b lacks
+	refusing.backend.Store(&b)
 	return &Client{
 		Backend:       b,
-		Lister:        optional[Lister](b, lacking{}),
-		Transactor:    optional[Transactor](b, lacking{}),
-		Toucher:       optional[Toucher](b, lacking{}),
-		PrefixDeleter: optional[PrefixDeleter](b, lacking{}),
-		KeyWatcher:    optional[KeyWatcher](b, lacking{}),
-		BackupCalls:   optional[BackupCalls](b, lacking{}),
-		Measurer:      optional[Measurer](b, lacking{}),
-		busy:          optional[BusyNodes](b, nil),
-		checked:       optional[CheckedNodes](b, nil),
-		detours:       optional[Detours](b, nil),
-		reasons:       optional[interface{ NotReady() string }](b, nil),
-		opening:       optional[interface{ found() <-chan struct{} }](b, nil),
+		Lister:        optional[Lister](b, refusing),
+		Transactor:    optional[Transactor](b, refusing),
+		Toucher:       optional[Toucher](b, refusing),
+		PrefixDeleter: optional[PrefixDeleter](b, refusing),
+		KeyWatcher:    optional[KeyWatcher](b, refusing),
+		BackupCalls:   optional[BackupCalls](b, refusing),
 	}
+}
+
+// opener is implemented by an Opening, and by a Backend that embeds one.
+type opener interface {
+	get(ctx context.Context) (Backend, error)
+	found() <-chan struct{}
+}
+
+// As returns the Backend as the interface T, which the caller declares with the calls that it needs. As waits for the real
+// Backend of an Opening. If that lacks the calls, the error has this code, and says what the gateway cannot do.
+func As[T any](ctx context.Context, b Backend, code kverr.Code, what string) (calls T, err error) {
+	switch b := b.(type) {
+	case T:
+		return b, nil
+	case opener:
+		return behind[T](ctx, b, code, what)
+	}
+	return calls, kverr.New(code, "this gateway cannot "+what)
+}
+
+// behind is As for the real Backend of an Opening.
+func behind[T any](ctx context.Context, o opener, code kverr.Code, what string) (calls T, err error) {
+	b, err := o.get(ctx)
+	if err != nil {
+		return calls, err
+	}
+	return As[T](ctx, b, code, what)
 }
 
 // optional returns b if it implements the interface T, and otherwise the substitute.
@@ -57,28 +70,12 @@ func optional[T any](b Backend, substitute T) T {
 	return substitute
 }
 
-// Busy asks the nodes for their busiest partitions and keys.
-func (c *Client) Busy(ctx context.Context, limit int) ([]client.NodeBusy, error) {
-	if c.busy == nil {
-		return nil, kverr.New(kverr.Unavailable, "this gateway cannot ask the nodes for busy keys")
-	}
-	return c.busy.Busy(ctx, limit), nil
-}
-
-// Check asks the nodes for the state of their background check. With start, they start one first.
-func (c *Client) Check(ctx context.Context, start bool) ([]client.NodeCheck, error) {
-	if c.checked == nil {
-		return nil, kverr.New(kverr.Unavailable, "this gateway cannot ask the nodes for their checks")
-	}
-	return c.checked.Check(ctx, start), nil
-}
-
 // Detours returns the nodes that the gateway does not reach directly.
 func (c *Client) Detours() []client.Detour {
-	if c.detours == nil {
-		return nil
+	if b, ok := c.Backend.(Detours); ok {
+		return b.Detours()
 	}
-	return c.detours.Detours()
+	return nil
 }
 
 // Level returns the cluster level. Without a partition map, it is not known.
@@ -99,10 +96,10 @@ func (c *Client) NoTable() error {
 
 // notReady returns the reason why the Backend has not found its cluster; empty: it has.
 func (c *Client) notReady() string {
-	if c.reasons == nil {
-		return ""
+	if b, ok := c.Backend.(interface{ NotReady() string }); ok {
+		return b.NotReady()
 	}
-	return c.reasons.NotReady()
+	return ""
 }
 
 func notFound(reason string) error {
@@ -111,56 +108,11 @@ func notFound(reason string) error {
 
 // opened returns a channel that is closed once the gateway belongs to a cluster; nil: it does from its start.
 func (c *Client) opened() <-chan struct{} {
-	if c.opening == nil {
-		return nil
+	if o, ok := c.Backend.(opener); ok {
+		return o.found()
 	}
-	return c.opening.found()
+	return nil
 }
 
 // ErrNoBackups is the error of a gateway that lacks the calls for backups.
 var ErrNoBackups = kverr.New(kverr.Unavailable, "this gateway cannot serve backups and restores now")
-
-// lacking refuses the calls of the optional interfaces.
-type lacking struct{}
-
-func cannot(what string) error { return kverr.New(kverr.BadRequest, "this gateway cannot "+what) }
-
-// failing returns a sequence that has only an error.
-func failing[T any](err error) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		var none T
-		yield(none, err)
-	}
-}
-
-func (lacking) Scan(context.Context, client.Range) iter.Seq2[client.Item, error] {
-	return failing[client.Item](cannot("list keys"))
-}
-
-func (lacking) CountKeys(context.Context, client.Range) (uint64, error) {
-	return 0, cannot("list keys")
-}
-
-func (lacking) Atomic(context.Context, []client.Op, ...client.Option) ([]client.OpResult, error) {
-	return nil, cannot("run transactions")
-}
-
-func (lacking) Touch(context.Context, []byte, time.Duration, ...client.Option) (client.Result, error) {
-	return client.Result{}, cannot("change the TTL of a key")
-}
-
-func (lacking) DeletePrefix(context.Context, []byte, func(uint64) error) (uint64, error) {
-	return 0, cannot("delete a prefix")
-}
-
-func (lacking) WatchBatches(context.Context, client.Range, client.WatchOptions) iter.Seq2[[]*client.Change, error] {
-	return failing[[]*client.Change](cannot("watch keys"))
-}
-
-func (lacking) Usage(context.Context, []byte, [][]byte, func(*kringv1.GetUsageResponse)) ([]client.UsageGap, error) {
-	return nil, cannot("measure keys")
-}
-
-func (lacking) WatchStats() client.WatchStats { return client.WatchStats{} }
-
-func (lacking) Backups() (client.Backups, error) { return client.Backups{}, ErrNoBackups }

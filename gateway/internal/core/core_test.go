@@ -142,12 +142,34 @@ func TestOpeningWaits(t *testing.T) {
 	})
 }
 
+type greeter struct{ mapOnly }
+
+func (greeter) Greet() string { return "hello" }
+
+// TestANewCallIsWrittenOnce: neither Client nor Opening knows Greet.
+func TestANewCallIsWrittenOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		greet := func(b Backend) string {
+			calls, err := As[interface{ Greet() string }](t.Context(), b, kverr.Unavailable, "greet")
+			if err != nil {
+				return kverr.As(err).Message
+			}
+			return calls.Greet()
+		}
+		for backend, want := range map[Backend]string{greeter{}: "hello", mapOnly{}: "this gateway cannot greet"} {
+			require.Equal(t, want, greet(backend))
+			embedding := new(struct{ Opening })
+			require.Contains(t, greet(embedding), "has not found its cluster yet")
+			require.NoError(t, embedding.Run(t.Context(), func(context.Context) (Backend, error) { return backend, nil }))
+			require.Equal(t, want, greet(embedding))
+		}
+	})
+}
+
 func TestClientNamesWhatTheBackendLacks(t *testing.T) {
 	c := newCore(t).Client
 	_, err := c.Atomic(t.Context(), nil)
 	require.ErrorContains(t, err, "cannot run transactions")
-	_, err = c.Busy(t.Context(), 1)
-	require.ErrorContains(t, err, "cannot ask the nodes")
 	var errs []error
 	for _, err := range c.Scan(t.Context(), client.Range{}) {
 		errs = append(errs, err)

@@ -18,7 +18,7 @@ import (
 // first openGrace wait, because a restarted gateway usually finds its cluster within milliseconds. The zero value is
 // ready to use.
 type Opening struct {
-	backend atomic.Pointer[Client]
+	backend atomic.Pointer[Backend]
 	reason  atomic.Pointer[string]
 
 	begin  sync.Once
@@ -47,7 +47,7 @@ func (o *Opening) Run(ctx context.Context, open func(ctx context.Context) (Backe
 		backend, err := open(attempt)
 		cancel()
 		if err == nil {
-			if o.backend.Swap(newClient(backend)) == nil {
+			if o.backend.Swap(&backend) == nil {
 				close(o.opened)
 			}
 			return nil
@@ -71,8 +71,16 @@ func (o *Opening) NotReady() string {
 	return noAnswer
 }
 
-func (o *Opening) get(ctx context.Context) (*Client, error) {
+// now returns the real Backend as the interface T, without waiting. ok is false if there is none yet, or if it lacks T.
+func now[T any](o *Opening) (calls T, ok bool) {
 	if b := o.backend.Load(); b != nil {
+		calls, ok = (*b).(T)
+	}
+	return calls, ok
+}
+
+func (o *Opening) get(ctx context.Context) (Backend, error) {
+	if b, ok := now[Backend](o); ok {
 		return b, nil
 	}
 	o.begun()
@@ -80,7 +88,7 @@ func (o *Opening) get(ctx context.Context) (*Client, error) {
 	defer timer.Stop()
 	select {
 	case <-o.opened:
-		return o.backend.Load(), nil
+		return *o.backend.Load(), nil
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -134,7 +142,7 @@ func (o *Opening) Incr(ctx context.Context, key []byte, delta int64, options ...
 
 // Table returns nil until there is a Backend.
 func (o *Opening) Table() *ring.Table {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[Cluster](o); ok {
 		return b.Table()
 	}
 	return nil
@@ -142,7 +150,7 @@ func (o *Opening) Table() *ring.Table {
 
 // CoordinatorsTable returns nil until there is a Backend.
 func (o *Opening) CoordinatorsTable() *ring.Table {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[Cluster](o); ok {
 		return b.CoordinatorsTable()
 	}
 	return nil
@@ -150,7 +158,7 @@ func (o *Opening) CoordinatorsTable() *ring.Table {
 
 // Locate returns the zero Location until there is a Backend. Table shows whether there is one.
 func (o *Opening) Locate(key []byte) client.Location {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[Cluster](o); ok {
 		return b.Locate(key)
 	}
 	return client.Location{}
@@ -167,7 +175,7 @@ func (o *Opening) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, err
 
 // CountCopies returns nil until there is a Backend.
 func (o *Opening) CountCopies(ctx context.Context, partitions ...ring.PartitionID) []client.NodeCopies {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[Cluster](o); ok {
 		return b.CountCopies(ctx, partitions...)
 	}
 	return nil
@@ -186,7 +194,7 @@ func (o *Opening) RecoverPartitions(
 
 // Stats returns zeros until there is a Backend.
 func (o *Opening) Stats() client.Stats {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[Cluster](o); ok {
 		return b.Stats()
 	}
 	return client.Stats{}

@@ -6,12 +6,23 @@ import (
 	"time"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
+// These methods are released. A new call needs none, because As reaches the real Backend.
+
+// failing returns a sequence that has only an error.
+func failing[T any](err error) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
+		yield(none, err)
+	}
+}
+
 // Scan implements Lister.
 func (o *Opening) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
-	b, err := o.get(ctx)
+	b, err := behind[Lister](ctx, o, kverr.BadRequest, "list keys")
 	if err != nil {
 		return failing[client.Item](err)
 	}
@@ -20,7 +31,7 @@ func (o *Opening) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Ite
 
 // CountKeys implements Lister.
 func (o *Opening) CountKeys(ctx context.Context, r client.Range) (uint64, error) {
-	b, err := o.get(ctx)
+	b, err := behind[Lister](ctx, o, kverr.BadRequest, "list keys")
 	if err != nil {
 		return 0, err
 	}
@@ -29,7 +40,7 @@ func (o *Opening) CountKeys(ctx context.Context, r client.Range) (uint64, error)
 
 // Usage implements Measurer.
 func (o *Opening) Usage(ctx context.Context, prefix []byte, within [][]byte, add func(*kringv1.GetUsageResponse)) ([]client.UsageGap, error) {
-	b, err := o.get(ctx)
+	b, err := behind[Measurer](ctx, o, kverr.BadRequest, "measure keys")
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +49,7 @@ func (o *Opening) Usage(ctx context.Context, prefix []byte, within [][]byte, add
 
 // Atomic implements Transactor.
 func (o *Opening) Atomic(ctx context.Context, ops []client.Op, opts ...client.Option) ([]client.OpResult, error) {
-	b, err := o.get(ctx)
+	b, err := behind[Transactor](ctx, o, kverr.BadRequest, "run transactions")
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +58,7 @@ func (o *Opening) Atomic(ctx context.Context, ops []client.Op, opts ...client.Op
 
 // Touch implements Toucher.
 func (o *Opening) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...client.Option) (client.Result, error) {
-	b, err := o.get(ctx)
+	b, err := behind[Toucher](ctx, o, kverr.BadRequest, "change the TTL of a key")
 	if err != nil {
 		return client.Result{}, err
 	}
@@ -56,7 +67,7 @@ func (o *Opening) Touch(ctx context.Context, key []byte, ttl time.Duration, opts
 
 // DeletePrefix implements PrefixDeleter.
 func (o *Opening) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64) error) (uint64, error) {
-	b, err := o.get(ctx)
+	b, err := behind[PrefixDeleter](ctx, o, kverr.BadRequest, "delete a prefix")
 	if err != nil {
 		return 0, err
 	}
@@ -65,7 +76,7 @@ func (o *Opening) DeletePrefix(ctx context.Context, prefix []byte, progress func
 
 // WatchBatches implements KeyWatcher.
 func (o *Opening) WatchBatches(ctx context.Context, r client.Range, options client.WatchOptions) iter.Seq2[[]*client.Change, error] {
-	b, err := o.get(ctx)
+	b, err := behind[KeyWatcher](ctx, o, kverr.BadRequest, "watch keys")
 	if err != nil {
 		return failing[[]*client.Change](err)
 	}
@@ -74,7 +85,7 @@ func (o *Opening) WatchBatches(ctx context.Context, r client.Range, options clie
 
 // WatchStats returns zeros until there is a Backend.
 func (o *Opening) WatchStats() client.WatchStats {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[KeyWatcher](o); ok {
 		return b.WatchStats()
 	}
 	return client.WatchStats{}
@@ -82,7 +93,7 @@ func (o *Opening) WatchStats() client.WatchStats {
 
 // Backups returns an error until there is a Backend, and if it does not implement BackupCalls.
 func (o *Opening) Backups() (client.Backups, error) {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[BackupCalls](o); ok {
 		return b.Backups()
 	}
 	return client.Backups{}, ErrNoBackups
@@ -90,23 +101,23 @@ func (o *Opening) Backups() (client.Backups, error) {
 
 // Busy returns nil until there is a Backend, and if it does not implement BusyNodes.
 func (o *Opening) Busy(ctx context.Context, limit int) []client.NodeBusy {
-	if b := o.backend.Load(); b != nil && b.busy != nil {
-		return b.busy.Busy(ctx, limit)
+	if b, ok := now[BusyNodes](o); ok {
+		return b.Busy(ctx, limit)
 	}
 	return nil
 }
 
 // Check returns nil until there is a Backend, and if it does not implement CheckedNodes.
 func (o *Opening) Check(ctx context.Context, start bool) []client.NodeCheck {
-	if b := o.backend.Load(); b != nil && b.checked != nil {
-		return b.checked.Check(ctx, start)
+	if b, ok := now[CheckedNodes](o); ok {
+		return b.Check(ctx, start)
 	}
 	return nil
 }
 
 // Detours returns nil until there is a Backend.
 func (o *Opening) Detours() []client.Detour {
-	if b := o.backend.Load(); b != nil {
+	if b, ok := now[Detours](o); ok {
 		return b.Detours()
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 const busyTimeout = 2 * time.Second
@@ -17,9 +18,9 @@ func (a *Admin) getBusy(ctx context.Context, x *exchange.Exchange, _ exchange.Qu
 	if table == nil || !table.Formed() {
 		return a.core.Client.NoTable()
 	}
-	answers, err := a.core.Client.Busy(ctx, core.BusyRows)
+	nodes, err := core.As[core.BusyNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for busy keys")
 	if err != nil {
 		return err
 	}
-	return x.SendJSON(view.Busy(table, answers, core.BusyRows))
+	return x.SendJSON(view.Busy(table, nodes.Busy(ctx, core.BusyRows), core.BusyRows))
 }

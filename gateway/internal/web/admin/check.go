@@ -5,8 +5,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 const checkTimeout = 3 * time.Second
@@ -17,9 +19,9 @@ func (a *Admin) serveCheck(ctx context.Context, x *exchange.Exchange, _ exchange
 	if table == nil || !table.Formed() {
 		return a.core.Client.NoTable()
 	}
-	answers, err := a.core.Client.Check(ctx, x.Request.Method == http.MethodPost)
+	nodes, err := core.As[core.CheckedNodes](ctx, a.core.Client.Backend, kverr.Unavailable, "ask the nodes for their checks")
 	if err != nil {
 		return err
 	}
-	return x.SendJSON(view.Check(table, answers))
+	return x.SendJSON(view.Check(table, nodes.Check(ctx, x.Request.Method == http.MethodPost)))
 }
