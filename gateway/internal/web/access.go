@@ -31,7 +31,7 @@ func needOf(method, path string) need {
 	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
 		return needsNothing
 	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, admin.JudgedByBody(path),
-		strings.HasPrefix(path, keyPrefix), strings.HasPrefix(path, keyBase64Prefix):
+		namesKey(path):
 		return needsKeys
 	case path == "/v1/cluster/copies", path == api.BusyPath, path == "/v1/cluster/recover", strings.HasPrefix(path, api.TokensPath), !reads:
 		return needsAdmin
@@ -78,8 +78,7 @@ func allow(h *access.Holder, needed need, r *http.Request) error {
 	switch {
 	case needed == needsAdmin:
 		return h.Admin()
-	case needed != needsKeys || r.URL.Path == api.KeysPath || r.URL.Path == api.BatchPath || r.URL.Path == api.WatchKeysPath,
-		r.URL.Path == api.ElementsPath, r.URL.Path == api.UsagePath, admin.JudgedByBody(r.URL.Path):
+	case !namesKey(r.URL.Path):
 		return nil
 	}
 	key, err := keyFromPath(r.URL)

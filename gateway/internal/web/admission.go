@@ -25,20 +25,15 @@ func (srv *Server) clientInLobby(r *http.Request) string {
 	return srv.clientOf(r)
 }
 
-// refuseEarly refuses a request for one key if its client is overloading the cluster. It reports whether it has answered.
-// It sees only the header, so that a refusal costs little.
-func (srv *Server) refuseEarly(x *exchange.Exchange, r *http.Request) bool {
-	if !srv.core.Admission.Floods() {
-		return false
-	}
-	forKey := strings.HasPrefix(r.URL.Path, keyPrefix) || strings.HasPrefix(r.URL.Path, keyBase64Prefix)
-	if !forKey || strings.Contains(r.URL.RawQuery, "wait=") {
-		return false
+// refuseEarly refuses a request for one key if its client is overloading the cluster. It sees only the header, so that a
+// refusal costs little.
+func (srv *Server) refuseEarly(x *exchange.Exchange, r *http.Request) error {
+	if !srv.core.Admission.Floods() || !namesKey(r.URL.Path) || strings.Contains(r.URL.RawQuery, "wait=") {
+		return nil
 	}
 	pause, refused := srv.core.Admission.Refuses(exchange.IsWrite(r), x.Caller, false)
 	if !refused {
-		return false
+		return nil
 	}
-	x.Refuse(pause)
-	return true
+	return x.Refuse(pause)
 }

@@ -4,8 +4,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
+	"maps"
 	"net/http"
-	"sort"
+	"slices"
 
 	"github.com/kringdb/kring/ring/client"
 )
@@ -66,13 +67,8 @@ func (h *fingerprint) condition(c *client.Condition) {
 func (h *fingerprint) attributes(a *client.Attributes) {
 	h.text(a.ContentType)
 	h.text(a.ContentEncoding)
-	names := make([]string, 0, len(a.Metadata))
-	for name := range a.Metadata {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	h.number(int64(len(names)))
-	for _, name := range names {
+	h.number(int64(len(a.Metadata)))
+	for _, name := range slices.Sorted(maps.Keys(a.Metadata)) {
 		h.text(name)
 		h.text(a.Metadata[name])
 	}

@@ -96,10 +96,7 @@ func (srv *Server) read(x *exchange.Exchange, r *http.Request, call readCall) (v
 	header["Accept-Ranges"] = valuesBytes
 	setAttributes(header, &v.Attributes)
 	if v.TTL > 0 {
-		x.SetNumber("Kring-Ttl", secondsLeft(v.TTL))
+		x.SetSeconds("Kring-Ttl", v.TTL)
 	}
 	return v, false, nil
 }
-
-// secondsLeft rounds up, so that a value that still exists has at least one second left.
-func secondsLeft(ttl time.Duration) int64 { return int64((ttl + time.Second - 1) / time.Second) }

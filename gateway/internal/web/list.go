@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"encoding/binary"
 	"net/http"
 	"strconv"
 	"time"
@@ -132,15 +133,11 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 const cursorFormat = 1
 
 func (l *listing) cursor(last []byte) string {
-	b := make([]byte, 0, 10+len(last))
 	direction := byte(0)
 	if l.Reverse {
 		direction = 1
 	}
-	b = append(b, cursorFormat, direction)
-	for shift := 0; shift < 64; shift += 8 {
-		b = append(b, byte(l.scope>>shift))
-	}
+	b := binary.LittleEndian.AppendUint64([]byte{cursorFormat, direction}, l.scope)
 	return exchange.EncodeBase64(append(b, last...))
 }
 

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 	"net/textproto"
 	"net/url"
@@ -23,17 +24,18 @@ const MaxAttributeBytes = 8 << 10
 
 var errPrefix = kverr.New(kverr.BadRequest, "the part of the path before the key must not be percent-encoded")
 
+// namesKey reports whether a path is that of one key.
+func namesKey(path string) bool {
+	return strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, keyBase64Prefix)
+}
+
 // keyFromPath returns the key in a request's URL: the rest of the path after the prefix, unescaped once.
 //
 // net/url has unescaped the path exactly once into Path. The path as it was sent is RawPath, or Path if RawPath is
 // empty. Unescaping does not change the prefixes. So if the sent path begins with a prefix, Path begins with the same
 // bytes, and the rest of Path is the key. The key is a copy, so it may outlive the request.
 func keyFromPath(u *url.URL) ([]byte, error) {
-	sent := u.RawPath
-	if sent == "" {
-		sent = u.Path
-	}
-	switch {
+	switch sent := cmp.Or(u.RawPath, u.Path); {
 	case strings.HasPrefix(sent, keyPrefix):
 		return core.CheckKey([]byte(u.Path[len(keyPrefix):]))
 	case strings.HasPrefix(sent, keyBase64Prefix):

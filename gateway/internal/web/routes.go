@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -51,14 +52,10 @@ func noRoute(*exchange.Exchange, *http.Request) error { return problem.NoRoute }
 // wrongMethod answers with 405 and the methods that the path supports. It also answers OPTIONS, and passes on the
 // methods that the router does not know.
 func (srv *Server) wrongMethod(x *exchange.Exchange, r *http.Request) error {
-	forKey := strings.HasPrefix(r.URL.Path, keyPrefix) || strings.HasPrefix(r.URL.Path, keyBase64Prefix)
-	if forKey && (r.Method == methodLock || r.Method == methodUnlock) {
+	if namesKey(r.URL.Path) && (r.Method == methodLock || r.Method == methodUnlock) {
 		return srv.changeLock(x, r)
 	}
-	path := r.URL.RawPath
-	if path == "" {
-		path = r.URL.Path
-	}
+	path := cmp.Or(r.URL.RawPath, r.URL.Path)
 	allowed := make([]string, 0, 7)
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodPatch, http.MethodDelete} {
 		if srv.mux.Match(chi.NewRouteContext(), method, path) {
@@ -83,40 +80,37 @@ func (srv *Server) wrongMethod(x *exchange.Exchange, r *http.Request) error {
 func (srv *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := srv.exchanges.Begin(w, r)
 	defer x.Finish()
-	srv.serve(x, r)
+	if err := srv.serve(x, r); err != nil {
+		x.Fail(err)
+	}
 }
 
-func (srv *Server) serve(x *exchange.Exchange, r *http.Request) {
+// serve checks what all routes share, and then lets chi route the request.
+func (srv *Server) serve(x *exchange.Exchange, r *http.Request) error {
 	if !srv.hosts.ok(r.Host) {
-		x.Fail(errUnknownHost(r.Host))
-		return
+		return errUnknownHost(r.Host)
 	}
-	answered, err := srv.origins.admit(x, r)
-	if err != nil {
-		x.Fail(err)
-	}
-	if answered || err != nil {
-		return
+	if answered, err := srv.origins.admit(x, r); answered || err != nil {
+		return err
 	}
 	if err := srv.authorize(x, r); err != nil {
-		x.Fail(err)
-		return
+		return err
 	}
 	x.Caller.Client = srv.clientOf(r)
 	if x.Conn != nil {
 		x.Conn.Rename(x.Caller.Client)
 	}
-	if srv.refuseEarly(x, r) {
-		return
+	if err := srv.refuseEarly(x, r); err != nil {
+		return err
 	}
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
 		ticket, err := x.Await(srv.core.Requests, x.Caller, 1)
 		if err != nil {
 			x.DropBody(err)
-			x.Fail(err)
-			return
+			return err
 		}
 		defer ticket.Leave()
 	}
 	srv.mux.ServeHTTP(x, r)
+	return nil
 }

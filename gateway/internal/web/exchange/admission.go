@@ -132,14 +132,14 @@ func (x *Exchange) DropBody(refusal error) {
 	}
 }
 
-// Refuse answers the request of a flood after a pause. The time that the request has already waited is a part of the pause.
-func (x *Exchange) Refuse(pause time.Duration) {
+// Refuse returns core.ErrOverload after a pause. The time that the request has already waited is a part of the pause.
+func (x *Exchange) Refuse(pause time.Duration) error {
 	x.DropBody(core.ErrOverload)
 	if x.Conn != nil {
 		pause -= max(x.inLobby, socket.Age(socket.Of(x.Conn)))
 	}
 	backoff.Pause(x.Request.Context(), pause)
-	x.Fail(core.ErrOverload)
+	return core.ErrOverload
 }
 
 func nothing() {}

@@ -149,7 +149,7 @@ func (x *Exchange) AnswerAs(status int, contentType string, body []byte) {
 }
 
 // Send writes a body after its header was sent. If that fails, the client has disconnected. net/http then closes the
-// connection, so send only counts the failure.
+// connection, so Send only counts the failure.
 func (x *Exchange) Send(body []byte) {
 	if _, err := x.Write(body); err != nil {
 		x.CountUnsent()

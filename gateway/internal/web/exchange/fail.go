@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
@@ -73,14 +72,9 @@ func (x *Exchange) problemOf(e *kverr.Error) api.Problem {
 		x.CloseAfter() // the gateway does not read the rest of the body
 	case p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests || e.RetryAfter > 0:
 		p.Retryable = p.Retryable || e.RetryAfter > 0
-		x.SetNumber("Retry-After", retryAfterSeconds(e.RetryAfter))
+		x.SetSeconds("Retry-After", e.RetryAfter)
 	case p.Status == http.StatusInternalServerError:
 		x.pool.core.Log.Error("answered with an error", "request_id", x.ID(), "method", r.Method, "error", e)
 	}
 	return p
-}
-
-// retryAfterSeconds rounds up to whole seconds, at least one.
-func retryAfterSeconds(d time.Duration) int64 {
-	return max(1, int64((d+time.Second-1)/time.Second))
 }

@@ -51,6 +51,11 @@ func (x *Exchange) SetNumber(name string, n int64) {
 	x.field(name)
 }
 
+// SetSeconds adds a field with a duration. It rounds up to whole seconds, at least one.
+func (x *Exchange) SetSeconds(name string, d time.Duration) {
+	x.SetNumber(name, max(1, int64((d+time.Second-1)/time.Second)))
+}
+
 // SetEpoch adds the epoch of a partition.
 func (x *Exchange) SetEpoch(e ring.Epoch) {
 	x.text = appendEpoch(x.text, e)

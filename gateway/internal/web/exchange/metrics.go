@@ -2,7 +2,7 @@ package exchange
 
 import (
 	"errors"
-	"net/http"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -56,26 +56,11 @@ func newMetrics(registry *prometheus.Registry) (*metrics, error) {
 	return m, errors.Join(errs...)
 }
 
-func methodIndex(method string) int {
-	switch method {
-	case http.MethodGet:
-		return 0
-	case http.MethodHead:
-		return 1
-	case http.MethodPut:
-		return 2
-	case http.MethodPost:
-		return 3
-	case http.MethodDelete:
-		return 4
-	case http.MethodPatch:
-		return 5
-	}
-	return len(countedMethods) - 1
-}
-
 func (m *metrics) count(method string, status int, took time.Duration, sent int64) {
-	i := methodIndex(method)
+	i := slices.Index(countedMethods[:], method)
+	if i < 0 {
+		i = len(countedMethods) - 1
+	}
 	if status < 0 || status >= statuses {
 		status = 0
 	}

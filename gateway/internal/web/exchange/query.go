@@ -2,9 +2,9 @@ package exchange
 
 import (
 	"encoding/base64"
+	"maps"
 	"net/url"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -50,11 +50,6 @@ func TextOrBase64(name []byte) (text, encoded string) {
 // Query is a request's parsed query; the zero value is an empty one.
 type Query struct{ url.Values }
 
-// later lists reserved parameters that are not supported yet. The gateway refuses them, so that clients notice.
-var later = map[string]bool{
-	"max_staleness": true,
-}
-
 // ParseQuery refuses a malformed query, a repeated parameter, and a parameter that is not in allowed. If the gateway
 // ignored a misspelled parameter, the client would expect it to work.
 func ParseQuery(raw string, allowed ...string) (Query, error) {
@@ -65,14 +60,9 @@ func ParseQuery(raw string, allowed ...string) (Query, error) {
 	if err != nil {
 		return Query{}, kverr.Newf(kverr.BadRequest, "the query is malformed: %v", err)
 	}
-	names := make([]string, 0, len(values))
-	for name := range values {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
 		switch {
-		case later[name]:
+		case name == "max_staleness": // reserved
 			return Query{}, kverr.Newf(kverr.BadRequest, "%s= is not yet supported", name)
 		case !slices.Contains(allowed, name):
 			return Query{}, kverr.Newf(kverr.BadRequest, "unknown query parameter %q: here are known %s",
