@@ -223,6 +223,30 @@ linters:
           files: ["${base-path}/gateway/internal/web/**"]
           deny:
             - {pkg: github.com/kringdb/kring/gateway/internal/redis, desc: the doors meet only in gateway/internal/core}
+        web-side-jobs-are-alone:
+          files: ["${base-path}/gateway/internal/web/admin/**", "${base-path}/gateway/internal/web/dashboard/**"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/gateway/internal/web/exchange
+            - github.com/kringdb/kring/gateway/internal/web/httpconn
+            - github.com/kringdb/kring/gateway/internal/web/problem
+          deny:
+            - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: "admin and dashboard know neither web nor each other"}
+        web-exchange-knows-no-handler:
+          files: ["${base-path}/gateway/internal/web/exchange/**"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/gateway/internal/web/httpconn
+            - github.com/kringdb/kring/gateway/internal/web/problem
+          deny:
+            - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: "exchange is below the handlers"}
+        web-httpconn-knows-no-exchange:
+          files: ["${base-path}/gateway/internal/web/httpconn/**", "${base-path}/gateway/internal/web/problem/**"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/gateway/internal/web/problem
+          deny:
+            - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: "httpconn gets what it needs through its Config"}
         redis-door-is-alone:
           files: ["${base-path}/gateway/internal/redis/**"]
           deny:
