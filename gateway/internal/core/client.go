@@ -44,11 +44,11 @@ type opener interface {
 // As returns the Backend as the interface T, which the caller declares with the calls that it needs. As waits for the real
 // Backend of an Opening. If that lacks the calls, the error has this code, and says what the gateway cannot do.
 func As[T any](ctx context.Context, b Backend, code kverr.Code, what string) (calls T, err error) {
-	switch b := b.(type) {
-	case T:
-		return b, nil
-	case opener:
-		return behind[T](ctx, b, code, what)
+	if own, ok := b.(T); ok {
+		return own, nil
+	}
+	if o, ok := b.(opener); ok {
+		return behind[T](ctx, o, code, what)
 	}
 	return calls, kverr.New(code, "this gateway cannot "+what)
 }
