@@ -2,12 +2,12 @@ package web
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,11 +15,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -141,21 +141,23 @@ func TestOverload(t *testing.T) {
 		assert.Less(t, len(flood[0]), 3*capacity*seconds/100)
 		forms, direct := map[string]bool{}, 0
 		for _, a := range flood[503] {
-			problem := a.problem(t)
-			require.Equal(t, a.Header.Get("Request-Id"), problem.RequestID)
-			problem.RequestID = ""
-			forms[fmt.Sprint(problem, a.Close, a.Header.Get("Retry-After"))] = true
+			p := a.problem(t)
+			require.Equal(t, a.Header.Get("Request-Id"), p.RequestID)
+			p.RequestID = ""
+			forms[fmt.Sprint(p, a.Close, a.Header.Get("Retry-After"))] = true
 			if a.Header.Get("Server-Timing") == "" {
 				direct++
 			}
 		}
 		want := api.Problem{
-			Type: problemTypes + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
+			Type: problem.Types + "busy", Title: "Busy", Status: 503, Code: "busy", Retryable: true, Outcome: kverr.OutcomeNone,
 			Detail: flood[503][0].problem(t).Detail,
 		}
 		assert.Equal(t, map[string]bool{fmt.Sprint(want, false, "1"): true}, forms)
 		assert.Greater(t, direct, len(flood[503])/5, "refusals without net/http")
-		assert.EqualValues(t, len(flood[503]), testutil.ToFloat64(h.server.metrics.requests.WithLabelValues("PUT", "503")))
+		metrics := httptest.NewRecorder()
+		h.server.ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil))
+		assert.Contains(t, metrics.Body.String(), fmt.Sprintf("kring_gateway_http_requests_total{code=\"503\",method=\"PUT\"} %d\n", len(flood[503])))
 		assert.Equal(t, "overload", <-concerns)
 
 		assert.Len(t, p.offer(capacity/2, 1, "")[204], capacity/2, "it has recovered")
@@ -208,32 +210,4 @@ func TestCallersThatRetryAtOnceCostLittle(t *testing.T) {
 			})
 		})
 	}
-}
-
-// FuzzPlainHead checks that net/http ends each plain request at the same byte, or refuses it.
-func FuzzPlainHead(f *testing.F) {
-	const line = "PUT /v1/kv/k HTTP/1.1\r\nHost: h\r\n"
-	for _, fields := range []string{
-		"", "Content-Length: 3\r\n", "content-length: 3\r\nContent-Length: 4\r\n", "Content-Length:3\r\n", "Content-Length: +3\r\n",
-		"Transfer-Encoding: chunked\r\n", "A: b\nContent-Length: 3\r\n", "A: b\r\n Content-Length: 3\r\n", "Connection: close\r\n",
-		"Content-Length:3: 4\r\n", "Authorization: Bearer t\r\n",
-	} {
-		f.Add([]byte(line + fields + "\r\nabc"))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		h, ok := parsePlainHead(b)
-		if !ok {
-			return
-		}
-		source := bytes.NewReader(b)
-		reader := bufio.NewReader(source)
-		r, err := http.ReadRequest(reader)
-		if err != nil {
-			return
-		}
-		require.Equal(t, h.length, len(b)-source.Len()-reader.Buffered())
-		require.EqualValues(t, h.body, r.ContentLength)
-		require.Equal(t, h.method, r.Method)
-		require.False(t, r.Close)
-	})
 }

@@ -11,10 +11,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/internal/parse"
-	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -104,7 +105,7 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&line); err != nil {
-		return nil, kverr.Newf(kverr.BadRequest, "%s", lineTerms.Replace(explainJSON(err, text, &line, exampleLine)))
+		return nil, kverr.Newf(kverr.BadRequest, "%s", lineTerms.Replace(exchange.ExplainJSON(err, text, &line, exampleLine)))
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
@@ -127,7 +128,7 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	if err := op.setTTL(&line); err != nil {
 		return nil, err
 	}
-	if int64(len(op.value)) > maxValueOf(line.ContentType, maxValue) {
+	if int64(len(op.value)) > collections.MaxValueOf(line.ContentType, maxValue) {
 		return nil, core.TooLarge(maxValue)
 	}
 	if line.By != nil {
@@ -137,14 +138,6 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 		op.delta = *line.By
 	}
 	return op, op.setCondition(&line)
-}
-
-// maxValueOf returns the limit for a value with a content type. A part of a collection can hold the largest element.
-func maxValueOf(contentType string, maxValue int64) int64 {
-	if tree.IsPart(contentType) {
-		return tree.PartFactor * maxValue
-	}
-	return maxValue
 }
 
 // given reports whether a field is there. null stands for a field that is not, as many libraries write it.
@@ -173,7 +166,7 @@ func lineKey(field, plain, encoded string) ([]byte, error) {
 	if plain != "" {
 		return nil, kverr.Newf(kverr.BadRequest, "give %s or %[1]s_base64, not both", field)
 	}
-	key, err := decodeBase64(encoded)
+	key, err := exchange.DecodeBase64(encoded)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +188,7 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 	case line.ValueBase64 != nil && given(line.Value):
 		return kverr.New(kverr.BadRequest, "give value or value_base64, not both")
 	case line.ValueBase64 != nil:
-		value, err := decodeBase64(*line.ValueBase64)
+		value, err := exchange.DecodeBase64(*line.ValueBase64)
 		if err != nil {
 			return kverr.New(kverr.BadRequest, "value_base64 is not base64url (RFC 4648)")
 		}
@@ -219,7 +212,7 @@ func (op *lineOp) setAttributes(line *api.BatchLine) error {
 		a.Metadata = make(map[string]string, len(line.Meta)+len(line.MetaBase64))
 	}
 	for name, encoded := range line.MetaBase64 {
-		value, err := decodeBase64(encoded)
+		value, err := exchange.DecodeBase64(encoded)
 		if err != nil {
 			return kverr.Newf(kverr.BadRequest, "meta_base64 of %s is not base64url (RFC 4648)", name)
 		}
@@ -247,7 +240,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	text := strings.Trim(string(line.TTL), `"`)
 	switch {
 	case op.kind == client.OpTouch:
-		op.ttl, err = parseNewTTL(text)
+		op.ttl, err = exchange.ParseNewTTL(text)
 		return err
 	case !given(line.TTL):
 		return nil
@@ -257,7 +250,7 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 		op.options = append(op.options, client.NoDefaultTTL())
 		return nil
 	}
-	ttl, ok := parseTTL(text)
+	ttl, ok := exchange.ParseTTL(text)
 	if !ok {
 		return kverr.New(kverr.BadRequest, `ttl must be a duration such as "30s", or seconds such as 30, from 1ms to 100 years`)
 	}

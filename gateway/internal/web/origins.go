@@ -5,6 +5,10 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/kringdb/kring/gateway/internal/web/admin"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
 )
 
 // Browsers let a page use a server at another origin only if that server agrees (CORS). The gateway never agrees to
@@ -53,13 +57,13 @@ func ParseOrigin(text string) (string, error) {
 // allows reports whether the page that has sent a request is on the list. The star stands for pages of strangers, so it
 // opens only the routes of keys.
 func (c *originCheck) allows(origin string, r *http.Request) bool {
-	forKeys := needOf(r.Method, r.URL.Path) == needsKeys && !judgedByBody(r.URL.Path)
+	forKeys := needOf(r.Method, r.URL.Path) == needsKeys && !admin.JudgedByBody(r.URL.Path)
 	return origin != "" && origin != anyOrigin && (c.allowed[origin] || c.allowed[anyOrigin] && forKeys)
 }
 
 // admit returns an error if a page of another origin may not send the request. It answers a preflight itself, before
 // any check of tokens, because browsers send none with it.
-func (c *originCheck) admit(x *exchange, r *http.Request) (answered bool, err error) {
+func (c *originCheck) admit(x *exchange.Exchange, r *http.Request) (answered bool, err error) {
 	origin, header := r.Header.Get("Origin"), x.Header()
 	preflight := r.Method == http.MethodOptions && origin != "" && r.Header["Access-Control-Request-Method"] != nil
 	if len(c.allowed) > 0 {
@@ -96,5 +100,5 @@ func errCrossOrigin(origin string, r *http.Request) error {
 				"start the gateway with --allow-origin %[1]s", origin, r.Host, page.Hostname())
 		}
 	}
-	return &refusal{status: http.StatusForbidden, code: "cross_origin", title: "Cross-origin request refused", detail: detail}
+	return &problem.Refusal{Status: http.StatusForbidden, Code: "cross_origin", Title: "Cross-origin request refused", Detail: detail}
 }

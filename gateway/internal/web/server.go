@@ -2,24 +2,18 @@ package web
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
-	"errors"
 	"fmt"
-	"log/slog"
 	"net"
-	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/go-chi/chi/v5"
 
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
-	"github.com/kringdb/kring/gateway/internal/view"
-	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/gateway/internal/web/admin"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 )
 
 // Config has the settings of HTTP. gateway.Config explains them.
@@ -30,31 +24,24 @@ type Config struct {
 	AllowedOrigins   []string
 	TrustedProxies   []string
 
-	Control       Control
-	Secure        bool
-	ClusterName   string
-	JoinAddresses func() []string
-	Program       string
-	Identity      func() *api.Identity
-	Debug, Dev    http.Handler
+	admin.Config
 
-	MaxEventStreams int
-	MaxWatchers     int
-	MaxWatchBytes   int64
-	MaxHeaderBytes  int
-	HeaderTimeout   time.Duration
-	IdleTimeout     time.Duration
+	MaxWatchers    int
+	MaxWatchBytes  int64
+	MaxHeaderBytes int
+	HeaderTimeout  time.Duration
+	IdleTimeout    time.Duration
 }
 
 // DefaultConfig returns a Config with every limit set.
 func DefaultConfig() Config {
 	return Config{
-		MaxEventStreams: 256,
-		MaxWatchers:     defaultMaxWatchers,
-		MaxWatchBytes:   defaultMaxWatchBytes,
-		MaxHeaderBytes:  32 << 10,
-		HeaderTimeout:   10 * time.Second,
-		IdleTimeout:     2 * time.Minute,
+		Config:         admin.DefaultConfig(),
+		MaxWatchers:    defaultMaxWatchers,
+		MaxWatchBytes:  defaultMaxWatchBytes,
+		MaxHeaderBytes: 32 << 10,
+		HeaderTimeout:  10 * time.Second,
+		IdleTimeout:    2 * time.Minute,
 	}
 }
 
@@ -63,48 +50,21 @@ type Server struct {
 	core        *core.Core
 	keys        collections.Store // the client, as users see its keys
 	config      Config
-	metrics     *metrics
+	exchanges   *exchange.Pool
 	mux         *chi.Mux
-	forKeys     map[string]http.HandlerFunc // by method
-	http        *http.Server
-	connections *connections
+	connections *httpconn.Server
 	hosts       *hostCheck
 	origins     *originCheck
 	proxies     proxies
-	idPrefix    string // of the request IDs that the gateway creates
-
-	// The optional interfaces of Config.Control; nil: it lacks that one.
-	tokens      Tokens
-	levels      Levels
-	defaultTTLs DefaultTTLs
-
-	numbers     atomic.Uint64 // number of the last request
-	backupCalls atomic.Int64  // in progress
+	admin       *admin.Admin
 	pages       pageBytes
-
-	eventStreams atomic.Int64  // at most config.MaxEventStreams
-	keepAlive    time.Duration // between two comments in an event stream
-	feed         view.ClusterFeed
-	history      view.History
-	watchers     watchers
-
-	ring     ringCache
-	counting sync.Mutex // held by an audit of copies: only one may run
+	watchers    watchers
 }
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
-	srv := &Server{core: c, keys: collections.New(c), config: config, keepAlive: eventsKeepAlive}
-	srv.tokens, _ = config.Control.(Tokens)
-	srv.levels, _ = config.Control.(Levels)
-	srv.defaultTTLs, _ = config.Control.(DefaultTTLs)
-	srv.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: srv.describe}
+	srv := &Server{core: c, keys: collections.New(c), config: config, mux: chi.NewRouter()}
 	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
-	var random [6]byte
-	if _, err := rand.Read(random[:]); err != nil {
-		return nil, fmt.Errorf("gateway: cannot draw random bytes: %w", err)
-	}
-	srv.idPrefix = hex.EncodeToString(random[:]) + "-"
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
 	var err error
 	if srv.origins, err = newOriginCheck(config.AllowedOrigins); err != nil {
@@ -113,32 +73,32 @@ func New(c *core.Core, config Config) (*Server, error) {
 	if srv.proxies, err = parseProxies(config.TrustedProxies); err != nil {
 		return nil, err
 	}
-	if srv.metrics, err = newMetrics(srv); err != nil {
+	if srv.exchanges, err = exchange.NewPool(c, srv.observe); err != nil {
+		return nil, err
+	}
+	if err := c.Registry.Register(watchCollector{srv}); err != nil {
 		return nil, fmt.Errorf("gateway: cannot register metrics: %w", err)
 	}
-	srv.mux = srv.routes()
-	srv.connections = newConnections(srv)
-	srv.http = srv.newHTTPServer()
+	if !srv.hosts.loopback { // only a client on this machine can run the program
+		config.Program = ""
+	}
+	routes := exchange.Routes{Mux: srv.mux}
+	srv.addRoutes(routes)
+	srv.admin = admin.New(c, config.Config, routes)
+	srv.connections = httpconn.New(c, srv, srv.forConnections())
 	return srv, nil
 }
 
-// newHTTPServer returns the http.Server that reads the requests.
-func (srv *Server) newHTTPServer() *http.Server {
+func (srv *Server) forConnections() httpconn.Config {
 	c, limits := &srv.config, &srv.core.Limits
-	return &http.Server{
-		Handler:                      srv,
-		DisableGeneralOptionsHandler: true,
-		ReadHeaderTimeout:            c.HeaderTimeout,
-		IdleTimeout:                  c.IdleTimeout,
+	return httpconn.Config{
+		MaxHeaderBytes: c.MaxHeaderBytes, HeaderTimeout: c.HeaderTimeout, IdleTimeout: c.IdleTimeout,
 		// WriteTimeout runs from the end of the request's header to the end of the answer. It covers the body, the
 		// cluster, and a client that reads the largest value at the minimum rate.
-		WriteTimeout:   limits.MaxTimeout + 2*(limits.BodyGrace+bodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
-		MaxHeaderBytes: c.MaxHeaderBytes,
-		// These are errors of single connections, such as clients that disconnect.
-		ErrorLog:    slog.NewLogLogger(srv.core.Log.Handler(), slog.LevelDebug),
-		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
-		ConnContext: connContext,
-		ConnState:   srv.connections.connState,
+		WriteTimeout: limits.MaxTimeout + 2*(limits.BodyGrace+exchange.BodyTime(limits.MaxValueBytes, limits.BodyBytesPerSec)),
+
+		KeyPrefix: keyPrefix, Sender: srv.proxies.sender, Client: srv.clientInLobby, Observe: srv.observeRefusal,
+		AppendID: srv.exchanges.AppendNewID, Count: srv.exchanges.CountRefusal,
 	}
 }
 
@@ -149,24 +109,14 @@ func (srv *Server) Serve(l net.Listener) error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	if srv.config.Control != nil {
-		recording.Go(func() { srv.history.Record(ctx, srv.config.Control, srv.core.Log) })
+		recording.Go(func() { srv.admin.History.Record(ctx, srv.config.Control, srv.core.Log) })
 	}
-	accepting := srv.connections.listen(l)
-	defer accepting.running.Wait()
-	if err := srv.http.Serve(accepting); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return srv.connections.Serve(l)
 }
 
 // Shutdown implements core.Door. Watchers send their position before they end.
 func (srv *Server) Shutdown(ctx context.Context) error {
 	srv.watchers.stop()
 	defer srv.watchers.close(ctx)
-	srv.connections.endSilent(silentGrace)
-	defer time.AfterFunc(silentGrace, func() { srv.connections.endSilent(0) }).Stop()
-	if err := srv.http.Shutdown(ctx); err != nil {
-		return errors.Join(err, srv.http.Close())
-	}
-	return nil
+	return srv.connections.Shutdown(ctx)
 }

@@ -1,0 +1,208 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/collections"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/internal/wire"
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/client"
+)
+
+const (
+	maxBackupCalls = 32 // at a time; each holds a page or a batch of keys
+	backupTimeout  = 30 * time.Second
+	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
+	maxMessageFields = api.MaxRestoreKeys + 16
+	// messageSlack is the room for what kring restore sends beside a large value: its key, its attributes, and 1 MiB of other keys.
+	messageSlack = 2 << 20
+)
+
+func (a *Admin) backupRoutes(routes exchange.Routes) {
+	notes := new(noteLimit)
+	routes.Add(api.BackupPositionsPath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.Positions)), http.MethodPost)
+	routes.Add(api.BackupPagePath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.ReadPage)), http.MethodPost)
+	routes.Add(api.BackupLogsPath, backupRoute(a, mayBackUp, onBackups(a, client.Backups.ReadLogs)), http.MethodPost)
+	routes.Add(api.BackupNotesPath, backupRoute(a, mayNote, notes.guard(onBackups(a, client.Backups.Note))), http.MethodPost)
+	routes.Add(api.BackupTokensPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.ListTokens)), http.MethodPost)
+	routes.Add(api.RestoreKeysPath, backupRoute(a, a.mayRestore, a.restoreKeys), http.MethodPost)
+	routes.Add(api.RestoreVersionsPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.RaiseVersions)), http.MethodPost)
+	routes.Add(api.RestoreTokenPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.PutToken)), http.MethodPost)
+}
+
+// JudgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
+// tokens, so a refusal of that call does not belong in the audit log.
+func JudgedByBody(path string) bool {
+	switch path {
+	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
+		return true
+	}
+	return false
+}
+
+// mayBackUp requires the right to read every key.
+func mayBackUp[Request any](h *access.Holder, _ Request) error {
+	if h.List(nil, nil, nil) != nil {
+		return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys: create one with --read ''", h.Name())
+	}
+	return nil
+}
+
+func mayNote(h *access.Holder, req *kringv1.NoteBackupRequest) error {
+	if r := req.GetRestore(); r != nil && h.Write(r.GetToPrefix()) != nil {
+		return kverr.Newf(kverr.Forbidden, "the token %s may not restore these keys: create one with --write %.100q", h.Name(), r.GetToPrefix())
+	}
+	if req.GetBackupUnixMillis() != 0 || req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
+		return mayBackUp(h, req)
+	}
+	return nil
+}
+
+// mayRestore requires the right to write each key. Only an administrator may exceed MaxValueBytes: other tokens could
+// otherwise store values here that a PUT refuses.
+func (a *Admin) mayRestore(h *access.Holder, req *kringv1.RestoreKeysRequest) error {
+	for _, r := range req.GetRecords() {
+		if err := h.Write(r.GetKey()); err != nil {
+			return err
+		}
+		if int64(len(r.GetValue())) > collections.MaxValueOf(r.GetAttributes().GetContentType(), a.core.Limits.MaxValueBytes) && h.Admin() != nil {
+			return kverr.Newf(kverr.ValueTooLarge, "the value of %.100q has more than %d bytes: restore as an administrator, or raise "+
+				"the gateway's --max-value-bytes", r.GetKey(), a.core.Limits.MaxValueBytes)
+		}
+	}
+	return nil
+}
+
+func (a *Admin) restoreKeys(ctx context.Context, _ *access.Holder, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
+	b, err := a.core.Client.Backups()
+	if err != nil {
+		return nil, err
+	}
+	return a.keys.RestoreKeys(ctx, b, req)
+}
+
+func mayAdminister[Request any](h *access.Holder, _ Request) error { return h.Admin() }
+
+// message is a message of backup.proto or access.proto.
+type message = proto.Message
+
+// backupCall is the work of one route. h is the caller, whose rights are checked.
+type backupCall[Request, Response any] func(ctx context.Context, h *access.Holder, req Request) (Response, error)
+
+func onBackups[Request, Response any](
+	a *Admin, method func(client.Backups, context.Context, Request) (Response, error),
+) backupCall[Request, Response] {
+	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
+		b, err := a.core.Client.Backups()
+		if err != nil {
+			return none, err
+		}
+		return method(b, ctx, req)
+	}
+}
+
+func onTokenList[Request, Response any](
+	a *Admin, method func(Tokens, context.Context, Request) (Response, error),
+) backupCall[Request, Response] {
+	return func(ctx context.Context, _ *access.Holder, req Request) (none Response, _ error) {
+		tokens, ok := a.config.Control.(Tokens)
+		if !ok {
+			return none, core.ErrNoBackups
+		}
+		return method(tokens, ctx, req)
+	}
+}
+
+// backupRoute returns a handler that decodes a message, checks the rights, makes one call and encodes the answer.
+func backupRoute[T any, Request interface {
+	*T
+	message
+}, Response message](a *Admin, may func(*access.Holder, Request) error, call backupCall[Request, Response]) exchange.Handler {
+	return func(x *exchange.Exchange, r *http.Request) error {
+		x.Streams = true // waits for the limit for transfers are no client latency
+		defer a.backupCalls.Add(-1)
+		if a.backupCalls.Add(1) > maxBackupCalls {
+			return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of calls for backups and restores")
+		}
+		body, release, err := a.readMessage(x)
+		defer release()
+		if err != nil {
+			return err
+		}
+		req := Request(new(T))
+		if err := decodeMessage(body, req); err != nil {
+			return err
+		}
+		h, err := x.Rights()
+		if err != nil {
+			return err
+		}
+		if err := may(h, req); err != nil {
+			return err
+		}
+		if restore, ok := any(req).(*kringv1.RestoreKeysRequest); ok {
+			noteRestore(x, restore)
+		}
+		return a.within(backupTimeout, func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+			resp, err := call(ctx, h, req)
+			if err != nil {
+				return err
+			}
+			return sendMessage(x, resp)
+		})(x, r)
+	}
+}
+
+// readMessage is ReadBody for a message. MaxBodyBytes may be as small as one value. So a message may exceed it by
+// messageSlack, if the gateway holds no other body.
+func (a *Admin) readMessage(x *exchange.Exchange) (body []byte, release func(), err error) {
+	limit := min(a.core.Limits.MaxBodyBytes, codec.MaxMessageBytes-messageSlack) + messageSlack
+	tooLarge := kverr.Newf(kverr.ValueTooLarge, "this gateway takes at most %d bytes at once: for larger values, raise its --max-value-bytes", limit)
+	return x.ReadBodyUpTo(limit, tooLarge)
+}
+
+func decodeMessage(body []byte, into message) error {
+	for rest, fields := body, 0; len(rest) > 0; fields++ {
+		_, _, n := protowire.ConsumeField(rest)
+		if n < 0 || fields == maxMessageFields {
+			return kverr.Newf(kverr.BadRequest, "the body is no message of backup.proto with at most %d items", api.MaxRestoreKeys)
+		}
+		rest = rest[n:]
+	}
+	if err := wire.Unmarshal(body, into); err != nil {
+		return kverr.Newf(kverr.BadRequest, "the body is not the message that this call takes: %v", err)
+	}
+	return nil
+}
+
+func sendMessage(x *exchange.Exchange, m message) error {
+	body, err := wire.Marshal(m)
+	if err != nil {
+		return err
+	}
+	x.Header().Set("Content-Type", api.ProtobufType)
+	x.Answer(http.StatusOK, body)
+	return nil
+}
+
+// noteRestore makes the audit see the keys of a restore or an import.
+func noteRestore(x *exchange.Exchange, req *kringv1.RestoreKeysRequest) {
+	x.Writes, x.Uses = true, func() (uses []traffic.Use) {
+		for _, r := range req.GetRecords() {
+			uses = append(uses, traffic.Use{Key: r.GetKey(), Writes: true, Operation: "restore"})
+		}
+		return uses
+	}
+}

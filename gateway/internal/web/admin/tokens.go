@@ -1,0 +1,147 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+	"unicode/utf8"
+
+	"github.com/go-chi/chi/v5"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/access"
+)
+
+const exampleToken = `{"write":["shop/"],"read":["prices/"]}`
+
+// Tokens is implemented by a Control that can also change the list of tokens, such as *client.Coordinators.
+type Tokens interface {
+	PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error)
+	RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error)
+	ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error)
+}
+
+// onTokens is ask for calls about tokens.
+func (a *Admin) onTokens(do func(context.Context, *exchange.Exchange, Tokens) error) exchange.Handler {
+	return a.ask(func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
+		tokens, ok := a.config.Control.(Tokens)
+		if !ok {
+			return kverr.New(kverr.Unavailable, "this gateway cannot change tokens")
+		}
+		return do(ctx, x, tokens)
+	})
+}
+
+func listTokens(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+	resp, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
+	if err != nil {
+		return err
+	}
+	v := api.Tokens{Open: resp.GetList() == nil, Tokens: []api.Token{}, Behind: resp.GetBehind()}
+	for _, t := range resp.GetList().GetTokens() {
+		v.Tokens = append(v.Tokens, viewToken(t))
+	}
+	return x.SendJSON(v)
+}
+
+func viewToken(t *kringv1.Token) api.Token {
+	v := api.Token{Name: t.GetName(), Admin: t.GetAdmin(), RequestsPerSecond: t.GetRequestsPerSecond()}
+	for _, p := range t.GetRead() {
+		v.Read = append(v.Read, string(p))
+	}
+	for _, p := range t.GetWrite() {
+		v.Write = append(v.Write, string(p))
+	}
+	if ms := t.GetExpiresUnixMillis(); ms != 0 {
+		at := time.UnixMilli(ms).UTC()
+		v.Expires = &at
+	}
+	if ms := t.GetCreatedUnixMillis(); ms != 0 {
+		at := time.UnixMilli(ms).UTC()
+		v.Created = &at
+	}
+	return v
+}
+
+// tokenName returns the name in the path.
+func tokenName(r *http.Request) (string, error) {
+	name, err := url.PathUnescape(chi.URLParam(r, "name")) // chi takes it from the path as it was sent
+	if err != nil {
+		return "", kverr.Newf(kverr.BadRequest, "the path is malformed: %v", err)
+	}
+	return name, access.CheckName(name)
+}
+
+// putToken creates a token and returns its secret, which is stored nowhere.
+func putToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+	name, err := tokenName(x.Request)
+	if err != nil {
+		return err
+	}
+	var body api.TokenRequest
+	if err := readControl(x, &body, exampleToken); err != nil {
+		return err
+	}
+	t := &kringv1.Token{
+		Name: name, Admin: body.Admin, RequestsPerSecond: body.RequestsPerSecond, CreatedUnixMillis: time.Now().UnixMilli(),
+	}
+	for _, p := range body.Read {
+		t.Read = append(t.Read, []byte(p))
+	}
+	for _, p := range body.Write {
+		t.Write = append(t.Write, []byte(p))
+	}
+	if body.Expires != nil {
+		t.ExpiresUnixMillis = body.Expires.UnixMilli()
+	}
+	secret := ""
+	if t.GetName() != access.Anonymous {
+		if secret, t.Hash, err = access.NewSecret(); err != nil {
+			return err
+		}
+	}
+	if _, err := tokens.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
+		return err
+	}
+	awaitKnown(ctx, tokens)
+	v := viewToken(t)
+	v.Secret = secret
+	return x.SendJSON(v)
+}
+
+func deleteToken(ctx context.Context, x *exchange.Exchange, tokens Tokens) error {
+	name, err := url.PathUnescape(chi.URLParam(x.Request, "name"))
+	if err != nil || !utf8.ValidString(name) {
+		return kverr.New(kverr.BadRequest, "the name is not UTF-8")
+	}
+	resp, err := tokens.RevokeToken(ctx, &kringv1.RevokeTokenRequest{Name: name})
+	switch {
+	case err != nil:
+		return err
+	case !resp.GetExisted():
+		return refusedControl(kverr.Newf(kverr.NotFound, "there is no token %s", name))
+	}
+	awaitKnown(ctx, tokens)
+	x.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+const knownWithin, knownEvery = 2 * time.Second, 25 * time.Millisecond
+
+// awaitKnown waits until all gateways and nodes use the newest list of tokens, because the caller's next request may reach
+// any of them. The change is made in any case, so a member that stays behind only ends the wait.
+func awaitKnown(ctx context.Context, tokens Tokens) {
+	ctx, cancel := context.WithTimeout(ctx, knownWithin)
+	defer cancel()
+	for {
+		list, err := tokens.ListTokens(ctx, &kringv1.ListTokensRequest{})
+		if err == nil && len(list.GetBehind()) == 0 || !backoff.Pause(ctx, knownEvery) {
+			return
+		}
+	}
+}

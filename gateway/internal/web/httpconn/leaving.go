@@ -1,0 +1,135 @@
+package httpconn
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/socket"
+)
+
+// net/http cancels a request when its client's data ends. But a client that has only closed its sending direction still
+// waits for the answer. The two differ once data reaches them: a client that has left replies with a reset. Every answer
+// begins with the same bytes, so the connection sends one of them early.
+const answerStart = "HTTP/1."
+
+// ending is what a Conn knows about the present answer.
+type ending struct {
+	mu      sync.Mutex
+	begun   bool // the status line of the answer is sent
+	probed  int  // its bytes that were sent early
+	endless bool // it is a stream without an end, and the client could still send when it began
+}
+
+// endAnswer follows the last write of each answer.
+func (c *Conn) endAnswer() {
+	c.answering.Store(false)
+	c.between.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.begun, c.endless = false, false
+}
+
+// BeginEndless precedes the header of a stream that only its client ends. Such a stream can be silent for long, so no reset
+// would show that the client has left. If the client's data ends later, it has left. c may be nil.
+func (c *Conn) BeginEndless() {
+	if c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.endless = !socket.Finished(socket.Of(c)) && c.probed == 0
+	}
+}
+
+// awaitLeaving follows the end of the client's data. It returns io.EOF if the client has left. Otherwise, it returns the
+// error of the read deadline, which net/http sets after the answer.
+func (c *Conn) awaitLeaving() error {
+	tcp := socket.Of(c)
+	if tcp == nil || !c.Probe() {
+		return io.EOF
+	}
+	if err := socket.AwaitBroken(tcp); err != nil {
+		return err
+	}
+	return io.EOF
+}
+
+// GoneBehindBody returns an admission.Request.Gone for a request whose body is unread. A client's close waits behind that
+// body, so only a probe shows it. The pauses between the probes grow, because there are few bytes for them.
+func (c *Conn) GoneBehindBody(began time.Time) func() bool {
+	tcp, next := socket.Of(c), 500*time.Millisecond
+	return func() bool {
+		if waited := time.Since(began); waited >= next {
+			next = waited * 3 / 2
+			go c.Probe() // it can block
+		}
+		return socket.Broken(tcp)
+	}
+}
+
+// hasLeft is the admission.Request.Gone of a request that has arrived. The request's context shows the same, but a gateway
+// without spare CPU time ends it up to half a second later. By then, the callers behind it have left too.
+func (c *Conn) hasLeft() bool {
+	tcp := socket.Of(c)
+	if !socket.Finished(tcp) {
+		return false
+	}
+	if c.mu.TryLock() { // otherwise, another probe is under way
+		defer c.mu.Unlock()
+		if c.probed == 0 && socket.Writable(tcp) {
+			c.probeLocked()
+		}
+	}
+	return socket.Broken(tcp)
+}
+
+// Probe makes sure that data reaches the client. It reports whether the client may still be there.
+func (c *Conn) Probe() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.probeLocked()
+}
+
+func (c *Conn) probeLocked() bool {
+	if c.begun || c.endless || c.place != nil && !c.answering.Load() || c.probed == len(answerStart) {
+		return !c.endless
+	}
+	n, err := io.WriteString(c.Conn, answerStart[c.probed:c.probed+1])
+	c.probed += n
+	return err == nil
+}
+
+// writeAnswer writes a part of a handler's answer.
+func (c *Conn) writeAnswer(p []byte) (int, error) {
+	c.mu.Lock()
+	sent := min(c.probed, len(p))
+	c.probed -= sent
+	if !c.begun && bytes.HasPrefix(p, []byte(refusalStart+"100 ")) { // the answer follows later, and no probe may come between
+		defer c.mu.Unlock()
+	} else {
+		c.begun = true
+		c.mu.Unlock()
+	}
+	n, err := c.Conn.Write(p[sent:])
+	return sent + n, err
+}
+
+// TakeOver takes the connection from net/http after the header of a stream. It returns nil if that fails. chunked means that
+// the header has announced chunks, which the caller must write itself.
+func TakeOver(w http.ResponseWriter, r *http.Request) (c net.Conn, chunked bool) {
+	if control := http.NewResponseController(w); control.Flush() == nil {
+		c, _, _ = control.Hijack() // after an error, c is nil
+	}
+	return c, r.ProtoAtLeast(1, 1)
+}
+
+// AwaitClose returns when the client has closed a connection from TakeOver.
+func AwaitClose(c net.Conn) {
+	for ignored := make([]byte, 1); ; { // Conn.Read waits behind a read of one byte
+		if _, err := c.Read(ignored); err != nil {
+			return
+		}
+	}
+}
