@@ -38,6 +38,7 @@ type pacer struct {
 	taken          places
 	changed        chan struct{} // closed and replaced when limits change or a place becomes free
 	told           *kringv1.TransferLimits
+	yieldsUntil    time.Time // see yield
 }
 
 // places counts the running snapshots.

@@ -269,9 +269,11 @@ func (in *incoming) run(ctx context.Context) (err error) {
 			return kverr.FromGRPC(err)
 		}
 		stall.Reset(moveStall)
+		began := time.Now()
 		if last, err = in.take(chunk); err != nil {
 			return err
 		}
+		n.pacer.yield(ctx, in.Partition, time.Since(began))
 	}
 	return nil
 }

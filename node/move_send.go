@@ -135,7 +135,8 @@ func (o *outgoing) run() (err error) {
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
 	var items []store.Item
 	for {
-		if items, err = snapshot.Next(items[:0], chunkBytes); err != nil {
+		began := time.Now()
+		if items, err = snapshot.Next(items[:0], n.pacer.chunkBytes(o.id)); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
 		}
 		chunk.Items = chunk.Items[:0]
@@ -148,9 +149,11 @@ func (o *outgoing) run() (err error) {
 		if len(items) == 0 {
 			chunk.Last, chunk.ItemsSent, chunk.Digest = true, sum.count, sum.digest.Sum64()
 		}
+		worked := time.Since(began)
 		if err := o.send(chunk); err != nil || chunk.Last {
 			return err
 		}
+		n.pacer.yield(o.stream.Context(), o.id, worked)
 		chunk = &kringv1.SnapshotChunk{Items: chunk.Items}
 	}
 }
