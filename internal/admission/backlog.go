@@ -6,10 +6,6 @@ import (
 	"time"
 )
 
-// leastBacklog is the number of requests in progress from which a high latency counts as a queue. Fewer may just be waiting
-// for a slow disk.
-const leastBacklog = 512
-
 // Backlog estimates how long a new request would take, for a server whose requests wait inside it. Times are readings of
 // any one monotonic clock. The zero Backlog is ready, and safe for concurrent use.
 type Backlog struct {
@@ -32,19 +28,17 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 		b.began, b.samples = now, nil
 	}
 	b.samples = append(b.samples, took/time.Duration(ahead))
-	if now-b.began >= leastRound && len(b.samples) >= leastSamples {
-		each := standing(b.samples)
-		b.until.Store(int64(now + 2*leastRound + each*time.Duration(ahead)))
-		b.perRequest.Store(int64(each))
+	if now-b.began >= leastRound {
+		b.perRequest.Store(int64(standing(b.samples)))
+		b.until.Store(int64(now + quietRound))
 		b.samples = nil
 	}
 }
 
 // Wait returns how long a request behind so many others would take; 0: no queue stands.
 func (b *Backlog) Wait(now time.Duration, ahead int64) time.Duration {
-	wait := time.Duration(b.perRequest.Load() * ahead)
-	if wait < 2*leastTarget || ahead < leastBacklog || int64(now) > b.until.Load() {
+	if ahead < leastBacklog || int64(now) > b.until.Load() {
 		return 0
 	}
-	return wait
+	return time.Duration(b.perRequest.Load() * ahead)
 }

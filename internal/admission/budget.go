@@ -5,10 +5,6 @@ import (
 	"time"
 )
 
-// mostPerFree is how many times the free amount a client may hold. So one client gets 7/8 of a budget, and each further
-// client finds room at once. This is the dynamic threshold of Choudhury and Hahne (1998).
-const mostPerFree = 7
-
 // Budget shares a fixed amount. A request above the whole limit fits if nothing else is counted. A Budget is safe for
 // concurrent use.
 type Budget struct {
@@ -41,6 +37,7 @@ func (b *Budget) Add(n int64) int64 {
 	return sum
 }
 
+// fits is the dynamic threshold of Choudhury and Hahne (1998).
 func (b *Budget) fits(held, cost int) bool {
 	used := b.used.Load()
 	free := b.limit - used - int64(cost)

@@ -2,7 +2,7 @@
 //
 // A Gate shares the capacity of the cluster, and finds that capacity from the latency (limit.go). A Budget shares a
 // fixed amount, such as memory. Both let requests wait in one queue for each client (queue.go), and both refuse by the same
-// rule (refuse.go).
+// rule (refuse.go). factors.go has all tuned numbers.
 //
 // A Backlog is for a server that cannot let requests wait, and knows their timeouts.
 //
@@ -10,9 +10,6 @@
 package admission
 
 import "context"
-
-// costBytes is how many bytes cost as much as one small request.
-const costBytes = 16 << 10
 
 // Cost returns the cost of so many operations with so many bytes in all.
 func Cost(operations, bytes int) int { return max(operations, 1) + bytes/costBytes }

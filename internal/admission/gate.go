@@ -2,9 +2,6 @@ package admission
 
 import "time"
 
-// leastInside is how many requests fit in a gate, whatever they cost. So one large request keeps no others out.
-const leastInside = 8
-
 // Gate limits the work in progress, so that admitted requests are served quickly. It is safe for concurrent use.
 //
 // A request counts only during the lease in which it was admitted, and the next one. If it takes longer, it waits for
@@ -14,7 +11,8 @@ type Gate struct {
 	limit  limit
 	lease  int64         // its number
 	leased time.Duration // when it began
-	held   [2]int        // the cost in progress, of even and of odd leases
+	inside int           // the cost in progress, of this lease and the one before
+	recent int           // the part of this lease
 	sample time.Duration // the last one of NoteLag
 }
 
@@ -33,31 +31,28 @@ func (g *Gate) Limit() int {
 }
 
 // NoteLag takes a sample of how long a request has waited before the server read it. A server without enough CPU time has
-// its queue there, where no client gets its share. So the gate then admits an eighth, until the requests wait at the gate.
+// its queue there, where no client gets its share. So the gate then admits less, until the requests wait at the gate.
 func (g *Gate) NoteLag(waited time.Duration) {
-	const long, lasts = 40 * time.Millisecond, 200 * time.Millisecond
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.lag, g.lagUntil, g.sample = min(g.sample, waited), 0, waited // a single request may have waited behind another one of its connection
-	if g.lag >= long {
-		g.lagUntil = g.now() + lasts
+	if g.lag >= leastLag {
+		g.lagUntil = g.now() + lagLasts
 	}
 }
 
-func (g *Gate) inside() int { return g.held[0] + g.held[1] }
-
 func (g *Gate) fits(_, _ int) bool {
 	if g.lagUntil != 0 && g.now() < g.lagUntil {
-		return g.inside() < max(g.limit.value/8, leastLimit)
+		return g.inside < max(g.limit.value/lagCut, leastLimit)
 	}
-	return g.inside() < g.limit.value
+	return g.inside < g.limit.value
 }
 
 func (g *Gate) take(t Ticket) Ticket {
 	t.cost, t.lease = min(t.cost, g.limit.value/leastInside), g.lease
-	g.held[t.lease%2] += t.cost
-	g.limit.peak = max(g.limit.peak, g.inside())
-	if t.waiter != nil && g.inside() >= g.limit.value*9/10 { // others do not show what the limit does
+	g.inside, g.recent = g.inside+t.cost, g.recent+t.cost
+	g.limit.peak = max(g.limit.peak, g.inside)
+	if t.waiter != nil && g.inside >= g.limit.value { // others do not show what the limit does
 		t.waiter.round = g.limit.round
 	}
 	return t
@@ -65,7 +60,10 @@ func (g *Gate) take(t Ticket) Ticket {
 
 func (g *Gate) give(now time.Duration, t Ticket, served bool) {
 	if t.lease >= g.lease-1 {
-		g.held[t.lease%2] -= t.cost
+		g.inside -= t.cost
+	}
+	if t.lease == g.lease {
+		g.recent -= t.cost
 	}
 	if !served {
 		return
@@ -78,8 +76,8 @@ func (g *Gate) give(now time.Duration, t Ticket, served bool) {
 
 func (g *Gate) advance(now time.Duration, queued bool) {
 	g.limit.advance(now, queued)
-	if now-g.leased >= g.limit.patience()*2/3 {
+	if now-g.leased >= g.limit.patience() {
 		g.lease, g.leased = g.lease+1, now
-		g.held[g.lease%2] = 0
+		g.inside, g.recent = g.recent, 0
 	}
 }

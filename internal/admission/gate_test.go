@@ -20,6 +20,8 @@ type cluster struct {
 	delay    func(n int) time.Duration // of the nth request; nil: none
 	// unnoticed is how long a server without spare CPU time needs to see that a caller has left.
 	unnoticed time.Duration
+	declared  bool           // the gate learns the callers' patience
+	sizes     map[string]int // of each client's values
 
 	mu   sync.Mutex
 	free time.Time // when the queue is empty
@@ -33,6 +35,7 @@ type tally struct {
 	mu               sync.Mutex
 	latencies        []time.Duration
 	refused, unknown int
+	late             int // refusals after a wait
 }
 
 func (t *tally) p99() time.Duration {
@@ -42,14 +45,18 @@ func (t *tally) p99() time.Duration {
 
 // request counts a timeout as an unknown outcome wherever it happens, as a client of HTTP must. The gate learns of it later.
 func (c *cluster) request(caller Caller, patience time.Duration, to *tally) {
-	began := time.Now()
+	began, size := time.Now(), c.sizes[caller.Client]
+	r := Request{Caller: caller, Cost: Cost(1, size)}
+	if c.declared {
+		r.Deadline = began.Add(patience)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer time.AfterFunc(patience+c.unnoticed, cancel).Stop()
 	defer cancel()
-	ticket, err := c.gate.Enter(ctx, Request{Caller: caller, Cost: 1})
+	ticket, err := c.gate.Enter(ctx, r)
 	if err == nil {
 		select {
-		case <-time.After(c.take()):
+		case <-time.After(c.take(1 + size>>14)):
 		case <-ctx.Done():
 		}
 		ticket.Leave()
@@ -61,16 +68,17 @@ func (c *cluster) request(caller Caller, patience time.Duration, to *tally) {
 		to.unknown++
 	case err != nil:
 		to.refused++
+		to.late += int(min(time.Since(began), 1))
 	default:
 		to.latencies = append(to.latencies, time.Since(began))
 	}
 }
 
-func (c *cluster) take() time.Duration {
+func (c *cluster) take(work int) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.n++
-	c.free = time.Now().Add(max(time.Until(c.free), 0) + time.Second/time.Duration(c.capacity))
+	c.free = time.Now().Add(max(time.Until(c.free), 0) + time.Duration(work)*time.Second/time.Duration(c.capacity))
 	if c.delay == nil {
 		return time.Until(c.free)
 	}
@@ -110,7 +118,7 @@ func virtual(t *testing.T, name string, test func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			test(t)
-			<-time.After(2 * longestStand) // the gate's timer ends
+			<-time.After(time.Hour) // the gate's timer ends
 		})
 	})
 }
@@ -314,7 +322,7 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 	virtual(t, "half full", func(t *testing.T) {
 		g := NewGate()
-		g.held[0] = initialLimit / 2
+		g.inside = initialLimit / 2
 		g.NoteLag(time.Second)
 		assert.True(t, g.fits(0, 1), "a single sample")
 		g.NoteLag(time.Second)
@@ -327,7 +335,7 @@ func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 func TestTheWaitInASocketCounts(t *testing.T) {
 	virtual(t, "callers leave as they reach the gate", func(t *testing.T) {
 		g := NewGate()
-		g.held[0] = initialLimit
+		g.inside = initialLimit
 		g.NoteLag(time.Second)
 		g.NoteLag(time.Second)
 		left, cancel := context.WithCancel(t.Context())
@@ -359,7 +367,7 @@ func TestBacklog(t *testing.T) {
 		}
 	}
 	observe(0, 20*time.Millisecond)
-	assert.Zero(t, b.Wait(100*time.Millisecond, 5000), "many requests that are answered quickly")
+	assert.Equal(t, 100*time.Millisecond, b.Wait(100*time.Millisecond, 5000), "many requests that are answered quickly")
 	observe(time.Second, 400*time.Millisecond)
 	assert.Equal(t, 800*time.Millisecond, b.Wait(1100*time.Millisecond, 2000))
 	assert.Zero(t, b.Wait(1100*time.Millisecond, 400), "few requests: the disk may be slow")

@@ -5,26 +5,11 @@ import (
 	"time"
 )
 
-const (
-	leastLimit   = 32
-	initialLimit = 128
-	mostLimit    = 1 << 16
-
-	// The target for the standing latency. It rises above leastTarget only while the cluster is slow also without a queue.
-	leastTarget = 80 * time.Millisecond
-	mostTarget  = 2 * time.Second
-
-	leastRound   = 100 * time.Millisecond
-	leastSamples = 8
-	// quietRound is how often the limit is set while no request waits.
-	quietRound = time.Second
-)
-
-// standing returns the latency that the fastest tenth stays below. Only a queue that all requests pass raises it. A stuck
+// standing returns the latency that the fastest requests stay below. Only a queue that all requests pass raises it. A stuck
 // partition or a contended key does not.
 func standing(samples []time.Duration) time.Duration {
 	slices.Sort(samples)
-	return max(samples[len(samples)/10], 1)
+	return max(samples[len(samples)/fastestOf], 1)
 }
 
 // limit finds how much work may be in progress. While requests wait, it works in rounds. Each round measures the standing
@@ -55,7 +40,7 @@ type trial struct {
 
 // patience returns the latency above which a request is stuck.
 func (l *limit) patience() time.Duration {
-	return min(max(6*l.target, 3*l.anchor.latency), 6*mostTarget)
+	return max(stuckAfter*l.target, times(l.anchor.latency, slowMargin))
 }
 
 func (l *limit) begin(now time.Duration, value int) {
@@ -68,28 +53,24 @@ func (l *limit) advance(now time.Duration, queued bool) {
 	elapsed, n := now-l.began, len(l.samples)
 	switch {
 	case !queued && elapsed >= quietRound:
-		l.rest(now, elapsed)
+		l.rest(now)
 	case !queued:
 	case !l.queued && n == 0:
 		l.begin(now, l.value)
 	case l.served == 0 && elapsed > l.patience(): // a saturated cluster answers something. The requests behind these may not be stuck
 		l.anchor = trial{}
-		l.begin(now, 2*l.value)
-	case n >= leastSamples && elapsed >= leastRound && l.served >= l.value || n > 0 && elapsed >= l.patience():
-		if latency := standing(l.samples); elapsed >= latency*3/2 {
-			l.begin(now, l.next(latency))
-		}
+		l.begin(now, times(l.value, mostStep))
+	case n > 0 && (elapsed >= leastRound && l.served >= l.value || elapsed >= l.patience()):
+		l.begin(now, l.next(standing(l.samples)))
 	}
 	l.queued = queued
 }
 
-// rest leaves room for what the cluster has just shown that it can do, and forgets what an earlier load has shown.
-func (l *limit) rest(now, elapsed time.Duration) {
-	value := max(initialLimit, int(float64(l.served)*float64(2*leastTarget)/float64(elapsed)))
-	if elapsed < 2*quietRound && value < l.peak*3/2 {
-		value = max(value, min(l.value, l.peak*3/2))
-	} else {
-		l.target = leastTarget
+// rest keeps room for the present load, and forgets what an earlier load has shown.
+func (l *limit) rest(now time.Duration) {
+	value := max(min(l.value, times(l.peak, mostStep)), times(l.served, mostStep*float64(leastTarget)/float64(now-l.began)))
+	if value <= initialLimit || now-l.began >= times(quietRound, mostStep) {
+		value, l.target = initialLimit, leastTarget
 	}
 	l.anchor = trial{}
 	l.begin(now, value)
@@ -101,14 +82,16 @@ func (l *limit) next(latency time.Duration) int {
 	switch {
 	case factor >= 1:
 		if anchor.value != 0 { // the cuts have helped
-			l.target, l.anchor = max(leastTarget, l.target*2/3), trial{}
+			l.target, l.anchor = max(leastTarget, times(l.target, 1/leastStep)), trial{}
 		}
-		return int(float64(l.value) * min(max(factor, 1.25), 2))
-	case latency > anchor.latency*3/2: // there is no anchor, or the cluster has changed since
+		return times(l.value, min(max(factor, leastStep), mostStep))
+	case latency > times(anchor.latency, leastStep): // there is no anchor, or the cluster has changed since
 		l.anchor = trial{l.value, latency}
-	case l.value == leastLimit || l.value <= anchor.value/2 && latency >= anchor.latency*4/5:
-		l.target, l.anchor = min(2*latency, mostTarget), trial{}
-		return int(float64(anchor.value) * min(float64(l.target)/float64(anchor.latency), 1))
+	case l.value == leastLimit || times(l.value, mostStep) <= anchor.value && times(latency, leastStep) >= anchor.latency:
+		l.target, l.anchor = min(times(latency, slowMargin), mostTarget), trial{}
+		return times(anchor.value, min(float64(l.target)/float64(anchor.latency), 1))
 	}
-	return int(float64(l.value) * min(max(factor, 0.3), 0.7))
+	return times(l.value, 1/min(max(1/factor, leastStep), mostStep))
 }
+
+func times[T int | time.Duration](n T, factor float64) T { return T(float64(n) * factor) }

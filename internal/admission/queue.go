@@ -63,13 +63,12 @@ type client struct {
 	grows   int           // ticks for which the last rise of longest still counts
 }
 
-// first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind. If
-// callers have a short timeout that they did not declare, these few show it while all others can still get an answer.
+// first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
+// scouts. If callers have a short timeout that they did not declare, the scouts show it while all others can still get an answer.
 func (c *client) first() *waiter {
-	const young = 2500 * time.Millisecond // most short timeouts are 1 s or 2 s
 	e, oldest, newest := c.waiters.Front(), c.oldest(), c.waiters.Back().Value.(*waiter)
-	if c.grows > 0 && !c.Patient && newest.arrived-oldest.arrived < young && oldest.deadline-oldest.arrived > 2*young {
-		for range min(2*leastInVain, c.waiters.Len()-1) {
+	if c.grows > 0 && !c.Patient && newest.arrived-oldest.arrived < min(scoutsStay, (oldest.deadline-oldest.arrived)/answerShare) {
+		for range min(scouts, c.waiters.Len()-1) {
 			e = e.Next()
 		}
 	}

@@ -16,25 +16,6 @@ var (
 	ErrGone     = errors.New("the caller has left")
 )
 
-const (
-	tickEvery = 50 * time.Millisecond
-	// shortWait is a wait that explains no failure.
-	shortWait = 100 * time.Millisecond
-	// longestWait is the wait of a request without a deadline. Many proxies give up after twice that.
-	longestWait = 30 * time.Second
-	// answerTime is the part of a timeout that is kept for the work, or a third of a short timeout.
-	answerTime = 500 * time.Millisecond
-	// mostWaiting bounds the queues of a program with any number of goroutines.
-	mostWaiting = 1 << 16
-	// leastInVain is how many requests show a flood. A single caller may have left for a reason of its own.
-	leastInVain = 4
-	// longestStand lets the refusals of a flood end soon after it.
-	longestStand = 2 * time.Second
-	// floodLasts is how long a flood outlasts its last sign. It is shorter than the second for which a refused caller should
-	// pause. So callers that obey return to waiting.
-	floodLasts = 750 * time.Millisecond
-)
-
 // flood is what a client's recent requests have shown.
 type flood struct {
 	until  time.Duration // the other fields count until then
@@ -42,9 +23,10 @@ type flood struct {
 	stand  time.Duration // how long the queue may stand; 0: the client does not flood
 }
 
-// pause returns how long a refusal takes: five eighths of the wait that was in vain, and at most of 1 s. With a half, as
-// little as 40% of the capacity succeeded at three times the capacity. With three quarters, up to 5% of the callers timed out.
-func (f *flood) pause() time.Duration { return min(4*f.stand, time.Second) * 5 / 8 }
+// pause returns how long a refusal takes.
+func (f *flood) pause() time.Duration {
+	return min(times(f.stand, pauseShare/standShare), longestPause)
+}
 
 // unseen returns how long requests wait before they reach the queues. That counts as a part of their wait.
 func (q *queues) unseen(now time.Duration) time.Duration {
@@ -73,10 +55,9 @@ func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, re
 	return c.pause() - q.unseen(now), true
 }
 
-// refuses reports whether a new request of c might not get its turn in time, at its queue's present pace. It keeps a
-// margin, because the refusal of a waiting request costs several times as much.
+// refuses reports whether a new request of c might not get its turn in time, at its queue's present pace.
 func (q *queues) refuses(now time.Duration, c *client) bool {
-	full := c.stand > 0 && float64(c.waiters.Len()) > max(c.pace*float64(c.stand-q.unseen(now))*3/4, leastLimit)
+	full := c.stand > 0 && c.waiters.Len() > max(int(c.pace*float64(c.stand-q.unseen(now))*queueMargin), leastLimit)
 	if !full && (q.waiting.Load() < mostWaiting || c.waiters.Len() == 0) {
 		return false
 	}
@@ -105,9 +86,9 @@ func (q *queues) tick() {
 			c.flood = flood{}
 		}
 		if n := c.waiters.Len(); n > c.longest && c.stand == 0 {
-			c.grows, c.longest = 6, n
+			c.grows, c.longest = growthLasts, n
 		}
-		c.grows, c.pace, c.turns = c.grows-1, (7*c.pace+float64(c.turns)/float64(now-q.ticked))/8, 0
+		c.grows, c.pace, c.turns = c.grows-1, c.pace+(float64(c.turns)/float64(now-q.ticked)-c.pace)/paceTicks, 0
 		q.sweep(now, c)
 		floods = floods || c.stand > 0
 		if c.waiters.Len() == 0 && c.inVain == 0 {
@@ -141,7 +122,7 @@ func (q *queues) hopeless(now time.Duration, c *client, w *waiter, ask bool) err
 	switch {
 	case c.stand > 0 && now-w.arrived > max(c.stand-q.unseen(now), shortWait):
 		return ErrOverload
-	case q.served != w.served && now+min(answerTime, (w.deadline-w.arrived)/3) >= w.deadline:
+	case q.served != w.served && now+min(answerTime, (w.deadline-w.arrived)/answerShare) >= w.deadline:
 		return ErrLate
 	case now >= w.deadline: // nothing was served meanwhile, so the cluster is stuck and not overloaded
 		return context.DeadlineExceeded
@@ -173,15 +154,15 @@ func (q *queues) giveUp(now time.Duration, c *client, w *waiter, err error) {
 func (q *queues) noteInVain(now time.Duration, c *client, w *waiter) {
 	lag := q.unseen(now)
 	age := now - w.arrived + w.Waited + lag
-	if c.Patient || age < shortWait || now-w.admitted > age/2 || lag == 0 && q.served == w.served ||
-		c.waiters.Len() > 0 && now-c.oldest().arrived > 2*age {
+	if c.Patient || age < shortWait || now-w.admitted > times(age, 1-queuedShare) || lag == 0 && q.served == w.served ||
+		c.waiters.Len() > 0 && now-c.oldest().arrived > times(age, hastyRatio) {
 		return
 	}
 	q.activate(c)
 	c.until, c.inVain = max(c.until, now+floodLasts), c.inVain+1
 	if c.inVain == leastInVain {
-		c.stand = min(age/4, longestStand)
+		c.stand = min(times(age, standShare), longestStand)
 		q.floods.Store(true)
 	}
-	c.stand -= max(c.stand-age/4, 0) / 256 // slowly, because an age lacks the time in the kernel's queue of new connections
+	c.stand -= max(c.stand-times(age, standShare), 0) / standFalls // slowly, because an age lacks the time in the kernel's queue of new connections
 }

@@ -77,8 +77,7 @@ func explainRefusal(err, late error) error {
 // NoteRead follows the first read of a request. For a sample of the requests, it measures how long they have waited in
 // their sockets.
 func (a *Admission) NoteRead(from net.Conn) {
-	const every = 16
-	if rand.Uint32()%every == 0 {
+	if rand.IntN(lagEvery) == 0 {
 		age := socket.Age(socket.Of(from))
 		a.reads.NoteLag(age)
 		a.writes.NoteLag(age)

@@ -10,10 +10,6 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 )
 
-// leastQuiet is how long a guest may take to reply to the gateway, if the lobby is full of guests like it. A longer time
-// would slow the acceptance of connections.
-const leastQuiet = 250 * time.Millisecond
-
 // lobby has the connections without a slot.
 type lobby struct {
 	most    int
@@ -66,7 +62,7 @@ func (s *Slots) Join(ctx context.Context, host string, quiet func() time.Duratio
 	for !s.lobby.admit(g, to) {
 		select {
 		case <-s.lobby.left:
-		case <-time.After(leastQuiet / 8): // no event shows that a guest has become quiet
+		case <-time.After(leastQuiet): // no event shows that a guest has become quiet
 		case <-ctx.Done():
 			g.end(nil)
 			return nil, context.Cause(ctx)

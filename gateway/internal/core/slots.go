@@ -9,6 +9,16 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 )
 
+// The tuned factors of connections. Only TestAblations changes them.
+var (
+	// SlotTurn is how long a connection keeps its slot while others wait, because each new connection costs a handshake.
+	SlotTurn     = time.Second
+	unnamedShare = 0.75                   // of the slots need no header, and the rest stays for other clients behind a flood's proxy
+	wantedShare  = 0.5                    // of an equal share is safe from turns, so that a modest client keeps its connections
+	leastQuiet   = 250 * time.Millisecond // is how long a full lobby waits for a header, which may be that of a probe
+	lagEvery     = 16                     // one in so many requests is a sample of the lag, because each sample costs a system call
+)
+
 // Slots shares the open connections of all doors between clients.
 //
 // The doors accept every connection, because only then can they tell a probe from a flood. A connection without a slot
@@ -36,10 +46,10 @@ type Slot struct {
 	ticket admission.Ticket
 }
 
-// Try returns a slot while slots are plentiful, and otherwise nil. The last quarter is for connections whose client is known.
+// Try returns a slot while slots are plentiful, and otherwise nil.
 func (s *Slots) Try(client string) *Slot {
 	slot := &Slot{slots: s, taken: time.Now(), caller: admission.Caller{Client: client}}
-	if s.budget.Used()*4 >= s.budget.Limit()*3 || !s.budget.Resize(&slot.ticket, slot.caller, 1, false) {
+	if float64(s.budget.Used()) >= unnamedShare*float64(s.budget.Limit()) || !s.budget.Resize(&slot.ticket, slot.caller, 1, false) {
 		return nil
 	}
 	return slot
@@ -65,9 +75,6 @@ func (s *Slot) Rename(client string) {
 	old.Skip()
 }
 
-// SlotTurn is how long a connection keeps its slot while others wait. A shorter turn would cost more TLS handshakes.
-const SlotTurn = time.Second
-
 // Wanted reports whether the connection should end, because others wait and its client holds many slots.
 func (s *Slot) Wanted() bool {
 	if s.slots.budget.Stats().Waiting == 0 || time.Since(s.taken) < SlotTurn {
@@ -76,7 +83,7 @@ func (s *Slot) Wanted() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	share, queued := s.slots.budget.Share(s.caller)
-	return queued > 0 || share >= 0.5
+	return queued > 0 || share >= wantedShare
 }
 
 // Release frees the slot. Further calls do nothing.

@@ -57,12 +57,12 @@ func (c *Conn) awaitLeaving() error {
 }
 
 // GoneBehindBody returns an admission.Request.Gone for a request whose body is unread. A client's close waits behind that
-// body, so only a probe shows it. The pauses between the probes grow, because there are few bytes for them.
+// body, so only a probe shows it.
 func (c *Conn) GoneBehindBody(began time.Time) func() bool {
-	tcp, next := socket.Of(c), 500*time.Millisecond
+	tcp, next := socket.Of(c), firstProbe
 	return func() bool {
 		if waited := time.Since(began); waited >= next {
-			next = waited * 3 / 2
+			next = time.Duration(float64(waited) * probeGrowth)
 			go c.Probe() // it can block
 		}
 		return socket.Broken(tcp)

@@ -174,7 +174,7 @@ func (c *Conn) awaitSlot(guest *core.Guest, host string) (slot *core.Slot, err e
 // identify reads the header of a connection's first request that is not refused. It returns the request's client, and all
 // that it has read of it. If the header is long, malformed or has an invalid token, the client is the host.
 func (c *Conn) identify(guest *core.Guest, host string) (client string, ahead []byte, err error) {
-	const step = 512 // most headers need one or two
+	const step = 512 // bounds the memory of a silent guest
 	srv, ctx := c.server, guest.Context()
 	if err := c.SetDeadline(time.Now().Add(srv.config.HeaderTimeout)); err != nil {
 		return "", nil, err
@@ -212,13 +212,12 @@ func (c *Conn) ShouldEnd() bool {
 }
 
 // endIdle closes the connections that stay idle while their slots are wanted. A client may be about to use one, and then gets
-// an error. So they may stay idle for one turn, and for five while other connections make room.
+// an error. So they may stay idle for one turn, and longer while other connections make room.
 func (l *listener) endIdle() {
-	const looks = 4 // in a turn
-	for ended := uint64(0); backoff.Pause(l.ctx, core.SlotTurn/looks); {
-		most := int32(looks)
+	for ended := uint64(0); backoff.Pause(l.ctx, core.SlotTurn); {
+		most := int32(1)
 		if now := l.ended.Load(); now != ended {
-			ended, most = now, 5*looks
+			ended, most = now, idleTurns
 		}
 		if l.core.Connections.Stats().Waiting == 0 {
 			continue

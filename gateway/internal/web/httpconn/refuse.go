@@ -84,7 +84,7 @@ func (c *Conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 	if ctx.Err() != nil { // the new deadline may have replaced that of its end
 		return true, ctx.Err()
 	}
-	if err := drop(c.Conn, h.length+h.Body-len(read)); err != nil {
+	if _, err := io.CopyN(io.Discard, c.Conn, int64(h.length+h.Body-len(read))); err != nil {
 		return true, err
 	}
 	if first { // the connection may have waited to be accepted. Asking costs an eighth of a refusal
@@ -95,17 +95,6 @@ func (c *Conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 	}
 	_, err = c.Conn.Write(srv.appendOverloaded(read[:0], h.Method))
 	return true, err
-}
-
-var dropBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
-
-func drop(from io.Reader, size int) (err error) {
-	buffer := dropBuffers.Get().(*[64 << 10]byte)
-	defer dropBuffers.Put(buffer)
-	for ; size > 0 && err == nil; size -= len(buffer) {
-		_, err = io.ReadFull(from, buffer[:min(size, len(buffer))])
-	}
-	return err
 }
 
 // overloadedBody is the problem of core.ErrOverload, split where the request ID belongs.

@@ -14,6 +14,13 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 )
 
+// The tuned factors. Only TestAblations changes them.
+var (
+	idleTurns   = int32(5)               // an idle connection stays while others make room, because its client may be about to use it
+	firstProbe  = 500 * time.Millisecond // spares an upload with a short wait the probe for its client
+	probeGrowth = 1.5                    // spreads the probes over a long wait, because there are only seven bytes for them
+)
+
 // Config has the limits of a Server, and what it needs to answer a request without a handler.
 type Config struct {
 	MaxHeaderBytes                           int

@@ -1,0 +1,92 @@
+package core
+
+import (
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/testkit/ablation"
+)
+
+func TestAblations(t *testing.T) {
+	ablation.Run(t, "slots.go", []ablation.Case{
+		{Factor: "SlotTurn", Off: ablation.Set(&SlotTurn, 0), Load: endedConnections("flood", 100*time.Millisecond)},
+		{Factor: "wantedShare", Off: ablation.Set(&wantedShare, 0), Load: endedConnections("modest", 2*time.Second)},
+		{Factor: "unnamedShare", Off: ablation.Set(&unnamedShare, 1), Load: waitBehindAFloodsProxy},
+		{Factor: "leastQuiet", Off: ablation.Set(&leastQuiet, 0), Load: evictedProbes},
+		{Factor: "lagEvery", Off: ablation.Set(&lagEvery, 1), Load: questionsToTheKernel},
+	})
+}
+
+// connect opens a connection through a proxy, as a door does. It returns nil if the connection gets no slot.
+func connect(t *testing.T, slots *Slots, client string) *Slot {
+	if slot := slots.Try("proxy"); slot != nil {
+		slot.Rename(client)
+		return slot
+	}
+	slot, err := joinQuietFrom(t, slots, "proxy", 0).Await(client, nil)
+	if err != nil {
+		return nil
+	}
+	return slot
+}
+
+func flooded(t *testing.T, slots *Slots) {
+	for range 40 {
+		go connect(t, slots, "flood")
+		synctest.Wait()
+	}
+}
+
+func endedConnections(client string, after time.Duration) func(*testing.T) float64 {
+	return func(t *testing.T) float64 {
+		slots := NewSlots(32, 100)
+		slot := connect(t, slots, client)
+		flooded(t, slots)
+		<-time.After(after)
+		if slot.Wanted() {
+			return 1
+		}
+		return 0
+	}
+}
+
+func waitBehindAFloodsProxy(t *testing.T) float64 {
+	slots, began := NewSlots(32, 100), time.Now()
+	flooded(t, slots)
+	connect(t, slots, "modest")
+	return time.Since(began).Seconds()
+}
+
+// evictedProbes has a full lobby, and a probe whose header takes 100 ms.
+func evictedProbes(t *testing.T) float64 {
+	slots := NewSlots(1, 1)
+	probe := joinQuietFrom(t, slots, "proxy", 0)
+	time.AfterFunc(100*time.Millisecond, probe.Leave)
+	joinQuietFrom(t, slots, "proxy", 0)
+	return float64(slots.Stats().Refused)
+}
+
+// askedConn counts the searches for its socket.
+type askedConn struct {
+	net.Conn
+	asked float64
+}
+
+func (c *askedConn) NetConn() net.Conn {
+	c.asked++
+	return nil
+}
+
+func questionsToTheKernel(t *testing.T) float64 {
+	a, c := &Admission{reads: admission.NewGate(), writes: admission.NewGate()}, &askedConn{}
+	for range 10_000 {
+		a.NoteRead(c)
+	}
+	require.Positive(t, c.asked)
+	return c.asked
+}
