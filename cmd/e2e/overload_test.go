@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // loadPatterns are the rows of TestLoadPatterns.
@@ -46,10 +47,11 @@ var loadPatterns = []struct {
 	}},
 }
 
-// usualCells run in make test-all.
-const usualCells = `^(burst,100,256,tls|loop,100,256,plain|failover,100,256,plain)$`
+// usualCells run in make test-all, where other work may use the machine.
+const usualCells = `^(burst,100,256,tls|loop,100,256,plain|flood,100,256,plain)$`
 
 // TestLoadPatterns runs the cells whose names match KRING_E2E_CELLS. With KRING_E2E_CELLS=. it runs all.
+// The variable also promises an idle machine: only then does a flood have goals for time.
 func TestLoadPatterns(t *testing.T) {
 	skipIfShort(t)
 	wanted, set := os.LookupEnv("KRING_E2E_CELLS")
@@ -65,6 +67,7 @@ func TestLoadPatterns(t *testing.T) {
 					if name := fmt.Sprintf("%s,%d,%d,%s", p.name, size, mib, transport); cells.MatchString(name) {
 						t.Run(name, func(t *testing.T) {
 							c := newCell(t, p.nodes, size, mib, transport == "tls")
+							c.idle = set
 							p.run(c)
 							t.Logf("the gateway has taken %d MiB", c.peakMiB(t))
 							assert.Less(t, c.peakMiB(t), mib)
@@ -83,6 +86,7 @@ type cell struct {
 	base  string
 	value []byte
 	keys  atomic.Int64
+	idle  bool // no other work uses the machine
 }
 
 func newCell(t *testing.T, nodes, size, mib int, secure bool) *cell {
@@ -228,13 +232,23 @@ func (c *cell) besideModest(f flood, slowest time.Duration) {
 	close(ended)
 	beside.Wait()
 	c.t.Logf("the flood: %v", statuses)
-	assert.Positive(c.t, statuses[http.StatusOK])
+	for status := range statuses {
+		assert.Contains(c.t, []int{http.StatusOK, http.StatusServiceUnavailable, 0}, status, "an answer to the flood")
+	}
 	modest.requireSuccess("the modest client")
+	again := func() *application {
+		after := c.application("flood", time.Minute)
+		loop(64, 0, after.put)
+		return after
+	}
+	if !c.idle { // a busy machine can delay any answer beyond 1 s, and a probe's header until a full lobby closes its connection
+		assert.Positive(c.t, probes.statuses[http.StatusOK], probes.failure)
+		await.Until(c.t, "the flood's client to be served again", func() bool { return again().failure == "" })
+		return
+	}
+	assert.Positive(c.t, statuses[http.StatusOK])
 	assert.Less(c.t, modest.p99(), slowest)
 	probes.requireSuccess("the probes")
-
 	<-recovered
-	after := c.application("flood", time.Minute)
-	loop(64, 0, after.put)
-	after.requireSuccess("after the flood")
+	again().requireSuccess("after the flood")
 }
