@@ -95,7 +95,7 @@ func (a *Admission) Floods() bool {
 }
 
 // Refuses reports whether a door should answer with ErrOverload after a pause, without looking at the rest of the request.
-// wouldWait says that the request has no slot for its connection.
+// wouldWait says that the request would have to wait for a slot for its connection.
 func (a *Admission) Refuses(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
 	if pause, refused = a.gate(writes).Refuses(c, wouldWait); refused {
 		return pause, true

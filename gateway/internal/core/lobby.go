@@ -161,6 +161,13 @@ func (g *Guest) Context() context.Context { return g.ctx }
 // Refused counts the guest for a client whose request the gateway refuses in the lobby. Such a guest may never be quiet.
 func (g *Guest) Refused(client string) { g.move(group{client, refused}) }
 
+// WouldWait reports whether Await would find no slot for this client.
+func (g *Guest) WouldWait(client string) bool {
+	var trial admission.Ticket
+	defer trial.Skip()
+	return !g.slots.budget.Resize(&trial, admission.Caller{Client: client}, 1, false)
+}
+
 // Await waits for a slot, and leaves the lobby. gone is the admission.Request.Gone of the wait.
 func (g *Guest) Await(client string, gone func() bool) (_ *Slot, err error) {
 	defer g.Leave()

@@ -74,6 +74,17 @@ func TestAFullLobbyEvictsSpareConnectionsAndThenTheFlood(t *testing.T) {
 	})
 }
 
+// TestAGuestNeedNotWaitWhileSlotsAreFree: otherwise, the lobby would refuse it for as long as its client floods.
+func TestAGuestNeedNotWaitWhileSlotsAreFree(t *testing.T) {
+	slots := NewSlots(1, 1)
+	first, guest := slots.Try("flood"), joinQuietFrom(t, slots, "proxy", 0)
+	defer guest.Leave()
+	require.True(t, guest.WouldWait("flood"))
+	first.Release()
+	require.False(t, guest.WouldWait("flood"))
+	require.Zero(t, slots.budget.Used())
+}
+
 func TestLobby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slots, results := NewSlots(1, 3), make(chan string, 4)

@@ -70,7 +70,7 @@ func (c *Conn) refuse(ctx context.Context, read []byte, guest *core.Guest) (refu
 	}
 	sender := srv.config.Sender(c.address, h.forwarded)
 	caller := admission.Caller{Client: core.ClientName(string(h.Token), sender)}
-	pause, refused := srv.core.Admission.Refuses(h.Method != http.MethodGet, caller, guest != nil)
+	pause, refused := srv.core.Admission.Refuses(h.Method != http.MethodGet, caller, guest != nil && guest.WouldWait(caller.Client))
 	if !refused {
 		return false, nil
 	}
