@@ -59,17 +59,17 @@ type client struct {
 	turn    *list.Element // in queues.active
 	turns   int           // since the last tick
 	pace    float64       // recent turns in a nanosecond
+	prompt  int           // refusals that need no pause
 	longest int           // of waiters at a tick, since there were none
 	grows   int           // ticks for which the last rise of longest still counts
 }
 
-// first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind. If
-// callers have a short timeout that they did not declare, these few show it while all others can still get an answer.
+// first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
+// scouts. If callers have a short timeout that they did not declare, the scouts show it while all others can still get an answer.
 func (c *client) first() *waiter {
-	const young = 2500 * time.Millisecond // most short timeouts are 1 s or 2 s
 	e, oldest, newest := c.waiters.Front(), c.oldest(), c.waiters.Back().Value.(*waiter)
-	if c.grows > 0 && !c.Patient && newest.arrived-oldest.arrived < young && oldest.deadline-oldest.arrived > 2*young {
-		for range min(2*leastInVain, c.waiters.Len()-1) {
+	if c.grows > 0 && !c.Patient && newest.arrived-oldest.arrived < min(scoutsStay, (oldest.deadline-oldest.arrived)/answerShare) {
+		for range min(scouts, c.waiters.Len()-1) {
 			e = e.Next()
 		}
 	}
@@ -173,7 +173,7 @@ func (q *queues) passes(c *client, cost int) bool {
 
 func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
 	t := q.of.take(Ticket{queues: q, client: c, cost: cost, waiter: w})
-	c.held += t.cost
+	c.held, c.prompt = c.held+t.cost, min(c.prompt+promptRefusals, mostWaiting)
 	return t
 }
 

@@ -77,8 +77,7 @@ func explainRefusal(err, late error) error {
 // NoteRead follows the first read of a request. For a sample of the requests, it measures how long they have waited in
 // their sockets.
 func (a *Admission) NoteRead(from net.Conn) {
-	const every = 16
-	if rand.Uint32()%every == 0 {
+	if rand.IntN(lagEvery) == 0 {
 		age := socket.Age(socket.Of(from))
 		a.reads.NoteLag(age)
 		a.writes.NoteLag(age)
@@ -96,7 +95,7 @@ func (a *Admission) Floods() bool {
 }
 
 // Refuses reports whether a door should answer with ErrOverload after a pause, without looking at the rest of the request.
-// wouldWait says that the request has no slot for its connection.
+// wouldWait says that the request would have to wait for a slot for its connection.
 func (a *Admission) Refuses(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
 	if pause, refused = a.gate(writes).Refuses(c, wouldWait); refused {
 		return pause, true

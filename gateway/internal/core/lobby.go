@@ -10,10 +10,6 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 )
 
-// leastQuiet is how long a guest may take to reply to the gateway, if the lobby is full of guests like it. A longer time
-// would slow the acceptance of connections.
-const leastQuiet = 250 * time.Millisecond
-
 // lobby has the connections without a slot.
 type lobby struct {
 	most    int
@@ -66,7 +62,7 @@ func (s *Slots) Join(ctx context.Context, host string, quiet func() time.Duratio
 	for !s.lobby.admit(g, to) {
 		select {
 		case <-s.lobby.left:
-		case <-time.After(leastQuiet / 8): // no event shows that a guest has become quiet
+		case <-time.After(leastQuiet): // no event shows that a guest has become quiet
 		case <-ctx.Done():
 			g.end(nil)
 			return nil, context.Cause(ctx)
@@ -164,6 +160,13 @@ func (g *Guest) Context() context.Context { return g.ctx }
 
 // Refused counts the guest for a client whose request the gateway refuses in the lobby. Such a guest may never be quiet.
 func (g *Guest) Refused(client string) { g.move(group{client, refused}) }
+
+// WouldWait reports whether Await would find no slot for this client.
+func (g *Guest) WouldWait(client string) bool {
+	var trial admission.Ticket
+	defer trial.Skip()
+	return !g.slots.budget.Resize(&trial, admission.Caller{Client: client}, 1, false)
+}
 
 // Await waits for a slot, and leaves the lobby. gone is the admission.Request.Gone of the wait.
 func (g *Guest) Await(client string, gone func() bool) (_ *Slot, err error) {
