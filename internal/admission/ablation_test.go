@@ -58,7 +58,6 @@ func TestAblations(t *testing.T) {
 	add("floodLasts", ablation.Set(&floodLasts, 0), timeoutsInWaves)
 	add("pauseShare", ablation.Set(&pauseShare, 0), refusalsOfEagerCallers)
 	add("longestPause", ablation.Set(&longestPause, never), pauseOfPatientCallers)
-	add("promptRefusals", ablation.Set(&promptRefusals, 0), connectionsHeldByPauses)
 	ablation.Run(t, "factors.go", cases)
 }
 
@@ -335,28 +334,8 @@ func pauseOfPatientCallers(t *testing.T) float64 {
 	c := newCluster(100)
 	return during(func() { c.open(Caller{}, 300, 10*time.Second, 5*time.Second) }, func() float64 {
 		<-time.After(9 * time.Second)
-		var pause time.Duration
-		for refused := true; pause == 0; pause, refused = c.gate.Refuses(Caller{}, true) { // the prompt refusals come first
-			require.True(t, refused)
-		}
+		pause, refused := c.gate.Refuses(Caller{}, true)
+		require.True(t, refused)
 		return pause.Seconds()
 	})
-}
-
-// connectionsHeldByPauses returns their average number in an open loop at three times the capacity.
-func connectionsHeldByPauses(*testing.T) float64 {
-	const rate, seconds = 1500, 4
-	c := newCluster(rate / 3)
-	var all sync.WaitGroup
-	var paused time.Duration
-	for range rate * seconds {
-		<-time.After(time.Second / rate)
-		pause, refused := c.gate.Refuses(Caller{}, false)
-		paused += pause
-		if !refused {
-			all.Go(func() { c.request(Caller{}, time.Second, &tally{}) })
-		}
-	}
-	all.Wait()
-	return paused.Seconds() / seconds
 }

@@ -44,13 +44,12 @@ var (
 	scoutsStay  = 2500 * time.Millisecond // covers the usual short timeouts, and spares callers with longer ones
 	growthLasts = 6                       // ticks after its last growth, a queue serves its scouts, so that a loop has none
 
-	standShare     = 0.25                   // of the vain wait is how long a flood's queue may stand, so that answers arrive in time
-	longestStand   = 2 * time.Second        // lets the refusals of a flood end soon after it
-	standFalls     = time.Duration(256)     // divides each fall of the stand, so that a few short waits do not shorten it
-	paceTicks      = 8.0                    // smooth the pace of a queue, because a cluster answers in batches
-	queueMargin    = 0.75                   // of the stand is filled, because a refusal after a wait costs several times as much
-	floodLasts     = 750 * time.Millisecond // bridges the gaps in a flood, and ends before a caller that obeys Retry-After returns
-	pauseShare     = 0.625                  // of the vain wait is the pause before a refusal, which slows callers that retry at once
-	promptRefusals = 4                      // for each admitted request need no pause, because a pause makes an open loop open more connections
-	longestPause   = 625 * time.Millisecond // keeps the refusals of patient callers prompt
+	standShare   = 0.25                   // of the vain wait is how long a flood's queue may stand, so that answers arrive in time
+	longestStand = 2 * time.Second        // lets the refusals of a flood end soon after it
+	standFalls   = time.Duration(256)     // divides each fall of the stand, so that a few short waits do not shorten it
+	paceTicks    = 8.0                    // smooth the pace of a queue, because a cluster answers in batches
+	queueMargin  = 0.75                   // of the stand is filled, because a refusal after a wait costs several times as much
+	floodLasts   = 750 * time.Millisecond // bridges the gaps in a flood, and ends before a caller that obeys Retry-After returns
+	pauseShare   = 0.625                  // of the vain wait is the pause before a refusal, which slows callers that retry at once
+	longestPause = 625 * time.Millisecond // keeps the refusals of patient callers prompt
 )

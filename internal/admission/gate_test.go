@@ -204,6 +204,11 @@ func TestCallersThatNeverLeaveAreRefused(t *testing.T) {
 func TestStragglersDoNotShortenAFloodsQueue(t *testing.T) {
 	virtual(t, "1 s, then 150 ms", func(t *testing.T) {
 		c, all := newCluster(1000), sync.WaitGroup{}
+		pause := func() time.Duration {
+			pause, refused := c.gate.Refuses(Caller{}, true)
+			assert.True(t, refused)
+			return pause
+		}
 		all.Go(func() { c.open(Caller{}, 3000, 4*time.Second, time.Second) })
 		all.Go(func() {
 			<-time.After(4 * time.Second)
@@ -211,9 +216,9 @@ func TestStragglersDoNotShortenAFloodsQueue(t *testing.T) {
 		})
 		<-time.After(2 * time.Second)
 		c.open(Caller{}, 50, time.Second, 150*time.Millisecond)
-		assert.InDelta(t, 0.232, c.stand().Seconds(), 0.02)
+		assert.InDelta(t, 0.58, pause().Seconds(), 0.05)
 		<-time.After(5 * time.Second)
-		assert.Less(t, c.stand(), 120*time.Millisecond)
+		assert.Less(t, pause(), 300*time.Millisecond)
 		all.Wait()
 	})
 }

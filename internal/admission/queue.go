@@ -59,7 +59,6 @@ type client struct {
 	turn    *list.Element // in queues.active
 	turns   int           // since the last tick
 	pace    float64       // recent turns in a nanosecond
-	prompt  int           // refusals that need no pause
 	longest int           // of waiters at a tick, since there were none
 	grows   int           // ticks for which the last rise of longest still counts
 }
@@ -173,7 +172,7 @@ func (q *queues) passes(c *client, cost int) bool {
 
 func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
 	t := q.of.take(Ticket{queues: q, client: c, cost: cost, waiter: w})
-	c.held, c.prompt = c.held+t.cost, min(c.prompt+promptRefusals, mostWaiting)
+	c.held += t.cost
 	return t
 }
 

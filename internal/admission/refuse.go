@@ -43,7 +43,6 @@ func (q *queues) Floods() bool { return q.floods.Load() }
 // request. If the request would first have to wait for something else, a flood is always refused.
 //
 // The server should send the refusal after the pause. Otherwise, callers that retry at once use up the server's CPU time.
-// But a pause makes an open loop open more connections, so only the refusals above promptRefusals have one.
 func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, refused bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -52,10 +51,6 @@ func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, re
 		q.refused.Add(1) // this queue is not the cause, so the flood may end
 	} else if c == nil || !q.refuses(now, c) {
 		return 0, false
-	}
-	if c.prompt > 0 {
-		c.prompt--
-		return 0, true
 	}
 	return c.pause() - q.unseen(now), true
 }

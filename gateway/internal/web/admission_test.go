@@ -204,7 +204,7 @@ func TestCallersThatRetryAtOnceCostLittle(t *testing.T) {
 				t.Log(served.Load(), refused.Load(), unknown.Load(), p.opened.Load()-opened)
 				assert.Greater(t, int(served.Load()), capacity*seconds*8/10)
 				assert.Positive(t, refused.Load())
-				assert.Less(t, int(refused.Load()), 2*callers*seconds+4*int(served.Load()), "each success allows four refusals without a pause")
+				assert.Less(t, int(refused.Load()), 2*callers*seconds)
 				assert.Zero(t, unknown.Load())
 				assert.Less(t, int(p.opened.Load()-opened), callers/10)
 			})
