@@ -29,7 +29,7 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 	}
 	b.samples = append(b.samples, took/time.Duration(ahead))
 	if now-b.began >= leastRound {
-		b.perRequest.Store(int64(standing(b.samples)))
+		b.perRequest.Store(int64(baseLatency(b.samples)))
 		b.until.Store(int64(now + quietRound))
 		b.samples = nil
 	}

@@ -19,8 +19,8 @@ var (
 
 	initialLimit = 128                    // lets a burst begin at full speed
 	leastLimit   = 32                     // keeps the cluster busy when a measurement is too low
-	leastTarget  = 80 * time.Millisecond  // is the standing latency that fills the cluster's batches, and leaves callers time
-	fastestOf    = 10                     // one in so many samples is below the standing latency, so that stuck keys do not raise it
+	leastTarget  = 80 * time.Millisecond  // is the base latency that fills the cluster's batches, and leaves callers time
+	fastestOf    = 10                     // one in so many samples is below the base latency, so that stuck keys do not raise it
 	leastRound   = 100 * time.Millisecond // keeps a short stall from counting as a queue
 	quietRound   = time.Second            // is how long a measurement counts, so that an earlier load does not rule the next one
 	leastStep    = 1.25                   // is the least change of a limit or a latency that differs from noise

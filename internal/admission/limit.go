@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// standing returns the latency that the fastest requests stay below. Only a queue that all requests pass raises it. A stuck
+// baseLatency returns the latency that the fastest requests stay below. Only a queue that all requests pass raises it. A stuck
 // partition or a contended key does not.
-func standing(samples []time.Duration) time.Duration {
+func baseLatency(samples []time.Duration) time.Duration {
 	slices.Sort(samples)
 	return max(samples[len(samples)/fastestOf], 1)
 }
 
-// limit finds how much work may be in progress. While requests wait, it works in rounds. Each round measures the standing
+// limit finds how much work may be in progress. While requests wait, it works in rounds. Each round measures the base
 // latency under one value, and moves the value towards the target. Every move is large enough to be an experiment:
 //
 //   - If a cut lowers the latency, the cluster is saturated: more work in progress only waits longer.
@@ -61,7 +61,7 @@ func (l *limit) advance(now time.Duration, queued bool) {
 		l.anchor = trial{}
 		l.begin(now, times(l.value, mostStep))
 	case n > 0 && (elapsed >= leastRound && l.served >= l.value || elapsed >= l.patience()):
-		l.begin(now, l.next(standing(l.samples)))
+		l.begin(now, l.next(baseLatency(l.samples)))
 	}
 	l.queued = queued
 }
@@ -76,7 +76,7 @@ func (l *limit) rest(now time.Duration) {
 	l.begin(now, value)
 }
 
-// next returns the value after a round with this standing latency.
+// next returns the value after a round with this base latency.
 func (l *limit) next(latency time.Duration) int {
 	factor, anchor := float64(l.target)/float64(latency), l.anchor
 	switch {
