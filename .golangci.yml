@@ -48,7 +48,7 @@ linters:
             - {pkg: github.com/golang/protobuf, desc: use google.golang.org/protobuf}
             - {pkg: golang.org/x/exp, desc: use the standard library}
         no-test-libraries-in-code:
-          files: ["!$test", "!**/storetest/**", "!**/statetest/**"]
+          files: ["!$test", "!**/storetest/**", "!**/statetest/**", "!**/testkit/**"]
           deny:
             - {pkg: github.com/stretchr/testify, desc: tests only}
             - {pkg: go.uber.org/goleak, desc: tests only}

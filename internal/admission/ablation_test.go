@@ -148,8 +148,8 @@ func backlogAfter(ahead int64, length, pause time.Duration) func(*testing.T) flo
 
 func backlogOfStuckKeys(*testing.T) float64 {
 	var b Backlog
-	for i := range time.Duration(200) {
-		b.Observe(i*ms, 10*ms+min(i%3, 1)*time.Second, 1000)
+	for i := range 200 {
+		b.Observe(time.Duration(i)*ms, 10*ms+time.Duration(min(i%3, 1))*time.Second, 1000)
 	}
 	return b.Wait(200*ms, 1000).Seconds()
 }

@@ -26,7 +26,7 @@ var (
 	leastStep    = 1.25                   // is the least change of a limit or a latency that differs from noise
 	mostStep     = 2.0                    // bounds the change of a limit, so that one round cannot overfill the cluster
 	slowMargin   = 2.0                    // times its own latency is the target of a cluster that is slow without a queue
-	stuckAfter   = time.Duration(5)       // times the target, a request stops counting, so that a failover keeps no others out
+	stuckAfter   = 5.0                    // times the target, a request stops counting, so that a failover keeps no others out
 
 	leastLag = 40 * time.Millisecond  // in the sockets shows a lack of CPU time, while less is usual
 	lagLasts = 200 * time.Millisecond // lets a lag end without a further sample

@@ -40,7 +40,7 @@ type trial struct {
 
 // patience returns the latency above which a request is stuck.
 func (l *limit) patience() time.Duration {
-	return max(stuckAfter*l.target, times(l.anchor.latency, slowMargin))
+	return max(times(l.target, stuckAfter), times(l.anchor.latency, slowMargin))
 }
 
 func (l *limit) begin(now time.Duration, value int) {

@@ -13,7 +13,8 @@ import (
 func TestCheckObeysTheLimitOfMoves(t *testing.T) {
 	allowed, errLimit := 64<<20, errors.New("the limit allows no more")
 	c, _ := New(&Config{Pace: func(_ context.Context, bytes int) error {
-		if allowed -= bytes; allowed < 0 {
+		allowed -= bytes
+		if allowed < 0 {
 			return errLimit
 		}
 		return nil
