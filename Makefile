@@ -33,8 +33,10 @@ SCRATCH := $(BIN)/proto-check
 BEFORE  := $(BIN)/proto-before
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
-# With the same flags, `make build`, the tests and the tools share each compiled package.
+# With the same flags, `make build`, the tests and the packages share each compiled package.
+# Without cgo the binary needs no C library, so that it runs on every Linux. Only the race detector needs cgo.
 export GOFLAGS += -trimpath
+export CGO_ENABLED ?= 0
 
 # Budgets on 2 cores: 5 minutes for `make test`, and 25 for `make lint test test-all`.
 TEST_FLAGS  ?=
@@ -155,7 +157,6 @@ SHARE   := $(FILES)/share
 export PACKAGE_ARCH    ?= $(shell $(GO) env GOARCH)
 export PACKAGE_VERSION ?= $(shell deploy/package/version)
 
-# Without cgo the binary needs no C library, so that it runs on every Linux.
 package: $(TOOLS)/nfpm
 	rm -rf $(PACKAGE)
 	mkdir -p $(FILES)/bin $(FILES)/lib/systemd/system $(SHARE)/bash-completion/completions $(SHARE)/zsh/site-functions \
